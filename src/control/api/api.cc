@@ -83,14 +83,14 @@ ApiKey key_of(const Cluster& cluster, const http::Request& request) {
   Result<ApiKey> key = authenticate(cluster, strncasecmp(header.c_str(), "Bearer ", 7) == 0 ? header.substr(7) : "", request.peer);
   if (key || key.error().code != ErrorCode::kNotFound) return must(std::move(key));
   if (!header.empty())
-    refuse(kNoKey, "this API key is unknown, or was revoked: ask the owner of the server for a new one");
-  refuse(kNoKey, "send 'Authorization: Bearer KEY' with an API key");
+    refuse(kNoKey, "this API key is unknown or was revoked", "Ask the server's operator for a new key.");
+  refuse(kNoKey, "the request has no API key", "Send one in the header 'Authorization: Bearer KEY'.");
 }
 
 void check_scope(const ApiKey& key, const Route& route) {
   if (key.is_read_only && (route.method != "GET" || route.needs != Needs::kNothing))
-    refuse(kForbidden, "this API key is read-only");
-  if (!key.project.empty() && route.needs == Needs::kAllProjects) refuse(kForbidden, "this API key is for one project only");
+    refuse(kForbidden, "this API key is read-only", "Use a key that is not read-only.");
+  if (!key.project.empty() && route.needs == Needs::kAllProjects) refuse(kForbidden, "this API key is limited to one project", "Use a key that is valid for all projects.");
 }
 
 // Submits the route's operation. Returns false for a DELETE of an object that does not exist.
@@ -116,8 +116,8 @@ bool carry_out(Call& call, const Route& route, const http::Request& request) {
   }
   if (Result<Operation> earlier = load_operation(call.cluster, call.operation.id)) call.operation = std::move(*earlier);
   else if (!place_order(call, route)) return false;
-  if (call.operation.request_digest != digest) refuse(kNotAllowed, "this Idempotency-Key was used for another request");
-  log::info("order", {{"operation", call.operation.id}, {"method", route.method}, {"route", route.pattern}, {"key", call.key.id},
+  if (call.operation.request_digest != digest) refuse(kNotAllowed, "this Idempotency-Key was already used for another request", "Use a new one for each distinct request.");
+  log::info("a request submitted an operation", {{"operation", call.operation.id}, {"method", route.method}, {"route", route.pattern}, {"key", call.key.id},
                       {"from", request.peer}});
   call.operation = must(call.engine.await(call.cluster, call.operation, call.patience));
   if (call.operation.has_failed) throw call.operation.error;
@@ -133,7 +133,7 @@ http::Response serve_api(Engine& engine, const http::Request& request) {
     const ApiKey key = key_of(*cluster, request);
     facts.key_id = key.id;
     if (key.has_expired(unix_millis()))
-      refuse(kNoKey, "this API key has expired: ask the owner of the server for a new one");
+      refuse(kNoKey, "this API key has expired", "Ask the server's operator for a new key.");
     // Both are now valid UTF-8.
     const json query = json::parse(json_text(request.query)), body = parse_body(request.body);
     Call call{engine, *cluster, key, {}, {&query, ""}, {&body, ""}};
@@ -153,7 +153,7 @@ http::Response serve_api(Engine& engine, const http::Request& request) {
 http::Response serve_proxy(Engine& engine, const http::Request& request) {
   return or_refusal("the proxy", [&](RequestFacts& facts) -> http::Response {
     if (request.method != "POST" || request.path != std::vector<std::string>{"wake"})
-      refuse(kNoSuchObject, "only POST /wake");
+      refuse(kNoSuchObject, "this socket accepts only POST /wake");
     const json body = parse_body(request.body);
     const std::shared_ptr<Cluster> cluster = must(engine.borrow_cluster());
     const Input wanted(&body, "");

@@ -34,7 +34,7 @@ Endpoint Call::primary_of(const TimelineConfig& timeline) {
   const std::vector<Endpoint> endpoints = endpoints_of(timeline);
   if (const Endpoint* primary = primary_among(endpoints, timeline.id)) return *primary;
   must(check_not_busy(cluster, project().id, &timeline));  // An open operation may be about to create one.
-  refuse(kNotAllowed, fmt::format("branch '{}' has no read_write endpoint: create one first", timeline.branch_name));
+  refuse(kNotAllowed, fmt::format("branch '{}' has no read_write endpoint", timeline.branch_name), "Create one first.");
 }
 
 void Call::submit(const std::function<void(Operation&, Instant)>& order) {

@@ -59,13 +59,13 @@ class ControlMetrics {
   Counters& counters(const std::string& name, const char* help) {
     return prometheus::BuildCounter().Name("helium_control_" + name).Help(help).Register(*registry);
   }
-  Counters& requests_ = counters("requests_total", "Requests to the API, and wakes that the proxy asked for");
-  Counters& request_seconds_ = counters("request_seconds_total", "Time until they were answered");
-  Counters& operations_ = counters("operations_total", "Operations that ended, or were tried again");
-  Counters& compute_seconds_ = counters("compute_seconds_total", "How long an endpoint has run");
+  Counters& requests_ = counters("requests_total", "Number of API requests and of wake requests from the proxy");
+  Counters& request_seconds_ = counters("request_seconds_total", "Total time spent serving requests");
+  Counters& operations_ = counters("operations_total", "Number of operations that finished, failed or were retried");
+  Counters& compute_seconds_ = counters("compute_seconds_total", "Total running time of the endpoint");
   prometheus::Gauge& open_ = prometheus::BuildGauge()
                                  .Name("helium_control_open_operations")
-                                 .Help("Operations that have not ended")
+                                 .Help("Number of unfinished operations")
                                  .Register(*registry)
                                  .Add({});
   std::map<prometheus::Counter*, std::chrono::steady_clock::time_point> last_ran_;
@@ -89,8 +89,8 @@ void keep_house(Engine& engine, ControlMetrics& metrics) {
   Housekeeper housekeeper(engine, std::bind_front(&ControlMetrics::ran, &metrics));
   for (std::string complaint;; std::this_thread::sleep_for(1s)) {
     const Status done = housekeeper.tick();
-    if (!done && std::exchange(complaint, done.error().message) != done.error().message)
-      log::warn("housekeeping waits", {{"error", done.error()}});
+    if (!done && std::exchange(complaint, done.error().full_text()) != done.error().full_text())
+      log::warn("housekeeping failed and will be retried", {{"error", done.error()}});
   }
 }
 
@@ -125,7 +125,7 @@ Status serve_cluster() {
   HELIUM_TRY(make_folders(cluster.folder() / "run"));
   HELIUM_ASSIGN(const Fd only_one, open_file(cluster.folder() / "run" / "control.lock", O_CREAT | O_RDWR));
   struct flock whole{.l_type = F_WRLCK};  // An fcntl lock, which child processes do not inherit.
-  if (::fcntl(only_one.get(), F_SETLK, &whole) != 0) return fail(ErrorCode::kExists, "another helium_control serves this cluster");
+  if (::fcntl(only_one.get(), F_SETLK, &whole) != 0) return fail(ErrorCode::kExists, "another helium_control is already running for this cluster");
   HELIUM_ASSIGN(Fd api_listener, tcp_listen({ports.host, ports.port}));
   HELIUM_ASSIGN(Fd proxy_listener, listen_for_wakes(cluster));
   ControlMetrics metrics;
@@ -167,14 +167,14 @@ Status serve_cluster() {
   std::thread(replace_hung_agents, std::ref(engine)).detach();
   std::thread(meter_storage, std::ref(engine), std::ref(*metrics.registry)).detach();
   std::thread(meter_health, std::ref(engine), std::ref(*metrics.registry)).detach();
-  log::info("control started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
+  log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 
   while (wait_for_stop(folder, 100ms) == 0) {
     engine.retry_due();
     metrics.update(engine.counts());
   }
   for (int waits = 0; being_served > 0 && waits < 30; ++waits) std::this_thread::sleep_for(100ms);
-  log::info("control stops", {{"open_operations", engine.counts().open}});
+  log::info("control plane is stopping", {{"open_operations", engine.counts().open}});
   std::_Exit(0);  // Do not join the threads, which may wait for storage for minutes.
 }
 

@@ -16,8 +16,8 @@ prometheus::Family<prometheus::Gauge>& health_gauges(prometheus::Registry& regis
 
 HealthMeter::HealthMeter(prometheus::Registry& registry)
     : daemon_up_(health_gauges(registry, "storage_daemon_up", "1 if the safekeeper or pageserver responds")),
-      wal_copies_(health_gauges(registry, "branch_wal_copies", "Safekeepers that have the branch's WAL")),
-      wal_quorum_(health_gauges(registry, "branch_wal_quorum", "1 if a majority of safekeepers can take WAL")),
+      wal_copies_(health_gauges(registry, "branch_wal_copies", "Number of safekeepers that have the branch's WAL")),
+      wal_quorum_(health_gauges(registry, "branch_wal_quorum", "1 if a majority of safekeepers can accept WAL")),
       ingest_stalled_(health_gauges(registry, "branch_ingest_stalled", "1 if the pageserver is down or stalled")) {}
 
 void HealthMeter::measure(const cluster::ClusterConfig& config) {

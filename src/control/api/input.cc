@@ -23,7 +23,7 @@ Input Input::required() const {
 
 std::string Input::text(const std::string& otherwise) const {
   if (!*this) return otherwise;
-  if (!value_->is_string() || value_->get<std::string>().contains('\0')) reject("must be a string without NUL");
+  if (!value_->is_string() || value_->get<std::string>().contains('\0')) reject("must be a string without NUL characters");
   return value_->get<std::string>();
 }
 
@@ -52,7 +52,7 @@ int64_t Input::integer(int64_t least, int64_t most, int64_t otherwise) const {
 UnixMillis Input::time(UnixMillis otherwise) const {
   if (!*this) return otherwise;
   const Result<Timestamp> parsed = parse_timestamp(text());
-  if (!parsed) reject("must be a time like 2026-11-22T06:00:00Z");
+  if (!parsed) reject("must be an RFC 3339 timestamp such as 2026-11-22T06:00:00Z");
   return std::max<UnixMillis>(1, parsed->time_since_epoch().count() / 1000);
 }
 
@@ -65,7 +65,7 @@ std::string Input::one_of(std::initializer_list<std::string_view> words) const {
 std::vector<Input> Input::items(size_t count_max) const {
   std::vector<Input> items;
   if (!*this) return items;
-  if (!value_->is_array() || value_->size() > count_max) reject(fmt::format("must be an array of at most {}", count_max));
+  if (!value_->is_array() || value_->size() > count_max) reject(fmt::format("must be an array of at most {} items", count_max));
   for (const json& item : *value_) items.emplace_back(&item, fmt::format("{}[{}]", path_, items.size()));
   return items;
 }
@@ -79,22 +79,22 @@ std::map<std::string, std::string> Input::texts() const {
 
 void Input::has_only(std::initializer_list<std::string_view> fields) const {
   for (const auto& item : required().value_->items()) {
-    if (std::ranges::find(fields, item.key()) == fields.end()) reject(fmt::format("may have only {}", fmt::join(fields, ", ")));
+    if (std::ranges::find(fields, item.key()) == fields.end()) reject(fmt::format("may have only these fields: {}", fmt::join(fields, ", ")));
   }
 }
 
 void Input::unsupported() const {
-  if (*this && !value_->empty() && *value_ != false && *value_ != 0) reject("is not available on this server: leave it out");
+  if (*this && !value_->empty() && *value_ != false && *value_ != 0) reject("is not available on this server", "Omit this field.");
 }
 
 json parse_body(std::string_view text) {
   constexpr int kDepthMax = 16;
   const auto check_depth = [](int depth, json::parse_event_t, json&) {
-    if (depth > kDepthMax) refuse(kBadRequest, "the body is nested too deeply");
+    if (depth > kDepthMax) refuse(kBadRequest, "the request body is nested too deeply");
     return true;
   };
   json body = text.empty() ? json::object() : json::parse(text, check_depth, false);
-  if (!body.is_object()) refuse(kBadRequest, "the body is no JSON object");
+  if (!body.is_object()) refuse(kBadRequest, "the request body is not a valid JSON object");
   return body;
 }
 

@@ -11,7 +11,8 @@
 int main(int argc, char** argv) {
   const std::string_view first = argc > 1 ? argv[1] : "";
   if (argc != 3 || first != "--dir") {
-    std::puts("Usage: helium_control --dir FOLDER\nHelium's control plane, for the cluster in FOLDER. 'helium start' starts it.");
+    std::puts("Usage: helium_control --dir DIR\n"
+              "Runs Helium's control plane for the cluster in directory DIR. It is normally started by 'helium start'.");
     return first == "--help" || first == "-h" ? 0 : 2;
   }
   helium::block_stop_signals();
@@ -20,6 +21,6 @@ int main(int argc, char** argv) {
   const rlimit none{0, 0};  // Disable core files, which would contain passwords.
   ::setrlimit(RLIMIT_CORE, &none);
   ::setenv("HELIUM_REPO_DIR", argv[2], 1);
-  std::fprintf(stderr, "helium_control: %s\n", helium::control_api::run_daemon().message.c_str());
+  std::fprintf(stderr, "helium_control: %s\n", helium::control_api::run_daemon().full_text().c_str());
   return 1;
 }

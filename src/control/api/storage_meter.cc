@@ -9,9 +9,9 @@ namespace helium::control_api {
 using namespace control;
 
 StorageMeter::StorageMeter(prometheus::Registry& registry)
-    : infos_(prometheus::BuildGauge().Name("helium_control_branch_info").Help("Which timeline a branch has").Register(registry)),
+    : infos_(prometheus::BuildGauge().Name("helium_control_branch_info").Help("Always 1. The labels map a branch to its timeline").Register(registry)),
       sizes_(
-          prometheus::BuildGauge().Name("helium_control_branch_logical_bytes").Help("Of all its relations").Register(registry)) {}
+          prometheus::BuildGauge().Name("helium_control_branch_logical_bytes").Help("Total size of the branch's relations").Register(registry)) {}
 
 void StorageMeter::forget_deleted(const ClusterConfig& config) {
   auto gone = std::exchange(series_, {});

@@ -201,7 +201,7 @@ std::vector<Endpoint> ordered_endpoints(const Call& call) {
 
 Result<std::string> password_of(Call& call, const std::string& name, const Role& role) {
   if (call.new_password.empty() && role.sealed_password.empty())
-    return fail(kNotKept, fmt::format("the password of role '{}' is not stored: reset it to get one", name));
+    return fail(kNotKept, fmt::format("the password of role '{}' is not stored", name), "Reset the password to get a new one.");
   std::string password = call.new_password;
   if (password.empty()) {
     HELIUM_ASSIGN(password, unseal_password(call.cluster, call.project().id, name, role.sealed_password));

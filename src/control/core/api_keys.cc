@@ -56,9 +56,10 @@ Result<ApiKey> decode_api_key(const Cluster& cluster, const Document& document) 
 Result<std::string> create_api_key(const Cluster& cluster, ApiKey& key) {
   HELIUM_TRY(made_public(check_label("key", key.name)));
   if (key.has_expired(unix_millis()))
-    return fail(kBadRequest, "the key's expiry has passed: name a time in the future");
+    return fail(kBadRequest, "the expiry time of the API key has already passed", "Choose a time in the future.");
   HELIUM_ASSIGN(const std::vector<Document> all, cluster.state().list(kKeyKind, ""));
-  if (all.size() >= kKeysMax) return fail(kNotAllowed, fmt::format("there are {} API keys: revoke some", all.size()));
+  if (all.size() >= kKeysMax)
+    return fail(kNotAllowed, fmt::format("the limit of {} API keys is reached", kKeysMax), "Revoke keys that you no longer need.");
   const std::string text = "helium_" + hex({reinterpret_cast<const uint8_t*>(auth::random_bytes(24).data()), 24});
   key.created_at = unix_millis();
   HELIUM_TRY(cluster.state().put({{kKeyKind, key_digest(text), "", json_text(key)}}));
@@ -69,7 +70,7 @@ Result<std::string> create_api_key(const Cluster& cluster, ApiKey& key) {
 
 Result<ApiKey> authenticate(const Cluster& cluster, std::string_view text, const std::string& address) {
   HELIUM_ASSIGN(const Document found, cluster.state().find(kKeyKind, key_digest(text)));
-  if (was_revoked(cluster, found)) return fail(ErrorCode::kNotFound, "the key was revoked");
+  if (was_revoked(cluster, found)) return fail(ErrorCode::kNotFound, "the API key was revoked");
   HELIUM_ASSIGN(const ApiKey key, decode_api_key(cluster, found));
   if (const UnixMillis now = unix_millis(); std::abs(now - key.used_at) > 60'000 && !key.has_expired(now))
     (void)cluster.state().put(
@@ -98,7 +99,7 @@ Result<ApiKey> revoke_api_key(const Cluster& cluster, const std::string& id) {
     if (make_folders(file.parent_path())) (void)write_durable(file, {});  // a full disk must not prevent a revocation
     return key;
   }
-  return fail(Error{kNoSuchObject, fmt::format("no API key has the id '{}'", id), "'helium api-key list' shows them"});
+  return fail(Error{kNoSuchObject, fmt::format("no API key has the id '{}'", id), "'helium api-key list' shows the ids"});
 }
 
 void log_key_event(std::string_view event, const ApiKey& key, const std::string& by, const std::string& from) {

@@ -9,8 +9,8 @@
 namespace helium::control {
 namespace {
 
-Status refuse_branch(const TimelineConfig& timeline, std::string_view why) {
-  return fail(kNotAllowed, fmt::format("branch '{}' {}", timeline.branch_name, why));
+Status refuse_branch(const TimelineConfig& timeline, std::string_view problem, std::string hint = "") {
+  return fail(kNotAllowed, fmt::format("branch '{}' {}", timeline.branch_name, problem), std::move(hint));
 }
 
 bool has_listed_children(const TenantConfig& tenant, const TimelineConfig& timeline) {
@@ -39,7 +39,7 @@ void give_name(TenantConfig& tenant, TimelineConfig& timeline, const std::string
 Status add_offshoot(TenantConfig& tenant, Operation& operation, const Offshoot& offshoot, const char* prefix) {
   const TimelineConfig* ancestor = tenant.find_timeline(offshoot.ancestor);
   if (ancestor == nullptr || ancestor->creation || ancestor->branch.deleted)
-    return fail(kLocked, "the source branch is being created, or was changed this moment: try again");
+    return fail(kLocked, "the source branch is still being created, or another request has just changed it", "Try again.");
   operation.shares.insert(ancestor->branch.id);
   TimelineConfig& timeline = tenant.timelines.emplace_back(ancestor->offshoot(offshoot.id, offshoot.creation));
   timeline.branch_name = timeline.branch.id = readable_id(prefix, to_string(timeline.id));
@@ -76,22 +76,25 @@ const TimelineConfig* parent_of(const TenantConfig& tenant, const TimelineConfig
 
 Status check_may_start(const TenantConfig& tenant, const TimelineConfig& timeline) {
   if (tenant.project.deleted || timeline.branch.deleted)
-    return refuse_branch(timeline, "is deleted: recover it, or its project, first");
-  if (timeline.branch.is_snapshot()) return refuse_branch(timeline, "is a snapshot: make a branch of it");
+    return refuse_branch(timeline, "or its project is deleted", "Recover it first.");
+  if (timeline.branch.is_snapshot()) return refuse_branch(timeline, "is a snapshot and cannot run an endpoint",
+                                                         "Restore the snapshot to a branch first.");
   if (!timeline.branch.is_closed) return {};
   return fail(kLocked,
-              fmt::format("branch '{}' is being restored: try again when that has finished", timeline.branch_name));
+              fmt::format("branch '{}' is being restored", timeline.branch_name),
+              "Try again when the restore has finished.");
 }
 
 Status check_unprotected(const TimelineConfig& timeline) {
-  return timeline.branch.is_protected ? refuse_branch(timeline, "is protected: set its 'protected' to false first, by the API")
-                                      : Status();
+  if (!timeline.branch.is_protected) return {};
+  return refuse_branch(timeline, "is protected", "Set its 'protected' field to false through the API first.");
 }
 
 Status check_may_have_children(const TimelineConfig& timeline) {
-  if (timeline.branch.deleted) return refuse_branch(timeline, "is deleted: recover it first");
+  if (timeline.branch.deleted) return refuse_branch(timeline, "is deleted", "Recover it first.");
   if (timeline.branch.expires_at == 0 || timeline.branch.is_snapshot()) return {};
-  return refuse_branch(timeline, "expires, and so gets no children: set its 'expires_at' to null first");
+  return refuse_branch(timeline, "has an expiry time, so it cannot have child branches or snapshots",
+                       "Set its 'expires_at' field to null first.");
 }
 
 Status rename_branch(TenantConfig& tenant, TimelineConfig& timeline, const std::string& name) {
@@ -106,18 +109,19 @@ Status rename_branch(TenantConfig& tenant, TimelineConfig& timeline, const std::
 }
 
 Status set_default_branch(TenantConfig& tenant, const TimelineConfig& timeline) {
-  if (timeline.branch.expires_at != 0) return refuse_branch(timeline, "expires, and so cannot be the default one");
+  if (timeline.branch.expires_at != 0) return refuse_branch(timeline, "has an expiry time, so it cannot be the default branch",
+                                                            "Set its 'expires_at' field to null first.");
   tenant.project.default_branch = timeline.branch.id;
   return {};
 }
 
 Status set_lifetime(const TenantConfig& tenant, TimelineConfig& timeline, bool is_protected, UnixMillis expires_at, Instant now) {
-  if (expires_at != 0 && is_protected) return refuse_branch(timeline, "cannot both be protected and expire");
+  if (expires_at != 0 && is_protected) return refuse_branch(timeline, "cannot both be protected and have an expiry time");
   if (expires_at != 0 && expires_at != timeline.branch.expires_at) {
     if (expires_at <= now.at) return fail(kBadRequest, "expires_at has already passed", "Choose a time in the future.");
-    if (&default_branch(tenant) == &timeline) return refuse_branch(timeline, "is the default one, and so cannot expire");
+    if (&default_branch(tenant) == &timeline) return refuse_branch(timeline, "is the default branch, so it cannot have an expiry time");
     if (timeline.branch.is_listed() && has_listed_children(tenant, timeline))
-      return refuse_branch(timeline, "has children, and so cannot expire");
+      return refuse_branch(timeline, "has child branches, so it cannot have an expiry time");
   }
   timeline.branch.is_protected = is_protected;
   timeline.branch.expires_at = expires_at;
@@ -145,7 +149,9 @@ Status order_restore(TenantConfig& tenant, Operation& operation, TimelineId targ
   fresh.branch.is_closed = true;
   if (!keep_as.empty()) return rename_branch(tenant, fresh, keep_as);
   if (has_listed_children(tenant, old))
-    return refuse_branch(old, "has children, or is its own source, so what it is now must stay: give preserve_under_name");
+    return refuse_branch(old, "needs a backup of its current state for this restore, because it has child branches or is "
+                              "restored from its own history",
+                         "Pass preserve_under_name (CLI: --preserve-under-name NAME) to name the backup branch.");
   mark_deleted(tenant, fresh, now);
   fresh.branch.label = old.branch_name + "_old";
   return {};
@@ -165,9 +171,10 @@ Status order_swap(Operation& operation, const TimelineConfig& target, const Time
 
 Status order_deletion(TenantConfig& tenant, Operation& operation, TimelineConfig& timeline, Instant now) {
   HELIUM_TRY(check_unprotected(timeline));
-  if (&default_branch(tenant) == &timeline) return refuse_branch(timeline, "is the default one: make another one that first");
+  if (&default_branch(tenant) == &timeline) return refuse_branch(timeline, "is the default branch and cannot be deleted",
+                                                                  "Make another branch the default first.");
   if (timeline.branch.is_listed() && has_listed_children(tenant, timeline))
-    return refuse_branch(timeline, "has children: delete them first");
+    return refuse_branch(timeline, "has child branches and cannot be deleted", "Delete its child branches first.");
   mark_deleted(tenant, timeline, now);
   take_branch(operation, "delete_timeline", timeline);
   operation.steps.push_back({StepKind::kRemoveEndpoints, timeline.id});
@@ -176,8 +183,8 @@ Status order_deletion(TenantConfig& tenant, Operation& operation, TimelineConfig
 
 Status order_recovery(TenantConfig& tenant, Operation& operation, TimelineConfig& timeline) {
   Branch& branch = timeline.branch;
-  if (!branch.deleted) return refuse_branch(timeline, "is not deleted");
-  if (branch.is_purging) return refuse_branch(timeline, "is deleted for good");
+  if (!branch.deleted) return refuse_branch(timeline, "is not deleted, so there is nothing to recover");
+  if (branch.is_purging) return refuse_branch(timeline, "is permanently deleted and cannot be recovered");
   take_branch(operation, "apply_config", timeline);
   // If the name is taken, the branch keeps its id as its name.
   (void)rename_branch(tenant, timeline, std::exchange(branch.label, ""));
@@ -195,8 +202,8 @@ Status order_project_deletion(TenantConfig& tenant, Operation& operation, Instan
 }
 
 Status order_project_recovery(TenantConfig& tenant, Operation& operation) {
-  if (!tenant.project.deleted) return fail(kNotAllowed, "the project is not deleted");
-  if (tenant.project.is_purging) return fail(kNotAllowed, "the project is deleted for good");
+  if (!tenant.project.deleted) return fail(kNotAllowed, "the project is not deleted, so there is nothing to recover");
+  if (tenant.project.is_purging) return fail(kNotAllowed, "the project is permanently deleted and cannot be recovered");
   tenant.project.deleted = {};
   take_project(operation, "apply_config");
   return {};

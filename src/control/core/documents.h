@@ -21,7 +21,7 @@ Result<T> decode_document(std::string_view what, std::string_view body) {
   try {
     return nlohmann::json::parse(body).get<T>();
   } catch (const std::exception& error) {
-    return fail(ErrorCode::kCorrupt, fmt::format("read {}: {}", what, error.what()));
+    return fail(ErrorCode::kCorrupt, fmt::format("could not decode the stored {}: {}", what, error.what()));
   }
 }
 

@@ -69,7 +69,7 @@ void Housekeeper::order_due(Cluster& cluster, Instant now) {
       open += engine_.submit(cluster, {.tenant = id}, [&](Operation& operation, Instant) -> Status {
         TenantConfig* tenant = cluster.config.find_tenant(operation.tenant);
         if (!tenant || std::ranges::count(due_chores(*tenant, now, recovery_ms), chore) == 0)
-          return fail(kLocked, "not due any more");
+          return fail(kLocked, "the expiry or purge is no longer due");
         if (!chore.purges) remember_endpoints(cluster, {tenant->id, chore.timeline});
         return order_chore(*tenant, operation, chore, now);
       }).has_value();
@@ -84,7 +84,7 @@ Status Housekeeper::account(Cluster& cluster, const std::vector<Endpoint>& runni
   for (const Endpoint& endpoint : running) {
     const Status within = check_quota(cluster, endpoint);
     if (within || within.error().code != kNotAllowed) continue;
-    log::info("endpoint is suspended", {{"endpoint", endpoint.name}, {"why", within.error()}});
+    log::info("suspending an endpoint that exceeds a quota", {{"endpoint", endpoint.name}, {"why", within.error()}});
     Operation suspend{.action = "suspend_compute",
                       .tenant = endpoint.tenant,
                       .endpoint_id = endpoint.id(),

@@ -72,7 +72,8 @@ Status check_quota(const Cluster& cluster, const Endpoint& endpoint) {
     const uint64_t limit = number_field(quota, name);
     if (limit == 0 || used < static_cast<double>(limit)) return {};
     return fail(kNotAllowed,
-                fmt::format("the project's quota of {} {} is used up: raise it in the project's settings", limit, name));
+                fmt::format("the project has reached its {} quota of {}", name, limit),
+                "Raise the quota in the project's settings.");
   };
   HELIUM_ASSIGN(const UsageByBranch month, load_usage(cluster, tenant->id, Period::kMonth, unix_millis()));
   HELIUM_TRY(check("active_time_seconds", total_of(month).active_seconds));

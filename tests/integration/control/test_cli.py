@@ -110,7 +110,7 @@ def test_names_that_do_not_exist_or_exist_already(cluster):
     endpoint = cluster.endpoint()
     refused = cluster.refused
     assert "endpoints: main" in refused("endpoint", "start", "nope")
-    assert "did you mean 'main'?" in refused("endpoint", "start", "mian")
+    assert "Did you mean 'main'?" in refused("endpoint", "start", "mian")
     assert "Did you mean 'main'?" in refused("timeline", "branch", "--branch-name", "x", "--ancestor-branch-name", "mian")
     assert "already exists" in refused("endpoint", "create", "main")
     assert "branches: main" in refused("endpoint", "create", "other", "--branch-name", "nope")

@@ -6,8 +6,8 @@ No list contains a message that reports damaged or wrong data, so such a message
 # A pageserver or a majority of the safekeepers was stopped, killed or cut off while something needed it.
 STORAGE_UNAVAILABLE = [
     "the last state of statistics, slots and sequences",
-    "operation will be tried again",
-    "housekeeping waits",
+    "operation will be retried",
+    "housekeeping failed and will be retried",
 ]
 
 # A second primary was started on a branch, or its start was interrupted.

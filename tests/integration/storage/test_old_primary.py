@@ -121,7 +121,7 @@ def test_a_reset_by_command_is_refused_while_the_old_primary_exists(cluster):
 
 @pytest.mark.long
 def test_a_restore_by_the_api_kills_the_old_primary(api, main):
-    api.cluster.expect_log("operation will be tried again.*did not stop within")
+    api.cluster.expect_log("operation will be retried.*did not stop within")
     dev = main.child()
     dev.sql("UPDATE t SET x = 2")
     postgres = postgres_below(dev.agent_pid())

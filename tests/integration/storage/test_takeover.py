@@ -33,7 +33,7 @@ def test_the_first_endpoint_is_killed_at_once_and_acknowledges_nothing_more(clus
     assert "endpoint 'first' serves branch 'main'" in refusal and "--take-over" in refusal, refusal
     session.execute("INSERT INTO t VALUES ('first', 1)")
     first.sql("CREATE TABLE durable ()")  # also makes the earlier rows durable
-    assert "Endpoint 'first' was ended: 'second' took branch 'main' over" in second.start(take_over=True)
+    assert "Endpoint 'first' was stopped: 'second' took over branch 'main'" in second.start(take_over=True)
     for pid in postgres:
         wait_until(lambda: not pid_alive(pid), 3, f"the end of the first endpoint's process {pid}")
     wait_until(lambda: not pid_alive(agent), 5, "the end of the first agent")
@@ -131,9 +131,9 @@ def test_a_take_over_that_cannot_start_leaves_one_alone_that_comes_back(cluster)
     # If the second endpoint got one vote before it failed, the first one needs a new start to use that safekeeper
     # again.
     wait_until(lambda: first.status()["status"] == "running")
-    assert "started again" not in cluster.run("endpoint", "start", "second", "--take-over", check=False).stdout
+    assert "was restarted" not in cluster.run("endpoint", "start", "second", "--take-over", check=False).stdout
     assert Push(cluster, cluster.token("endpoint-second"), safekeeper=3).vote(2 << 24)
-    assert "'first' is started again" in cluster.run("endpoint", "start", "second", "--take-over", check=False).stdout
+    assert "'first' was restarted" in cluster.run("endpoint", "start", "second", "--take-over", check=False).stdout
     first.wait_for_sql()
     wait_until(lambda: cluster.safekeeper(3)["log_term"] == first.status()["term"])
 
@@ -161,7 +161,7 @@ exit 1
         (cluster.repo / "config.json").write_text(json.dumps(config | {"pg_distrib_dir": folder}))
         cluster.endpoint("second", branch="main", start=False)
         result = cluster.run("endpoint", "start", "second", "--take-over", check=False)
-        assert result.returncode == 1 and "Endpoint 'first' is started again" in result.stdout, result
+        assert result.returncode == 1 and "Endpoint 'first' was restarted" in result.stdout, result
         first.wait_for_sql()
         assert first.value("SELECT x FROM t") == 42 and first.agent_pid != agent
 

@@ -48,7 +48,7 @@ json create_key(Call& call) {
   // Otherwise the holder of an expiring key could replace it with one that lasts.
   key.expires_at = call.body["expires_at"].time(call.key.expires_at);
   if (call.key.expires_at != 0 && key.expires_at > call.key.expires_at)
-    refuse(kForbidden, fmt::format("this API key expires at {}, and cannot create one that lasts longer",
+    refuse(kForbidden, fmt::format("this API key expires at {}, so it cannot create a key that expires later",
                                    rfc3339(call.key.expires_at)));
   const std::string text = must(create_api_key(call.cluster, key));
   log_key_event("created", key, fmt::format("key {}", call.key.id), call.request.peer);

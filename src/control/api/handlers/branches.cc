@@ -13,7 +13,7 @@ namespace {
 void check_branch_quota(Call& call) {
   const uint32_t limit = call.cluster.config.control.branches_max;
   if (std::ranges::count_if(call.project().timelines, [](const auto& each) { return !each.branch.deleted; }) > limit)
-    refuse(kNotAllowed, fmt::format("the limit of {} branches and snapshots is reached: delete one", limit));
+    refuse(kNotAllowed, fmt::format("the project has reached its limit of {} branches and snapshots", limit), "Delete one first.");
 }
 
 std::vector<const TimelineConfig*> searched_branches(Call& call) {
@@ -33,7 +33,7 @@ json list_branches(Call& call) {
   const std::string by = call.query["sort_by"].one_of({"updated_at", "created_at", "name"});
   const std::string order = call.query["sort_order"].one_of({"desc", "asc"});
   const std::optional<Bytes> cursor = auth::from_base64(call.query["cursor"].text(), auth::Base64::kUrl);
-  if (!cursor) call.query["cursor"].reject("must be the pagination.next of an answer");
+  if (!cursor) call.query["cursor"].reject("must be the pagination.next value of an earlier response");
   const size_t limit = call.query["limit"].integer(1, 10'000, INT32_MAX);
   const auto comes_before = [&](std::string_view a, std::string_view b) { return order == "asc" ? a < b : b < a; };
   std::map<std::string, const TimelineConfig*, decltype(comes_before)> sorted(comes_before);
@@ -78,7 +78,7 @@ void create_branch_order(Call& call) {
   wanted["init_source"].one_of({"parent-data"});
   wanted["archived"].unsupported();
   const json annotation = call.body["annotation_value"].texts();
-  if (json_text(annotation).size() > 4096) call.body["annotation_value"].reject("may have 4096 bytes");
+  if (json_text(annotation).size() > 4096) call.body["annotation_value"].reject("must not be larger than 4096 bytes");
   const TimelineConfig& parent = wanted["parent_id"] ? call.branch(wanted["parent_id"].text()) : default_branch(call.project());
   const Source source = choose_source(call, parent, wanted["parent_lsn"], wanted["parent_timestamp"]);
   call.submit([&](Operation& operation, Instant now) {
@@ -140,7 +140,7 @@ json recovered_branch_answer(Call& call) {
 void restore_branch(Call& call) {
   const Input lsn = call.body["source_lsn"], time = call.body["source_timestamp"];
   const TimelineConfig& from = call.branch(call.body["source_branch_id"].required().text());
-  if (&from == &call.branch() && !lsn && !time) lsn.reject("or source_timestamp is required when a branch is its own source");
+  if (&from == &call.branch() && !lsn && !time) lsn.reject("or source_timestamp is required to restore a branch from its own history");
   const Source source = choose_source(call, from, lsn, time);
   // Wait longer, because a client that does not poll the operation would write to the timeline that is being replaced.
   call.patience = std::chrono::seconds(8);
@@ -167,10 +167,10 @@ void wake_to_check_passwords(Call& call, const TimelineConfig& ancestor) {
 }  // namespace
 
 Source choose_source(Call& call, const TimelineConfig& ancestor, const Input& lsn, const Input& time) {
-  if (lsn && time) lsn.reject("excludes a timestamp");
-  if (lsn && lsn.text().empty()) lsn.reject("is empty");
+  if (lsn && time) lsn.reject("cannot be combined with a timestamp");
+  if (lsn && lsn.text().empty()) lsn.reject("must not be empty");
   time.time();  // Rejects a value that is not RFC 3339.
-  if (ancestor.creation || ancestor.branch.is_closed) refuse(kLocked, "the source branch is being created or restored: try again");
+  if (ancestor.creation || ancestor.branch.is_closed) refuse(kLocked, "the source branch is being created or restored", "Try again later.");
   check_may_copy(call, ancestor, ancestor.start_lsn);  // Check this before any request to storage.
   // Load this before choosing the branch point, so that every change it lists as done precedes that point.
   Catalog stored = must(load_catalog(call.cluster, ancestor.id));

@@ -15,7 +15,7 @@ std::map<std::string, json> timeframes_of(Call& call, const TenantId& tenant, bo
   std::map<std::string, json> timeframes;
   size_t count = 0;
   for (UnixMillis time = call.query["from"].required().time(), to = call.query["to"].required().time(); time < to;) {
-    if (++count > kTimeframesMax) call.query["from"].reject(fmt::format("may be {} timeframes before 'to'", kTimeframesMax));
+    if (++count > kTimeframesMax) call.query["from"].reject(fmt::format("must be at most {} timeframes before 'to'", kTimeframesMax));
     const auto [begin, end] = period_around(period, time);
     const UsageByBranch stored = must(load_usage(call.cluster, tenant, period, time));
     for (const auto& [branch, usage] : by_branch ? stored : UsageByBranch{{"", total_of(stored)}}) {

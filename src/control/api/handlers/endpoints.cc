@@ -44,7 +44,7 @@ void update_endpoint(Call& call) {
     const Input wanted = call.body["endpoint"].required();
     Endpoint endpoint = take_endpoint(call, operation, "apply_config");
     if (wanted["branch_id"].text(endpoint.branch_id) != endpoint.branch_id)
-      wanted["branch_id"].reject("cannot change: create an endpoint there");
+      wanted["branch_id"].reject("cannot be changed", "Create a new endpoint on the other branch.");
     read_own_options(call, wanted, endpoint);
     operation.steps = {put_endpoint_step(endpoint)};
     if (endpoint.service.is_disabled) operation.steps.push_back({.kind = StepKind::kSuspend, .endpoint = endpoint.name});
@@ -112,8 +112,8 @@ void try_settings(const Call& call, Endpoint endpoint) {
   const double before =
       estimate_shared_memory(find_endpoint(call.cluster, endpoint.name).value_or(Endpoint()).settings);
   if (estimate_shared_memory(endpoint.settings) > std::max(limit, before)) {
-    refuse(kBadRequest, "pg_settings need more shared memory than one endpoint may have on this server: lower "
-                                "shared_buffers, max_connections or the locks per transaction");
+    refuse(kBadRequest, "pg_settings need more shared memory than one endpoint may have on this server",
+           "Lower shared_buffers, max_connections or max_locks_per_transaction.");
   }
   std::tie(endpoint.pg_port, endpoint.http_port) = must(choose_endpoint_ports(call.cluster));
   const Status checked = made_public(try_endpoint(call.cluster, endpoint));
@@ -132,8 +132,8 @@ void read_endpoint_options(const Input& wanted, const Input& pg_settings, Endpoi
   if (!pg_settings) return;
   std::erase_if(endpoint.settings, [](const auto& each) { return is_api_setting(each.first); });
   for (const auto& [name, value] : pg_settings.texts()) {
-    if (!is_api_setting(name)) pg_settings[name].reject("can only be set by the owner of the server");
-    if (!check_label("", value)) pg_settings[name].reject("must be one short line");
+    if (!is_api_setting(name)) pg_settings[name].reject("cannot be set through the API", "Only the server's operator can change this setting.");
+    if (!check_label("", value)) pg_settings[name].reject("must be a short, non-empty value without control characters");
     endpoint.settings[name] = value;
   }
 }
@@ -147,7 +147,7 @@ void order_endpoint(Call& call, Operation& operation, const TimelineConfig& time
   for (const Operation& open : must(open_operations(call.cluster, operation.tenant)))
     count += std::ranges::count(open.steps, StepKind::kPutEndpoint, &Step::kind);
   if (const uint32_t limit = call.cluster.config.control.endpoints_max; count >= limit)
-    refuse(kNotAllowed, fmt::format("the limit of {} endpoints is reached: delete one", limit));
+    refuse(kNotAllowed, fmt::format("the project has reached its limit of {} endpoints", limit), "Delete one first.");
 
   Endpoint endpoint{.name = readable_id("ep", hex(random_id_bytes())),
                     .tenant = operation.tenant,

@@ -13,7 +13,7 @@ constexpr size_t kJwksMax = 20;
 
 std::string read_short_text(const Input& wanted) {
   std::string text = wanted.required().text();
-  if (text.empty() || text.size() > 1024) wanted.reject("must have 1 to 1024 bytes");
+  if (text.empty() || text.size() > 1024) wanted.reject("must be 1 to 1024 bytes long");
   return text;
 }
 
@@ -21,7 +21,7 @@ std::string read_short_text(const Input& wanted) {
 std::string read_jwks_url(const Input& wanted) {
   static const std::regex kNamed(R"(https://([a-z0-9-]+\.)+(?!localhost\b)[a-z][a-z0-9-]*(:\d{1,5})?(/[!-~]*)?)");
   std::string url = read_short_text(wanted);
-  if (!std::regex_match(url, kNamed)) wanted.reject("must begin with https:// and the name of a host, not an address");
+  if (!std::regex_match(url, kNamed)) wanted.reject("must be an https:// URL with a host name, not an IP address or localhost");
   return url;
 }
 
@@ -53,7 +53,7 @@ void add_jwks(Call& call) {
   call.body["role_names"].unsupported();
   call.submit([&](Operation& operation, Instant now) {
     if (list_jwks(call)["jwks"].size() >= kJwksMax)
-      refuse(kNotAllowed, fmt::format("the limit of {} JWKS is reached: delete one", kJwksMax));
+      refuse(kNotAllowed, fmt::format("the project has reached its limit of {} JWKS", kJwksMax), "Delete one first.");
     json view{{"id", jwks_id(operation)},
               {"project_id", to_string(operation.tenant)},
               {"jwks_url", read_jwks_url(call.body["jwks_url"])},

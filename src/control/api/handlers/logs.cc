@@ -19,13 +19,13 @@ struct LogWindow {
 
 LogWindow read_log_window(const Input& wanted, const char* usual_length) {
   const Input since = wanted["since"], start = wanted["start_time"];
-  if (since && start) since.reject("excludes start_time");
+  if (since && start) since.reject("cannot be combined with start_time");
   const std::string length = since.text(usual_length);
   const Result<uint64_t> seconds = parse_duration(length.ends_with('m') ? length + "in" : length);
-  if (!seconds || *seconds > kLogWindowMax / 1000) since.reject("must be like 30m, 6h or 7d, and no more than that");
+  if (!seconds || *seconds > kLogWindowMax / 1000) since.reject("must be a duration of at most 7 days, such as 30m, 6h or 7d");
   const UnixMillis upto = wanted["end_time"].time(unix_millis() + 1);
   const LogWindow window{start.time(upto - 1000 * static_cast<UnixMillis>(*seconds)), upto};
-  if (window.from > upto || upto - window.from > kLogWindowMax) start.reject("must lie within seven days before the end");
+  if (window.from > upto || upto - window.from > kLogWindowMax) start.reject("must be before end_time, by at most 7 days");
   return window;
 }
 
@@ -37,7 +37,7 @@ void visit_logs(Call& call, const Input& wanted, const char* usual_length,
   if (wanted["source"].one_of({kLogSource, "function", "storage"}) != kLogSource) return;
   // Run one search at a time, because each may use 60 MB and a full CPU.
   const Turn turn("logs", std::chrono::seconds(1));
-  if (!turn) refuse(kLocked, "other logs are being searched: try again");
+  if (!turn) refuse(kLocked, "another log search is running", "Try again later.");
   for (const Endpoint& endpoint : endpoints) {
     const std::string path = call.cluster.endpoint_files(endpoint.name).folder / "postgres.log", id = endpoint.id();
     std::string text;
@@ -105,7 +105,7 @@ json list_log_fields(Call& call) {
 json list_log_values(Call& call) {
   const std::string field = call.path["field"];
   if (const json known = list_log_fields(call)["fields"]; std::ranges::count(known, json(field)) == 0)
-    refuse(kBadRequest, fmt::format("logs have no such field, but {}", json_text(known)));
+    refuse(kBadRequest, "unknown log field", fmt::format("Use one of {}.", json_text(known)));
   const size_t limit = call.query["limit"].integer(1, 1000, 100);
   // Records with the same endpoint and severity agree in all listable fields.
   std::set<std::pair<std::string, std::string_view>> kinds;

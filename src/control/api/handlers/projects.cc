@@ -15,7 +15,7 @@ constexpr int64_t kLargest = int64_t{1} << 53;
 
 std::string read_network(const Input& input) {
   const std::string text = input.required().text();
-  if (!wire::parse_ip_range(text)) input.reject("must be an IP address, or like 10.0.0.0/8 or 10.0.0.1-10.0.0.9");
+  if (!wire::parse_ip_range(text)) input.reject("must be an IP address, a subnet such as 10.0.0.0/8, or a range such as 10.0.0.1-10.0.0.9");
   return text;
 }
 
@@ -124,7 +124,8 @@ void create_project(Call& call) {
   call.submit([&](Operation& operation, Instant now) {
     if (std::ranges::count_if(config.tenants, [](const auto& each) { return !each.project.deleted; }) >=
         config.control.projects_max)
-      refuse(kNotAllowed, fmt::format("the limit of {} projects is reached: delete one", config.control.projects_max));
+      refuse(kNotAllowed, fmt::format("the server has reached its limit of {} projects", config.control.projects_max),
+             "Delete one first.");
     TenantConfig& tenant =
         config.tenants.emplace_back(TenantConfig{operation.tenant, {}, must(config.find_pageserver(*pageserver)).id});
     tenant.project = {.name = readable_id("project", operation.id), .stores_passwords = wanted["store_passwords"].flag(true)};

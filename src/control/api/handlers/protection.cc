@@ -27,7 +27,8 @@ bool matches_verifier(const std::string& password, const std::string& text) {
 void require_owner_if_protected(Call& call, const TimelineConfig& timeline) {
   if (!is_project_key(call)) return;
   if (const TimelineConfig* origin = protected_origin(call.project(), timeline))
-    refuse(kForbidden, fmt::format("branch '{}' is protected: this request needs an owner key", origin->branch_name));
+    refuse(kForbidden, fmt::format("branch '{}' is protected, so a project key cannot make this request", origin->branch_name),
+           "Use an owner key.");
 }
 
 void check_protected_target(Call& call, const Route& route) {
@@ -52,9 +53,10 @@ void check_may_copy(Call& call, const TimelineConfig& source, Lsn lsn) {
   for (const TimelineConfig* at = &source; at != nullptr;) {
     if (const TimelineConfig* origin = protected_origin(tenant, *at)) {
       refuse(kForbidden,
-             fmt::format("branch '{}' is protected, and the project's setting {} is false: a copy of its data "
-                         "needs an owner key",
-                         origin->branch_name, kCopySetting));
+             fmt::format("branch '{}' is protected, and the project's setting {} is false, so a project key "
+                         "cannot copy its data",
+                         origin->branch_name, kCopySetting),
+             "Use an owner key.");
     }
     at = at->ancestor_id && lsn < at->start_lsn ? tenant.find_timeline(*at->ancestor_id) : nullptr;
   }
@@ -73,9 +75,8 @@ Status check_password_not_protected(Call& call, const std::string& name, const R
     };
     if (std::ranges::none_of(catalog.roles, has_password)) continue;
     return fail(kForbidden,
-                fmt::format("role '{}' has the same password on the protected branch '{}': use an owner key, "
-                            "or reset the password on this branch",
-                            name, timeline.branch_name));
+                fmt::format("role '{}' has the same password on the protected branch '{}'", name, timeline.branch_name),
+                "Use an owner key, or reset the password on this branch.");
   }
   return {};
 }

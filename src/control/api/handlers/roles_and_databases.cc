@@ -29,14 +29,17 @@ T entry_of(const std::map<std::string, T>& all, const std::string& name) {
   return all.at(name);
 }
 
-void check_unused(const auto& all, const std::string& name) {
-  if (all.contains(name)) refuse(kConflict, fmt::format("'{}' already exists: choose another name", name));
+template <typename T>
+void check_unused(const std::map<std::string, T>& all, const std::string& name) {
+  if (all.contains(name)) {
+    refuse(kConflict, fmt::format("{} '{}' already exists", std::is_same_v<T, Role> ? "role" : "database", name),
+           "Choose another name.");
+  }
 }
 
 void check_room(const auto& all, const char* what) {
   if (all.size() >= wire::kCatalogEntries)
-    refuse(kNotAllowed, fmt::format("the API manages at most {} {} of a branch: delete one first",
-                                    wire::kCatalogEntries, what));
+    refuse(kNotAllowed, fmt::format("the API manages at most {} {} per branch", wire::kCatalogEntries, what), "Delete one first.");
 }
 
 // Wakes the primary and submits the changes that `plan` derives from PostgreSQL's current catalog.
@@ -76,7 +79,7 @@ void create_role(Call& call) {
 void reset_password(Call& call) {
   order_changes(call, [&](const Catalog& catalog) {
     const Role role = entry_of(catalog.roles, call.path["role"]);
-    if (!role.can_login) refuse(kNotAllowed, "this role cannot log in, and gets no password");
+    if (!role.can_login) refuse(kNotAllowed, "this role cannot log in, so it has no password to reset");
     return put_role(call, call.path["role"], role);
   });
 }
@@ -163,7 +166,7 @@ json connection_uri(Call& call) {
   const Input named = call.query["endpoint_id"], branch = call.query["branch_id"];
   const Endpoint endpoint = named ? call.endpoint(named.text())
                                   : call.primary_of(branch ? call.branch(branch.text()) : default_branch(call.project()));
-  if (branch.text(endpoint.branch_id) != endpoint.branch_id) named.reject("is of another branch");
+  if (branch.text(endpoint.branch_id) != endpoint.branch_id) named.reject("names an endpoint that does not belong to branch_id");
   call.path["branch"] = endpoint.branch_id;
   require_owner_if_protected(call, call.branch());
   const Catalog catalog = current_catalog(call);
@@ -185,7 +188,7 @@ std::string without_restrict_key(std::string dump) {
 // Wakes the branch's primary, or a point-in-time endpoint, and returns its name.
 std::string wake_for_schema(Call& call) {
   const Input lsn = call.query["lsn"], time = call.query["timestamp"];
-  if (lsn && time) lsn.reject("excludes a timestamp");
+  if (lsn && time) lsn.reject("cannot be combined with a timestamp");
   time.time();  // Rejects a value that is not RFC 3339.
   if (!lsn.text().empty() || time)
     return must(wake_point_in_time(call.cluster, std::string(call.branch().branch.id), {lsn.text(), time.text()}));
@@ -209,14 +212,14 @@ std::string read_role_name(const Input& input, const std::string& otherwise) {
   const std::string name = input.text(otherwise);
   must(made_public(check_label("role", name, kNameLengthMax)));
   if (name.starts_with("pg_") || wire::is_reserved_role(name) || name == "public" || name == "none")
-    input.reject("is reserved: choose another");
+    input.reject("is reserved", "Choose another name.");
   return name;
 }
 
 std::string read_database_name(const Input& input, const std::string& otherwise) {
   const std::string name = input.text(otherwise);
   must(made_public(check_label("database", name, kNameLengthMax)));
-  if (name == "postgres" || name == "template0" || name == "template1") input.reject("is reserved: choose another");
+  if (name == "postgres" || name == "template0" || name == "template1") input.reject("is reserved", "Choose another name.");
   return name;
 }
 

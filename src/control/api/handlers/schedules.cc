@@ -83,7 +83,7 @@ void take_if_due(Call& call) {
   call.submit([&](Operation& operation, Instant now) {
     Schedule schedule = schedule_of(call);
     const std::optional<ScheduleItem> due = due_item(schedule, now.at);
-    if (!due) refuse(kLocked, "the schedule was changed this moment");
+    if (!due) refuse(kLocked, "another request has just changed the backup schedule");
     Branch& snapshot = order_snapshot(call, operation, source).branch;
     snapshot.label = fmt::format("{} {}Z", due->frequency, rfc3339(now.at).substr(0, 16));
     snapshot.annotation = json_text({{"schedule", due->frequency}});
@@ -102,7 +102,7 @@ Status Scheduler::tick() {
   const auto before = std::exchange(complaints_, {});
   for (const Document& each : schedules) {
     const auto complain = [&](const std::string& why) {
-      if (!before.contains(each.id)) log::warn("a scheduled snapshot waits", {{"branch", each.id}, {"error", why}});
+      if (!before.contains(each.id)) log::warn("a scheduled snapshot failed and will be retried", {{"branch", each.id}, {"error", why}});
       complaints_.insert(each.id);
     };
     try {

@@ -94,7 +94,7 @@ void finalize_restore(Call& call) {
   call.submit([&](Operation& operation, Instant now) {
     TimelineConfig& restored = call.branch();
     if (restored.branch.meant_to_replace.empty())
-      refuse(kNotAllowed, "this branch is no restored snapshot, or is finalized already");
+      refuse(kNotAllowed, "this branch was not restored from a snapshot, or its restore is already finalized");
     const TimelineConfig& target = call.branch(std::exchange(restored.branch.meant_to_replace, ""));
     require_owner_if_protected(call, target);
     must(order_swap(operation, target, restored));

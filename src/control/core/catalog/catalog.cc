@@ -146,7 +146,7 @@ Result<Catalog> observe_replaced(Cluster& cluster, const TenantTimelineId& id) {
 }  // namespace
 
 std::string encode_change(const CatalogChange& change) { return json_text(change); }
-Result<CatalogChange> decode_change(std::string_view text) { return decode_document<CatalogChange>("a change of roles", text); }
+Result<CatalogChange> decode_change(std::string_view text) { return decode_document<CatalogChange>("role or database change", text); }
 
 Result<Catalog> load_catalog(const Cluster& cluster, const TimelineId& timeline) {
   HELIUM_ASSIGN(Catalog catalog, load_document<Catalog>(cluster, kCatalogKind, to_string(timeline)));
@@ -268,7 +268,7 @@ Status inherit_catalog(Cluster& cluster, const TenantConfig& tenant, TimelineCon
 
 Status sync_catalog(Cluster& cluster, const Endpoint& primary, const std::optional<CatalogChange>& change) {
   const Turn turn("catalog " + to_string(primary.timeline), kCatalogWork);
-  if (!turn) return fail(ErrorCode::kTimeout, "another change of roles or databases does not end");
+  if (!turn) return fail(ErrorCode::kTimeout, "timed out waiting for another change of the branch's roles or databases");
   HELIUM_ASSIGN(Catalog known, load_catalog(cluster, primary.timeline));
   if (is_awaited(known) || !change) {
     HELIUM_ASSIGN(Catalog seen, ask_for_catalog(cluster, primary, known));

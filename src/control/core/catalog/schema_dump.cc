@@ -52,19 +52,19 @@ Result<std::string> run_schema_dump(const Cluster& cluster, const Endpoint& endp
   HELIUM_ASSIGN(const std::vector<std::string> command, dump_command(cluster, endpoint, sockets, database));
   const Turn turn("schema " + to_string(endpoint.tenant), kDumpQueueTimeout);
   if (!turn || !free_places.try_acquire_for(kDumpQueueTimeout))
-    return fail(kTryAgain, "other schemas are being dumped: try again");
+    return fail(kTryAgain, "too many schema dumps are running", "Try again later.");
   Result<ProgramResult> dumped = run_program(command, "");
   free_places.release();
   HELIUM_TRY(dumped);
   if (dumped->status == 0) return std::move(dumped->output);
   if (dumped->output.size() >= kDumpBytesMax || dumped->error.contains("out of memory") ||
       dumped->error.contains("cannot allocate memory")) {
-    return fail(kNotAllowed, fmt::format("the schema is too large for the API, which returns at most {} MB: "
-                                         "run pg_dump --schema-only yourself", kDumpBytesMax >> 20));
+    return fail(kNotAllowed, fmt::format("the schema is too large for the API, which returns at most {} MB", kDumpBytesMax >> 20),
+                "Run pg_dump --schema-only against the database instead.");
   }
   if (dumped->error.contains("does not exist"))
     return fail(kNoSuchObject, fmt::format("database '{}' not found", database));
-  return fail(Error{kTryAgain, "pg_dump failed or timed out: try again", std::move(dumped->error)});
+  return fail(Error{kTryAgain, "pg_dump failed or timed out", std::move(dumped->error), "Try again later."});
 }
 
 }  // namespace helium::control

@@ -1,5 +1,6 @@
 #include "control/core/catalog/sealing.h"
 
+#include <fmt/format.h>
 #include <openssl/evp.h>
 
 #include "common/auth/random.h"
@@ -19,7 +20,8 @@ Result<Bytes> sealing_key(const cluster::Cluster& cluster, bool may_make) {
     HELIUM_TRY(write_durable(file, *key));
   }
   if (key && key->size() == kSealKeyBytes) return key;
-  return fail(ErrorCode::kCorrupt, "keys/passwords.key is missing or damaged: bring it back, or remove it and reset the passwords");
+  return fail(ErrorCode::kCorrupt, "the password encryption key keys/passwords.key is missing or damaged",
+              "Restore the file from a backup, or remove it and reset the passwords.");
 }
 
 // Encrypts or decrypts `box` in place. It holds the nonce, the text and the tag.
@@ -48,7 +50,7 @@ Result<std::string> seal_password(const cluster::Cluster& cluster, const TenantI
   Bytes box = auth::random_bytes(kNonceBytes);
   box.resize(kNonceBytes + password.size() + kTagBytes);
   std::memcpy(box.data() + kNonceBytes, password.data(), password.size());
-  if (!run_gcm(true, key, to_string(tenant) + role, box)) return fail(ErrorCode::kInternal, "OpenSSL cannot encrypt");
+  if (!run_gcm(true, key, to_string(tenant) + role, box)) return fail(ErrorCode::kInternal, "could not encrypt the password with OpenSSL");
   return auth::to_base64(box);
 }
 
@@ -57,7 +59,8 @@ Result<std::string> unseal_password(const cluster::Cluster& cluster, const Tenan
   HELIUM_ASSIGN(const Bytes key, sealing_key(cluster, false));
   Bytes box = auth::from_base64(sealed).value_or(Bytes());
   if (!run_gcm(false, key, to_string(tenant) + role, box))
-    return fail(ErrorCode::kCorrupt, "the stored password does not fit keys/passwords.key: reset the password");
+    return fail(ErrorCode::kCorrupt, fmt::format("could not decrypt the password of role '{}' with keys/passwords.key", role),
+                "Reset the role's password.");
   return std::string(as_text(box).substr(kNonceBytes, box.size() - kNonceBytes - kTagBytes));
 }
 

@@ -46,7 +46,7 @@ Status admit_compute(const Cluster& cluster, const Endpoint& endpoint, std::vect
     return with_admin_password(text, {cluster.config.host, endpoint.pg_port}, keys.state().admin_password);
   });
   if (!put)
-    tell("warning: the password is not in '{}' ({}): 'helium auth password' shows it", pgpass_file().string(),
+    tell("warning: could not add the password to '{}': {}. Run 'helium auth password' to see it.", pgpass_file().string(),
          put.error().message);
   return {};
 }
@@ -54,12 +54,13 @@ Status admit_compute(const Cluster& cluster, const Endpoint& endpoint, std::vect
 Result<auth::Pass> agent_pass(const Cluster& cluster, const std::string& name) {
   if (!cluster.config.auth) return auth::Pass();
   struct stat folder {};
-  if (::stat(cluster.endpoint_files(name).folder.c_str(), &folder) != 0) return fail_errno("look at the endpoint's folder", errno);
+  if (::stat(cluster.endpoint_files(name).folder.c_str(), &folder) != 0) return fail_errno("stat the endpoint's directory", errno);
   HELIUM_ASSIGN(const auth::Keyring lock, open_keys(cluster));
   const Result<auth::Credentials> its =
       auth::decode_credentials(read_text_file(credentials_file(cluster, holder_of_endpoint(name))).value_or(""));
   if (!its)
-    return fail(ErrorCode::kUnavailable, fmt::format("endpoint '{0}' has no credentials: 'helium endpoint restart {0}'", name));
+    return fail(ErrorCode::kUnavailable, fmt::format("endpoint '{}' has no credentials", name),
+                fmt::format("Run 'helium endpoint restart {}'.", name));
   return auth::Pass{its->token, folder.st_uid};
 }
 
@@ -85,10 +86,11 @@ Result<std::string> read_registration(const Cluster& cluster, const std::filesys
   HELIUM_ASSIGN(const Fd file, open_untrusted_file(path, O_RDONLY));
   struct stat status {}, folder {};
   if (::fstat(file.get(), &status) != 0 || ::stat(cluster.folder().c_str(), &folder) != 0)
-    return fail_errno("look at a registration", errno);
+    return fail_errno("stat endpoint.json", errno);
   if (status.st_uid != folder.st_uid && status.st_uid != ::geteuid())
     return fail(ErrorCode::kInvalid,
-                fmt::format("another user has written '{}': remove its folder and create the endpoint anew", path.string()));
+                fmt::format("another user has written '{}', so it cannot be trusted", path.string()),
+                "Remove its directory and create the endpoint again.");
   return read_untrusted_file(file, kRegistrationBytesMax);
 }
 

@@ -30,9 +30,9 @@ Status prepare_timeline(Cluster& cluster, const Endpoint& endpoint) {
   TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
   TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint.timeline);
   if (timeline == nullptr) {
-    return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' belongs to timeline {}, which this cluster does not have: create "
-                                                  "it anew after 'helium endpoint stop {} --destroy'",
-                                                  endpoint.name, to_string(endpoint.timeline), endpoint.name));
+    return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' belongs to timeline {}, which does not exist in this cluster",
+                                                  endpoint.name, to_string(endpoint.timeline)),
+                fmt::format("Run 'helium endpoint stop {} --destroy', then create the endpoint again.", endpoint.name));
   }
   return endpoint.mode == EndpointMode::kStatic ? Status() : create_at_safekeepers(cluster, tenant->id, *timeline);
 }
@@ -80,7 +80,7 @@ Status check_holders(const Endpoint& endpoint, const std::vector<Holder>& holder
   for (const Holder& holder : holders) {
     const std::string& other = holder.endpoint.name;
     if (!holder.serves()) {
-      say("Endpoint '{}' has branch '{}' and is {}: '{}' takes it over", other, endpoint.branch_name, to_string(holder.state),
+      say("Endpoint '{}' is the primary of branch '{}' but does not serve it (state: {}), so '{}' takes over", other, endpoint.branch_name, to_string(holder.state),
           endpoint.name);
     } else if (!take_over) {
       return fail(kBranchInUse,
@@ -112,9 +112,9 @@ void tell_of_the_ended(const Cluster& cluster, const Endpoint& endpoint, const s
     note_taker(cluster, holder.endpoint, endpoint.name);
     if (!holder.serves()) continue;
     if (wait_until_stopped(cluster.endpoint_files(holder.endpoint.name).pid_file, kFencedEndTimeout)) {
-      say("Endpoint '{}' was ended: '{}' took branch '{}' over", holder.endpoint.name, endpoint.name, endpoint.branch_name);
+      say("Endpoint '{}' was stopped: '{}' took over branch '{}'", holder.endpoint.name, endpoint.name, endpoint.branch_name);
     } else {
-      say("Endpoint '{}' cannot write to branch '{}' any more: '{}' took it over", holder.endpoint.name, endpoint.branch_name,
+      say("Endpoint '{}' can no longer write to branch '{}': '{}' took over", holder.endpoint.name, endpoint.branch_name,
           endpoint.name);
     }
   }
@@ -221,7 +221,8 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
 
 Status check_may_start(const Cluster& cluster, const Endpoint& endpoint) {
   if (endpoint.service.is_disabled)
-    return fail(kNotAllowed, fmt::format("endpoint '{}' is disabled: set its 'disabled' to false, by the API", endpoint.name));
+    return fail(kNotAllowed, fmt::format("endpoint '{}' is disabled", endpoint.name),
+                "Set its 'disabled' field to false through the API.");
   if (endpoint.is_for_proxy) {
     const std::vector<Endpoint> all = endpoints_on(cluster, {endpoint.tenant, endpoint.timeline});
     if (const Endpoint* primary = primary_among(all, endpoint.timeline)) HELIUM_TRY(check_may_start(cluster, *primary));
@@ -278,7 +279,7 @@ void start_the_ended(Cluster& cluster, const Endpoint& endpoint) {
     // Safekeepers may have been replaced since its last start.
     const Status stored = store_endpoint(cluster, other, *storage);
     const Result<LaunchedCompute> launched = stored ? launch_compute(cluster, other, false) : fail(stored.error());
-    say("{}", launched ? fmt::format("Endpoint '{}' is started again", other.name) : launched.error().full_text());
+    say("{}", launched ? fmt::format("Endpoint '{}' was restarted", other.name) : launched.error().full_text());
   }
 }
 
@@ -288,7 +289,7 @@ Status destroy_endpoint(const Cluster& cluster, const std::string& name) {
   if (endpoint) close_route(cluster, endpoint->id());
   std::error_code error;
   fs::remove_all(cluster.endpoint_files(name).folder, error);
-  if (error) return fail(ErrorCode::kIo, fmt::format("remove '{}': {}", cluster.endpoint_files(name).folder.string(), error.message()));
+  if (error) return fail(ErrorCode::kIo, fmt::format("could not remove directory '{}': {}", cluster.endpoint_files(name).folder.string(), error.message()));
   if (endpoint) remove_unused_primary_lock(cluster, *endpoint);
   if (endpoint) publish_routes(cluster, {endpoint->tenant, endpoint->timeline});
   say("endpoint {} destroyed", name);

@@ -240,16 +240,16 @@ Result<Endpoint> load_endpoint(const Cluster& cluster, const std::string& name) 
     const std::vector<std::string> names = endpoint_names(cluster);
     const std::vector<std::string> meant = similar_words(name, names);
     return fail(ErrorCode::kNotFound,
-                fmt::format("there is no endpoint '{}' (endpoints: {}){}", name, join_names(names),
-                            meant.empty() ? fmt::format(": 'helium endpoint create {}' makes one", name)
-                                          : fmt::format(": did you mean {}?", join_alternatives(meant))));
+                fmt::format("endpoint '{}' does not exist (existing endpoints: {})", name, join_names(names)),
+                meant.empty() ? fmt::format("Create it with 'helium endpoint create {}'.", name)
+                              : fmt::format("Did you mean {}?", join_alternatives(meant)));
   }
   if (!text) return fail(text.error());
   Result<Endpoint> endpoint = decode_endpoint(*text);
   if (!endpoint) {
-    return fail(std::move(endpoint).error().context(fmt::format(
-        "read '{}/endpoints/{}/endpoint.json' (remove that folder and create the endpoint anew, nothing else is lost)",
-        cluster.shown(), name)));
+    return fail(endpoint.error().code,
+                fmt::format("could not read '{}/endpoints/{}/endpoint.json': {}", cluster.shown(), name, endpoint.error().message),
+                "Remove that directory and create the endpoint again. The branch's data is not affected.");
   }
   endpoint->name = name;
   follow_branch(cluster.config, *endpoint);
@@ -298,9 +298,9 @@ Result<std::string> describe_endpoint(const Cluster& cluster, const Endpoint& en
   const TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
   const TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint.timeline);
   if (timeline == nullptr) {
-    return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' belongs to timeline {}, which this cluster does not have: remove it "
-                                                  "with 'helium endpoint stop {} --destroy'",
-                                                  endpoint.name, to_string(endpoint.timeline), endpoint.name));
+    return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' belongs to timeline {}, which does not exist in this cluster",
+                                                  endpoint.name, to_string(endpoint.timeline)),
+                fmt::format("Remove the endpoint with 'helium endpoint stop {} --destroy'.", endpoint.name));
   }
   HELIUM_ASSIGN(const fs::path pg_bin_dir, find_pg_bin_dir(cluster.config.pg_distrib_dir, endpoint.pg_version));
   TimelineConfig described = *timeline;
@@ -326,7 +326,7 @@ Status store_endpoint(const Cluster& cluster, const Endpoint& endpoint, const Cl
 Status try_endpoint(const Cluster& cluster, const Endpoint& endpoint) {
   HELIUM_ASSIGN(const std::string content, describe_endpoint(cluster, endpoint, {}));
   HELIUM_ASSIGN(const fs::path program, sibling_program("compute_ctl"));
-  const Notice notice("PostgreSQL to try the settings");
+  const Notice notice("PostgreSQL to check the settings");
   HELIUM_ASSIGN(const ProgramResult tried, run_program({program.string(), "--check-spec"}, content));
   if (tried.status == 0) return {};
   std::string reason = tried.error.substr(0, tried.error.find('\n'));
@@ -350,21 +350,22 @@ Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const Cluster& clust
     const auto http_port = static_cast<uint16_t>(port + 1);
     if (is_usable(pg_port) && is_usable(http_port)) return std::pair(pg_port, http_port);
   }
-  return fail(ErrorCode::kNotFound, fmt::format("no two free ports from {} upwards: name them with --pg-port and --http-port",
-                                                cluster.config.endpoint_port));
+  return fail(ErrorCode::kNotFound, fmt::format("could not find two free ports from {} upwards", cluster.config.endpoint_port),
+              "Choose the ports with --pg-port and --http-port.");
 }
 
 Status check_ports_unused(const Cluster& cluster, const Endpoint& endpoint) {
   if (endpoint.pg_port == endpoint.http_port) {
-    return fail(ErrorCode::kInvalid, fmt::format("--pg-port and --http-port are both {}: choose two", endpoint.pg_port));
+    return fail(ErrorCode::kInvalid, fmt::format("--pg-port and --http-port are both {}", endpoint.pg_port),
+                "Choose two different ports.");
   }
   for (const uint16_t port : {endpoint.pg_port, endpoint.http_port}) {
     if (const std::optional<std::string> owner = port_owner(cluster.config, port)) {
-      return fail(ErrorCode::kExists, fmt::format("port {} belongs to {} of this cluster: choose another", port, *owner));
+      return fail(ErrorCode::kExists, fmt::format("port {} belongs to {} of this cluster", port, *owner), "Choose another port.");
     }
     for (const Endpoint& other : load_endpoints(cluster)) {
       if (other.name == endpoint.name || (port != other.pg_port && port != other.http_port)) continue;
-      return fail(ErrorCode::kExists, fmt::format("port {} belongs to endpoint '{}': choose another", port, other.name));
+      return fail(ErrorCode::kExists, fmt::format("port {} belongs to endpoint '{}'", port, other.name), "Choose another port.");
     }
   }
   return {};
@@ -413,19 +414,21 @@ Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint
 
 namespace {
 
-Status tell_agent(const Cluster& cluster, const Endpoint& endpoint, const std::string& of_what, const std::string& body) {
+// Sends `body` to PUT /v1/`resource` of the agent, if one is running. `description` names the content for errors.
+Status tell_agent(const Cluster& cluster, const Endpoint& endpoint, const std::string& resource, std::string_view description,
+                  const std::string& body) {
   constexpr std::chrono::seconds kPatience{10};  // An agent opens its HTTP port shortly after it starts.
   const auto deadline = std::chrono::steady_clock::now() + kPatience;
   while (find_compute(cluster, endpoint)) {
-    const auto response = call_agent(cluster, endpoint, "PUT", "/v1/" + of_what, body, kPatience);
+    const auto response = call_agent(cluster, endpoint, "PUT", "/v1/" + resource, body, kPatience);
     may_die_here();
     const Result<std::string> told = http::expect_ok(response);
     if (told) break;
     if (response || std::chrono::steady_clock::now() >= deadline) {
-      return fail(told.error().code,
-                  fmt::format("endpoint '{0}' cannot be told of its {2} ({1}): 'helium endpoint restart {0}' mends that",
-                              endpoint.name, told.error().code == ErrorCode::kNotFound ? "it is of an earlier release" : told.error().message,
-                              of_what));
+      const std::string cause =
+          told.error().code == ErrorCode::kNotFound ? "its agent is from an earlier release" : told.error().description();
+      return fail(told.error().code, fmt::format("could not send {} to endpoint '{}': {}", description, endpoint.name, cause),
+                  fmt::format("Run 'helium endpoint restart {}'.", endpoint.name));
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(20));
   }
@@ -435,18 +438,18 @@ Status tell_agent(const Cluster& cluster, const Endpoint& endpoint, const std::s
 }  // namespace
 
 Status tell_pageservers(const Cluster& cluster, const Endpoint& endpoint) {
-  return tell_agent(cluster, endpoint, "pageserver", pageserver_fields(cluster.config, endpoint).dump());
+  return tell_agent(cluster, endpoint, "pageserver", "the pageserver address", pageserver_fields(cluster.config, endpoint).dump());
 }
 
 Status tell_suspend_timeout(const Cluster& cluster, const Endpoint& endpoint) {
-  return tell_agent(cluster, endpoint, "suspend_timeout", json{{"seconds", endpoint.service.sleeps_after_seconds()}}.dump());
+  return tell_agent(cluster, endpoint, "suspend_timeout", "the suspend timeout", json{{"seconds", endpoint.service.sleeps_after_seconds()}}.dump());
 }
 
 void tell_standbys_of(const Cluster& cluster, const Endpoint& primary) {
   for (const Endpoint& standby : endpoints_on(cluster, {primary.tenant, primary.timeline})) {
     if (standby.mode != EndpointMode::kStandby || standby.timeline != primary.timeline) continue;
-    const Status told = tell_agent(cluster, standby, "primary", json{{"primary_apis", primary_apis_for(cluster, standby)}}.dump());
-    if (!told) say("warning: {}", told.error().message);
+    const Status told = tell_agent(cluster, standby, "primary", "the primary's address", json{{"primary_apis", primary_apis_for(cluster, standby)}}.dump());
+    if (!told) say("warning: {}", told.error().full_text());
   }
 }
 
@@ -508,7 +511,7 @@ void forget_roles_of_rivals(const Cluster& cluster, const Endpoint& endpoint) {
 
 void note_taker(const Cluster& cluster, const Endpoint& holder, const std::string& by) {
   const fs::path file = cluster.endpoint_files(holder.name).folder / kTakerFile;
-  if (!write_durable(file, as_bytes(by))) say("'endpoint list' will not know who took '{}' over", holder.name);
+  if (!write_durable(file, as_bytes(by))) say("warning: could not record which endpoint took over from '{}'", holder.name);
 }
 
 bool has_taken_over(const Cluster& cluster, const Endpoint& endpoint) {
@@ -525,7 +528,7 @@ void make_room_to_launch(const Cluster& cluster, const Endpoint& endpoint) {
   if (fs::space(folder, error).available < kLeastBytes && !error) fs::remove_all(folder / "cache", error);
   if (fs::space(kept, error).available >= kLeastBytes || error) return;
   fs::remove_all(kept, error);
-  if (!error) say("the disk is full: the kept cache of endpoint {} goes, and unlogged tables start empty", endpoint.name);
+  if (!error) say("the disk is full: removed the saved cache of endpoint {}, so its unlogged tables start empty", endpoint.name);
 }
 
 Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& endpoint, bool takes_over,
@@ -609,11 +612,11 @@ Status check_stopped_cleanly(const Cluster& cluster, const std::vector<Endpoint>
     if (std::error_code ignored; !fs::exists(file, ignored)) continue;
     std::string reason = read_foreign_file(file, kReasonBytesMax);
     std::erase_if(reason, [](char c) { return c < ' ' || c > '~'; });
-    if (reason.empty()) reason = "see its log";
+    if (reason.empty()) reason = "its log has the reason";
     message += fmt::format("endpoint {} did not stop cleanly ({}); ", endpoint.name, reason);
   }
   if (message.empty()) return {};
-  return fail(kUncleanStop, message + "unlogged tables will be empty, and no commit to another table is lost");
+  return fail(kUncleanStop, message + "unlogged tables will be empty, but no commits to other tables are lost");
 }
 
 Status stop_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoints, StopMode mode, Timeout timeout) {
@@ -632,9 +635,9 @@ Status stop_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoi
       say("endpoint {} stopped", endpoint->name);
     } else if (status) {
       status = fail(ErrorCode::kTimeout,
-                    fmt::format("endpoint {} did not stop within {} s (a fast stop needs a majority of safekeepers): use "
-                                "-m immediate, nothing acknowledged is lost by it",
-                                endpoint->name, timeout.count() / 1000));
+                    fmt::format("endpoint {} did not stop within {} s", endpoint->name, timeout.count() / 1000),
+                    "A fast stop needs a majority of the safekeepers. Stop it with '-m immediate', which loses no "
+                    "acknowledged commit.");
     }
   }
   return status;

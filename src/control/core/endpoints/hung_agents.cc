@@ -68,7 +68,7 @@ Status replace_hung_agent(Cluster& cluster, const std::string& name, const Heart
   if (read_beat(files) != beat) return {};  // It recovered or exited during the wait for the lock.
   const bool was_stopping = has_pending_stop(beat.pid);
   log::warn("killing an agent that does not respond", {{"endpoint", name}, {"pid", beat.pid}});
-  if (!kill_hung_agent(endpoint, files)) return fail(ErrorCode::kTimeout, "the agent did not end after SIGKILL");
+  if (!kill_hung_agent(endpoint, files)) return fail(ErrorCode::kTimeout, "the agent did not exit after SIGKILL");
   if (was_stopping || !endpoint.wanted || !check_may_start(cluster, endpoint)) return {};
   // A new agent would win an election, and so take the branch back from an endpoint that has replaced this one.
   if (std::ranges::any_of(other_holders(cluster, endpoint), &Holder::serves)) return {};
@@ -127,13 +127,13 @@ bool wait_for_stop_or_kill(const Cluster& cluster, const Endpoint& endpoint, Tim
       watch = {};
       first.reset();  // the agent does not hang, so `timeout` applies
     } else if (is_overdue) {
-      tell("warning: endpoint {} does not respond and is killed: no commit is lost, but unlogged tables are emptied",
+      tell("warning: endpoint {} does not respond and is killed; no commit is lost, but unlogged tables will be empty",
            endpoint.name);
       return kill_hung_agent(endpoint, files);
     }
     if (now - began >= timeout && (!beat || beat != first)) return false;
     if (now - began >= std::chrono::seconds(1) && !std::exchange(has_told, true))
-      tell("Waiting for endpoint {} (pid: {}) to end ...", endpoint.name, pid.value_or(0));
+      tell("Waiting for endpoint {} (pid: {}) to stop ...", endpoint.name, pid.value_or(0));
   }
   return true;
 }
@@ -149,7 +149,7 @@ void HungAgents::replace(Cluster& cluster) {
     watch = {};
     if (waits_for_disk(beat->pid)) continue;
     if (const Status replaced = replace_hung_agent(cluster, endpoint.name, *beat); !replaced)
-      log::error("cannot replace a hung agent", {{"endpoint", endpoint.name}, {"error", replaced.error()}});
+      log::error("could not replace a hung agent", {{"endpoint", endpoint.name}, {"error", replaced.error()}});
   }
 }
 

@@ -28,7 +28,7 @@ void add_primary_lock(const Cluster& cluster, const Endpoint& endpoint, std::vec
   std::filesystem::create_directory(file.parent_path(), ignored);
   // A full disk must not prevent a start. kill_postgres_of() still ends the old primary, a moment later.
   if (const Result<Fd> created = open_file(file, O_CREAT | O_RDONLY, 0600); !created)
-    return tell("warning: endpoint {} starts without a primary lock: {}", endpoint.name, created.error().message);
+    return tell("warning: endpoint {} starts without a primary lock: {}", endpoint.name, created.error().full_text());
   argv.insert(argv.end(), {"--primary-lock", file.string()});
 }
 
@@ -40,7 +40,7 @@ void remove_unused_primary_lock(const Cluster& cluster, const Endpoint& destroye
 void kill_postgres_of(const Cluster& cluster, const Endpoint& endpoint) {
   const std::optional<pid_t> agent = find_compute(cluster, endpoint);
   if (agent && !simulates_separate_machines() && !kill_descendants(*agent, std::chrono::seconds(10)))
-    tell("warning: some PostgreSQL processes of endpoint {} cannot be killed", endpoint.name);
+    tell("warning: could not kill all PostgreSQL processes of endpoint {}", endpoint.name);
 }
 
 }  // namespace helium::control

@@ -17,8 +17,8 @@ std::string point_name(const TimelineConfig& branch, Lsn lsn) { return fmt::form
 
 Status check_room_for_point(const Cluster& cluster, const TenantId& tenant) {
   if (std::ranges::count_if(endpoints_on(cluster, {tenant, {}}), &Endpoint::is_for_proxy) < kPointsPerProject) return {};
-  return fail(kNotAllowed, fmt::format("{} points in time of this project are being read: each is free {} s after its last use",
-                                       kPointsPerProject, kPointIdleSeconds));
+  return fail(kNotAllowed, fmt::format("the project has reached its limit of {} point-in-time endpoints", kPointsPerProject),
+              fmt::format("Try again later. Each one is removed {} seconds after its last use.", kPointIdleSeconds));
 }
 
 // Leases the point in time and returns its endpoint. Rejects a point before the start of the branch, because access to
@@ -27,8 +27,8 @@ Result<Endpoint> describe_point(const Cluster& cluster, const TenantId& tenant, 
   HELIUM_ASSIGN(const BranchPoint asked, choose_branch_point(cluster.config, tenant, branch, moment));
   // A time may mean the last commit that the branch inherited. The pageserver refuses earlier times.
   if (moment.time.empty() && asked.lsn < branch.start_lsn) {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("this branch begins at {}: ask its parent for what lies before", to_string(branch.start_lsn)));
+    return fail(kBadRequest, fmt::format("the requested LSN is before the start of this branch at {}", to_string(branch.start_lsn)),
+                "Use the parent branch to read earlier data.");
   }
   if (!load_endpoint(cluster, point_name(branch, asked.lsn))) HELIUM_TRY(check_room_for_point(cluster, tenant));
   HELIUM_ASSIGN(const LeasedPoint point, lease_point(cluster.config, tenant, branch, asked));
@@ -69,7 +69,7 @@ Status register_point(Cluster& cluster, Endpoint endpoint) {
 Result<std::string> wake_point_in_time(Cluster& cluster, const std::string& branch_id, const Moment& moment) {
   HELIUM_ASSIGN(const Endpoint endpoint, find_point(cluster, branch_id, moment));
   const Turn turn("keep " + endpoint.name, std::chrono::seconds(25));
-  if (!turn) return fail(ErrorCode::kTimeout, "it is still starting");
+  if (!turn) return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", endpoint.name));
   HELIUM_TRY(register_point(cluster, endpoint));
   HELIUM_TRY(wake_endpoint(cluster, endpoint.name));
   return endpoint.name;

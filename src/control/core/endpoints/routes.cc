@@ -26,7 +26,7 @@ bool has_routes(const Cluster& cluster) { return ::access(routes_folder(cluster)
 // directory keeps all other users out.
 Status make_routes_folder(const Cluster& cluster) {
   HELIUM_TRY(make_folders(routes_folder(cluster)));
-  return ::chmod(routes_folder(cluster).parent_path().c_str(), 0700) == 0 ? Status() : fail_errno("close 'run' to others", errno);
+  return ::chmod(routes_folder(cluster).parent_path().c_str(), 0700) == 0 ? Status() : fail_errno("set the permissions of directory 'run'", errno);
 }
 
 Status replace_route(const fs::path& file, const std::string& text) {
@@ -35,7 +35,7 @@ Status replace_route(const fs::path& file, const std::string& text) {
   HELIUM_ASSIGN(const Fd out, open_file(temporary, O_CREAT | O_TRUNC | O_WRONLY, 0600));
   ::fchmod(out.get(), 0644);
   HELIUM_TRY(pwrite_all(out, as_bytes(text), 0));
-  return ::rename(temporary.c_str(), file.c_str()) == 0 ? Status() : fail_errno("rename", errno);
+  return ::rename(temporary.c_str(), file.c_str()) == 0 ? Status() : fail_errno("rename the route file", errno);
 }
 
 json allowed_ips(const Project& project, const Branch& branch) {
@@ -90,7 +90,7 @@ void publish_timeline(const Cluster& cluster, const TenantConfig& tenant, const 
     if (tenant.project.deleted || !timeline.branch.is_listed()) return close_route(cluster, id);
     const Status written = replace_route(routes_folder(cluster) / (id + ".json"), wire::encode_route(route));
     if (written) return;
-    tell("the proxy does not know {} for now: {}", id, written.error().message);
+    tell("could not publish the route of {}, so the proxy rejects its clients for now: {}", id, written.error().full_text());
     close_route(cluster, id);
   };
   if (primary) put(timeline.branch.id);
@@ -137,10 +137,10 @@ void publish_operation(const Cluster& cluster, const Operation& operation) {
 Status check_route_is_ready(const Cluster& cluster, const std::string& endpoint_id, const Result<Endpoint>& endpoint) {
   if (!endpoint) {
     const bool has_route = ::access((routes_folder(cluster) / (endpoint_id + ".json")).c_str(), F_OK) == 0;
-    return has_route ? fail(kLocked, "the endpoint is still being created") : Status();
+    return has_route ? fail(kLocked, "the endpoint is still being created", "Try again later.") : Status();
   }
   if (!pending_work_of(cluster, endpoint->tenant).replaced.contains(endpoint->timeline)) return {};
-  return fail(kLocked, "its branch is being restored");
+  return fail(kLocked, "the endpoint's branch is being restored", "Try again when the restore has finished.");
 }
 
 void publish_changes(const Cluster& cluster, const StateChanges& changes) {
@@ -184,7 +184,7 @@ Result<Fd> listen_for_wakes(const Cluster& cluster) {
   HELIUM_TRY(make_routes_folder(cluster));
   HELIUM_ASSIGN(const Fd folder, open_file(routes_folder(cluster), O_PATH));
   HELIUM_ASSIGN(Fd listener, listen_in(folder, wire::kWakeSocket));
-  if (::fchmodat(folder.get(), wire::kWakeSocket, 0666, 0) != 0) return fail_errno("open the socket to the proxy", errno);
+  if (::fchmodat(folder.get(), wire::kWakeSocket, 0666, 0) != 0) return fail_errno("set the permissions of the wake socket", errno);
   return listener;
 }
 

@@ -69,7 +69,7 @@ Status put_endpoint(Cluster& cluster, const std::string& registration) {
     HELIUM_TRY(cluster.load());
     if (Result<Endpoint> present = find_endpoint(cluster, wanted.name)) {
       if (present->branch_id != wanted.branch_id)
-        return fail(ErrorCode::kExists, fmt::format("another endpoint is called '{}' now", wanted.name));
+        return fail(ErrorCode::kExists, fmt::format("endpoint name '{}' is now used on another branch", wanted.name));
       present->service = wanted.service;
       present->settings = wanted.settings;
       wanted = *present;
@@ -85,8 +85,8 @@ Status put_endpoint(Cluster& cluster, const std::string& registration) {
 Status suspend_endpoint(Cluster& cluster, const Endpoint& endpoint) {
   const std::vector<Endpoint> running = running_among(cluster, {endpoint});
   if (endpoint.writes() && compute_state(cluster, endpoint) == ComputeState::kRunning) (void)sync_catalog(cluster, endpoint);
-  // Request a sleep first. Unless the agent is busy, it then saves a copy of its roles, so that unauthenticated clients
-  // cannot wake it.
+  // First request that the agent suspends itself. Unless it is busy, it then saves a copy of its roles, so that
+  // unauthenticated clients cannot wake it.
   if (find_compute(cluster, endpoint)) (void)call_agent(cluster, endpoint, "POST", "/v1/sleep", "", std::chrono::seconds(5));
   HELIUM_TRY(end_computes(cluster, {endpoint}));
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
@@ -135,7 +135,7 @@ Status perform_at_endpoint(Cluster& cluster, const TenantId& tenant, const Step&
     HELIUM_TRY(end_points_in_time(cluster, *endpoint));
   if (step.kind == StepKind::kSuspend) return is_there ? suspend_endpoint(cluster, *endpoint) : Status();
   if (step.kind == StepKind::kRemoveEndpoint) return is_there ? remove_endpoints(cluster, {*endpoint}) : Status();
-  if (!is_there) return fail(ErrorCode::kNotFound, "the endpoint is gone");
+  if (!is_there) return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' no longer exists", step.endpoint));
   HELIUM_TRY(wake_endpoint(cluster, step.endpoint));
   if (step.kind == StepKind::kStart) return {};
   HELIUM_ASSIGN(const CatalogChange change, decode_change(step.input));
@@ -192,7 +192,7 @@ Result<Lsn> perform_step(Cluster& cluster, const Operation& operation) {
 
 Status wake_endpoint(Cluster& cluster, const std::string& name) {
   const Turn turn("start " + name, kWakePatience);
-  if (!turn) return fail(ErrorCode::kTimeout, "the endpoint is still starting");
+  if (!turn) return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", name));
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const Endpoint endpoint, find_endpoint(cluster, name));
   HELIUM_TRY(check_may_start(cluster, endpoint));
@@ -201,7 +201,8 @@ Status wake_endpoint(Cluster& cluster, const std::string& name) {
     const std::vector<Endpoint> all = endpoints_on(cluster, {endpoint.tenant, endpoint.timeline});
     const Endpoint* primary = primary_among(all, endpoint.timeline);
     if (primary == nullptr)
-      return fail(kNotAllowed, "the passwords of this branch are not set yet: give it a read_write endpoint once");
+      return fail(kNotAllowed, "a read replica cannot start until this branch has had a read-write endpoint",
+                  "Create one, then connect again.");
     HELIUM_TRY(wake_endpoint(cluster, primary->name));
   }
   const ComputeState state = compute_state(cluster, endpoint);
@@ -209,7 +210,7 @@ Status wake_endpoint(Cluster& cluster, const std::string& name) {
   HELIUM_TRY(diagnose_outage(cluster.config, endpoint.tenant, check_quota(cluster, endpoint)));
   const bool ends = state == ComputeState::kStopping || state == ComputeState::kFailed;
   if (ends && !wait_until_stopped(cluster.endpoint_files(name).pid_file, kWakePatience))
-    return fail(ErrorCode::kTimeout, "the endpoint is still stopping");
+    return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to stop", name));
   Status started = start_one_endpoint(cluster, name, WhenServed::kRefuse);
   // Retry once. An agent that has stopped responding looks like one that is still starting, and an agent may be killed
   // during its start.

@@ -56,7 +56,8 @@ Result<Operation> Engine::submit(Cluster& cluster, Operation operation, const Or
     HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, operation.tenant));
     HELIUM_TRY(check_no_conflict(operation, open));
     if (open.size() >= kOpenOperationsMax)
-      return fail(kLocked, fmt::format("the project has {} unfinished operations: try again later", open.size()));
+      return fail(kLocked, fmt::format("the project has {} unfinished operations, which is the limit", open.size()),
+                  "Try again when some of them have finished.");
     stage_operation(cluster, operation);
     is_new = true;
     return {};
@@ -82,7 +83,7 @@ Status Engine::resume(const Cluster& cluster) {
   for (const TenantConfig& tenant : cluster.config.tenants) {
     HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant.id));
     for (const Operation& operation : open) {
-      log::info("operation resumes",
+      log::info("resuming an unfinished operation",
                 {{"operation", operation.id}, {"step", step_name(operation.steps.at(operation.next_step).kind)}});
       begin(operation);
     }
@@ -167,7 +168,7 @@ void Engine::run(Operation operation) {
     if (taken || !operation.is_open()) continue;
     operation.error = taken.error();
     if (before != operation.error.full_text())
-      log::warn("operation will be tried again", {{"operation", operation.id}, {"error", taken.error()}});
+      log::warn("operation will be retried", {{"operation", operation.id}, {"error", taken.error()}});
     const MutexLock lock(mutex_);
     paused_.emplace(std::chrono::steady_clock::now() + retry_pause(operation), operation);
     return;
@@ -187,7 +188,7 @@ void Engine::start_soon(const std::string& endpoint) {
   workers_.submit([this, endpoint] {
     const auto cluster = borrow_cluster();
     const Status started = cluster ? wake_endpoint(**cluster, endpoint) : fail(cluster.error());
-    if (!started) log::info("endpoint waits for its first client", {{"endpoint", endpoint}, {"error", started.error()}});
+    if (!started) log::info("could not start a new endpoint before its first connection", {{"endpoint", endpoint}, {"error", started.error()}});
     --early_starts_;
   });
 }

@@ -31,13 +31,14 @@ Result<TimelineEnds> timeline_ends(const ClusterConfig& config, uint64_t pageser
 // Step 1. Returns true if the tenant's pageserver responds. The target recovers from WAL whatever was not uploaded.
 bool upload_at_source(const ClusterConfig& config, const TenantConfig& tenant) {
   if (!check_pageserver(config, tenant.pageserver)) {
-    tell("pageserver {} does not answer: going on from the object store and the safekeepers' WAL ...", tenant.pageserver);
+    tell("pageserver {} does not respond; continuing from the object store and the safekeepers' WAL ...", tenant.pageserver);
     return false;
   }
   const Notice notice(fmt::format("pageserver {} to upload its layers", tenant.pageserver));
   const auto uploaded = call_pageserver(config, "PUT", tenant_path(tenant.id) + "/upload");
   if (!uploaded && !tenant.moving_to && uploaded.error().code != ErrorCode::kNotFound)
-    tell("pageserver {} has not uploaded all ({}): the rest comes from WAL ...", tenant.pageserver, uploaded.error().message);
+    tell("pageserver {} could not upload all layers ({}); the remaining data is rebuilt from WAL ...", tenant.pageserver,
+         uploaded.error().description());
   return true;
 }
 
@@ -51,7 +52,7 @@ Result<nlohmann::json> check_all_in_store(const ClusterConfig& config, uint64_t 
 Status check_may_leave(const ClusterConfig& config, const TenantConfig& tenant) {
   const auto stored = check_all_in_store(config, tenant.pageserver, tenant.id);
   if (stored || stored.error().code != ErrorCode::kExists) return {};
-  return fail(Error(stored.error()).context(fmt::format("tenant {} stays on pageserver {}", to_string(tenant.id), tenant.pageserver)));
+  return fail(Error(stored.error()).context(fmt::format("could not move tenant {} away from pageserver {}", to_string(tenant.id), tenant.pageserver)));
 }
 
 Status tell_computes(const Cluster& cluster, const TenantId& tenant) {
@@ -102,7 +103,7 @@ Status catch_up_with_sources(const ClusterConfig& config, const TenantConfig& te
   for (const TimelineConfig& timeline : tenant.timelines) {
     if (timeline.creation || (there.contains(timeline.id) && there[timeline.id] >= wanted[timeline.id])) continue;
     if (all_have_answered && !wanted.contains(timeline.id)) {
-      tell("branch '{}' is broken, as it was before the move", timeline.branch_name);
+      tell("branch '{}' is broken, and was already broken before the migration", timeline.branch_name);
       continue;
     }
     const TenantTimelineId id{tenant.id, timeline.id};
@@ -133,13 +134,13 @@ Status forget_at(Cluster& cluster, TenantConfig& tenant, uint64_t pageserver) {
   auto gone = forget();
   // If all its data is uploaded, the pageserver refused because it holds the newest claim. No compute uses it.
   if (!gone && gone.error().code == ErrorCode::kExists && check_all_in_store(cluster.config, pageserver, tenant.id)) {
-    tell("pageserver {} has attached tenant {} after that move was called off: pageserver {} takes it back ...", pageserver,
+    tell("pageserver {} attached tenant {} after that migration was canceled; attaching it to pageserver {} again ...", pageserver,
          to_string(tenant.id), tenant.pageserver);
     gone = call_pageserver(cluster.config, "POST", tenant_path(tenant.id) + "/attach");
     if (gone) gone = forget();
   }
   if (!gone) {
-    tell("pageserver {} keeps its files of tenant {} for now: {}", pageserver, to_string(tenant.id), gone.error().message);
+    tell("pageserver {} keeps its files of tenant {} for now: {}", pageserver, to_string(tenant.id), gone.error().full_text());
     return {};
   }
   tenant.left_at.erase(pageserver);
@@ -152,7 +153,7 @@ Status change_over(Cluster& cluster, const TenantId& id, uint64_t to) {
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, to_string(id)));
   if (tenant->pageserver != to || tenant->moving_to.value_or(to) != to)
-    return fail(ErrorCode::kExists, "another command has moved the tenant elsewhere meanwhile");
+    return fail(ErrorCode::kExists, fmt::format("another command has moved tenant {} to a different pageserver", to_string(id)));
   HELIUM_TRY(tell_computes(cluster, id));
   tenant->moving_to.reset();
   HELIUM_TRY(cluster.store());
@@ -163,7 +164,7 @@ Status change_over(Cluster& cluster, const TenantId& id, uint64_t to) {
 
 Status migrate_tenant(Cluster& cluster, TenantId id, uint64_t to) {
   if (!cluster.object_store())
-    return fail(ErrorCode::kInvalid, "tenants move through the object store, and this cluster has none: they stay where they were made");
+    return fail(ErrorCode::kInvalid, "cannot migrate a tenant, because this cluster has no object store");
   HELIUM_TRY(check_pageserver(cluster.config, to));
   HELIUM_ASSIGN(const TenantConfig* before, find_tenant(cluster.config, to_string(id)));
   const bool source_serves = before->pageserver == to || upload_at_source(cluster.config, *before);
@@ -174,8 +175,10 @@ Status migrate_tenant(Cluster& cluster, TenantId id, uint64_t to) {
   if (done) say("tenant {} is on pageserver {}", to_string(id), to);
   const TenantConfig* after = cluster.config.find_tenant(id);
   if (done || after == nullptr || after->moving_to != to) return done;
-  return fail(done.error().code, fmt::format("{}; the move is unfinished: 'helium tenant migrate {} --to {}' goes on, another --to "
-                                             "takes its place", done.error().message, to_string(id), to));
+  Error error = std::move(done).error();
+  error.hint += fmt::format("{}The migration is unfinished. Run 'helium tenant migrate {} --to {}' to continue it, or pass "
+                            "another --to to replace it.", error.hint.empty() ? "" : " ", to_string(id), to);
+  return fail(std::move(error));
 }
 
 Status finish_migrations(Cluster& cluster) {
@@ -184,7 +187,7 @@ Status finish_migrations(Cluster& cluster) {
   for (size_t i = 0; i < cluster.config.tenants.size(); ++i) {
     const TenantConfig& tenant = cluster.config.tenants[i];
     if (!tenant.moving_to) continue;
-    say("Finishing the move of tenant {}, which was interrupted ...", to_string(tenant.id));
+    say("Finishing the interrupted migration of tenant {} ...", to_string(tenant.id));
     keep_first(first, migrate_tenant(cluster, tenant.id, *tenant.moving_to));
   }
   return first;

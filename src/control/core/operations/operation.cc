@@ -68,8 +68,9 @@ Status check_no_conflict(const Operation& wanted, const std::vector<Operation>& 
   };
   for (const Operation& other : open) {
     if (other.tenant != wanted.tenant || (!excludes(wanted, other) && !excludes(other, wanted))) continue;
-    return fail(kLocked, fmt::format("operation {} ({}) is not finished{}: try again when it is", other.id, other.action,
-                                     other.error.message.empty() ? "" : " (" + public_text(other.error) + ")"));
+    const std::string last_error = other.error.message.empty() ? "" : "; its last error: " + public_message(other.error);
+    return fail(kLocked, fmt::format("conflicting operation {} ({}) is not finished{}", other.id, other.action, last_error),
+                "Try again when it has finished.");
   }
   return {};
 }
@@ -85,7 +86,7 @@ void conclude_step(ClusterConfig& config, Operation& operation, const Result<Lsn
   if (!outcome || operation.error.code != kUncleanStop) operation.error = outcome ? Error() : outcome.error();
   if (!tenant || (step.timeline.is_valid() && !timeline) || (step.other.is_valid() && !tenant->find_timeline(step.other))) {
     operation.has_failed = true;  // For example, 'helium start' drops a creation that storage rejects.
-    if (outcome) operation.error = {ErrorCode::kNotFound, "its branch is gone"};
+    if (outcome) operation.error = {ErrorCode::kNotFound, "the operation's branch or project no longer exists"};
     return;
   }
   const bool creates = step.kind == StepKind::kCreateTimeline;

@@ -18,7 +18,7 @@ void to_json(nlohmann::json& out, const Step& step) {
 void from_json(const nlohmann::json& in, Step& step) {
   const auto name = in.at("kind").get<std::string>();
   for (step.kind = {}; step_name(step.kind) != name; step.kind = StepKind(static_cast<int>(step.kind) + 1)) {
-    if (step.kind == StepKind::kChangeCatalog) throw std::runtime_error("a step of an unknown kind: update helium");
+    if (step.kind == StepKind::kChangeCatalog) throw std::runtime_error("unknown step kind, probably written by a newer release of Helium");
   }
   if (in.contains("timeline")) step.timeline = parse_timeline_id(in.value("timeline", "")).value();
   if (in.contains("other")) step.other = parse_timeline_id(in.value("other", "")).value();
@@ -81,7 +81,8 @@ Result<std::vector<Operation>> open_operations(const Cluster& cluster, const Ten
 Status check_not_busy(const Cluster& cluster, const TenantId& tenant, const TimelineConfig* timeline) {
   HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant));
   Status free = check_no_conflict({.tenant = tenant, .holds = {timeline ? timeline->branch.id : to_string(tenant)}}, open);
-  if (!free) free.error().detail = "helium_control does it, which 'helium start' starts";
+  // Only commands call this function, so the hint is for the operator.
+  if (!free) free.error().hint = "Try again when it has finished. If helium_control is not running, run 'helium start'.";
   return free;
 }
 
