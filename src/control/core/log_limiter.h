@@ -38,9 +38,9 @@ class LogLimiter {
  private:
   const uint64_t lines_per_minute_;
   Mutex mutex_;
-  Clock::time_point minute_start_{};
-  std::map<std::string, uint64_t> lines_;
-  uint64_t left_out_ = 0;
+  Clock::time_point minute_start_ GUARDED_BY(mutex_){};
+  std::map<std::string, uint64_t> lines_ GUARDED_BY(mutex_);  // The lines of each source since minute_start_.
+  uint64_t left_out_ GUARDED_BY(mutex_) = 0;
 };
 
 }  // namespace helium::control

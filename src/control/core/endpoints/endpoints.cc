@@ -68,7 +68,7 @@ std::vector<std::string> endpoint_names(const Cluster& cluster) {
 std::vector<Endpoint> read_registrations(const Cluster& cluster, const std::function<bool(const Endpoint&)>& wanted) {
   using Stamp = std::tuple<ino_t, time_t, long>;
   static Mutex mutex;
-  static std::map<std::string, std::pair<Stamp, Result<Endpoint>>> known;
+  static std::map<std::string, std::pair<Stamp, Result<Endpoint>>> known GUARDED_BY(mutex);
   const MutexLock lock(mutex);
   auto before = std::exchange(known, {});
   std::vector<Endpoint> found;

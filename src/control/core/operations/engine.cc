@@ -112,7 +112,7 @@ Status Engine::take_step(Operation& operation) {
   Conclusion mine{operation, perform_step(*cluster, operation)};
   MutexLock lock(mutex_);
   unstored_.push_back(&mine);
-  commit_ended_.wait(lock, [&] { return mine.stored || !is_storing_; });
+  commit_ended_.wait(lock, [&]() REQUIRES(mutex_) { return mine.stored || !is_storing_; });
   const bool leads = !mine.stored;
   is_storing_ |= leads;
   lock.unlock();

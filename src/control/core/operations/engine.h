@@ -56,19 +56,20 @@ class Engine {
   struct Conclusion {
     Operation operation;
     Result<Lsn> outcome;
-    std::optional<Status> stored = {};
+    std::optional<Status> stored = {};  // The result of the commit. Set while holding Engine::mutex_.
   };
   Status take_step(Operation& operation);
   void store_conclusions(Cluster& cluster);
 
   Mutex mutex_;
   CondVar commit_ended_;
-  std::vector<Conclusion*> unstored_;
-  bool is_storing_ = false;
-  std::vector<std::unique_ptr<Cluster>> idle_clusters_;
-  std::map<std::string, Job> jobs_;
-  std::multimap<std::chrono::steady_clock::time_point, Operation> paused_;
-  Counts counts_;
+  std::vector<Conclusion*> unstored_ GUARDED_BY(mutex_);
+  bool is_storing_ GUARDED_BY(mutex_) = false;  // True while one thread commits the outcomes of all waiting threads.
+  std::vector<std::unique_ptr<Cluster>> idle_clusters_ GUARDED_BY(mutex_);
+  std::map<std::string, Job> jobs_ GUARDED_BY(mutex_);  // The open operations, by id.
+  // The operations that wait for a retry, by the end of their backoff.
+  std::multimap<std::chrono::steady_clock::time_point, Operation> paused_ GUARDED_BY(mutex_);
+  Counts counts_ GUARDED_BY(mutex_);
   std::atomic<unsigned> early_starts_ = 0;
   ThreadPool workers_{64};
 };

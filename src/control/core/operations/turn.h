@@ -14,7 +14,7 @@ class Turn {
  public:
   Turn(std::string name, Timeout patience) : name_(std::move(name)) {
     MutexLock lock(mutex_);
-    is_ours_ = ended_.wait_for(lock, patience, [this] { return taken_.insert(name_).second; });
+    is_ours_ = ended_.wait_for(lock, patience, [this]() REQUIRES(mutex_) { return taken_.insert(name_).second; });
   }
   Turn(const Turn&) = delete;
   ~Turn() {
@@ -27,7 +27,7 @@ class Turn {
  private:
   static inline Mutex mutex_;
   static inline CondVar ended_;
-  static inline std::set<std::string> taken_;
+  static inline std::set<std::string> taken_ GUARDED_BY(mutex_);
   const std::string name_;
   bool is_ours_;
 };
