@@ -2,7 +2,6 @@
 #include "control/api/handlers/schedules.h"
 
 #include "common/base/log.h"
-#include "control/core/schedule.h"
 #include "control/api/views.h"
 
 namespace helium::control {
@@ -48,14 +47,6 @@ json get_schedule(Call& call) {
   return {{"schedule", views}};
 }
 
-ScheduleItem read_schedule_item(const Input& wanted) {
-  wanted.has_only({"frequency", "hour", "day", "month", "retention_seconds"});
-  const std::string frequency = wanted["frequency"].required().one_of({"hourly", "daily", "weekly", "monthly", "yearly"});
-  return {frequency, static_cast<int>(wanted["hour"].integer(0, 23, 0)),
-          static_cast<int>(wanted["day"].integer(1, frequency == "weekly" ? 7 : 31, 1)),
-          static_cast<int>(wanted["month"].integer(1, 12, 1)), wanted["retention_seconds"].integer(3600, INT32_MAX, 0)};
-}
-
 void put_schedule(Call& call) {
   call.submit([&](Operation& operation, Instant now) {
     operation.shares = {operation.branch_id = call.branch().branch.id};
@@ -95,6 +86,14 @@ void take_if_due(Call& call) {
 }
 
 }  // namespace
+
+ScheduleItem read_schedule_item(const Input& wanted) {
+  wanted.has_only({"frequency", "hour", "day", "month", "retention_seconds"});
+  const std::string frequency = wanted["frequency"].required().one_of({"hourly", "daily", "weekly", "monthly", "yearly"});
+  return {frequency, static_cast<int>(wanted["hour"].integer(0, 23, 0)),
+          static_cast<int>(wanted["day"].integer(1, frequency == "weekly" ? 7 : 31, 1)),
+          static_cast<int>(wanted["month"].integer(1, 12, 1)), wanted["retention_seconds"].integer(3600, INT32_MAX, 0)};
+}
 
 Status Scheduler::tick() {
   HELIUM_ASSIGN(const std::shared_ptr<Cluster> cluster, engine_.borrow_cluster());

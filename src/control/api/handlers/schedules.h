@@ -5,8 +5,12 @@
 #include <set>
 
 #include "control/api/call.h"
+#include "control/core/schedule.h"
 
 namespace helium::control_api {
+
+// Reads one entry of a request's `schedule` array. Throws if it is invalid.
+ScheduleItem read_schedule_item(const Input& wanted);
 
 class Scheduler {
  public:
