@@ -1,6 +1,6 @@
 // Call represents one authenticated API request. Route describes an entry in the table of supported requests.
 //
-// A route that changes state has two functions. `order` submits an operation. `answer` builds the response from the
+// A route that changes state has two functions. `submit` submits an operation. `respond` builds the response from the
 // current state, and is the only part that runs when a request is repeated with its Idempotency-Key. Responses are
 // never stored, because they can contain passwords.
 #pragma once
@@ -24,7 +24,7 @@ struct RequestFacts {
 
 struct Call {
   Engine& engine;
-  Cluster& cluster;  // Reloaded by submit() and before `answer`, which invalidates references into it.
+  Cluster& cluster;  // Reloaded by submit() and before `respond`, which invalidates references into it.
   ApiKey key;
   std::map<std::string, std::string> path;  // Path parameters. ":branch" in a route is path["branch"].
   Input query, body;
@@ -50,7 +50,7 @@ struct Call {
   Endpoint primary_of(const TimelineConfig& timeline);
   bool may_see(const TenantConfig& tenant) const { return key.project.empty() || key.project == to_string(tenant.id); }
 
-  // Submits an operation. `order` fills it in under the cluster lock.
+  // Submits an operation. `plan` fills it in under the cluster lock.
   void submit(const std::function<void(Operation&, Instant now)>& order);
 };
 
@@ -93,15 +93,16 @@ Source choose_source(Call& call, const TimelineConfig& ancestor, const Input& ls
 TimelineConfig& admit_timeline(Call& call, const Source& source, std::optional<TimelineId> replaced = std::nullopt);
 // Plans a snapshot of the branch that the path names. Call it within submit().
 TimelineConfig& order_snapshot(Call& call, Operation& operation, const Source& source);
-// Plans a new endpoint. Options missing from `wanted` use the project's defaults. Call it within submit().
+// Plans a new endpoint. Options missing from `input` use the project's defaults. Call it within submit().
 void order_endpoint(Call& call, Operation& operation, const TimelineConfig& timeline, const Input& wanted);
 // Returns true for the PostgreSQL settings that the API accepts and shows. They name no file, library or command, and
 // hold no secret.
 bool is_api_setting(std::string_view name);
 // Throws if PostgreSQL would reject the endpoint's settings, or if they need too much shared memory.
 void try_settings(const Call& call, Endpoint endpoint);
-// Applies the options that are present in `wanted` and `pg_settings` to `endpoint`.
+// Applies the options that are present in `input` and `pg_settings` to `endpoint`.
 void read_endpoint_options(const Input& wanted, const Input& pg_settings, Endpoint& endpoint);
+// These functions return the name, or the default if it is absent. They throw if it is malformed or reserved.
 std::string read_role_name(const Input& name, const std::string& otherwise = "");
 std::string read_database_name(const Input& name, const std::string& otherwise = "");
 // Returns the full description of the branch that the operation created, and starts its endpoints in the background.

@@ -35,7 +35,7 @@ class Input {
   Input operator[](const std::string& field) const;
   explicit operator bool() const { return value_ != nullptr && !value_->is_null(); }
   bool is_null() const { return value_ != nullptr && value_->is_null(); }  // True only for an explicit null.
-  Input required() const;
+  Input required() const;  // Returns this field, and rejects the request if it is absent.
 
   std::string text(const std::string& otherwise = "") const;
   // These functions also accept the value as a string, as in a query parameter.
@@ -62,6 +62,7 @@ class Input {
 
 // Parses a JSON object of limited depth. Empty text gives an empty object.
 json parse_body(std::string_view text);
+// Formats a time in UTC with milliseconds: "2026-11-22T06:00:00.000Z".
 std::string rfc3339(UnixMillis time);
 
 }  // namespace helium::control_api

@@ -31,6 +31,7 @@ std::vector<Endpoint> ordered_endpoints(const Call& call);
 
 // Returns the role's password and logs that it was revealed. Returns kNotKept if it is not stored.
 Result<std::string> password_of(Call& call, const std::string& name, const Role& role);
+// Returns the connection string for the proxy, and its parts. An empty password is omitted from the string.
 json connection_view(const Call& call, const Endpoint& endpoint, const std::string& role, const std::string& password,
                      const std::string& database, bool pooled = false);
 

@@ -23,7 +23,9 @@ Result<std::string> create_api_key(const cluster::Cluster& cluster, ApiKey& key)
 // Looks up a key by its secret, and records its use at most once a minute. Returns kNotFound if the secret matches no
 // key. An expired key is returned, and the caller must reject it.
 Result<ApiKey> authenticate(const cluster::Cluster& cluster, std::string_view text, const std::string& address);
+// Returns all keys that are not revoked, including expired ones.
 Result<std::vector<ApiKey>> list_api_keys(const cluster::Cluster& cluster);
+// Revokes the key with this decimal id and returns it. Errors: kNoSuchObject.
 Result<ApiKey> revoke_api_key(const cluster::Cluster& cluster, const std::string& id);
 
 // Writes the audit line for a key that was "created" or "revoked". `by` names the key or the user who did it.

@@ -12,6 +12,7 @@ class Housekeeper {
   // `on_usage` is called for each running endpoint with the seconds since the last tick.
   using OnUsage = std::function<void(const Endpoint&, double seconds)>;
   Housekeeper(Engine& engine, OnUsage on_usage) : engine_(engine), on_usage_(std::move(on_usage)) {}
+  // Runs the tasks that are due. After an error, a later call retries the remaining work.
   Status tick();
 
  private:

@@ -65,7 +65,7 @@ void append_sentence(std::string& text, std::string_view sentence) {
 
 // Returns true if the text contains something with the shape of a path, a URL, an address, a command, a command-line
 // option or a log line. A text that is too long to search counts too.
-bool looks_internal(const std::string& text) {
+bool has_internal_details(const std::string& text) {
   constexpr size_t kLengthMax = 2000;
   static const std::regex kInternal(
       R"re((^|[ '"(=])(\.{0,2}/|--[a-z])|\.helium|://|\d\.\d+\.\d+\.\d+|[a-z\]]:\d{4}|'helium |\{")re");
@@ -101,7 +101,7 @@ std::string public_text(const Error& error, std::string_view request_id) {
 
 Error with_public_code(ErrorCode code, Error error) {
   error.code = code;
-  if (!looks_internal(error.hint)) return error;
+  if (!has_internal_details(error.hint)) return error;
   if (error.detail.empty()) error.detail = error.hint;
   else append_sentence(error.detail, error.hint);
   error.hint.clear();
@@ -109,7 +109,7 @@ Error with_public_code(ErrorCode code, Error error) {
 }
 
 Error made_public(Error error) {
-  if (looks_internal(error.message)) return error;
+  if (has_internal_details(error.message)) return error;
   switch (error.code) {
     case ErrorCode::kInvalid:
     case ErrorCode::kLsnTooOld:

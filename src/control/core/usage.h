@@ -17,11 +17,14 @@ using UsageByBranch = std::map<std::string, Usage>;
 Usage total_of(const UsageByBranch& usage);
 
 enum class Period { kHour, kDay, kMonth };
+// Returns the start and the exclusive end of the UTC hour, day or month that contains `time`.
 std::pair<UnixMillis, UnixMillis> period_around(Period period, UnixMillis time);
 
+// Returns the project's usage in the period that contains `time`, by branch id.
 Result<UsageByBranch> load_usage(const Cluster& cluster, const TenantId& tenant, Period period, UnixMillis time);
 // Adds to the stored usage. Only one thread of one process may call it.
 Status add_usage(const Cluster& cluster, const std::map<TenantId, UsageByBranch>& more, UnixMillis time);
+// Deletes the records that ended more than 200 of their periods ago.
 Status forget_old_usage(const Cluster& cluster, UnixMillis now);
 
 // Returns kNotAllowed if the project has used up its time for this month, or if the branch is too large.

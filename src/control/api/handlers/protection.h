@@ -14,6 +14,7 @@ namespace helium::control_api {
 // from them. The default is true.
 inline constexpr const char* kCopySetting = "project_keys_copy_protected_branches";
 
+// Rejects a project key if the timeline is a protected branch or a snapshot of one.
 void require_owner_if_protected(Call& call, const TimelineConfig& timeline);
 
 // Checks the branch, endpoint or snapshot in the request's path. An object that does not exist is left to the handler.

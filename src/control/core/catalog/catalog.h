@@ -71,6 +71,7 @@ bool keeps_password(const Role& in_use, const Role& of_source);
 
 // The caller of these functions must hold the cluster lock. Their changes are committed by the next Cluster::store().
 void stage_catalog(Cluster& cluster, const TenantId& tenant, TimelineConfig& timeline, const Catalog& catalog);
+// Generates a password, sets the role's verifier and encrypted copy, and returns the password.
 Result<std::string> give_new_password(const Cluster& cluster, const TenantConfig& tenant, const std::string& name, Role& role);
 // Derives and stages the catalog of `child` from its ancestor's `catalog`. A child at an earlier point in history gets
 // the current passwords. No password of a protected branch is valid on its child. If `child` will replace the timeline

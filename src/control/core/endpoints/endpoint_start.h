@@ -8,9 +8,11 @@
 namespace helium::control {
 
 struct StartWarmth {
-  bool cold = false;
-  bool prewarm = false;
+  bool cold = false;     // Discards the cache that the last stop saved.
+  bool prewarm = false;  // Fetches the timeline's frequently used blocks in the background.
 };
+// What a start does if another primary serves the branch: fail with kBranchInUse, replace that primary, or succeed
+// without starting.
 enum class WhenServed { kRefuse, kTakeOver, kLeaveAlone };
 
 // Fails if the endpoint is disabled, or if its branch is deleted or being restored. A point-in-time endpoint counts as
@@ -21,7 +23,7 @@ Status check_may_start(const Cluster& cluster, const Endpoint& endpoint);
 bool awaits_catalog(const Cluster& cluster, const Endpoint& endpoint);
 
 // Starts the endpoint unless it is running, and waits until it accepts connections. `when_served` selects what happens
-// if another endpoint serves the branch.
+// if another endpoint serves the branch. Returns kHistoryConflict if the cluster's state was restored from an older copy.
 Status start_one_endpoint(Cluster& cluster, const std::string& name, WhenServed when_served, StartWarmth warmth = {});
 // Starts the endpoints one at a time, skipping those whose branch another endpoint serves. Continues after a failure,
 // and returns the first error.

@@ -63,7 +63,7 @@ std::vector<std::string> endpoint_names(const Cluster& cluster) {
   return names;
 }
 
-// Returns the registrations that match `wanted`, sorted by name, without applying follow_branch(). Files are cached,
+// Returns the registrations that match `filter`, sorted by name, without applying follow_branch(). Files are cached,
 // and reread only if they may have changed.
 std::vector<Endpoint> read_registrations(const Cluster& cluster, const std::function<bool(const Endpoint&)>& wanted) {
   using Stamp = std::tuple<ino_t, time_t, long>;

@@ -30,6 +30,7 @@ struct Service {
   int64_t suspend_timeout_seconds = -1;       // -1 for never, 0 for the default.
   double min_units = 1, max_units = 1;        // Compute units. They weight the reported usage and enforce no limit.
   bool is_disabled = false;
+  // Returns the idle time after which the endpoint is suspended, or 0 if it never is.
   int64_t sleeps_after_seconds() const {
     return suspend_timeout_seconds == 0 ? 300 : std::max<int64_t>(suspend_timeout_seconds, 0);
   }
@@ -53,13 +54,13 @@ struct Endpoint {
   Lsn lsn{};  // The LSN of a static endpoint, which stays on its timeline even if the branch moves to another.
 
   // The branch that the endpoint follows across timelines. Registrations from an earlier release use branch_name.
-  std::string
-      branch_id{};
+  std::string branch_id{};
   Service service{};
   bool is_for_proxy = false;  // True for a point-in-time endpoint (points_in_time.h).
   uint64_t temp_limit_bytes = 0;  // Limit for all its temporary files. 0 uses the cluster's setting.
   // Returns the id that the API and the proxy use. For an endpoint that the API created, it equals the name.
   std::string id() const { return service.created_at != 0 ? name : readable_id("ep", to_string(tenant) + name); }
+  // Points the endpoint at the branch and its current timeline.
   void put_on(const TimelineConfig& branch) {
     timeline = branch.id;
     branch_id = branch.branch.id;
@@ -89,6 +90,7 @@ Result<Endpoint> find_endpoint(const Cluster& cluster, const std::string& name);
 std::vector<Endpoint> load_endpoints(const Cluster& cluster);
 // Returns the endpoints of a timeline, or of the whole tenant if `id` has no timeline.
 std::vector<Endpoint> endpoints_on(const Cluster& cluster, const TenantTimelineId& id);
+// Looks up an endpoint by Endpoint::id(). Errors: kNotFound.
 Result<Endpoint> find_endpoint_by_id(const Cluster& cluster, const std::string& id);
 // Returns the timeline's primary with the autostart flag, or else its first primary. Returns null if it has none.
 const Endpoint* primary_among(const std::vector<Endpoint>& endpoints, const TimelineId& timeline);
@@ -125,6 +127,7 @@ Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint
 // Sends a running agent the address of its tenant's pageserver, and that of the migration target if there is one. The
 // caller must hold the cluster lock.
 Status tell_pageservers(const Cluster& cluster, const Endpoint& endpoint);
+// Sends the endpoint's suspend timeout to its agent, if one is running.
 Status tell_suspend_timeout(const Cluster& cluster, const Endpoint& endpoint);
 // Sends the branch's running standbys the addresses for their hot standby feedback. Prints failures as warnings.
 void tell_standbys_of(const Cluster& cluster, const Endpoint& primary);
@@ -143,18 +146,20 @@ struct Holder {
   // Returns false if the primary has failed or is unreachable, for example because its machine is suspended.
   bool serves() const;
 };
+// Returns the other primaries of the endpoint's branch whose agent is running.
 std::vector<Holder> other_holders(const Cluster& cluster, const Endpoint& endpoint);
 // Deletes the role lists that the branch's other primaries saved for the proxy, because this endpoint may change roles.
 void forget_roles_of_rivals(const Cluster& cluster, const Endpoint& endpoint);
-// Records that `by` took over from `holder`, for describe_state() to show once `holder` is fenced. This is best effort.
+// Records the name of the endpoint that took over from a primary, for describe_state() to show once that primary is
+// fenced. This is best effort.
 void note_taker(const Cluster& cluster, const Endpoint& holder, const std::string& by);
 
 // launch_compute() starts the agent and returns once its process exists. With `takes_over`, the agent first tests its
-// PostgreSQL before it ends another primary. It also exits if `leash` is closed before its election, which happens at
+// PostgreSQL before it ends another primary. It also exits if `cancel_pipe` is closed before its election, which happens at
 // the latest when the calling process exits.
 struct LaunchedCompute {
   pid_t pid = 0;
-  uintmax_t log_from = 0;
+  uintmax_t log_from = 0;  // The size of the agent's log before this launch.
   Fd leash;
   Fd ready_pipe;
 };

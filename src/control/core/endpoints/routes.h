@@ -20,7 +20,9 @@ void publish_operation(const Cluster& cluster, const Operation& operation);
 // Returns kLocked if clients of this endpoint must wait for an operation, because the endpoint is not registered yet or
 // its branch is about to be restored. Needs no lock.
 Status check_route_is_ready(const Cluster& cluster, const std::string& endpoint_id, const Result<Endpoint>& endpoint);
+// Removes the route of an endpoint or branch, so that the proxy rejects its new clients.
 void close_route(const Cluster& cluster, const std::string& id);
+// Rewrites all routes that have changed, and removes those whose endpoint or branch no longer exists.
 Status publish_all_routes(const Cluster& cluster);
 // Listens on the socket in the routes directory to which the proxy sends wake requests. Needs no lock.
 Result<Fd> listen_for_wakes(const Cluster& cluster);

@@ -20,6 +20,7 @@ Step put_endpoint_step(const Endpoint& endpoint);
 // the endpoints with their ports and caches, and recover_endpoints() recreates them under the same ids. Call it while
 // submitting the deletion, so that both are in one commit.
 void remember_endpoints(Cluster& cluster, const TenantTimelineId& id);
+// Adds a step to `operation` for each saved endpoint that does not exist. Call it while submitting the recovery.
 Status recover_endpoints(Cluster& cluster, const TenantTimelineId& id, Operation& operation);
 
 }  // namespace helium::control

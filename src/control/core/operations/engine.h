@@ -23,7 +23,7 @@ class Engine {
   // reads only what has changed.
   Result<std::shared_ptr<Cluster>> borrow_cluster();
 
-  // submit() calls an Order under the cluster lock to modify the loaded cluster and fill in the operation. It then
+  // submit() calls `plan` under the cluster lock to modify the loaded cluster and fill in the operation. It then
   // stores both and starts the steps. If an operation with the same id already exists, submit() returns that one
   // instead.
   using Order = std::function<Status(Operation&, Instant now)>;

@@ -53,12 +53,13 @@ struct Operation {
   bool is_open() const { return !has_failed && next_step < steps.size(); }
 };
 
-// Returns kLocked, naming the other operation, if `wanted` conflicts with an open one.
+// Returns kLocked, naming the other operation, if `operation` conflicts with an open one.
 Status check_no_conflict(const Operation& wanted, const std::vector<Operation>& open);
 
 // Applies the outcome of the next step's side effect to `config` and `operation`. The LSN in `outcome` is the start of
 // a newly created timeline.
 void conclude_step(ClusterConfig& config, Operation& operation, const Result<Lsn>& outcome, Instant now);
+// Returns how long to wait before the next attempt. It doubles with each failure, up to two seconds.
 Timeout retry_pause(const Operation& operation);
 
 }  // namespace helium::control
