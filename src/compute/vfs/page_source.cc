@@ -22,8 +22,8 @@ void collect_pages(PageSource& source, const BlockFile& file, const std::vector<
   if (blknos.empty()) return done({});
   struct Collected {
     Mutex mutex;
-    PagesByBlock pages;
-    size_t answers = 0;
+    PagesByBlock pages GUARDED_BY(mutex);
+    size_t answers GUARDED_BY(mutex) = 0;
   };
   source.get_pages(file, blknos, not_modified_since,
                    [done, all = blknos.size(), so_far = std::make_shared<Collected>()](uint32_t blkno, Result<ByteView> page) {

@@ -33,7 +33,7 @@ uint32_t BlockFetcher::ahead_max() const { return is_cramped() ? 0 : std::min(ro
 
 uint32_t BlockFetcher::room_ahead() {
   const uint32_t most = ahead_max();
-  const auto taken = [this] { return ahead_in_flight_ + static_cast<uint32_t>(unread_.size()); };
+  const auto taken = [this]() REQUIRES(mutex_) { return ahead_in_flight_ + static_cast<uint32_t>(unread_.size()); };
   if (taken() + kWindowBlocksMax > most) {
     std::erase_if(unread_, [slots = arena_.block_slots(), now = Clock::now()](const Unread& each) {
       const BlockSlots::Owner owner = slots.owner(each.slot);
@@ -116,7 +116,7 @@ void BlockFetcher::take_hints(const Arena::Named& file, std::vector<BlockRange> 
 
 void BlockFetcher::release_overdue() {
   const MutexLock lock(mutex_);
-  std::erase_if(waiters_, [this](const auto& waiting) {
+  std::erase_if(waiters_, [this](const auto& waiting) REQUIRES(mutex_) {
     const bool is_overdue = flights_.at(waiting.first)->is_overdue();
     if (is_overdue) mail_.reply(waiting.second, EAGAIN);
     return is_overdue;

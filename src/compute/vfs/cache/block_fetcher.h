@@ -64,16 +64,15 @@ class BlockFetcher {
   };
   using Replies = std::vector<std::pair<Waiter, int>>;
 
-  // These methods require mutex_.
-  bool is_cramped() const;
-  uint32_t ahead_max() const;
-  uint32_t room_ahead();
-  uint32_t window_max();
-  ReadStreams& streams_of(const Arena::Named& file);
+  bool is_cramped() const REQUIRES(mutex_);
+  uint32_t ahead_max() const REQUIRES(mutex_);
+  uint32_t room_ahead() REQUIRES(mutex_);
+  uint32_t window_max() REQUIRES(mutex_);
+  ReadStreams& streams_of(const Arena::Named& file) REQUIRES(mutex_);
   // Adds a block to `flights`. Returns false if the block need not be fetched or has no cell.
-  bool board(Flights& flights, const Arena::Named& file, uint32_t blkno, Priority priority);
-  void board_window(Flights& flights, const Arena::Named& file, BlockRange window);
-  void settle(const Flight& flight, const Fill& fill, Replies& replies);
+  bool board(Flights& flights, const Arena::Named& file, uint32_t blkno, Priority priority) REQUIRES(mutex_);
+  void board_window(Flights& flights, const Arena::Named& file, BlockRange window) REQUIRES(mutex_);
+  void settle(const Flight& flight, const Fill& fill, Replies& replies) REQUIRES(mutex_);
 
   void send(const Flights& flights);
   std::vector<Fill> fills_of(const Flight& flight, std::span<const FetchedPage> pages);
@@ -86,14 +85,19 @@ class BlockFetcher {
   PageSource* source_ = nullptr;
   std::atomic<size_t> owed_ = 0;  // Requested blocks that the source has not returned yet.
 
-  mutable Mutex mutex_;                            // Guards the members below.
-  std::unordered_map<BlockId, const Flight*> flights_;  // The latest request for each block.
-  std::unordered_multimap<BlockId, Waiter> waiters_;    // Processes that wait for blocks in flights_.
-  std::unordered_map<uint32_t, ReadStreams> streams_;   // Keyed by entry index.
-  uint32_t ahead_in_flight_ = 0;
-  std::vector<Unread> unread_;  // Prefetched blocks. Some may have been read since.
-  Clock::time_point cramped_until_;
-  uint64_t wanted_ = 0, ahead_ = 0, filled_ = 0, void_ = 0, errors_ = 0;
+  mutable Mutex mutex_;
+  std::unordered_map<BlockId, const Flight*> flights_ GUARDED_BY(mutex_);  // The latest request for each block.
+  std::unordered_multimap<BlockId, Waiter> waiters_ GUARDED_BY(mutex_);  // Processes that wait for blocks in flights_.
+  std::unordered_map<uint32_t, ReadStreams> streams_ GUARDED_BY(mutex_);  // Keyed by entry index.
+  uint32_t ahead_in_flight_ GUARDED_BY(mutex_) = 0;
+  std::vector<Unread> unread_ GUARDED_BY(mutex_);  // Prefetched blocks. Some may have been read since.
+  Clock::time_point cramped_until_ GUARDED_BY(mutex_);
+  // Counters of blocks, for CacheMetrics.
+  uint64_t wanted_ GUARDED_BY(mutex_) = 0;
+  uint64_t ahead_ GUARDED_BY(mutex_) = 0;
+  uint64_t filled_ GUARDED_BY(mutex_) = 0;
+  uint64_t void_ GUARDED_BY(mutex_) = 0;
+  uint64_t errors_ GUARDED_BY(mutex_) = 0;
 };
 
 }  // namespace helium::vfs

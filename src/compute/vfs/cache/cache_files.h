@@ -72,7 +72,7 @@ class CacheFiles {
   void fill_all(std::span<Fill> fills);
 
  private:
-  void forget_relation(EntryRef relation);  // Requires known_mutex_.
+  void forget_relation(EntryRef relation) REQUIRES(known_mutex_);
   Status make_name(const EntryKey& key);
   std::optional<uint32_t> take_slot(Need need, BlockSlots::Owner owner, Heat heat);
   bool claim(const FillTicket& ticket);  // Returns false if the block has changed since the ticket was taken.

@@ -62,10 +62,10 @@ class Mailboxes {
 
   const Arena arena_;
 
-  mutable Mutex mutex_;  // Guards the members below.
-  std::vector<Wait> waits_;   // The latest wait of each process slot.
-  uint64_t requests_ = 0;
-  LatencyHistogram fetches_;
+  mutable Mutex mutex_;
+  std::vector<Wait> waits_ GUARDED_BY(mutex_);  // The latest wait of each process slot.
+  uint64_t requests_ GUARDED_BY(mutex_) = 0;
+  LatencyHistogram fetches_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::vfs

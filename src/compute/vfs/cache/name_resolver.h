@@ -72,9 +72,9 @@ class NameResolver {
     size_t next_at = 8;
     Listing listing;
   };
-  Mutex mutex_;  // Guards the members below.
-  std::map<EntryRef, std::vector<Waiter>> waiters_;
-  std::unordered_map<uint64_t, Learnt> learnt_;  // Keyed by spcnode << 32 | dbnode.
+  Mutex mutex_;
+  std::map<EntryRef, std::vector<Waiter>> waiters_ GUARDED_BY(mutex_);
+  std::unordered_map<uint64_t, Learnt> learnt_ GUARDED_BY(mutex_);  // Keyed by spcnode << 32 | dbnode.
 };
 
 }  // namespace helium::vfs

@@ -39,7 +39,7 @@ class Outbox {
 
   ArenaHeader& header_;
   const int cache_dir_fd_;
-  Mutex mutex_;
+  Mutex mutex_;  // Serializes the tasks, because the arena has fields for only one.
 };
 
 }  // namespace helium::vfs

@@ -56,7 +56,7 @@ class RequestServer {
   std::atomic<uint64_t> turns_ = 0;
 
   Mutex mutex_;
-  std::deque<NameResolver::Job> jobs_;  // Guarded by mutex_. It has at most one job for each pending lookup.
+  std::deque<NameResolver::Job> jobs_ GUARDED_BY(mutex_);  // It has at most one job for each pending lookup.
 };
 
 }  // namespace helium::vfs

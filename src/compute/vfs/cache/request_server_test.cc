@@ -96,7 +96,10 @@ class ColdReads : public Preload {
   }
   void release() {
     stall({});
-    for (const auto& answer : std::exchange(held_, {})) answer();
+    MutexLock lock(mutex_);
+    const std::vector<DirectorySource::Answer> responses = std::exchange(held_, {});
+    lock.unlock();
+    for (const auto& respond : responses) respond();
   }
   static bool soon(const std::function<bool()>& condition) {
     for (int i = 0; i < 30'000; ++i, usleep(1000))
@@ -109,8 +112,8 @@ class ColdReads : public Preload {
 
  private:
   Mutex mutex_;
-  std::set<Question> stalled_;
-  std::vector<DirectorySource::Answer> held_;
+  std::set<Question> stalled_ GUARDED_BY(mutex_);
+  std::vector<DirectorySource::Answer> held_ GUARDED_BY(mutex_);
 };
 
 TEST_F(ColdReads, TheNextWindowComesBeforeAnybodyMissesIt) {

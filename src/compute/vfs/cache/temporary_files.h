@@ -40,8 +40,8 @@ class TemporaryFiles {
   DiskRoom& room_;
   const uint64_t limit_bytes_;
   const std::vector<std::filesystem::path> directories_;
-  Mutex mutex_;
-  std::chrono::steady_clock::time_point next_log_{};  // Guarded by mutex_.
+  Mutex mutex_;  // Serializes grant().
+  std::chrono::steady_clock::time_point next_log_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::vfs

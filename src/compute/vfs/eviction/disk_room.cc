@@ -163,7 +163,7 @@ Room DiskRoom::make_slot(Need need) {
 
 Room DiskRoom::make_room_to_grow(uint64_t bytes) {
   const MutexLock lock(mutex_);
-  const auto lacks = [&] {
+  const auto lacks = [&]() REQUIRES(mutex_) {
     // An incomplete reserve means that no space is left, even if a disk with quotas reports some.
     const uint64_t missing_now = missing();
     return beyond(missing_now + bytes, missing_now == 0 ? free_bytes() : 0);

@@ -115,18 +115,17 @@ class DiskRoom {
   uint64_t waits() const { return waits_.load(); }  // How often kSoon was returned.
 
  private:
-  // All private methods require mutex_.
   uint64_t free_bytes() const;
   uint64_t free_for_blocks() const;
-  uint64_t missing();  // Refills the WAL reserve from free space, and returns the bytes that it still lacks.
-  void settle();       // Clears the disk_full flag if the WAL reserve is complete and enough space is free.
-  Room note_full();
+  uint64_t missing() REQUIRES(mutex_);  // Refills the WAL reserve from free space, and returns the bytes that it still lacks.
+  void settle() REQUIRES(mutex_);  // Clears the disk_full flag if the WAL reserve is complete and enough space is free.
+  Room note_full() REQUIRES(mutex_);
   Room note_wait();
   uint64_t needed() const;  // The size that the cache needs, in slots.
   uint32_t lacking_slots() const;
-  void grow();
-  void refill();
-  uint32_t yield(uint64_t slots, Evictor::Take take);
+  void grow() REQUIRES(mutex_);
+  void refill() REQUIRES(mutex_);
+  uint32_t yield(uint64_t slots, Evictor::Take take) REQUIRES(mutex_);
 
   const Arena arena_;
   const BlockSlots slots_;
@@ -140,8 +139,8 @@ class DiskRoom {
   uint64_t spared_bytes_ = 0;  // See spared_for_others().
   std::atomic<int64_t> horizon_deadline_ = INT64_MAX;
   std::atomic<uint64_t> waits_ = 0;
-  Mutex mutex_;
-  bool was_full_ = false;  // Whether the log last reported the disk as full. Guarded by mutex_.
+  Mutex mutex_;  // Serializes the growing and shrinking of the blocks file, and the refilling of the WAL reserve.
+  bool was_full_ GUARDED_BY(mutex_) = false;  // Whether the log last reported the disk as full.
 };
 
 }  // namespace helium::vfs

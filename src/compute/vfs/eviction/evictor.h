@@ -74,14 +74,13 @@ class Evictor {
  private:
   using Clock = std::chrono::steady_clock;
 
-  // All private methods require mutex_.
-  Verdict verdict_on(const Resident& block);
-  Verdict try_to_evict(const Resident& block);  // Returns kNow if the block was evicted.
-  void finish_eviction(const Resident& block, BlockWord evicting, uint32_t residue);
-  std::optional<uint32_t> keep_residue(const Resident& block);
-  bool visit(uint32_t slot, Take take);  // Returns true if it freed the slot.
-  bool end_turn();                       // Returns false if another sweep would find nothing new.
-  void tally(Census& census, Verdict verdict, uint8_t heat);
+  Verdict verdict_on(const Resident& block) REQUIRES(mutex_);
+  Verdict try_to_evict(const Resident& block) REQUIRES(mutex_);  // Returns kNow if the block was evicted.
+  void finish_eviction(const Resident& block, BlockWord evicting, uint32_t residue) REQUIRES(mutex_);
+  std::optional<uint32_t> keep_residue(const Resident& block) REQUIRES(mutex_);
+  bool visit(uint32_t slot, Take take) REQUIRES(mutex_);  // Returns true if it freed the slot.
+  bool end_turn() REQUIRES(mutex_);  // Returns false if another sweep would find nothing new.
+  void tally(Census& census, Verdict verdict, uint8_t heat) REQUIRES(mutex_);
 
   const Arena arena_;
   const BlocksFile& file_;
@@ -91,16 +90,18 @@ class Evictor {
   std::atomic<bool> wants_horizon_ = false, has_carrier_ = false;
   std::atomic<uint64_t> chunks_folded_ = 0, folded_at_evicted_ = 0;
 
-  mutable Mutex mutex_;  // Guards the members below.
-  Horizon horizon_;
+  mutable Mutex mutex_;
+  Horizon horizon_ GUARDED_BY(mutex_);
   enum class Doubt : uint8_t { kUnasked, kDenied, kDeniedEarlier, kAskAgain };
-  std::map<EntryRef, Doubt> doubts_;
-  uint32_t hand_ = 0;
-  Census census_, counting_;
-  bool has_changed_ = false;  // The current sweep has changed something.
-  bool cools_ = false;        // The current sweep lowers the heat of hot blocks.
-  bool ages_ = false;         // The current sweep makes unread blocks cold.
-  Clock::time_point aged_at_ = Clock::now(), rests_until_;
+  std::map<EntryRef, Doubt> doubts_ GUARDED_BY(mutex_);
+  uint32_t hand_ GUARDED_BY(mutex_) = 0;
+  Census census_ GUARDED_BY(mutex_);  // The counts of the last full sweep.
+  Census counting_ GUARDED_BY(mutex_);  // The counts of the sweep in progress.
+  bool has_changed_ GUARDED_BY(mutex_) = false;  // The current sweep has changed something.
+  bool cools_ GUARDED_BY(mutex_) = false;  // The current sweep lowers the heat of hot blocks.
+  bool ages_ GUARDED_BY(mutex_) = false;  // The current sweep makes unread blocks cold.
+  Clock::time_point aged_at_ GUARDED_BY(mutex_) = Clock::now();  // When a sweep last made unread blocks cold.
+  Clock::time_point rests_until_ GUARDED_BY(mutex_);  // No sweep for cold blocks starts before this time.
 };
 
 }  // namespace helium::vfs

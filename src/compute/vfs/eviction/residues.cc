@@ -35,7 +35,7 @@ std::optional<pg::PageResidue> Residues::find(uint32_t number) const {
 
 void Residues::drop_settled(const Horizon& horizon) {
   const MutexLock lock(mutex_);
-  std::erase_if(uses_, [&](const auto& use) {
+  std::erase_if(uses_, [&](const auto& use) REQUIRES(mutex_) {
     if (!horizon.is_settled(use.second.last_stamp)) return false;
     by_number_.erase(use.second.number);
     bytes_ -= memory_of(use.first);

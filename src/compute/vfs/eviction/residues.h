@@ -37,11 +37,11 @@ class Residues {
     uint32_t last_stamp;
   };
   const uint64_t bytes_max_;
-  mutable Mutex mutex_;  // Guards the members below.
-  std::map<pg::PageResidue, Use> uses_;
-  std::unordered_map<uint32_t, const pg::PageResidue*> by_number_;
-  uint32_t last_number_ = 0;
-  uint64_t bytes_ = 0;
+  mutable Mutex mutex_;
+  std::map<pg::PageResidue, Use> uses_ GUARDED_BY(mutex_);
+  std::unordered_map<uint32_t, const pg::PageResidue*> by_number_ GUARDED_BY(mutex_);
+  uint32_t last_number_ GUARDED_BY(mutex_) = 0;
+  uint64_t bytes_ GUARDED_BY(mutex_) = 0;
 };
 
 }  // namespace helium::vfs

@@ -41,19 +41,19 @@ class Gate {
     MutexLock lock(mutex_);
     ++waiting_;
     changed_.notify_all();
-    changed_.wait(lock, [&] { return open_; });
+    changed_.wait(lock, [&]() REQUIRES(mutex_) { return open_; });
     --waiting_;
   }
   void wait_for_somebody() {
     MutexLock lock(mutex_);
-    changed_.wait(lock, [&] { return waiting_ > 0; });
+    changed_.wait(lock, [&]() REQUIRES(mutex_) { return waiting_ > 0; });
   }
 
  private:
   Mutex mutex_;
   CondVar changed_;
-  bool open_ = true;
-  int waiting_ = 0;
+  bool open_ GUARDED_BY(mutex_) = true;
+  int waiting_ GUARDED_BY(mutex_) = 0;
 };
 
 // A child process that runs the test program with the library loaded.

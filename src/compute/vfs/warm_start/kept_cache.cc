@@ -68,7 +68,7 @@ void KeptCache::adopt(KeptFolder folder) {
 Result<KeptRelation> KeptCache::relation(uint32_t index) const {
   if (index == hand_ && under_hand_) return *under_hand_;
   HELIUM_ASSIGN(KeptRelation kept, folder_.manifest().relation(index));
-  std::erase_if(kept.runs, [this](const KeptRun& run) { return run.slot >= folder_.end() || run.count == 0; });
+  std::erase_if(kept.runs, [end = folder_.end()](const KeptRun& run) { return run.slot >= end || run.count == 0; });
   for (KeptRun& run : kept.runs) run.count = std::min(run.count, folder_.end() - run.slot);
   return kept;
 }

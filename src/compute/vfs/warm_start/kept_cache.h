@@ -62,16 +62,16 @@ class KeptCache {
   Result<std::vector<KeptRelation>> rest() const;
 
  private:
-  Result<KeptRelation> relation(uint32_t index) const;  // Requires mutex_.
-  void mark_gone(uint32_t index, const KeptRelation& kept);  // Requires mutex_.
+  Result<KeptRelation> relation(uint32_t index) const REQUIRES(mutex_);
+  void mark_gone(uint32_t index, const KeptRelation& kept) REQUIRES(mutex_);
 
   const BlockSlots slots_;
   std::atomic<uint32_t> unlogged_slots_ = 0;
-  mutable Mutex mutex_;  // Guards the members below.
-  KeptFolder folder_;
-  std::vector<bool> is_gone_;              // Indexed like the manifest's relations.
-  uint32_t hand_ = 0;  // The position of give_up(). It moves backward from the end, so catalogs are freed last.
-  std::optional<KeptRelation> under_hand_;  // The remaining blocks of the relation at hand_.
+  mutable Mutex mutex_;
+  KeptFolder folder_ GUARDED_BY(mutex_);
+  std::vector<bool> is_gone_ GUARDED_BY(mutex_);  // Indexed like the manifest's relations.
+  uint32_t hand_ GUARDED_BY(mutex_) = 0;  // The position of give_up(). It moves backward from the end, so catalogs are freed last.
+  std::optional<KeptRelation> under_hand_ GUARDED_BY(mutex_);  // The remaining blocks of the relation at hand_.
 };
 
 }  // namespace helium::vfs
