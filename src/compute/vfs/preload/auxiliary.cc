@@ -30,27 +30,17 @@ struct WalFunctions {
   uint64_t (*insert)(uint8_t, uint8_t);
   void (*flush)(uint64_t);
   const bool* am_walsender;
+  bool is_complete;
 
-  bool complete() const {
-    return begin_insert != nullptr && register_data != nullptr && set_record_flags != nullptr && insert != nullptr &&
-           flush != nullptr && am_walsender != nullptr;
+  bool load() {
+    return symbol(begin_insert, "XLogBeginInsert") &&
+           symbol(register_data, "XLogRegisterData") &&
+           symbol(set_record_flags, "XLogSetRecordFlags") &&
+           symbol(insert, "XLogInsert") &&
+           symbol(flush, "XLogFlush") &&
+           symbol(am_walsender, "am_walsender");
   }
 };
-
-const WalFunctions& wal_functions() {
-  static WalFunctions functions;
-  static bool looked = false;
-  if (!looked) {
-    symbol(functions.begin_insert, "XLogBeginInsert");
-    symbol(functions.register_data, "XLogRegisterData");
-    symbol(functions.set_record_flags, "XLogSetRecordFlags");
-    symbol(functions.insert, "XLogInsert");
-    symbol(functions.flush, "XLogFlush");
-    symbol(functions.am_walsender, "am_walsender");
-    looked = true;
-  }
-  return functions;
-}
 
 // Reads up to `size` bytes at `offset` from a file in the data directory, which is PostgreSQL's working directory.
 size_t read_start(const char* name, off_t offset, char* buffer, size_t size) {
@@ -132,7 +122,7 @@ int carry(const char* path, int fd) {
   pg::visit_auxiliary_messages(path, {static_cast<const std::byte*>(content), size},
                                [&](const pg::AuxiliaryMessage& message) { end = insert(message); });
   if (content != nullptr) munmap(content, size);
-  wal_functions().flush(end);
+  postgres_symbols<WalFunctions>().flush(end);
   const timespec times[2] = {{0, UTIME_OMIT}, pg::auxiliary_mark(file.st_size)};
   futimens(fd, times);  // If this fails, the only cost is a duplicate message.
   return 0;
@@ -150,12 +140,12 @@ bool postmaster_is_stopping() {
 // A walsender may outlive the backends and run until the shutdown checkpoint, after which no record may be inserted.
 bool may_write_wal() {
   if (!g_process.active() || g_process.arena.header().auxiliary_ready.load() == 0 || is_postmaster()) return false;
-  const WalFunctions& wal = wal_functions();
-  return wal.complete() && in_production() && !(*wal.am_walsender && postmaster_is_stopping());
+  const WalFunctions& wal = postgres_symbols<WalFunctions>();
+  return wal.is_complete && in_production() && !(*wal.am_walsender && postmaster_is_stopping());
 }
 
 uint64_t insert_logical_message(std::initializer_list<ByteView> main_data) {
-  const WalFunctions& wal = wal_functions();
+  const WalFunctions& wal = postgres_symbols<WalFunctions>();
   wal.begin_insert();
   for (const ByteView part : main_data)
     if (!part.empty()) wal.register_data(part.data(), static_cast<uint32_t>(part.size()));
@@ -163,7 +153,7 @@ uint64_t insert_logical_message(std::initializer_list<ByteView> main_data) {
   return wal.insert(kRmgrLogicalMessage, 0);
 }
 
-void flush_wal(uint64_t lsn) { wal_functions().flush(lsn); }
+void flush_wal(uint64_t lsn) { postgres_symbols<WalFunctions>().flush(lsn); }
 
 int sync_auxiliary(int fd) {
   const int saved = errno;
@@ -193,7 +183,7 @@ void note_renamed(const char* from) {
   const int size = snprintf(path, sizeof path, "%s/state", from);
   if (size <= 0 || static_cast<size_t>(size) >= sizeof path || pg::auxiliary_kind(path) != AuxiliaryKind::kSlot) return;
   const int saved = errno;
-  if (may_write_wal()) wal_functions().flush(insert({path, true, {}}));
+  if (may_write_wal()) postgres_symbols<WalFunctions>().flush(insert({path, true, {}}));
   errno = saved;
 }
 

@@ -10,12 +10,12 @@
 
 #pragma once
 
-#include <dlfcn.h>
 #include <signal.h>
 #include <sys/types.h>
 
 #include <cstdint>
 
+#include "compute/vfs/preload/postgres/symbols.h"
 #include "compute/vfs/shared/arena.h"
 
 namespace helium::vfs {
@@ -66,12 +66,6 @@ bool is_of_postgres(const void* address);
 // that is not safe now: if `caller` is in another library, whose frames must not be skipped, or if interrupts are held
 // off, as they are under a lock.
 void leave_by_interrupt(const void* caller);
-
-// Looks up a function or variable of PostgreSQL. Sets `target` to null if the program does not have it.
-template <typename T>
-void symbol(T& target, const char* name) {
-  target = reinterpret_cast<T>(dlsym(RTLD_DEFAULT, name));
-}
 
 // die() kills this process. check_fence() calls it if the fence is set. Every call into the file layer begins with
 // check_fence().

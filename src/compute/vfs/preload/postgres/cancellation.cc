@@ -27,22 +27,20 @@ struct ErrorSymbols {
   volatile uint32_t *critical_sections, *holdoffs, *cancel_holdoffs;
   void (*process_interrupts)();
   bool is_complete;
-};
 
-const ErrorSymbols& error_symbols() {
-  static const ErrorSymbols found = [] {
-    ErrorSymbols pg{};
-    const auto has = [](auto& target, const char* name) { return symbol(target, name), target != nullptr; };
-    pg.is_complete = has(pg.callbacks, "error_context_stack") && has(pg.sqlstate, "geterrcode") &&
-                     has(pg.copy_error, "CopyErrorData") && has(pg.free_error, "FreeErrorData") &&
-                     has(pg.current_context, "CurrentMemoryContext") && has(pg.top_context, "TopMemoryContext") &&
-                     has(pg.critical_sections, "CritSectionCount") && has(pg.holdoffs, "InterruptHoldoffCount") &&
-                     has(pg.cancel_holdoffs, "QueryCancelHoldoffCount") &&
-                     has(pg.process_interrupts, "ProcessInterrupts");
-    return pg;
-  }();
-  return found;
-}
+  bool load() {
+    return symbol(callbacks, "error_context_stack") &&
+           symbol(sqlstate, "geterrcode") &&
+           symbol(copy_error, "CopyErrorData") &&
+           symbol(free_error, "FreeErrorData") &&
+           symbol(current_context, "CurrentMemoryContext") &&
+           symbol(top_context, "TopMemoryContext") &&
+           symbol(critical_sections, "CritSectionCount") &&
+           symbol(holdoffs, "InterruptHoldoffCount") &&
+           symbol(cancel_holdoffs, "QueryCancelHoldoffCount") &&
+           symbol(process_interrupts, "ProcessInterrupts");
+  }
+};
 
 bool g_has_canceled_call = false;
 
@@ -58,7 +56,7 @@ int level_of_report(const ErrorSymbols& pg) {
 
 // PostgreSQL calls this for every report, just before it throws an ERROR. It allows a callback to raise another error.
 void raise_interrupt_instead(void*) {
-  const ErrorSymbols& pg = error_symbols();
+  const ErrorSymbols& pg = postgres_symbols<ErrorSymbols>();
   if (!g_has_canceled_call || *pg.critical_sections != 0 || level_of_report(pg) != kErrorLevel) return;
   g_has_canceled_call = false;
   if (pg.sqlstate() != kInternalError || !is_wanted_out()) return;
@@ -103,7 +101,7 @@ uint32_t critical_sections_of_aio() {
 }
 
 void report_failure_as_interrupt() {
-  const ErrorSymbols& pg = error_symbols();
+  const ErrorSymbols& pg = postgres_symbols<ErrorSymbols>();
   if (!pg.is_complete) return;
   g_has_canceled_call = true;
   // The callback goes to the bottom of the stack, where the callers between here and the report do not pop it.

@@ -30,23 +30,22 @@ struct Sampling {
   bool is_complete;
   uint32_t (*prepared_xid)(VirtualXid, bool* more);  // Since PostgreSQL 14.1.
   uint64_t (*replaying)(uint32_t*);                  // Since PostgreSQL 15.
-};
 
-const Sampling& sampling() {
-  static const Sampling found = [] {
-    Sampling pg{};
-    const auto has = [](auto& target, const char* name) { return symbol(target, name), target != nullptr; };
-    pg.is_complete = has(pg.running, "GetCurrentVirtualXIDs") && has(pg.free, "pfree") &&
-                     has(pg.oldest_xid, "GetOldestActiveTransactionId") && has(pg.flush, "XLogFlush") &&
-                     has(pg.in_recovery, "RecoveryInProgress") && has(pg.replayed, "GetXLogReplayRecPtr") &&
-                     has(pg.received, "GetWalRcvFlushRecPtr") && has(pg.holdoffs, "InterruptHoldoffCount") &&
-                     has(pg.critical_sections, "CritSectionCount") && has(pg.wait_event, "my_wait_event_info");
-    symbol(pg.prepared_xid, "TwoPhaseGetXidByVirtualXID");
-    symbol(pg.replaying, "GetCurrentReplayRecPtr");
-    return pg;
-  }();
-  return found;
-}
+  bool load() {
+    symbol(prepared_xid, "TwoPhaseGetXidByVirtualXID");
+    symbol(replaying, "GetCurrentReplayRecPtr");
+    return symbol(running, "GetCurrentVirtualXIDs") &&
+           symbol(free, "pfree") &&
+           symbol(oldest_xid, "GetOldestActiveTransactionId") &&
+           symbol(flush, "XLogFlush") &&
+           symbol(in_recovery, "RecoveryInProgress") &&
+           symbol(replayed, "GetXLogReplayRecPtr") &&
+           symbol(received, "GetWalRcvFlushRecPtr") &&
+           symbol(holdoffs, "InterruptHoldoffCount") &&
+           symbol(critical_sections, "CritSectionCount") &&
+           symbol(wait_event, "my_wait_event_info");
+  }
+};
 
 // Publishes a sample, unless another process has already claimed this epoch.
 template <typename Running>
@@ -121,7 +120,7 @@ void take_sample_if_asked() {
   const ProcessKind kind = process_kind();
   if (kind != ProcessKind::kWalWriter && kind != ProcessKind::kBackgroundWriter && kind != ProcessKind::kCheckpointer)
     return;
-  const Sampling& pg = sampling();
+  const Sampling& pg = postgres_symbols<Sampling>();
   if (!pg.is_complete || *pg.critical_sections != 0) return;
   std::atomic_thread_fence(std::memory_order_seq_cst);  // Pairs with the fence in stamp() in block_writes.cc.
   const uint32_t wait_event = **pg.wait_event;
@@ -135,7 +134,7 @@ void do_errands() {
   const int saved = errno;
   std::atomic<uint32_t>& known = g_process.arena.header().errand_pids[kind == ProcessKind::kWalWriter ? 0 : 1];
   if (known.load() != g_process.pid) known.store(g_process.pid);
-  if (const Sampling& pg = sampling(); pg.is_complete && *pg.holdoffs == 0) {
+  if (const Sampling& pg = postgres_symbols<Sampling>(); pg.is_complete && *pg.holdoffs == 0) {
     const uint32_t wait_event = **pg.wait_event;
     take_sample_if_asked();
     if (kind == ProcessKind::kWalWriter) {

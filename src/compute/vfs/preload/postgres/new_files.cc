@@ -31,23 +31,22 @@ struct TransactionFunctions {
   void* const* transaction_context;
   const uint64_t* last_record_end;  // End LSN of this transaction's last record.
   bool is_complete;
-};
 
-const TransactionFunctions& transaction_functions() {
-  static const TransactionFunctions found = [] {
-    TransactionFunctions pg{};
-    const auto has = [](auto& target, const char* name) { return symbol(target, name), target != nullptr; };
-    pg.is_complete = has(pg.register_callback, "RegisterXactCallback") &&
-                     has(pg.in_transaction, "IsTransactionState") && has(pg.in_parallel_mode, "IsInParallelMode") &&
-                     has(pg.current_xid, "GetCurrentTransactionIdIfAny") &&
-                     has(pg.assign_xid, "GetCurrentTransactionId") && has(pg.allocate, "MemoryContextAlloc") &&
-                     has(pg.setting, "GetConfigOption") && has(pg.begin_insert, "XLogBeginInsert") &&
-                     has(pg.register_data, "XLogRegisterData") && has(pg.insert, "XLogInsert") &&
-                     has(pg.transaction_context, "TopTransactionContext") && has(pg.last_record_end, "XactLastRecEnd");
-    return pg;
-  }();
-  return found;
-}
+  bool load() {
+    return symbol(register_callback, "RegisterXactCallback") &&
+           symbol(in_transaction, "IsTransactionState") &&
+           symbol(in_parallel_mode, "IsInParallelMode") &&
+           symbol(current_xid, "GetCurrentTransactionIdIfAny") &&
+           symbol(assign_xid, "GetCurrentTransactionId") &&
+           symbol(allocate, "MemoryContextAlloc") &&
+           symbol(setting, "GetConfigOption") &&
+           symbol(begin_insert, "XLogBeginInsert") &&
+           symbol(register_data, "XLogRegisterData") &&
+           symbol(insert, "XLogInsert") &&
+           symbol(transaction_context, "TopTransactionContext") &&
+           symbol(last_record_end, "XactLastRecEnd");
+  }
+};
 
 struct NewFile {
   MappedPath path;
@@ -102,7 +101,7 @@ void on_transaction_event(TransactionEvent event, void*) {
 // Returns whether this process is in a transaction. If so, on_transaction_event will be called at its end.
 bool watch_transaction() {
   static bool is_registered = false;
-  const TransactionFunctions& pg = transaction_functions();
+  const TransactionFunctions& pg = postgres_symbols<TransactionFunctions>();
   if (!pg.is_complete || !pg.in_transaction()) return false;
   if (!is_registered) pg.register_callback(on_transaction_event, nullptr);
   is_registered = true;
@@ -118,7 +117,7 @@ void log_database_drop(const MappedPath& directory) {
   constexpr uint8_t kRmgrDatabase = 4;
   constexpr uint8_t kDropIn14 = 0x10, kDropFrom15 = 0x20;  // XLOG_DBASE_DROP
   constexpr uint8_t kSpecialRelationUpdate = 0x01;         // XLR_SPECIAL_REL_UPDATE
-  const TransactionFunctions& pg = transaction_functions();
+  const TransactionFunctions& pg = postgres_symbols<TransactionFunctions>();
   const uint8_t drop = atoi(pg.setting("server_version_num", false, false)) < 150000 ? kDropIn14 : kDropFrom15;
   const uint32_t record[] = {directory.dbnode, 1, directory.spcnode};  // xl_dbase_drop_rec with one tablespace
   pg.begin_insert();
@@ -130,7 +129,7 @@ void log_database_drop(const MappedPath& directory) {
 
 void note_unused_file_name(const MappedPath& file, const void* caller) {
   const int saved = errno;
-  const TransactionFunctions& pg = transaction_functions();
+  const TransactionFunctions& pg = postgres_symbols<TransactionFunctions>();
   if (is_first_file_of_relation(file) && watch_transaction() && pg.current_xid() == 0 && !pg.in_parallel_mode() &&
       is_of_postgres(caller)) {
     pg.assign_xid();
@@ -142,7 +141,7 @@ void note_creating_file(const MappedPath& file) {
   if (!is_first_file_of_relation(file) || !watch_transaction()) return;
   // A copy of files follows a checkpoint, so the next nextval() on a copied sequence writes WAL anyway.
   if (g_transaction_files.directory.is_copied() && g_transaction_files.directory.contains(file)) return;
-  const TransactionFunctions& pg = transaction_functions();
+  const TransactionFunctions& pg = postgres_symbols<TransactionFunctions>();
   void* const memory = pg.allocate(*pg.transaction_context, sizeof(NewFile));
   g_transaction_files.created = new (memory) NewFile{file, g_transaction_files.created};
 }
@@ -150,7 +149,7 @@ void note_creating_file(const MappedPath& file) {
 void note_creating_database(const MappedPath& directory) {
   if (!watch_transaction()) return;
   g_transaction_files.directory = {NewDirectory::Use::kUnknown, directory.spcnode, directory.dbnode,
-                                   *transaction_functions().last_record_end};
+                                   *postgres_symbols<TransactionFunctions>().last_record_end};
 }
 
 void note_listing_database(const MappedPath& directory) {
@@ -166,11 +165,11 @@ void note_removed_database(const MappedPath& directory) {
   const NewDirectory& created = g_transaction_files.directory;
   // A successful move removes its source in a second transaction that has no id. With an id, a commit record follows
   // the drop record, so that a branch at a later time contains the drop.
-  if (created.use == NewDirectory::Use::kNone) transaction_functions().assign_xid();
+  if (created.use == NewDirectory::Use::kNone) postgres_symbols<TransactionFunctions>().assign_xid();
   // A standby that replays a drop discards the buffers of the whole database. That is safe only after the record of
   // the copy, whose replay writes them out. Without that record, storage has nothing to remove either.
   if (created.use == NewDirectory::Use::kMove && created.contains(directory) &&
-      *transaction_functions().last_record_end != created.last_record_end && may_write_wal()) {
+      *postgres_symbols<TransactionFunctions>().last_record_end != created.last_record_end && may_write_wal()) {
     log_database_drop(directory);
   }
 }

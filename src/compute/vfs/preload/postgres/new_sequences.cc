@@ -23,21 +23,20 @@ struct BufferFunctions {
   std::byte* const* pages;  // of all shared buffers; buffer 1 is the first
   volatile uint32_t* critical_sections;
   bool is_complete;
-};
 
-const BufferFunctions& buffer_functions() {
-  static const BufferFunctions found = [] {
-    BufferFunctions pg{};
-    const auto has = [](auto& target, const char* name) { return symbol(target, name), target != nullptr; };
-    pg.is_complete = has(pg.read, "ReadBufferWithoutRelcache") && has(pg.lock, "LockBuffer") &&
-                     has(pg.mark_dirty, "MarkBufferDirty") && has(pg.unlock_and_release, "UnlockReleaseBuffer") &&
-                     has(pg.begin_insert, "XLogBeginInsert") && has(pg.register_buffer, "XLogRegisterBuffer") &&
-                     has(pg.register_data, "XLogRegisterData") && has(pg.insert, "XLogInsert") &&
-                     has(pg.pages, "BufferBlocks") && has(pg.critical_sections, "CritSectionCount");
-    return pg;
-  }();
-  return found;
-}
+  bool load() {
+    return symbol(read, "ReadBufferWithoutRelcache") &&
+           symbol(lock, "LockBuffer") &&
+           symbol(mark_dirty, "MarkBufferDirty") &&
+           symbol(unlock_and_release, "UnlockReleaseBuffer") &&
+           symbol(begin_insert, "XLogBeginInsert") &&
+           symbol(register_buffer, "XLogRegisterBuffer") &&
+           symbol(register_data, "XLogRegisterData") &&
+           symbol(insert, "XLogInsert") &&
+           symbol(pages, "BufferBlocks") &&
+           symbol(critical_sections, "CritSectionCount");
+  }
+};
 
 bool is_logged_and_has_one_block(const MappedPath& file) {
   const EntryKey key = file_key(file);
@@ -50,7 +49,7 @@ bool is_logged_and_has_one_block(const MappedPath& file) {
 void log_if_sequence(const MappedPath& file) {
   constexpr int kMainFork = 0, kReadNormal = 0, kLockExclusive = 2;
   constexpr uint8_t kRmgrSequence = 15, kSequenceLog = 0x00, kWillInit = 0x06;
-  const BufferFunctions& pg = buffer_functions();
+  const BufferFunctions& pg = postgres_symbols<BufferFunctions>();
   if (!pg.is_complete || !is_logged_and_has_one_block(file)) return;
 
   const RelFileLocator locator{file.spcnode, file.dbnode, file.relnode};
