@@ -35,12 +35,12 @@ class Mapping {
     Mapping mapping;
     mapping.bytes_ = bytes;
     mapping.fd_ = Fd(memfd_create("helium-vfs", MFD_CLOEXEC));
-    if (!mapping.fd_) return fail_errno("create the shared arena", errno);
-    if (ftruncate(mapping.fd_.get(), static_cast<off_t>(bytes)) != 0) return fail_errno("size the shared arena", errno);
+    if (!mapping.fd_) return fail_errno("create the cache's shared memory", errno);
+    if (ftruncate(mapping.fd_.get(), static_cast<off_t>(bytes)) != 0) return fail_errno("resize the cache's shared memory", errno);
     mapping.base_ = mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE, mapping.fd_.get(), 0);
     if (mapping.base_ == MAP_FAILED) {
       mapping.base_ = nullptr;
-      return fail_errno("map the shared arena", errno);
+      return fail_errno("map the cache's shared memory", errno);
     }
     madvise(mapping.base_, bytes, MADV_DONTDUMP);
     Arena::format(mapping.base_, arena_bytes, block_slots, wal_segment_bytes);
@@ -93,14 +93,14 @@ class Server final : public CacheServer {
 
   Status add_slru_segment(pg::SlruSegment segment, uint32_t npages) override {
     if (npages > kSlruSegmentBlocks)
-      return fail(ErrorCode::kInvalid, fmt::format("{} has {} pages, more than a segment", pg::to_string(segment), npages));
+      return fail(ErrorCode::kInvalid, fmt::format("SLRU segment {} has {} pages, which exceeds the segment size", pg::to_string(segment), npages));
     HELIUM_TRY(files_.make_folders());
     return files_.make_file(key_of(segment, 0), npages);
   }
 
   Status add_tablespace(uint32_t oid, const std::string& location) override {
     const std::string folder = options_.pgdata_dir + "/pg_tblspc";
-    if (mkdir(folder.c_str(), 0700) != 0 && errno != EEXIST) return fail_errno("create folder " + folder, errno);
+    if (mkdir(folder.c_str(), 0700) != 0 && errno != EEXIST) return fail_errno("create directory " + folder, errno);
     return files_.make_tablespace(oid, location, fmt::format("{}/pg_tblspc/{}", options_.pgdata_dir, oid));
   }
 
@@ -148,7 +148,7 @@ class Server final : public CacheServer {
   }
 
   Status keep(const std::filesystem::path& folder, const CacheSeal& seal, Lsn unlogged_lsn) override {
-    if (is_damaged_) return fail(ErrorCode::kIo, "the kernel could not write the cache's blocks");
+    if (is_damaged_) return fail(ErrorCode::kIo, "the cache is damaged, because a write to its blocks file failed");
     release_wal_reserve(cache_dir_.get(), options_.wal_reserve_bytes);  // Frees space for the manifest.
     HELIUM_ASSIGN(auto relations, relations_to_keep(arena_, inspector_, kept_));
     return write_kept_folder(folder, seal, unlogged_lsn, std::move(relations), blocks_, cache_dir_.get(),
@@ -214,7 +214,7 @@ class Server final : public CacheServer {
   }
 
   Status add_database(uint32_t spcnode, uint32_t dbnode) {
-    if (!arena_.find_or_add(database_key(spcnode, dbnode))) return fail(ErrorCode::kNoSpace, "the shared arena is full");
+    if (!arena_.find_or_add(database_key(spcnode, dbnode))) return fail(ErrorCode::kNoSpace, "the cache's shared memory is full");
     return dbnode == 0 ? Status{} : files_.make_database_folder(spcnode, dbnode);
   }
 
@@ -256,10 +256,10 @@ class Server final : public CacheServer {
 
 Result<std::unique_ptr<CacheServer>> CacheServer::create(CacheOptions options) {
   if (options.arena_bytes < (uint64_t{1} << 20))
-    return fail(ErrorCode::kInvalid, "the shared arena needs at least 1 MB");
-  if (access(options.pgdata_dir.c_str(), X_OK) != 0) return fail_errno("use data directory " + options.pgdata_dir, errno);
+    return fail(ErrorCode::kInvalid, "the cache's shared memory must be at least 1 MB");
+  if (access(options.pgdata_dir.c_str(), X_OK) != 0) return fail_errno("access data directory " + options.pgdata_dir, errno);
   Fd cache_dir(open(options.cache_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (!cache_dir) return fail_errno("open cache folder " + options.cache_dir, errno);
+  if (!cache_dir) return fail_errno("open cache directory " + options.cache_dir, errno);
   // There is one slot for each cell that the arena can hold.
   const auto block_slots = static_cast<uint32_t>(std::min(options.arena_bytes / kUnitSize * kChunkBlocks, uint64_t{1} << 31));
   HELIUM_ASSIGN(Mapping mapping, Mapping::make(options.arena_bytes, block_slots, options.wal_segment_bytes));

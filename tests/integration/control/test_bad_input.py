@@ -147,7 +147,7 @@ def test_garbage_on_every_port_harms_nobody(cluster):
 
 def test_a_damaged_layer_file_is_told_and_confined(make_cluster):
     cluster = make_cluster(init_options=["--object-store", "none"])  # otherwise the store would supply the file
-    cluster.expect_log("cannot fetch block", "cannot ask storage", "layer compaction failed")
+    cluster.expect_log("could not fetch a block", "could not look up relations", "layer compaction failed")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT i, md5(i::text) AS x FROM generate_series(1, 20000) i")
     cluster.wait_for_ingest(endpoint.lsn())
@@ -340,7 +340,7 @@ def test_forbidden_settings_are_refused_with_a_reason(cluster):
 
 def test_a_missing_file_is_named_and_nothing_is_removed(make_cluster):
     cluster = make_cluster(init_options=["--object-store", "none"])  # otherwise the store would supply the file
-    cluster.expect_log("cannot fetch block", "cannot ask storage", "layer compaction failed")
+    cluster.expect_log("could not fetch a block", "could not look up relations", "layer compaction failed")
     cluster.expect_log("could not load timeline", "WAL stream ended")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")

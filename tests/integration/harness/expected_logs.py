@@ -14,7 +14,7 @@ STORAGE_UNAVAILABLE = [
 TAKE_OVER = [
     "promised a later term, which nobody won",
     "the last state of statistics, slots and sequences",
-    "cannot (fetch block|ask storage).*was superseded by term",
+    "could not (fetch a block|look up relations).*was superseded by term",
 ]
 
 # The disk of a safekeeper is full.

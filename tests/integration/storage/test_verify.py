@@ -117,7 +117,7 @@ def test_nothing_differs_then_a_byte_of_the_computes_file_and_a_byte_of_an_image
 
 
 def test_a_record_that_does_not_fit_concerns_its_page_alone_and_is_counted(cluster):
-    cluster.expect_log("cannot fetch block.*offset 300 beyond line pointers")
+    cluster.expect_log("could not fetch a block.*offset 300 beyond line pointers")
     endpoint = cluster.endpoint(settings={"autovacuum": "off"})
     endpoint.sql("CREATE TABLE good (x text)")
     endpoint.sql("CREATE TABLE bad (x text)")

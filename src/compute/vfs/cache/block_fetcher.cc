@@ -158,7 +158,7 @@ std::vector<Fill> BlockFetcher::fills_of(const Flight& flight, std::span<const F
     if (std::ranges::count(flight.middles, ticket->blkno) != 0) fill.marks |= kMiddleMark;
     if (!page) fill.outcome = fail(page.error());
     else if (page->size() == kBlockSize) fill.page = *page;
-    else fill.outcome = fail(ErrorCode::kCorrupt, "storage sent a page of " + std::to_string(page->size()) + " bytes");
+    else fill.outcome = fail(ErrorCode::kCorrupt, "storage returned a page with an invalid size of " + std::to_string(page->size()) + " bytes");
   }
   return fills;
 }
@@ -204,7 +204,7 @@ void BlockFetcher::settle(const Flight& flight, const Fill& fill, Replies& repli
   const auto expects_it = [&](const auto& waiting) { return is_missing && waiting.second.is_backup; };
   const bool is_unexpected = !std::all_of(first, end, expects_it);
   if (is_unexpected && has_failed && !is_ahead && fill.outcome.error().code != ErrorCode::kCanceled)
-    log::warn("cannot fetch block", {{"file", name_of(ticket.file.key)}, {"blkno", ticket.blkno}, {"error", fill.outcome.error()}});
+    log::warn("could not fetch a block from storage", {{"file", name_of(ticket.file.key)}, {"blkno", ticket.blkno}, {"error", fill.outcome.error()}});
   for (auto each = first; each != end; ++each) replies.emplace_back(each->second, expects_it(*each) ? ENOENT : error);
   waiters_.erase(first, end);
 }

@@ -30,9 +30,9 @@ Status whole_block(ssize_t moved, const char* what) {
 }  // namespace
 
 Status BlocksFile::adopt(int cache_dir_fd, uint32_t end, Holes holes) {
-  if (end > slots_.capacity()) return fail(ErrorCode::kNoSpace, "the shared arena is too small for the kept cache");
+  if (end > slots_.capacity()) return fail(ErrorCode::kNoSpace, "the cache's shared memory is too small for the saved cache");
   fd_ = Fd(openat(cache_dir_fd, kBlocksFileName, O_RDWR | O_CLOEXEC));
-  if (!fd_) return fail_errno("open the kept blocks", errno);
+  if (!fd_) return fail_errno("open the saved cache's blocks file", errno);
   holes_ = std::move(holes);
   slots_.head().end.store(size_ = end_ = end);
   for (const auto& [first, count] : holes_) size_ -= count;
@@ -40,18 +40,18 @@ Status BlocksFile::adopt(int cache_dir_fd, uint32_t end, Holes holes) {
 }
 
 Status BlocksFile::finish(uint32_t end, const Holes& holes) {
-  if (ftruncate(fd_.get(), slot_bytes(end)) != 0) return fail_errno("shorten the cache's blocks", errno);
+  if (ftruncate(fd_.get(), slot_bytes(end)) != 0) return fail_errno("truncate the cache's blocks file", errno);
   // Punching a hole may take a millisecond. A skipped hole only wastes disk space.
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(5);
   for (const auto& [first, count] : holes)
     if (std::chrono::steady_clock::now() < deadline) punch(fd_.get(), first, count);
-  return fdatasync(fd_.get()) == 0 ? Status() : fail_errno("write the cache's blocks to the disk", errno);
+  return fdatasync(fd_.get()) == 0 ? Status() : fail_errno("sync the cache's blocks file", errno);
 }
 
 Status BlocksFile::create(int cache_dir_fd) {
   if (fd_) return {};
   fd_ = Fd(openat(cache_dir_fd, kBlocksFileName, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
-  if (!fd_) return fail_errno("create the cache's blocks", errno);
+  if (!fd_) return fail_errno("create the cache's blocks file", errno);
   // Disable copy-on-write, with which overwriting a slot would need new disk space.
   if (long flags = 0; ioctl(fd_.get(), FS_IOC_GETFLAGS, &flags) == 0) {
     flags |= FS_NOCOW_FL;
@@ -108,11 +108,11 @@ uint32_t BlocksFile::shrink(uint32_t slots, uint32_t holes_max) {
 }
 
 Status BlocksFile::read(uint32_t slot, MutableByteView page) const {
-  return whole_block(pread(fd_.get(), page.data(), page.size(), slot_bytes(slot)), "read a block of the cache");
+  return whole_block(pread(fd_.get(), page.data(), page.size(), slot_bytes(slot)), "read a block from the cache");
 }
 
 Status BlocksFile::write(uint32_t slot, ByteView page) const {
-  return whole_block(pwrite(fd_.get(), page.data(), page.size(), slot_bytes(slot)), "write a block of the cache");
+  return whole_block(pwrite(fd_.get(), page.data(), page.size(), slot_bytes(slot)), "write a block to the cache");
 }
 
 Status BlocksFile::write_run(uint32_t first_slot, std::span<const ByteView> pages) const {
@@ -120,7 +120,7 @@ Status BlocksFile::write_run(uint32_t first_slot, std::span<const ByteView> page
   for (const ByteView page : pages) pieces.push_back({const_cast<std::byte*>(page.data()), page.size()});
   const ssize_t written = pwritev(fd_.get(), pieces.data(), static_cast<int>(pieces.size()), slot_bytes(first_slot));
   if (written == slot_bytes(static_cast<uint32_t>(pages.size()))) return {};
-  return fail_errno("write blocks of the cache", written < 0 ? errno : EIO);
+  return fail_errno("write blocks to the cache", written < 0 ? errno : EIO);
 }
 
 // Write-back errors are reported for the whole file, so this checks a range after its end, where there is no I/O to
@@ -128,7 +128,7 @@ Status BlocksFile::write_run(uint32_t first_slot, std::span<const ByteView> page
 Status BlocksFile::check_write_back() const {
   if (sync_file_range(fd_.get(), slot_bytes(end()), 1, SYNC_FILE_RANGE_WAIT_BEFORE) == 0) return {};
   if (errno != EIO && errno != ENOSPC && errno != EDQUOT) return {};  // The check is not supported here.
-  return fail_errno("write the cache's blocks to the disk", errno);
+  return fail_errno("sync the cache's blocks file", errno);
 }
 
 }  // namespace helium::vfs

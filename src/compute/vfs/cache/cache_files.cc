@@ -26,19 +26,19 @@ Status CacheFiles::make_folders() {
   for (const char* folder : {"base", "global", "pg_xact", "pg_multixact", "pg_multixact/members", "pg_multixact/offsets",
                              "pg_commit_ts"})
     if (mkdirat(cache_dir_fd_, folder, 0700) != 0 && errno != EEXIST)
-      return fail_errno(std::string("make cache folder ") + folder, errno);
+      return fail_errno(std::string("create cache directory ") + folder, errno);
   return {};
 }
 
 Status CacheFiles::make_tablespace(uint32_t oid, const std::string& location, const std::string& link_path) {
   if (vfs::make_tablespace(cache_dir_fd_, oid, location.c_str(), nullptr, link_path.c_str()) != 0)
-    return fail_errno(fmt::format("make the local folder of tablespace {} with location '{}'", oid, location), errno);
+    return fail_errno(fmt::format("create the local directory of tablespace {} with location '{}'", oid, location), errno);
   return {};
 }
 
 Status CacheFiles::make_database_folder(uint32_t spcnode, uint32_t dbnode) {
   if (make_cache_folder(cache_dir_fd_, spcnode, dbnode, 0700) != 0)
-    return fail_errno(fmt::format("make cache folder of database {} in tablespace {}", dbnode, spcnode), errno);
+    return fail_errno(fmt::format("create the cache directory of database {} in tablespace {}", dbnode, spcnode), errno);
   return {};
 }
 
@@ -61,7 +61,7 @@ Status CacheFiles::make_name(const EntryKey& key) {
 
 Status CacheFiles::make_file(const EntryKey& key, uint32_t nblocks) {
   const EntryRef file = arena_.find_or_add(key);
-  if (!file) return fail(ErrorCode::kNoSpace, "the shared arena is full");
+  if (!file) return fail(ErrorCode::kNoSpace, "the cache's shared memory is full");
   HELIUM_TRY(make_name(key));
   arena_.entry(file.index).limit.store(nblocks);
   arena_.set_size(file, nblocks * kBlockSize);
@@ -86,11 +86,11 @@ Status CacheFiles::make_unlogged_main(const EntryKey& relation, uint32_t nblocks
     return fail(ErrorCode::kCorrupt, "incomplete init fork of " + name_of(key));
   for (uint32_t blkno = 0; blkno < nblocks; ++blkno) {
     const SeenBlock seen = arena_.touch(entry, blkno);
-    if (seen.cell == nullptr) return fail(ErrorCode::kNoSpace, "the shared arena is full");
+    if (seen.cell == nullptr) return fail(ErrorCode::kNoSpace, "the cache's shared memory is full");
     const WriteStep step = begin_write(seen.word, seen.side, pg::PageClass::kBesideItsLog);
     // The write is in place if an earlier attempt has already given the block a slot.
     const auto slot = step.plan == WritePlan::kInPlace ? seen.slot : take_slot(Need::kUrgent, {file.index, blkno}, kCold);
-    if (!slot) return fail(ErrorCode::kNoSpace, "the disk has no room for unlogged relation " + name_of(key));
+    if (!slot) return fail(ErrorCode::kNoSpace, "not enough disk space for unlogged relation " + name_of(key));
     seen.cell->slot.store(*slot);
     seen.cell->word.store(end_write(step.next).raw);
     HELIUM_TRY(blocks_.write(*slot, init_pages.subspan(size_t{blkno} * kBlockSize, kBlockSize)));
@@ -197,7 +197,7 @@ void CacheFiles::fill_all(std::span<Fill> fills) {
     each.slot = take_slot(each.need, {each.ticket->file.ref.index, each.ticket->blkno}, heat);
     if (each.slot) continue;
     has_room = false;
-    if (each.need == Need::kUrgent) each.outcome = fail(ErrorCode::kNoSpace, "the disk is full, and no block may leave the cache");
+    if (each.need == Need::kUrgent) each.outcome = fail(ErrorCode::kNoSpace, "the disk is full, and no cached block can be evicted");
   }
   for (Fill& each : fills)
     if (each.slot && !claim(*each.ticket)) arena_.block_slots().give(*std::exchange(each.slot, std::nullopt));

@@ -77,7 +77,7 @@ Result<Bytes> CacheInspector::read_block(const BlockFile& what, uint32_t blkno) 
     }
     if (entry.shape.load() == shape) return page;
   }
-  return fail(ErrorCode::kTimeout, "the block does not come to rest");
+  return fail(ErrorCode::kTimeout, "timed out reading a cached block that is being modified");
 }
 
 }  // namespace helium::vfs

@@ -37,7 +37,7 @@ void CacheStress::drop(PageSource& source, const std::vector<Resident>& blocks) 
     ++compared_;
     if (difference->empty()) continue;
     ++differences_;
-    log::error("a block that left the cache differs from storage's",
+    log::error("an evicted block differs from the page in storage",
                {{"file", name_of(key)}, {"blkno", blknos[i]}, {"difference", *difference}, {"lsn", evictor_.horizon_lsn()}});
   }
 }

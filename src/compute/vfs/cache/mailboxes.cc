@@ -112,9 +112,9 @@ ProcessWait Mailboxes::describe(const Wait& wait, Clock::time_point now) const {
       return is(WaitKind::kPage, fmt::format("block {} of {}", BlockRange::unpack(request.blkno).first,
                                              is_file(key) ? name_of(key) : "a removed file"));
     case MailKind::kTemporary:
-    case MailKind::kRoom: return is(WaitKind::kRoom, "room on the disk");
-    case MailKind::kSlot: return is(WaitKind::kRoom, "room in the cache");
-    default: return is(WaitKind::kWal, "a segment of WAL");
+    case MailKind::kRoom: return is(WaitKind::kRoom, "free disk space");
+    case MailKind::kSlot: return is(WaitKind::kRoom, "free space in the cache");
+    default: return is(WaitKind::kWal, "a WAL segment");
   }
 }
 

@@ -39,7 +39,7 @@ void NameResolver::make_known(const Waiter& waiter, const Arena::Named& what) {
 void NameResolver::answer_all(const Arena::Named& what, const Status& outcome) {
   if (!outcome && outcome.error().code != ErrorCode::kCanceled) {
     ++errors_;
-    log::warn("cannot ask storage for relations",
+    log::warn("could not look up relations in storage",
               {{"database", what.key.dbnode}, {"relation", what.key.relnode}, {"error", outcome.error()}});
   }
   MutexLock lock(mutex_);
@@ -165,7 +165,7 @@ void NameResolver::make_rest_known(const EntryKey& database, const Listing& list
     const EntryKey key = relation_key(database.spcnode, database.dbnode, next->first);
     if (is_known(key)) continue;
     const Arena::Named relation{arena_.find_or_add(key), key};
-    if (!relation.ref) return done(fail(ErrorCode::kNoSpace, "the shared arena is full"));
+    if (!relation.ref) return done(fail(ErrorCode::kNoSpace, "the cache's shared memory is full"));
     if (init_blocks(next->second) != 0) {
       return make_relation_known(relation, next->second, [=, this](const Status& outcome) {
         if (outcome) make_rest_known(database, listing, std::next(next), done);

@@ -27,7 +27,7 @@ Status Outbox::wait_done(const std::stop_token& stop) {
     const auto pid = static_cast<pid_t>(wal_writer);
     const bool is_gone = pid > 1 && (has_ended({wal_writer, 0}) || kill(pid, SIGURG) != 0);
     if (is_gone || std::chrono::steady_clock::now() > deadline)
-      return fail(ErrorCode::kUnavailable, "PostgreSQL's WAL writer does not answer");
+      return fail(ErrorCode::kUnavailable, "PostgreSQL's WAL writer does not respond");
     futex_wait(header_.outbox.done, done, kOutboxTick.count());
   }
   return {};
@@ -39,7 +39,7 @@ Status Outbox::write(std::span<const Bytes> messages) {
   header_.outbox.bytes.store(out.size());
   if (messages.empty()) return {};
   const Fd file(openat(cache_dir_fd_, kOutboxFileName, O_CREAT | O_WRONLY | O_CLOEXEC, 0600));
-  if (!file) return fail_errno("open the outbox", errno);
+  if (!file) return fail_errno("open the file of messages for the WAL writer", errno);
   return pwrite_all(file, out.view(), 0);
 }
 
@@ -51,7 +51,7 @@ Result<Lsn> Outbox::run(OutboxTask task, std::span<const Bytes> messages, const 
   header_.outbox.asked.fetch_add(1);
   HELIUM_TRY(wait_done(stop));
   const Lsn lsn(header_.outbox.lsn.load());
-  if (!lsn.is_valid()) return fail(ErrorCode::kUnavailable, "PostgreSQL's WAL writer could not do it");
+  if (!lsn.is_valid()) return fail(ErrorCode::kUnavailable, "PostgreSQL's WAL writer could not execute the agent's task");
   return lsn;
 }
 

@@ -43,7 +43,7 @@ void PageCarrier::run(const std::stop_token& stop) {
     const Status carried = carry(batch, stop);
     pause = carried ? 0s : 30s;
     evictor_.expect_carrier(carried.has_value());
-    if (!carried && !stop.stop_requested()) log::info("pages of an index build stay in the cache", {{"error", carried.error()}});
+    if (!carried && !stop.stop_requested()) log::info("could not send the pages of an index build to storage, so they stay in the cache", {{"error", carried.error()}});
   }
 }
 

@@ -135,7 +135,7 @@ void CacheKeeper::ask_for_files() {
 void CacheKeeper::keep_house(Clock::time_point now) {
   house_at_ = now + kIdle;
   if (const Status written = file_.check_write_back(); !written) {
-    log::error("the cache cannot be trusted: PostgreSQL starts anew", {{"error", written.error()}});
+    log::error("restarting PostgreSQL because a write to the cache failed", {{"error", written.error()}});
     options_.on_damaged();
   }
   if (now >= count_at_ && (file_.size() > room_.budget() || evictor_.census().staying() > room_.budget() / 4)) {
@@ -157,7 +157,7 @@ void CacheKeeper::tell_log() {
   add_metrics(now);
   const bool is_over = now.size_bytes > now.budget_bytes + (was_over_budget_ ? 0 : now.budget_bytes / 8);
   if (is_over && !was_over_budget_) {
-    log::warn("the cache grows beyond its budget: these blocks cannot leave",
+    log::warn("the cache grows beyond its budget because some blocks cannot be evicted",
               {{"budget_bytes", now.budget_bytes},
                {"unlogged_bytes", now.staying_bytes[0]},
                {"maps_bytes", now.staying_bytes[1]},
@@ -174,7 +174,7 @@ void CacheKeeper::tell_log() {
   // With a full arena, reads of untouched blocks fail. A restart empties the arena.
   if (const uint32_t percent = arena_.percent_used(); percent >= arena_warning_percent_) {
     arena_warning_percent_ = percent + 5;
-    log::warn("the compute's table of files and blocks fills up: restart the endpoint before it is full",
+    log::warn("the cache's shared memory is filling up; restart the endpoint before it is full",
               {{"percent", percent}, {"bytes", arena_.bytes_used()}});
   }
 }

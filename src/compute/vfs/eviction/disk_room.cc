@@ -46,7 +46,7 @@ Status DiskRoom::start(uint64_t budget_bytes) {
   const int64_t reserved = restore_wal_reserve(cache_dir_fd_, reserve_bytes_);
   if (reserved < 0) return fail_errno(fmt::format("reserve {} bytes for WAL", reserve_bytes_), errno);
   if (static_cast<uint64_t>(reserved) < reserve_bytes_)
-    return fail(ErrorCode::kNoSpace, fmt::format("the disk has no room to reserve {} MB for WAL", reserve_bytes_ >> 20));
+    return fail(ErrorCode::kNoSpace, fmt::format("not enough disk space to reserve {} MB for WAL", reserve_bytes_ >> 20));
   budget_ = static_cast<uint32_t>(
       std::min<uint64_t>((budget_bytes != 0 ? budget_bytes : default_budget(free)) / kBlockSize, slots_.capacity()));
   fitting_ = static_cast<uint32_t>(std::min<uint64_t>(budget_, free / kBlockSize));
@@ -73,13 +73,13 @@ void DiskRoom::settle() {
     disk_full.store(1);
     return;
   }
-  if (std::exchange(was_full_, false)) log::info("the disk has room again", {{"reserve", reserve_bytes_}});
+  if (std::exchange(was_full_, false)) log::info("the disk has free space again", {{"reserve", reserve_bytes_}});
 }
 
 Room DiskRoom::note_full() {
   arena_.header().disk_full.store(1);
   if (!std::exchange(was_full_, true))
-    log::warn("the disk is full: nothing but WAL may grow until there is room",
+    log::warn("the disk is full: only WAL may grow until space is freed",
               {{"reserve_left", wal_reserve_left(cache_dir_fd_)}});
   return Room::kNone;
 }

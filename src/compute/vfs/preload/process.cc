@@ -84,7 +84,7 @@ void take_slot() {
     ProcessSlot& slot = g_process.arena.slot(index);
     if (const ProcessIdentity owner = slot.owner(); owner.pid != 0 && has_ended(owner)) slot.release(owner.pid);
   }
-  if (!take_free_slot()) refuse("no process slot is free", "lower max_connections");
+  if (!take_free_slot()) refuse("too many PostgreSQL processes", "lower max_connections");
 }
 
 // Returns whether the holder of a file's lock has ended. A live holder is the agent or has a process slot.
@@ -108,7 +108,7 @@ bool is_ending_transaction() {
 
 void add_alias(const char* name, size_t size) {
   if (size == 0) return;
-  if (g_alias_count == kAliases || size >= sizeof g_aliases[0]) refuse("a name of the data directory is too long, or one too many", name);
+  if (g_alias_count == kAliases || size >= sizeof g_aliases[0]) refuse("the data directory has too many aliases, or this path is too long", name);
   memcpy(g_aliases[g_alias_count], name, size);
   g_aliases[g_alias_count++][size] = 0;
 }
@@ -150,7 +150,7 @@ void find_postgres() {
   // Without these symbols, a commit that follows an incomplete record would be acknowledged (docs/internals/file-layer.md,
   // "WAL").
   if (g_postgres.insert_lsn != nullptr && (g_postgres.lwlock_held_by_me == nullptr || g_postgres.main_lwlocks == nullptr))
-    refuse("this server does not say who holds WALWriteLock", "use a build that exports LWLockHeldByMe and MainLWLockArray");
+    refuse("could not find the PostgreSQL symbols that show who holds WALWriteLock", "use a build that exports LWLockHeldByMe and MainLWLockArray");
 }
 
 // Verifies that the program's calls reach this library, by checking that each symbol resolves to it.
@@ -193,7 +193,7 @@ void wait_at_gate() {
   const int gate_fd = environment_fd("HELIUM_VFS_GATE_FD");
   if (gate_fd < 0) return;
   for (uint64_t opened = 0; REAL(read)(gate_fd, &opened, sizeof opened) < 0;)
-    if (errno != EINTR) refuse("cannot wait for compute_ctl", strerror(errno));
+    if (errno != EINTR) refuse("could not wait for compute_ctl", strerror(errno));
   REAL(close)(gate_fd);
   unsetenv("HELIUM_VFS_GATE_FD");
 }
@@ -207,7 +207,7 @@ __attribute__((constructor)) void start_process() {
   if (g_process.cache_fd < 0) refuse("HELIUM_VFS_CACHE_FD is not set", "start postgres through compute_ctl");
   g_process.bell_fd = environment_fd("HELIUM_VFS_BELL_FD");
   if (g_process.bell_fd < 0 || g_process.bell_fd >= Process::kFds)
-    refuse("HELIUM_VFS_BELL_FD is not set", "use programs and library of one build");
+    refuse("HELIUM_VFS_BELL_FD is not set", "use compute_ctl and libhelium_vfs.so from the same build");
   g_process.fds[g_process.bell_fd] = {FdKind::kBell};
   g_process.segments_fd = environment_fd("HELIUM_VFS_SEGMENTS_FD");
   learn_names(getenv("HELIUM_VFS_PGDATA"), getenv("HELIUM_VFS_PGDATA_ALIASES"));
@@ -219,11 +219,11 @@ __attribute__((constructor)) void start_process() {
   fstat(arena_fd, &arena_stat);
   void* base = REAL(mmap)(nullptr, static_cast<size_t>(arena_stat.st_size), PROT_READ | PROT_WRITE,
                           MAP_SHARED | MAP_NORESERVE, arena_fd, 0);
-  if (base == MAP_FAILED) refuse("cannot map the shared arena", strerror(errno));
+  if (base == MAP_FAILED) refuse("could not map the cache's shared memory", strerror(errno));
   madvise(base, static_cast<size_t>(arena_stat.st_size), MADV_DONTDUMP);
   const auto& header = *static_cast<const ArenaHeader*>(base);
   if (header.magic != kArenaMagic || header.version != kArenaVersion)
-    refuse("the shared arena is of another version", "use programs and library of one build");
+    refuse("the cache's shared memory has an incompatible version", "use compute_ctl and libhelium_vfs.so from the same build");
   g_process.arena = Arena(base);
   REAL(close)(arena_fd);
 
@@ -231,7 +231,7 @@ __attribute__((constructor)) void start_process() {
   find_postgres();
   prove_interception();
   take_slot();
-  if (slots_fd() < 0) refuse("cannot open the cache's blocks", strerror(errno));
+  if (slots_fd() < 0) refuse("could not open the cache's blocks file", strerror(errno));
   die_with_parent(getppid());
   check_alive();
 }

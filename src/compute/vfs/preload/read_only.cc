@@ -26,17 +26,19 @@ bool is_hidden(const char* name) { return g_read_only && (strcmp(name, "promote"
 void refuse_if_for_primary(const char* name) {
   if (!g_read_only || name == nullptr) return;
   if (is_hidden(name)) {
-    raise_error("0A000", "a read-only endpoint is not promoted: start a primary on the branch with 'helium endpoint create NAME "
-                         "--branch-name BRANCH' and 'helium endpoint start NAME --take-over', which loses no commit; to write on "
-                         "from an earlier point, make a branch there");
+    raise_error("0A000", "cannot promote a read-only endpoint",
+                "Start a primary on the branch with 'helium endpoint create NAME --branch-name BRANCH' and "
+                "'helium endpoint start NAME --take-over'. No commit is lost. To continue writing from an earlier "
+                "point, create a branch at that point.");
   } else if (strcmp(name, "postgresql.auto.conf.tmp") == 0) {
-    raise_error("25006", "ALTER SYSTEM is refused on a read-only endpoint: use 'helium endpoint set NAME -c name=value'");
+    raise_error("25006", "cannot execute ALTER SYSTEM on a read-only endpoint",
+                "Use 'helium endpoint set NAME -c name=value'.");
   }
 }
 
 int sync_received_wal() {
   if (!holds_wal_write_lock()) return 0;
-  dprintf(2, "libhelium_vfs: a read-only endpoint has left recovery, and is ended\n");
+  dprintf(2, "libhelium_vfs: terminating the read-only endpoint because it has left recovery\n");
   g_process.arena.header().fence.store(1);
   die();
 }

@@ -14,7 +14,7 @@ namespace {
 void* look_up(const char* name) {
   void* found = dlsym(RTLD_NEXT, name);
   if (found == nullptr) {
-    dprintf(2, "libhelium_vfs: libc lacks %s\n", name);
+    dprintf(2, "libhelium_vfs: could not find function %s in libc\n", name);
     abort();
   }
   return found;

@@ -181,7 +181,7 @@ int main(int argc, char** argv) {
   }
   const auto status = helium::vfs::testing::run(options);
   if (!status) {
-    fprintf(stderr, "vfs_dir_agent: %s\n", status.error().message.c_str());
+    fprintf(stderr, "vfs_dir_agent: %s\n", status.error().full_text().c_str());
     return 1;
   }
   return *status;

@@ -140,7 +140,7 @@ class Preload : public ::testing::Test {
       if (failing_) return Error{ErrorCode::kIo, "planted"};
       const auto* relation = std::get_if<pg::RelTag>(&file);
       if (relation != nullptr && relation->relnode == dropped_)
-        return Error{ErrorCode::kNotFound, "planted: storage heard of the drop"};
+        return Error{ErrorCode::kNotFound, "injected: storage has dropped the relation"};
       return std::nullopt;
     };
     CacheOptions options = options_;

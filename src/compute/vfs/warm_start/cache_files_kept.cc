@@ -52,7 +52,7 @@ Status CacheFiles::adopt_unlogged(const KeptRelation& kept) {
   visit_kept_blocks(arena_, kept, [&](EntryRef file, uint32_t blkno, uint32_t, Heat) {
     has_cells = has_cells && arena_.touch_cell(arena_.entry(file.index), blkno) != nullptr;
   });
-  if (!has_cells) return fail(ErrorCode::kNoSpace, "the shared arena is full");
+  if (!has_cells) return fail(ErrorCode::kNoSpace, "the cache's shared memory is full");
   visit_kept_blocks(arena_, kept, [&](EntryRef file, uint32_t blkno, uint32_t slot, Heat heat) {
     const SeenBlock seen = arena_.look(arena_.entry(file.index), blkno);
     arena_.block_slots().assign(slot, {file.index, blkno}, heat);
@@ -75,7 +75,7 @@ Result<bool> CacheFiles::adopt(const EntryKey& relation, bool is_unlogged) {
   // After an error, a logged relation can be fetched from storage. An unlogged one must fail, because otherwise a table
   // could be empty while its index is not.
   if (taken || !is_unlogged) return has_main;
-  if (taken.error().code == ErrorCode::kCorrupt) taken.error().message += ": restart the endpoint, which empties unlogged tables";
+  if (taken.error().code == ErrorCode::kCorrupt) taken.error().hint = "Restart the endpoint. This empties its unlogged tables.";
   return fail(std::move(taken).error());
 }
 

@@ -13,7 +13,7 @@ constexpr size_t kPlaceBytes = 28, kSumBytes = 4;
 constexpr uint32_t kNoFork = UINT32_MAX;
 constexpr size_t kKeptForks = 3;  // All forks except the init fork.
 
-auto damaged_manifest() { return fail(ErrorCode::kCorrupt, "the cache's manifest is damaged"); }
+auto damaged_manifest() { return fail(ErrorCode::kCorrupt, "the saved cache's manifest is damaged"); }
 
 void end_part(ByteWriter& out, size_t start) { out.u32(crc32c(out.view().subspan(start))); }
 
@@ -74,7 +74,7 @@ Bytes encode_cache_manifest(const CacheSeal& seal, Lsn unlogged_lsn, const SlotL
 Result<CacheManifest> CacheManifest::parse(ByteView bytes) {
   ByteReader in(bytes);
   if (as_text(in.raw(kManifestMagic.size())) != kManifestMagic) return damaged_manifest();
-  if (in.u32() > kManifestVersion) return fail(ErrorCode::kTooNew, "the cache's manifest is of a later release");
+  if (in.u32() > kManifestVersion) return fail(ErrorCode::kTooNew, "the saved cache's manifest was written by a newer release");
   CacheManifest manifest;
   Head& head = manifest.head_;
   head.relations = in.u32();

@@ -107,7 +107,7 @@ Status write_kept_folder(const std::filesystem::path& folder, const CacheSeal& s
   HELIUM_TRY(blocks.finish(layout.end, layout.holes));
   HELIUM_TRY(make_folders(folder));
   if (renameat(cache_dir_fd, kBlocksFileName, AT_FDCWD, (folder / kBlocksFileName).c_str()) != 0)
-    return fail_errno("move the cache's blocks", errno);
+    return fail_errno("move the cache's blocks file", errno);
   return write_durable(folder / kManifestFileName, encode_cache_manifest(seal, unlogged_lsn, layout, relations));
 }
 

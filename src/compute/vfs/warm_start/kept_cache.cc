@@ -18,17 +18,17 @@ Result<KeptFolder> KeptFolder::open(const std::filesystem::path& folder) {
   HELIUM_ASSIGN(const Fd file, open_file(folder / kManifestFileName, O_RDONLY));
   struct stat manifest {}, blocks {};
   if (fstat(file.get(), &manifest) != 0 || stat((folder / kBlocksFileName).c_str(), &blocks) != 0)
-    return fail_errno("look at the kept cache", errno);
+    return fail_errno("stat the files of the saved cache", errno);
   const auto bytes = static_cast<size_t>(manifest.st_size);
   void* base = mmap(nullptr, bytes, PROT_READ, MAP_PRIVATE, file.get(), 0);
-  if (base == MAP_FAILED) return fail_errno("map the cache's manifest", errno);
+  if (base == MAP_FAILED) return fail_errno("map the saved cache's manifest", errno);
   KeptFolder kept;
   kept.folder_ = folder;
   kept.mapping_.reset(base, [bytes](void* at) { munmap(at, bytes); });
   HELIUM_ASSIGN(kept.manifest_, CacheManifest::parse({static_cast<const std::byte*>(base), bytes}));
   const off_t end = blocks.st_size / kBlockSize;
   if (end > kept.manifest_.head().layout.end || end < kept.manifest_.head().unlogged_end)
-    return fail(ErrorCode::kCorrupt, "the kept blocks do not fit their manifest");
+    return fail(ErrorCode::kCorrupt, "the size of the saved cache's blocks file does not match its manifest");
   kept.end_ = static_cast<uint32_t>(end);
   return kept;
 }
@@ -44,15 +44,15 @@ Status KeptFolder::cut(uint64_t end) {
   if (end >= end_) return {};
   end_ = std::max(static_cast<uint32_t>(end), manifest_.head().unlogged_end);
   if (truncate((folder_ / kBlocksFileName).c_str(), off_t{end_} * kBlockSize) != 0)
-    return fail_errno("shorten the kept cache", errno);
+    return fail_errno("truncate the saved cache", errno);
   return {};
 }
 
 Status KeptFolder::move_to(int cache_dir_fd) {
-  if (unlink((folder_ / kManifestFileName).c_str()) != 0) return fail_errno("remove the cache's manifest", errno);
+  if (unlink((folder_ / kManifestFileName).c_str()) != 0) return fail_errno("remove the saved cache's manifest", errno);
   HELIUM_TRY(sync_folder(folder_));
   if (renameat(AT_FDCWD, (folder_ / kBlocksFileName).c_str(), cache_dir_fd, kBlocksFileName) != 0)
-    return fail_errno("move the kept blocks", errno);
+    return fail_errno("move the saved cache's blocks file", errno);
   rmdir(folder_.c_str());
   return {};
 }

@@ -11,10 +11,10 @@ void Prewarmer::start(PageSource* source, HotBlocks hot) {
   listed_ = hot.blocks();
   state_ = PrewarmState::kRunning;
   thread_ = std::jthread([this, source, hot = std::move(hot)](const std::stop_token& stop) {
-    tell_log("prewarm begins");
+    tell_log("prewarm started");
     const PrewarmState end = run(*source, hot, stop);
     if (stop.stop_requested()) return;
-    tell_log(end == PrewarmState::kDone ? "prewarm is done" : "prewarm ends: the cache is full enough");
+    tell_log(end == PrewarmState::kDone ? "prewarm finished" : "prewarm stopped because the cache is nearly full");
     state_ = end;
   });
 }
@@ -46,7 +46,7 @@ PrewarmState Prewarmer::run(PageSource& source, const HotBlocks& hot, const std:
         std::this_thread::sleep_for(std::min(kRestPerFetch * (Clock::now() - began), kRestMax));
       if (began - logged < kLogInterval) continue;
       logged = began;
-      tell_log("prewarm goes on");
+      tell_log("prewarm in progress");
     }
   }
   return PrewarmState::kDone;

@@ -3,12 +3,12 @@
 
 #pragma once
 
-#include <dlfcn.h>
+#include "compute/vfs/preload/postgres/symbols.h"
 
 namespace helium::vfs {
 
-// Does not return when it runs inside PostgreSQL. In other programs it does nothing.
-inline void raise_error(const char (&sqlstate)[6], const char* text) {
+// Does not return when it runs inside PostgreSQL. In other programs it does nothing. `hint_text` is optional.
+inline void raise_error(const char (&sqlstate)[6], const char* text, const char* hint_text = nullptr) {
   constexpr int kErrorLevel = 21;  // ERROR
   using Start = bool (*)(int, const char*);
   using Code = int (*)(int);
@@ -23,6 +23,7 @@ inline void raise_error(const char (&sqlstate)[6], const char* text) {
   for (int i = 0; i < 5; ++i) packed |= (sqlstate[i] - '0') << (6 * i);
   code(packed);
   message("%s", text);
+  if (Message add_hint; hint_text != nullptr && symbol(add_hint, "errhint")) add_hint("%s", hint_text);
   finish("helium_vfs", 0, "raise_error");
 }
 

@@ -66,7 +66,7 @@ void* attach_statements(const StatementsLayout& layout) {
   void* const table = call<void*>("ShmemInitHash", "pg_stat_statements hash", most, most, &control, kElementsAndBlobs);
   if (load<size_t>(control.header + kSizesAt) == kKeySize && load<size_t>(control.header + kSizesAt + 8) == layout.entry_size)
     return table;
-  dprintf(2, "libhelium_vfs: this build of pg_stat_statements is unknown: its counts are kept at clean stops only\n");
+  dprintf(2, "libhelium_vfs: unrecognized build of pg_stat_statements: its statistics are saved only at a clean shutdown\n");
   return nullptr;
 }
 
