@@ -127,6 +127,7 @@ class CacheServer {
   // Saves the cache in `folder`, which must be on the cache's file system. Call it after a clean shutdown of PostgreSQL
   // and after stop().
   virtual Status keep(const std::filesystem::path& folder, const CacheSeal& seal, Lsn unlogged_lsn) = 0;
+  // Lists the cached blocks for a later prewarm(), hot ones first. The encoded list fits in `most_bytes`.
   virtual Result<HotBlocks> hot_blocks(const TimelineId& timeline, size_t most_bytes) const = 0;
   // Start fetching blocks in the background (compute/vfs/warm_start/prewarmer.h). Call each at most once, after start() and not
   // concurrently with stop().

@@ -270,7 +270,7 @@ TEST_F(Preload, NoWayToAFileShowsAHole) {
       {"pread", served}, {"read", served}, {"readv", served}, {"preadv", served}, {"preadv2", served},
       {"preadv2-position", served}, {"preadv2-nowait", errno_answer(EOPNOTSUPP)}, {"dup", served}, {"dup2", served},
       {"dup3", served}, {"fcntl", served}, {"proc-self", served}, {"proc-pid", served}, {"dev-fd", served},
-      {"openat-proc", served}, {"cache-folder", served}, {"folder-fd", errno_answer(ENOENT)},
+      {"openat-proc", served}, {"cache-dir", served}, {"dir-fd", errno_answer(ENOENT)},
       {"removed", errno_answer(ESTALE)}, {"fopen", served}, {"fopen-proc", served},
       {"fopen-proc-update", errno_answer(EOPNOTSUPP)}, {"fopen-proc-write", errno_answer(EOPNOTSUPP) + ", " + served},
       {"fopen-cache-append", errno_answer(EOPNOTSUPP) + ", " + served}, {"truncate-proc", "0, 0"}, {"fdopen", served},

@@ -36,6 +36,7 @@ class BlockFetcher {
 
   // Fetches the blocks of `read`. Replies to the waiter when it should check the first block again.
   void fetch(const Waiter& waiter, const Arena::Named& file, BlockRange read);
+  // Prefetches the hinted ranges, as far as the limits allow. An empty range advances a readahead stream.
   void take_hints(const Arena::Named& file, std::vector<BlockRange> hints);
   // Makes the waiters of overdue prefetches retry. Call it every kOverdue while the fetcher is not idle.
   void release_overdue();

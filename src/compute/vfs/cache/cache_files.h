@@ -57,6 +57,7 @@ class CacheFiles {
   // publishes them to the PostgreSQL processes. A second call changes nothing. An unlogged relation (one with an init
   // fork) gets a copy of `init_pages` as its main fork.
   Status make_relation_known(const Arena::Named& relation, const ForkSizes& sizes, ByteView init_pages);
+  // Creates the entry and the empty file for a segment of which storage provides `nblocks` blocks.
   Status make_file(const EntryKey& key, uint32_t nblocks);
 
   // Records that all relations that storage has in the database are known. From then on, a file without an entry does

@@ -41,11 +41,14 @@ class Mailboxes {
  public:
   explicit Mailboxes(Arena arena) : arena_(arena) {}
 
+  // Claims one posted request, if there is any. The caller must reply() to it.
   std::optional<MailRequest> take();
   std::map<uint32_t, std::vector<BlockRange>> take_hints();  // Keyed by entry index.
+  // Wakes the waiter with 0 or an errno.
   void reply(const Waiter& waiter, int error);
   static int errno_of(const Error& error);
 
+  // Frees the process slots of processes that no longer exist.
   void reap_dead_processes();
   void add_metrics(CacheMetrics& metrics) const;
 

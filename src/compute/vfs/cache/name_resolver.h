@@ -31,6 +31,7 @@ class NameResolver {
   void start(PageSource* source) { source_ = source; }
   bool is_idle() const { return owed_.load() == 0; }
 
+  // Looks up the relation or database in storage, and replies to the waiter when its files are in the arena.
   void make_known(const Waiter& waiter, const Arena::Named& what);  // `what` is a relation or a database.
   void add_metrics(CacheMetrics& metrics) const;
 

@@ -29,7 +29,7 @@ class Outbox {
   Result<Lsn> deliver(std::span<const Bytes> messages, const std::stop_token& stop) { return run(OutboxTask::kDeliver, messages, stop); }
   // Returns a committed LSN to use as copied_lsn (common/pg/page/page_message.h) for pages that are copied from now on.
   Result<Lsn> copy_position(const std::stop_token& stop);
-  // Makes PostgreSQL write its statistics to files (preload/statistics.h).
+  // Makes PostgreSQL write its statistics to files (preload/postgres/statistics.h).
   Result<Lsn> write_statistics(const std::stop_token& stop) { return run(OutboxTask::kWriteStatistics, {}, stop); }
 
  private:

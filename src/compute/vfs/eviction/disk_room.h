@@ -96,6 +96,7 @@ class DiskRoom {
   Status start(uint64_t budget_bytes);
   // Refills the WAL reserve, and shrinks the cache if it is too large. Call it periodically.
   void look();
+  // Grows the cache or evicts cold blocks if few slots are free.
   void keep_slots_free();
   // The make functions try to free space, and never wait for storage or PostgreSQL. An urgent request never gets kSoon.
   Room make_slot(Need need);
@@ -103,6 +104,7 @@ class DiskRoom {
   // Like make_room_to_grow(), but leaves the disk reserve free.
   Room make_unreserved_room(uint64_t bytes) { return make_room_to_grow(bytes + disk_reserve_bytes_); }
   uint64_t unreserved_bytes() const;  // Free space beyond the disk reserve.
+  // Returns the disk space of the blocks file.
   uint64_t cache_bytes();
 
   // Sets the deadline for the next horizon. After it, blocks that wait for the write clock count as not evictable.

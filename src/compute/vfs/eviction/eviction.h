@@ -14,11 +14,12 @@
 
 namespace helium::vfs {
 
+// Says whether a block can be evicted, or why not. Code compares these values, so their order matters.
 enum class Verdict : uint8_t {
   // With these verdicts, the block cannot be evicted.
   kUnlogged,
   kMap,   // A free space map, a visibility map or an SLRU.
-  kKept,  // The block has the kept bit (block_state.h).
+  kKept,  // The block has the unreplayable bit (block_state.h). Metrics report it as "kept".
   kHeld,  // It must stay until transactions have ended.
   // With these verdicts, the block can be evicted now or soon.
   kOnceCarried,  // After it was sent to storage in a page message (page_carrier.h).
@@ -57,6 +58,7 @@ struct Census {
 // Returns the size that the cache needs: the blocks that cannot be evicted, plus a quarter of the budget for other
 // blocks.
 constexpr uint64_t size_needed(uint32_t budget, uint32_t staying) { return uint64_t{staying} + budget / 4; }
+// Returns the number of slots in one margin (block_slots.h).
 constexpr uint32_t margin_for(uint32_t budget) { return std::clamp(budget / 256, 4u, 256u); }
 
 }  // namespace helium::vfs

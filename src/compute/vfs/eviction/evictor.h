@@ -27,6 +27,7 @@ struct Resident {
   uint32_t blkno = 0;  // Within the segment file.
   SeenBlock seen;
 };
+// Returns nothing if the slot holds no present block.
 std::optional<Resident> resident_of(const Arena& arena, uint32_t slot);
 
 class Evictor {
@@ -46,6 +47,7 @@ class Evictor {
   // --- Called by the eviction thread (CacheKeeper) ---
   void fold();
   void fold_if_due();  // See chunk_folding.h. evict() also calls it when the arena is nearly full.
+  // Makes the written blocks that the new horizon covers evictable.
   void advance(const Horizon& horizon);
   // Returns whether, since the last call, a sweep has found a block that a later horizon might make evictable.
   bool wants_horizon() { return wants_horizon_.exchange(false); }
@@ -55,9 +57,9 @@ class Evictor {
   void note_stored(EntryRef file, bool is_stored);
 
   // --- Called by PageCarrier ---
-  // Sets whether the carrier works. If it does, writers wait for it instead of growing the cache.
+  // Sets whether PageCarrier is able to send pages. If so, writers wait for it instead of growing the cache.
   void expect_carrier(bool works) { has_carrier_.store(works); }
-  bool take_to_carry(const Resident& block);  // Returns true once for each write of a block with the kept bit.
+  bool take_to_carry(const Resident& block);  // Returns true once for each write of an unreplayable block.
   // Evicts the block if it equals `stored`, the page that storage serves at `lsn`.
   void evict_if_equal(const Resident& block, ByteView stored, Lsn lsn);
   uint64_t evicted_carried() const { return evicted_carried_.load(); }
@@ -92,6 +94,8 @@ class Evictor {
 
   mutable Mutex mutex_;
   Horizon horizon_ GUARDED_BY(mutex_);
+  // The state of the check whether storage has a locally created file. A file that was missing is checked again
+  // after the horizon has advanced.
   enum class Doubt : uint8_t { kUnasked, kDenied, kDeniedEarlier, kAskAgain };
   std::map<EntryRef, Doubt> doubts_ GUARDED_BY(mutex_);
   uint32_t hand_ GUARDED_BY(mutex_) = 0;

@@ -31,6 +31,7 @@ namespace helium::vfs {
 
 constexpr bool epoch_before(uint32_t a, uint32_t b) { return static_cast<int32_t>(a - b) < 0; }
 
+// Says which written blocks storage can return, by the epochs in which they were written.
 struct Horizon {
   uint32_t logged_below = 0;
   uint32_t settled_below = 0;

@@ -23,6 +23,7 @@ ssize_t write_blocks(int fd, const iovec* iov, int count, off_t offset);
 int truncate_blocks(int fd, off_t length);
 // Extends a file with zero blocks up to offset + length, and keeps its existing contents.
 int allocate_blocks(int fd, off_t offset, off_t length);
+// Implements POSIX_FADV_WILLNEED: the agent prefetches the absent blocks, and the kernel the present ones.
 void advise_blocks(int fd, off_t offset, off_t length);
 // Replaces the size in a stat result from the kernel with the file's size from the arena.
 void tell_size(EntryRef file, struct stat& result);

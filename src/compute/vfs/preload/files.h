@@ -20,6 +20,7 @@ bool is_block_file(int fd);
 // Returns the kind of file that an unrecognized path leads to: a block file, a WAL file, or else kPlain. It has no side
 // effects.
 PathKind kind_behind(const char* name);
+// Opens a WAL file for writing, and tracks the descriptor so that its writes and syncs are reported to the agent.
 int open_wal(const char* name, const MappedPath& path, int flags, mode_t mode);
 // These first look up the relation in storage if necessary, and then act on the file in the cache directory.
 int stat_blocks(const MappedPath& path, struct stat* result);

@@ -15,6 +15,7 @@
 
 namespace helium::vfs {
 
+// Sets errno and returns -1.
 inline int refuse(int error) {
   errno = error;
   return -1;

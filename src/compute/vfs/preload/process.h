@@ -119,6 +119,7 @@ uint64_t now_micros();  // Monotonic clock.
 // Pauses briefly while waiting for another process to finish a system call.
 void pause_briefly(int round);
 
+// Blocks all signals until the end of the scope.
 class HeldSignals {
  public:
   HeldSignals() {

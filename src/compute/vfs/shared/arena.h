@@ -15,7 +15,7 @@
 // The memory of a removed file is reused at once, without waiting for processes that still use the file. Memory keeps
 // its type (entry, cell or directory), so such a process reads valid values of another file. It detects this by two
 // counters that only increase:
-// - An entry has an incarnation number (`life`). A file is identified by entry index and incarnation (EntryRef).
+// - An entry has an incarnation number. A file is identified by entry index and incarnation (EntryRef).
 // - A cell's word has a generation, which keeps increasing when the cell is reused, so no word value occurs twice.
 //
 // To take a block, first read the cell's word, then check the incarnation, then compare-and-swap the word. If the
@@ -162,7 +162,7 @@ struct alignas(64) Entry {
   std::atomic<uint32_t> limit;          // Number of leading blocks that storage provides. It only decreases.
   std::atomic<uint32_t> first_chunk;    // Unit of the chunk for blocks 0..63.
   std::atomic<uint32_t> directory;      // First unit of the directory, which has a u32 for each of the other chunks.
-  std::atomic<uint64_t> size;  // life << 32 | bytes, so that an update for an earlier incarnation has no effect.
+  std::atomic<uint64_t> size;  // `life` << 32 | bytes, so that an update for an earlier incarnation has no effect.
 };
 static_assert(sizeof(Entry) == 64);
 

@@ -61,10 +61,13 @@ class BlockSlots {
   Head& head() const { return *reinterpret_cast<Head*>(base_); }
   uint32_t capacity() const { return capacity_; }
   uint32_t free() const { return head().free.load(); }
+  // Returns how many free slots a request of this priority must leave.
   uint32_t left_by(Need need) const { return static_cast<uint32_t>(need) * head().margin.load(std::memory_order_relaxed); }
 
+  // Allocates a free slot. Returns nothing if the remaining ones are reserved for requests of higher priority.
   std::optional<uint32_t> take(Need need, Owner owner, Heat heat) const;
   void assign(uint32_t slot, Owner owner, Heat heat) const;  // The caller must already hold the slot.
+  // Makes the slot free. It does not wake waiting processes.
   void give(uint32_t slot) const;
   Owner owner(uint32_t slot) const;
 

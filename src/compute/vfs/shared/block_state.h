@@ -4,7 +4,7 @@
 //   bits   field        meaning
 //   0..2   state        BlockState
 //   3..17  pins         number of processes that are writing the block in place (only in state present)
-//   18     kept         WAL replay would not reproduce the written page, so storage cannot replace it
+//   18     unreplayable WAL replay would not reproduce the written page, so storage cannot replace it
 //   19     written      PostgreSQL has written the block since it was fetched
 //   20..63 generation   incremented by every transition that invalidates earlier observations
 //
@@ -70,7 +70,7 @@ struct BlockWord {
   friend constexpr bool operator==(BlockWord, BlockWord) = default;
 };
 
-// The side of the file's limit on which a block lies at the time of the check.
+// Says whether storage provides a block, according to the file's limit at the time of the check.
 enum class Side : uint8_t { kStorageProvides, kLocal };  // blkno < limit, blkno >= limit
 constexpr Side side_of(uint32_t blkno, uint32_t limit) { return blkno < limit ? Side::kStorageProvides : Side::kLocal; }
 
@@ -98,8 +98,8 @@ constexpr bool still_valid(BlockWord before, BlockWord after) {
   return after.state() == BlockState::kPresent && before.generation() == after.generation();
 }
 
-// Returns whether a write of this page sets the kept bit. Below the limit, a page without an LSN is storage's page plus
-// hint bits, so it does not.
+// Returns whether a write of this page sets the unreplayable bit. Below the limit, a page without an LSN is storage's
+// page plus hint bits, so it does not.
 constexpr bool is_kept(pg::PageClass page, Side side) {
   return page == pg::PageClass::kNeverLogged ? side == Side::kLocal : page != pg::PageClass::kLogged;
 }

@@ -167,8 +167,8 @@ std::string read_by(const std::string& way, int fd, const std::string& path) {
   if (way == "proc-pid") return by_fd(open(("/proc/" + std::to_string(getpid()) + "/fd/" + std::to_string(fd)).c_str(), O_RDONLY));
   if (way == "dev-fd") return by_fd(open(("/dev/fd/" + std::to_string(fd)).c_str(), O_RDONLY));
   if (way == "openat-proc") return by_fd(openat(AT_FDCWD, self.c_str(), O_RDONLY));
-  if (way == "cache-folder") return by_fd(open(("../cache/" + path).c_str(), O_RDONLY));
-  if (way == "folder-fd") {
+  if (way == "cache-dir") return by_fd(open(("../cache/" + path).c_str(), O_RDONLY));
+  if (way == "dir-fd") {
     const int folder = open("base/5", O_RDONLY | O_DIRECTORY);
     const int opened = openat(folder, path.substr(path.rfind('/') + 1).c_str(), O_RDONLY);
     const int saved = errno;

@@ -80,6 +80,7 @@ class CacheManifest {
 
   static Result<CacheManifest> parse(ByteView bytes);
   const Head& head() const { return head_; }
+  // Returns the index of the relation, or nothing if it was not saved.
   Result<std::optional<uint32_t>> find(const RelationId& id) const;
   Result<KeptRelation> relation(uint32_t index) const;
 

@@ -53,12 +53,13 @@ class KeptCache {
   // Calls `take` with the relation if it was saved. If `take` succeeds, the caller owns the relation's slots. `take`
   // must not request cache space.
   Status hand_over(const RelationId& id, const std::function<Status(const KeptRelation&)>& take);
-  // Frees the slots of all relations of a database that have not been handed over. Call it after every existing
-  // relation of the database has been handed over. The others were dropped and will never be requested.
+  // Frees the slots of all relations of a database that have not been transferred. Call it after every existing
+  // relation of the database has been transferred. The others were dropped and will never be requested.
   void drop_rest_of_database(uint32_t spcnode, uint32_t dbnode);
   // Frees up to `slots` slots of logged relations, and returns their number.
   uint32_t give_up(uint32_t slots);
   uint32_t unlogged_slots() const { return unlogged_slots_.load(); }
+  // Returns the relations that have been neither transferred nor evicted.
   Result<std::vector<KeptRelation>> rest() const;
 
  private:

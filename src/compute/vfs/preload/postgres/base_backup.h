@@ -1,7 +1,7 @@
 // What the file layer does differently for a base backup, which reads files without any lock while other processes
 // truncate and remove them. docs/internals/file-layer.md, "Base backups", has the rules.
 //
-// Threads: PostgreSQL's own. Source: PostgreSQL 14 to 18, basebackup.c.
+// Threads: Only the process's main thread. Source: PostgreSQL 14 to 18, basebackup.c.
 
 #pragma once
 

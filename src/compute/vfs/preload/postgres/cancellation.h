@@ -1,7 +1,8 @@
 // Lets a cancel, a timeout or a termination end a wait for storage where PostgreSQL does not check for interrupts.
 // docs/internals/file-layer.md, "Waiting, and being ended", describes the cases.
 //
-// Threads: PostgreSQL's own. Source: PostgreSQL 14 to 18, utils/elog.h; 18, storage/aio.h and storage/aio_internal.h.
+// Threads: Only the process's main thread.
+// Source: PostgreSQL 14 to 18, utils/elog.h; 18, storage/aio.h and storage/aio_internal.h.
 
 #pragma once
 
