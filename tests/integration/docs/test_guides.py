@@ -27,13 +27,15 @@ LONG = "<!-- test: long -->"
 ELEMENT = re.compile(r"^ *<!-- test: (?P<directive>\w+)\s(?P<argument>.*?)-->$"
                      r"|^(?P<indent> *)```(?P<language>\w*)\n(?P<code>.*?)^(?P=indent)```$", re.M | re.S)
 
-# Functions that stand in for what needs root or the network. The installers only check that the package is there.
+# Stand-ins for commands that need root or the network, and functions for a page's hidden commands.
 PRELUDE = r"""
 set -euo pipefail
 sudo() { [ "$1" = apt-get ] && "$@"; }
 apt-get() { [ "$1" = install ] && dpkg -s "${@:2}" >/dev/null; }
 npm() { [ "$1" = install ] && (cd node_modules && ls -d "${@:2}" >/dev/null); }
-as_postgres() { if [ "$(id -u)" = 0 ]; then setpriv --reuid=postgres --regid=postgres --clear-groups "$@"; else command "$@"; fi; }
+as_postgres() {
+  if [ "$(id -u)" = 0 ]; then setpriv --reuid=postgres --regid=postgres --clear-groups "$@"; else command "$@"; fi
+}
 pg_ctl() { as_postgres pg_ctl "$@"; }
 eventually() { for _ in $(seq 600); do "$@" && return; sleep 0.1; done; return 1; }
 returns() { [ "$(psql "$1" -Atc "$2")" = "$3" ]; }
@@ -43,7 +45,10 @@ start_stock_server() {
   as_postgres initdb -D stock -U postgres -A trust -E UTF8 --locale=C --no-sync
   pg_ctl -D stock -l stock/log -o "-p 5500 -k '' -h 127.0.0.1 -c fsync=off -c wal_level=logical" start
 }
-trap 'for file in ~/*/postmaster.pid; do [ ! -e "$file" ] || pg_ctl -D "${file%/*}" -m immediate stop || true; done' EXIT
+stop_stock_servers() {
+  for file in ~/*/postmaster.pid; do [ ! -e "$file" ] || pg_ctl -D "${file%/*}" -m immediate stop || true; done
+}
+trap stop_stock_servers EXIT
 """
 
 
@@ -146,7 +151,7 @@ def run_steps(steps, cluster, work_dir, variables):
                              start_new_session=True)
     try:
         with contextlib.suppress(subprocess.TimeoutExpired):
-            shell.wait(600)
+            shell.wait(300)
     finally:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(shell.pid, signal.SIGTERM)
@@ -155,7 +160,7 @@ def run_steps(steps, cluster, work_dir, variables):
         report = f"line {step.line}:\n{step.script}--- stdout\n{stdout[-3000:]}--- stderr\n{stderr[-3000:]}"
         print(report)
         if shell.returncode != 0 and not (work_dir / f"{number + 1}.out").exists():
-            pytest.fail(f"exit status {shell.returncode} at {report}", pytrace=False)
+            pytest.fail(f"exit status {shell.returncode or 'missing (timeout)'} at {report}", pytrace=False)
         if step.output is not None and not matches(step.output, stdout):
             pytest.fail(f"other output at {report}--- the page shows\n{step.output}", pytrace=False)
 
