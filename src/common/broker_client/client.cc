@@ -13,6 +13,7 @@
 #include "common/auth/identity.h"
 #include "common/base/cluster_identity.h"
 #include "common/base/log.h"
+#include "common/base/threads/backoff.h"
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "broker/broker.grpc.pb.h"
@@ -22,8 +23,7 @@ namespace helium::broker {
 namespace {
 
 using std::chrono::milliseconds;
-constexpr milliseconds kBackoffMin{50};
-constexpr milliseconds kBackoffMax{1000};
+constexpr Backoff kReconnectBackoff{milliseconds(50), milliseconds(1000)};
 constexpr int kPingMs = 5000;
 constexpr milliseconds kConnectPatience{500};  // This also limits how long stop() can take.
 
@@ -81,7 +81,7 @@ struct BrokerClient::Impl {
 };
 
 void BrokerClient::Impl::keep_connected(const char* purpose, const UseStream& use) {
-  milliseconds backoff = kBackoffMin;
+  milliseconds backoff = kReconnectBackoff.first;
   bool reported = false;  // Log once per outage, not once per attempt.
   MutexLock lock(mutex);
   while (!stopping) {
@@ -94,12 +94,12 @@ void BrokerClient::Impl::keep_connected(const char* purpose, const UseStream& us
     lock.unlock();
     const auto began = std::chrono::steady_clock::now();
     const grpc::Status status = with_connection(address, context, use);
-    const bool worked = std::chrono::steady_clock::now() - began > kBackoffMax;
+    const bool worked = std::chrono::steady_clock::now() - began > kReconnectBackoff.max;
     lock.lock();
     open.erase(&context);
     if (stopping) return;
     if (worked) {
-      backoff = kBackoffMin;
+      backoff = kReconnectBackoff.first;
       reported = false;
     }
     if (!reported) {
@@ -108,7 +108,7 @@ void BrokerClient::Impl::keep_connected(const char* purpose, const UseStream& us
       reported = true;
     }
     changed.wait_for(lock, backoff, [&]() REQUIRES(mutex) { return stopping; });
-    backoff = std::min(backoff * 2, kBackoffMax);
+    backoff = kReconnectBackoff.next(backoff);
   }
 }
 

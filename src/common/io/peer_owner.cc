@@ -13,6 +13,8 @@
 #include <fstream>
 #include <sstream>
 
+#include "common/base/threads/backoff.h"
+
 namespace helium {
 namespace {
 
@@ -60,7 +62,7 @@ std::optional<TcpSocketInfo> read_proc_table(const sockaddr_in& local, const soc
 }  // namespace
 
 Result<uid_t> peer_owner(int socket, Timeout timeout, SocketTable table) {
-  constexpr long kFirstPauseNs = 30'000, kLongestPauseNs = 20'000'000;
+  constexpr Backoff<long> kBackoffNs{30'000, 20'000'000, 150};
   const auto ended = [] { return fail(ErrorCode::kUnavailable, "the connection was closed at once"); };
   sockaddr_in ours{}, theirs{};
   socklen_t size = sizeof ours;
@@ -68,7 +70,7 @@ Result<uid_t> peer_owner(int socket, Timeout timeout, SocketTable table) {
     return fail(ErrorCode::kUnavailable, "the connection is not one of IPv4");
   if (::getpeername(socket, reinterpret_cast<sockaddr*>(&theirs), &size) != 0) return ended();
   const auto deadline = std::chrono::steady_clock::now() + timeout;
-  for (timespec pause{0, kFirstPauseNs};; pause.tv_nsec = std::min(pause.tv_nsec * 3 / 2, kLongestPauseNs)) {
+  for (timespec pause{0, kBackoffNs.first};; pause.tv_nsec = kBackoffNs.next(pause.tv_nsec)) {
     std::optional<TcpSocketInfo> peer = table == SocketTable::kAny ? ask_sock_diag(theirs, ours) : std::nullopt;
     if (!peer) peer = read_proc_table(theirs, ours);
     if (peer && peer->is_accepted()) return peer->owner;

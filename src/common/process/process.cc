@@ -23,6 +23,7 @@
 #include "common/base/readiness.h"
 #include "common/base/failpoint.h"
 #include "common/base/output.h"
+#include "common/base/threads/backoff.h"
 #include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 #include "common/io/untrusted_file.h"
@@ -405,7 +406,8 @@ bool wait_until_stopped(const fs::path& pid_file, Timeout timeout, const std::st
   const auto begin = std::chrono::steady_clock::now();
   const auto deadline = begin + timeout;
   bool said = name.empty();
-  auto pause = std::chrono::milliseconds(1);
+  constexpr Backoff kBackoff{Timeout(1), Timeout(20)};
+  Timeout pause = kBackoff.first;
   // Wait only for the current process, not for a successor that a client may wake immediately.
   for (const std::optional<pid_t> pid = running_pid(pid_file); pid && running_pid(pid_file) == pid;) {
     if (has_exited(*pid)) break;  // This also reaps it if it is a child of this process.
@@ -416,7 +418,7 @@ bool wait_until_stopped(const fs::path& pid_file, Timeout timeout, const std::st
       said = true;
     }
     std::this_thread::sleep_for(pause);
-    pause = std::min(pause * 2, std::chrono::milliseconds(20));
+    pause = kBackoff.next(pause);
   }
   remove_pid_file(pid_file);
   return true;

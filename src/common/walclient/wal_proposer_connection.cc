@@ -4,20 +4,21 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/backoff.h"
 #include "common/base/threads/mutex.h"
 #include "common/walclient/wal_proposer_impl.h"
 
 namespace helium::walclient {
 namespace {
 
-constexpr Timeout kBackoffMin{20}, kBackoffMax{1000};
+constexpr Backoff kReconnectBackoff{Timeout(20), Timeout(1000)};
 // For a member that promised a later term. It is only polled for a winner of that term.
-constexpr Timeout kLeftBackoffMax{5000};
+constexpr Backoff kLeftMemberBackoff{Timeout(20), Timeout(5000)};
 
 }  // namespace
 
 void WalProposer::Impl::run_peer(Peer& peer) {
-  Timeout backoff = kBackoffMin;
+  Timeout backoff = kReconnectBackoff.first;
   while (true) {
     const auto began = Clock::now();
     const Status ended = serve_connection(peer);
@@ -39,15 +40,15 @@ void WalProposer::Impl::run_peer(Peer& peer) {
                                                   {"timeline", to_string(options.timeline)},
                                                   {"error", ended.error()}});
     }
-    if (was_streaming && Clock::now() - began > kBackoffMax) backoff = kBackoffMin;
-    if (peer.left && backoff >= kBackoffMax && std::exchange(peer.warned_of, peer.promised) != peer.promised) {
+    if (was_streaming && Clock::now() - began > kReconnectBackoff.max) backoff = kReconnectBackoff.first;
+    if (peer.left && backoff >= kReconnectBackoff.max && std::exchange(peer.warned_of, peer.promised) != peer.promised) {
       log::warn("a safekeeper takes no WAL before the compute's next start: it has promised a later term, which nobody won",
                 {{"timeline", to_string(options.timeline)}, {"safekeeper", peer.safekeeper.id}, {"term", core.term()},
                  {"promised", peer.promised}});
     }
     changed.wait_for(lock, backoff, [&] { return stopping || fenced || peer.removed; });
     if (stopping || fenced || peer.removed) return;
-    backoff = std::min(backoff * 2, peer.left ? kLeftBackoffMax : kBackoffMax);
+    backoff = (peer.left ? kLeftMemberBackoff : kReconnectBackoff).next(backoff);
   }
 }
 

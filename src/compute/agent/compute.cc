@@ -14,6 +14,7 @@
 
 #include "common/base/log.h"
 #include "common/base/readiness.h"
+#include "common/base/threads/backoff.h"
 #include "common/base/threads/mutex.h"
 #include "compute/agent/postgres/data_directory.h"
 #include "compute/agent/postgres/log_tail.h"
@@ -30,7 +31,7 @@ constexpr milliseconds kReadinessPoll{2};
 constexpr milliseconds kIdlePoll{1000};
 constexpr milliseconds kStorageLook{500};
 constexpr milliseconds kImmediateStopPatience{2000};
-constexpr milliseconds kRestartBackoffMax{10000};
+constexpr Backoff kRestartBackoff{milliseconds(50), milliseconds(10000)};
 constexpr milliseconds kStableLife{30000};  // A run that lasts this long resets the backoff.
 constexpr size_t kLogLinesShown = 8;
 constexpr int kRefusalsBelieved = 2;
@@ -280,7 +281,7 @@ void Compute::bring_settings_back() {
 // Sleeps before a restart, except after the first crash. Returns false if a stop was requested in the meantime.
 bool Compute::wait_backoff(uint64_t crashes_in_a_row) {
   milliseconds backoff{0};
-  if (crashes_in_a_row > 1) backoff = std::min(milliseconds(50) * (1 << std::min<uint64_t>(crashes_in_a_row, 10)), kRestartBackoffMax);
+  if (crashes_in_a_row > 1) backoff = kRestartBackoff.at(crashes_in_a_row);
   const Clock::time_point until = Clock::now() + backoff;
   while (stop_.load() == StopMode::kNone) {
     const auto left = std::chrono::duration_cast<milliseconds>(until - Clock::now());

@@ -4,6 +4,7 @@
 #include <future>
 #include <thread>
 
+#include "common/base/threads/backoff.h"
 #include "control/clients/pageserver_call.h"
 
 namespace helium::storage_client {
@@ -115,8 +116,9 @@ struct SampledBranch {
 // Samples the undecided branches again until all have moved or kStallTimeout has passed.
 void wait_for_progress(const ClusterConfig& config, std::vector<SampledBranch>& branches) {
   const auto deadline = std::chrono::steady_clock::now() + kStallTimeout;
-  for (auto delay = std::chrono::milliseconds(20); std::ranges::any_of(branches, &SampledBranch::is_undecided);
-       delay = std::min(2 * delay, std::chrono::milliseconds(1000))) {
+  constexpr Backoff kBackoff{std::chrono::milliseconds(20), std::chrono::milliseconds(1000)};
+  for (auto delay = kBackoff.first; std::ranges::any_of(branches, &SampledBranch::is_undecided);
+       delay = kBackoff.next(delay)) {
     if (std::chrono::steady_clock::now() >= deadline) return;
     std::this_thread::sleep_for(delay);
     HealthSampler sampler(config);

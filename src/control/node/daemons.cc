@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <thread>
 
+#include "common/base/threads/backoff.h"
 #include "control/node/disk_reserve.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
@@ -233,7 +234,8 @@ Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& stat
                         std::string (*waits_for)(const std::string& body), const Fd& ready_pipe) {
   const auto begin = std::chrono::steady_clock::now();
   const auto deadline = begin + timeout;
-  auto pause = std::chrono::milliseconds(1);
+  constexpr Backoff kBackoff{Timeout(1), Timeout(10)};
+  Timeout pause = kBackoff.first;
   bool said = false;
   WaitNews wait_news;
   while (true) {
@@ -258,7 +260,7 @@ Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& stat
       said = true;
     }
     std::this_thread::sleep_for(pause);
-    pause = std::min(pause * 2, std::chrono::milliseconds(10));
+    pause = kBackoff.next(pause);
   }
 }
 

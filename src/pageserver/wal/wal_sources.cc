@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <functional>
 
+#include "common/base/threads/backoff.h"
+
 namespace helium::pageserver {
 
 void WalSources::on_progress(const HostPort& address, Lsn commit_lsn, Lsn heard_lsn) {
@@ -26,7 +28,7 @@ void WalSources::on_success(const HostPort& address) { sources_[address].rest = 
 
 void WalSources::on_failure(const HostPort& address, Clock::time_point now) {
   Source& source = sources_[address];
-  source.rest = std::clamp(source.rest * 2, kFirstRest, kLongestRest);
+  source.rest = Backoff(kFirstRest, kLongestRest).next(source.rest);
   source.resting_until = now + source.rest;
 }
 
@@ -94,6 +96,8 @@ std::optional<HostPort> WalSources::choose_for_report(Lsn uploaded, Clock::time_
   return able.empty() ? std::nullopt : std::optional(*able[reports_ % able.size()]);
 }
 
-void WalSources::on_report(Clock::time_point now) { next_report_ = now + kFirstReportPause * (1 << std::min(reports_++, 9u)); }
+void WalSources::on_report(Clock::time_point now) {
+  next_report_ = now + Backoff(kFirstReportPause, 512 * kFirstReportPause).at(reports_++);
+}
 
 }  // namespace helium::pageserver

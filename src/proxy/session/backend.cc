@@ -5,12 +5,13 @@
 #include <cstring>
 
 #include "common/auth/random.h"
+#include "common/base/threads/backoff.h"
 
 namespace helium::proxy {
 namespace {
 
 constexpr size_t kWelcomeBytes = 64 << 10;
-constexpr std::chrono::milliseconds kFirstLoginPause{5}, kLongestLoginPause{200};
+constexpr Backoff kLoginBackoff{std::chrono::milliseconds(5), std::chrono::milliseconds(200)};
 constexpr std::chrono::seconds kSlowLogin{1};
 
 // Returns true if a refused login should be retried. It is not retried at the connection limit of a role, a database or
@@ -136,8 +137,8 @@ Task<Verdict<Backend>> try_in_turn(Worker& worker, const Client& client, const E
   const auto deadline = [&] {
     return (outcome.error().sqlstate == kTooManyConnections ? std::max(came, link->last_login()) : began) + worker.shared.patience();
   };
-  for (auto pause = kFirstLoginPause; !link->has_ended() && Clock::now() < deadline();
-       pause = std::min(2 * pause, kLongestLoginPause)) {
+  for (auto pause = kLoginBackoff.first; !link->has_ended() && Clock::now() < deadline();
+       pause = kLoginBackoff.next(pause)) {
     outcome = no_answer();
     turn->login_begins();
     if (Result<Fd> socket = link->connect_to_postgres()) {

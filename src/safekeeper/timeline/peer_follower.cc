@@ -3,12 +3,12 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/backoff.h"
 
 namespace helium::safekeeper {
 namespace {
 
-constexpr Age kFirstFollowPause{1000};
-constexpr Age kLongestFollowPause{60'000};
+constexpr Backoff kFollowBackoff{Age(1000), Age(60'000)};
 
 }  // namespace
 
@@ -43,7 +43,7 @@ bool PeerFollower::round(Timeline& timeline) {
   }
   if (done.error().code == ErrorCode::kCanceled) return false;
   Failure& failure = state.failures[donor->safekeeper_id];
-  failure.pause = std::clamp(failure.pause * 2, kFirstFollowPause, kLongestFollowPause);
+  failure.pause = kFollowBackoff.next(failure.pause);
   failure.retry_at = time_.now() + failure.pause;
   if (failure.error != done.error().message) {
     failure.error = done.error().message;

@@ -5,13 +5,13 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/backoff.h"
 #include "common/pg/constants.h"
 
 namespace helium::safekeeper {
 namespace {
 
-constexpr Age kFirstPause{1000};
-constexpr Age kLongestPause{60'000};
+constexpr Backoff kOffloadBackoff{Age(1000), Age(60'000)};
 // An unused SegmentCheck is freed after this time, since it may buffer part of a long record.
 constexpr Age kCheckKept{60'000};
 constexpr int kSegmentsPerRound = 8;  // Limits one timeline's uploads so that others are not starved.
@@ -142,7 +142,7 @@ void Offloader::sleep_if_idle(Timeline& timeline, const Timeline::Retention& kno
 
 void Offloader::failed(const Timeline& timeline, const char* what, const Error& error, State& state) {
   const bool is_for_good = error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kInvalid;
-  state.pause = is_for_good ? kLongestPause : std::clamp(state.pause * 2, kFirstPause, kLongestPause);
+  state.pause = is_for_good ? kOffloadBackoff.max : kOffloadBackoff.next(state.pause);
   state.retry_at = time_.now() + state.pause;
   if (state.last_error == error.message) return;
   state.last_error = error.message;

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "common/base/ids.h"
+#include "common/base/threads/backoff.h"
 #include "common/base/threads/mutex.h"
 #include "common/object_store/s3/s3_answers.h"
 #include "common/object_store/s3/s3_signature.h"
@@ -39,8 +40,9 @@ Result<Answer> Client::send(Request request, const Accept& accept, std::optional
     return answer;
   };
   const Clock::time_point end = Clock::now() + deadline.value_or(limits_.deadline);
-  Duration pause = limits_.first_pause;
-  for (int attempts = 1;; ++attempts, pause *= 2) {
+  const Backoff<Duration> backoff(limits_.first_pause, std::chrono::hours(24));  // The deadline is the real limit.
+  Duration pause = backoff.first;
+  for (int attempts = 1;; ++attempts, pause = backoff.next(pause)) {
     Result<Answer> answer = try_once(end);
     if (answer || answer.error().code != ErrorCode::kUnavailable) return answer;
     const Clock::time_point next = Clock::now() + pause - pause * random_id_bytes()[0] / 512;

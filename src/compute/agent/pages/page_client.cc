@@ -8,6 +8,7 @@
 
 #include "common/auth/identity.h"
 #include "common/base/log.h"
+#include "common/base/threads/backoff.h"
 #include "common/base/threads/mutex.h"
 
 namespace helium::compute {
@@ -15,12 +16,10 @@ namespace {
 
 using std::chrono::milliseconds;
 
-constexpr milliseconds kBackoffMin{5};
-constexpr milliseconds kBackoffMax{500};
+constexpr Backoff kReconnectBackoff{milliseconds(5), milliseconds(500)};
 constexpr milliseconds kConnectTimeout{2000};
 constexpr milliseconds kGreetingTimeout{2000};
-constexpr milliseconds kRetryDelayMin{20};
-constexpr milliseconds kRetryDelayMax{1000};
+constexpr Backoff kRequestBackoff{milliseconds(20), milliseconds(1000)};
 constexpr size_t kReceiveBuffer = 64 * 1024;  // Initial size.
 constexpr uint16_t kVersionWithoutProgress = 2;
 constexpr uint16_t kVersionWithoutHistory = 3;
@@ -253,13 +252,13 @@ bool PageClient::wait_unless_stopping(milliseconds time) {
 }
 
 void PageClient::run_reader() {
-  milliseconds backoff = kBackoffMin;
+  milliseconds backoff = kReconnectBackoff.first;
   bool complained = false;
   do {
     const Result<Link> connection = connect_any();
     if (connection) {
       complained = false;
-      backoff = kBackoffMin;
+      backoff = kReconnectBackoff.first;
       connects_.fetch_add(1);
       const std::shared_ptr<Fd>& socket = connection->socket;
       adopt(*connection);
@@ -292,7 +291,7 @@ void PageClient::run_reader() {
         complained = true;
       }
     }
-    backoff = std::min(backoff * 2, kBackoffMax);
+    backoff = kReconnectBackoff.next(backoff);
   } while (wait_unless_stopping(backoff));
 }
 
@@ -333,7 +332,7 @@ Status PageClient::read_answers(const Fd& socket) {
 
 void PageClient::retry_later(std::map<uint64_t, Pending>::iterator it) {
   Pending& pending = it->second;
-  pending.retry_delay = std::clamp(pending.retry_delay * 2, kRetryDelayMin, kRetryDelayMax);
+  pending.retry_delay = kRequestBackoff.next(pending.retry_delay);
   pending.retry_at = Clock::now() + pending.retry_delay;
   pending.waits_for_retry = true;
   changed_.notify_all();

@@ -2,13 +2,13 @@
 
 #include <algorithm>
 
+#include "common/base/threads/backoff.h"
 #include "common/pg/wal/wal_position.h"
 
 namespace helium::compute {
 namespace {
 
-constexpr std::chrono::milliseconds kListRetryDelayMin{20};
-constexpr std::chrono::milliseconds kListRetryDelayMax{1000};
+constexpr Backoff kListBackoff{std::chrono::milliseconds(20), std::chrono::milliseconds(1000)};
 
 bool may_be_cured(ErrorCode code) {
   return code == ErrorCode::kUnavailable || code == ErrorCode::kTimeout || code == ErrorCode::kCanceled;
@@ -93,7 +93,7 @@ void PageserverSource::on_answer(const Fetch& asked, const Result<wire::GetPages
   }
   if (!pages.empty()) asked.done(pages);
   if (again.empty()) return;
-  retry.delay = std::clamp(retry.delay * 2, kListRetryDelayMin, kListRetryDelayMax);
+  retry.delay = kListBackoff.next(retry.delay);
   if (retry.first_id == 0) retry.first_id = reply->request_id;
   fetch({asked.file, std::move(again), asked.not_modified_since, asked.priority, asked.done, std::move(retry)});
 }

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "common/base/threads/backoff.h"
 #include "common/walclient/pg_socket.h"
 
 namespace helium::compute {
@@ -11,7 +12,7 @@ namespace {
 
 using Clock = std::chrono::steady_clock;
 constexpr Timeout kTick{100};  // Interval between checks for cancellation.
-constexpr Timeout kFirstAttempt{250};
+constexpr Backoff<Timeout> kConnectTimeouts{Timeout(250), std::chrono::hours(24)};  // The deadline is the real limit.
 
 Status may_go_on(const WalFetch& fetch, Clock::time_point deadline) {
   if (fetch.canceled && fetch.canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
@@ -20,7 +21,7 @@ Status may_go_on(const WalFetch& fetch, Clock::time_point deadline) {
 
 // A connection attempt cannot be canceled, so the first attempts have short timeouts.
 Result<walclient::PgSocket> connect_for(const WalFetch& fetch, const HostPort& safekeeper, Clock::time_point deadline) {
-  for (Timeout attempt = kFirstAttempt;; attempt *= 2) {
+  for (Timeout attempt = kConnectTimeouts.first;; attempt = kConnectTimeouts.next(attempt)) {
     HELIUM_TRY(may_go_on(fetch, deadline));
     const Timeout left = std::max(std::chrono::ceil<Timeout>(deadline - Clock::now()), kTick);
     auto socket = walclient::connect_wal_service(safekeeper, fetch.timeline, std::min(attempt, left), "compute_ctl");

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "common/base/threads/backoff.h"
 #include "control/core/branch_rules.h"
 #include "control/core/public_error.h"
 
@@ -104,6 +105,6 @@ void conclude_step(ClusterConfig& config, Operation& operation, const Result<Lsn
   if (step.kind == StepKind::kPurge) forget_purged(config, *tenant, step.timeline);
 }
 
-Timeout retry_pause(const Operation& operation) { return Timeout(std::min(2000, 50 << std::min(operation.failures, 6))); }
+Timeout retry_pause(const Operation& operation) { return Backoff(Timeout(50), Timeout(2000)).at(operation.failures); }
 
 }  // namespace helium::control

@@ -1,6 +1,7 @@
 #include "pageserver/layer/compaction/compactor.h"
 
 #include "common/base/log.h"
+#include "common/base/threads/backoff.h"
 #include "pageserver/layer/compaction/job_run.h"
 
 namespace helium::layer {
@@ -129,7 +130,7 @@ void Compactor::run(const Job& job, const LayerMap& map, const Interpreter& inte
 }
 
 void Compactor::note(Error error) {
-  constexpr UnixSeconds kFirstRest = 2, kLongestRest = 300;
+  constexpr Backoff<UnixSeconds> kBackoff{2, 300};
   ++options_.counters->job_errors;
   if (error_) return;
   if (rest_ == 0 && !canceled_ && error.code != ErrorCode::kCanceled) {
@@ -137,7 +138,7 @@ void Compactor::note(Error error) {
   }
   error_ = std::move(error);
   failed_at_ = options_.clock();
-  rest_ = std::clamp(2 * rest_, kFirstRest, kLongestRest);
+  rest_ = kBackoff.next(rest_);
 }
 
 }  // namespace helium::layer

@@ -3,12 +3,14 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/backoff.h"
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/compaction/background.h"
 
 namespace helium::layer {
 namespace {
-constexpr std::chrono::milliseconds kFirstRetryDelay{100}, kLongestRetryDelay{5000}, kLaterDelay{1000}, kNoDelay{0};
+constexpr Backoff kTaskBackoff{std::chrono::milliseconds(100), std::chrono::milliseconds(5000)};
+constexpr std::chrono::milliseconds kLaterDelay{1000}, kNoDelay{0};
 }
 
 Lane::Lane(std::string what, size_t threads) : what_(std::move(what)) {
@@ -57,7 +59,7 @@ void Lane::after_step_locked(Task& task, const Result<NextStep>& next) {
   const bool was_failing = task.retry_delay_ != kNoDelay;
   if (!next) {
     if (!was_failing) log::warn(what_ + " failed, retrying", {{"timeline", task.timeline_}, {"error", next.error()}});
-    task.retry_delay_ = std::clamp(2 * task.retry_delay_, kFirstRetryDelay, kLongestRetryDelay);
+    task.retry_delay_ = kTaskBackoff.next(task.retry_delay_);
     return enqueue_locked(task, task.retry_delay_);
   }
   if (was_failing) log::info(what_ + " succeeded after earlier failures", {{"timeline", task.timeline_}});
