@@ -9,6 +9,7 @@
 #include "common/base/daemon.h"
 #include "common/base/log.h"
 #include "common/base/output.h"
+#include "common/base/threads/periodic_task.h"
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/housekeeper.h"
 #include "control/core/endpoints/hung_agents.h"
@@ -85,37 +86,34 @@ Status upgrade_state(Cluster& cluster) {
   return cluster.has_earlier_format() ? cluster.store() : Status();
 }
 
-void keep_house(Engine& engine, ControlMetrics& metrics) {
-  Housekeeper housekeeper(engine, std::bind_front(&ControlMetrics::ran, &metrics));
-  for (std::string complaint;; std::this_thread::sleep_for(1s)) {
+// Starts a task that calls `work` with `state` at once, and then at intervals.
+template <typename State, typename Work>
+PeriodicTask repeat(std::chrono::seconds interval, std::shared_ptr<State> state, Work work) {
+  return {interval, PeriodicTask::FirstRun::kImmediately, [state, work]() mutable { work(*state); }};
+}
+
+std::vector<PeriodicTask> start_background_tasks(Engine& engine, ControlMetrics& metrics) {
+  std::vector<PeriodicTask> tasks;
+  const auto housekeep = [last_error = std::string()](Housekeeper& housekeeper) mutable {
     const Status done = housekeeper.tick();
-    if (!done && std::exchange(complaint, done.error().full_text()) != done.error().full_text())
+    if (!done && std::exchange(last_error, done.error().full_text()) != done.error().full_text())
       log::warn("housekeeping failed and will be retried", {{"error", done.error()}});
-  }
-}
-
-// This has a thread of its own, because housekeeping sends requests to agents and so may wait for a hung one.
-void replace_hung_agents(Engine& engine) {
-  for (HungAgents hung;; std::this_thread::sleep_for(1s)) {
-    if (const auto cluster = engine.borrow_cluster()) hung.replace(**cluster);
-  }
-}
-
-void keep_schedules(Engine& engine) {
+  };
+  tasks.push_back(
+      repeat(1s, std::make_shared<Housekeeper>(engine, std::bind_front(&ControlMetrics::ran, &metrics)), housekeep));
   // Ignore errors here, because housekeeping logs the same failures.
-  for (Scheduler scheduler(engine);; std::this_thread::sleep_for(5s)) (void)scheduler.tick();
-}
-
-void meter_storage(Engine& engine, prometheus::Registry& registry) {
-  for (StorageMeter meter(registry);; std::this_thread::sleep_for(5s)) {
+  tasks.push_back(repeat(5s, std::make_shared<Scheduler>(engine), [](Scheduler& scheduler) { (void)scheduler.tick(); }));
+  // This is a separate task, because housekeeping sends requests to agents and so may wait for a hung one.
+  tasks.push_back(repeat(1s, std::make_shared<HungAgents>(), [&engine](HungAgents& hung) {
+    if (const auto cluster = engine.borrow_cluster()) hung.replace(**cluster);
+  }));
+  tasks.push_back(repeat(5s, std::make_shared<StorageMeter>(*metrics.registry), [&engine](StorageMeter& meter) {
     if (const auto cluster = engine.borrow_cluster()) meter.measure(**cluster);
-  }
-}
-
-void meter_health(Engine& engine, prometheus::Registry& registry) {
-  for (HealthMeter meter(registry);; std::this_thread::sleep_for(5s)) {
+  }));
+  tasks.push_back(repeat(5s, std::make_shared<HealthMeter>(*metrics.registry), [&engine](HealthMeter& meter) {
     if (const auto cluster = engine.borrow_cluster()) meter.measure((*cluster)->config);
-  }
+  }));
+  return tasks;
 }
 
 Status serve_cluster() {
@@ -162,11 +160,7 @@ Status serve_cluster() {
                 http::BasicServer::start(std::move(api_listener), {handler("api", serve_api), make_error}));
   HELIUM_ASSIGN(const auto wake_server,
                 http::BasicServer::start(std::move(proxy_listener), {handler("wake", serve_proxy), make_error}));
-  std::thread(keep_house, std::ref(engine), std::ref(metrics)).detach();
-  std::thread(keep_schedules, std::ref(engine)).detach();
-  std::thread(replace_hung_agents, std::ref(engine)).detach();
-  std::thread(meter_storage, std::ref(engine), std::ref(*metrics.registry)).detach();
-  std::thread(meter_health, std::ref(engine), std::ref(*metrics.registry)).detach();
+  const std::vector<PeriodicTask> tasks = start_background_tasks(engine, metrics);
   log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 
   while (wait_for_stop(folder, 100ms) == 0) {

@@ -27,26 +27,11 @@ Status confirm_unreported_uploads(const Tenant& tenant) {
 
 Caretaker::Caretaker(Tenants& tenants)
     : tenants_(tenants), clock_(*tenants.options().store.disk, tenants.options().data_dir / "clock") {
-  quick_ = std::jthread([this] {
-    while (rest(std::chrono::milliseconds(200))) look_at_timelines();
-  });
-  slow_ = std::jthread([this] {
-    do look_at_tenants();
-    while (rest(std::chrono::seconds(1)));
-  });
+  using enum PeriodicTask::FirstRun;
+  quick_ = PeriodicTask(std::chrono::milliseconds(200), kAfterInterval, [this] { look_at_timelines(); });
+  slow_ = PeriodicTask(std::chrono::seconds(1), kImmediately, [this] { look_at_tenants(); });
   MutexLock lock(mutex_);
   changed_.wait_for(lock, std::chrono::seconds(3), [this]() REQUIRES(mutex_) { return has_looked_; });
-}
-
-Caretaker::~Caretaker() {
-  const MutexLock lock(mutex_);
-  stopping_ = true;
-  changed_.notify_all();
-}
-
-bool Caretaker::rest(std::chrono::milliseconds time) {
-  MutexLock lock(mutex_);
-  return !changed_.wait_for(lock, time, [this]() REQUIRES(mutex_) { return stopping_; });
 }
 
 void Caretaker::look_at_timelines() {

@@ -10,9 +10,8 @@
 
 #pragma once
 
-#include <thread>
-
 #include "common/base/threads/mutex.h"
+#include "common/base/threads/periodic_task.h"
 #include "pageserver/tenant/history_clock.h"
 #include "pageserver/tenant/tenants.h"
 
@@ -21,10 +20,8 @@ namespace helium::pageserver {
 class Caretaker {
  public:
   explicit Caretaker(Tenants& tenants);
-  ~Caretaker();
 
  private:
-  bool rest(std::chrono::milliseconds time);  // Sleeps. Returns false if the caretaker is stopping.
   void look_at_timelines();
   void look_at_tenants();
   Status look_at(Tenant& tenant, std::optional<layer::UnixSeconds> history_now);
@@ -39,8 +36,7 @@ class Caretaker {
   Mutex mutex_;
   CondVar changed_;
   bool has_looked_ GUARDED_BY(mutex_) = false;
-  bool stopping_ GUARDED_BY(mutex_) = false;
-  std::jthread quick_, slow_;
+  PeriodicTask quick_, slow_;
 };
 
 }  // namespace helium::pageserver

@@ -8,6 +8,7 @@
 #include "common/auth/identity.h"
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
+#include "common/base/threads/periodic_task.h"
 #include "compute/agent/postgres/admin_password.h"
 #include "compute/agent/saved_state/subscriptions.h"
 #include "common/io/durable_file.h"
@@ -83,9 +84,6 @@ void StateKeeper::run(const std::stop_token& stop) {
                              "start", {{"error", detached.error()}});
   }
   int password_tries = 30;
-  Mutex mutex;
-  std::condition_variable_any pause;
-  MutexLock lock(mutex);
   auto saved = std::chrono::steady_clock::now(), listed = saved;
   do {
     if (password_tries > 0 && may_lack_password()) {
@@ -107,7 +105,7 @@ void StateKeeper::run(const std::stop_token& stop) {
     note("free space maps", maps);
     if (statistics && maps) log::info("saved statistics and free space maps");
     saved = std::chrono::steady_clock::now();
-  } while (!pause.wait_for(lock, stop, kNewsInterval, [&] { return stop.stop_requested(); }));
+  } while (sleep_unless_stopped(stop, kNewsInterval));
 }
 
 bool StateKeeper::may_lack_password() const { return auth::is_on() && !has_password_; }

@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include "common/base/log.h"
-#include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 #include "common/wire/agent_heartbeat.h"
 
@@ -41,26 +40,24 @@ class ProgressCheck {
   std::chrono::steady_clock::time_point saving_since_ = std::chrono::steady_clock::now();
 };
 
-void beat_while_healthy(const std::stop_token& stop, const Compute& compute) {
-  ::unlink(wire::kHeartbeatFile);
-  const Result<Fd> file = open_file(wire::kHeartbeatFile, O_CREAT | O_EXCL | O_WRONLY, 0600);
-  if (!file) return log::info("could not create the heartbeat file: the agent will not be replaced if it hangs", {{"error", file.error()}});
-  ProgressCheck progress(compute);
-  Mutex mutex;
-  std::condition_variable_any stopped;
-  MutexLock lock(mutex);
-  while (!stopped.wait_for(lock, stop, kHeartbeatInterval, [&] { return stop.stop_requested(); })) {
-    if (progress.has_advanced()) ::futimens(file->get(), nullptr);
-  }
-}
-
 }  // namespace
 
-Heartbeat::Heartbeat(const Compute& compute) : thread_(beat_while_healthy, std::cref(compute)) {}
+Heartbeat::Heartbeat(const Compute& compute) {
+  ::unlink(wire::kHeartbeatFile);
+  Result<Fd> file = open_file(wire::kHeartbeatFile, O_CREAT | O_EXCL | O_WRONLY, 0600);
+  if (!file) {
+    log::info("could not create the heartbeat file: the agent will not be replaced if it hangs", {{"error", file.error()}});
+    return;
+  }
+  file_ = std::move(*file);
+  const auto beat = [this, progress = ProgressCheck(compute)]() mutable {
+    if (progress.has_advanced()) ::futimens(file_.get(), nullptr);
+  };
+  task_ = PeriodicTask(kHeartbeatInterval, PeriodicTask::FirstRun::kAfterInterval, beat);
+}
 
 Heartbeat::~Heartbeat() {
-  thread_.request_stop();
-  thread_.join();
+  task_ = {};
   ::unlink(wire::kHeartbeatFile);
 }
 

@@ -7,8 +7,8 @@
 
 #pragma once
 
-#include <thread>
-
+#include "common/base/threads/periodic_task.h"
+#include "common/io/fd.h"
 #include "compute/agent/compute.h"
 
 namespace helium::compute {
@@ -19,7 +19,8 @@ class Heartbeat {
   ~Heartbeat();
 
  private:
-  std::jthread thread_;
+  Fd file_;
+  PeriodicTask task_;
 };
 
 }  // namespace helium::compute

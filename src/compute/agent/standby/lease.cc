@@ -5,7 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include "common/base/threads/mutex.h"
-#include "compute/agent/chore.h"
+#include "common/base/threads/periodic_task.h"
 #include "common/http/client.h"
 
 namespace helium::compute {
@@ -52,7 +52,7 @@ Result<Lsn> Lease::take(Lsn lsn, const std::stop_token& stop) {
     if (granted) return granted;
     const ErrorCode code = granted.error().code;
     if (code == ErrorCode::kLsnTooOld || code == ErrorCode::kNotFound || code == ErrorCode::kInvalid) return granted;
-  } while (rest_unless_stopped(stop, kLeaseRetry));
+  } while (sleep_unless_stopped(stop, kLeaseRetry));
   return fail(ErrorCode::kCanceled, "the compute is stopping");
 }
 

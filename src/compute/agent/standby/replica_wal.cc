@@ -5,7 +5,6 @@
 
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
-#include "compute/agent/chore.h"
 #include "compute/agent/standby/primary_link.h"
 #include "common/io/durable_file.h"
 #include "common/pg/wal/wal_position.h"
@@ -60,10 +59,11 @@ Status ReplicaWal::claim() {
   HELIUM_TRY(peers_.check_histories_agree());
   set_step(StorageWait{"a safekeeper", "no safekeeper responds", 0});
   for (peers_.ask_safekeepers(); peers_.wal_service().answering.empty(); peers_.ask_safekeepers()) {
-    if (!rest_unless_stopped(stop_.get_token(), kReplicaTurn)) return fail(ErrorCode::kCanceled, "the compute is stopping");
+    if (!sleep_unless_stopped(stop_.get_token(), kReplicaTurn)) return fail(ErrorCode::kCanceled, "the compute is stopping");
   }
   set_step(std::nullopt);
-  threads_.push_back(start_chore(stop_.get_token(), kSafekeepersAsked, [this] { peers_.ask_safekeepers(); }));
+  tasks_.emplace_back(kSafekeepersAsked, PeriodicTask::FirstRun::kAfterInterval, [this] { peers_.ask_safekeepers(); },
+                      stop_.get_token());
   return {};
 }
 
@@ -190,16 +190,13 @@ Status ReplicaWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
   read_trail_.note(LsnTrail::Clock::now(), start_lsn());
   is_started_ = true;
   const std::stop_token stop = stop_.get_token();
-  threads_.emplace_back([this, stop] {
+  relay_thread_ = std::jthread([this, stop] {
     if (const Status ran = relay_->run(stop); !ran) start_anew(ran.error());
   });
-  threads_.push_back(start_chore(stop, kReplicaTurn, [this] { renew_lease(); }));
-  threads_.emplace_back([this, stop] {
-    do {
-      feed_back();
-    } while (rest_unless_stopped(stop, kReplicaTurn));
-  });
-  threads_.push_back(start_chore(stop, kReplicaTurn, [this] { progress(); }));  // progress() samples the lag.
+  using enum PeriodicTask::FirstRun;
+  tasks_.emplace_back(kReplicaTurn, kAfterInterval, [this] { renew_lease(); }, stop);
+  tasks_.emplace_back(kReplicaTurn, kImmediately, [this] { feed_back(); }, stop);
+  tasks_.emplace_back(kReplicaTurn, kAfterInterval, [this] { progress(); }, stop);  // progress() samples the lag.
   return {};
 }
 
@@ -270,7 +267,7 @@ void ReplicaWal::feed_back() {
   if (passed) return;
   say(fmt::format("could not be sent to {}: {}", whom, passed.error().message));
   // Back off, because the primary logs each refusal.
-  if (passed.error().code == ErrorCode::kInvalid) rest_unless_stopped(stop_.get_token(), std::chrono::seconds(2));
+  if (passed.error().code == ErrorCode::kInvalid) sleep_unless_stopped(stop_.get_token(), std::chrono::seconds(2));
 }
 
 // ---- State

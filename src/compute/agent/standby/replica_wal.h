@@ -14,6 +14,7 @@
 #include <thread>
 
 #include "common/base/threads/mutex.h"
+#include "common/base/threads/periodic_task.h"
 #include "compute/agent/standby/lease.h"
 #include "compute/agent/wal/lsn_trail.h"
 #include "compute/agent/standby/wal_relay.h"
@@ -41,7 +42,10 @@ class ReplicaWal final : public WalRole {
   // With hot_standby_feedback, the standby opens once the primary has its feedback or cannot be reached.
   bool is_ready() override { return has_tried_feedback_; }
   void on_ready() override { is_ready_ = true; }
-  void stop() override { threads_.clear(); }
+  void stop() override {
+    tasks_.clear();
+    relay_thread_ = {};
+  }
 
   struct Progress {
     Lsn commit_lsn, received_lsn, replayed_lsn;  // commit_lsn >= received_lsn >= replayed_lsn
@@ -99,7 +103,8 @@ class ReplicaWal final : public WalRole {
   std::optional<StorageWait> step_ GUARDED_BY(mutex_);  // What the start is currently waiting for.
   std::string feedback_ GUARDED_BY(mutex_) = "off";
 
-  std::vector<std::jthread> threads_;
+  std::jthread relay_thread_;
+  std::vector<PeriodicTask> tasks_;
 };
 
 }  // namespace helium::compute

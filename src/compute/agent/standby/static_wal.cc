@@ -1,7 +1,6 @@
 #include "compute/agent/standby/static_wal.h"
 
 #include "common/base/log.h"
-#include "compute/agent/chore.h"
 
 namespace helium::compute {
 
@@ -19,12 +18,13 @@ Status StaticWal::claim() {
 }
 
 Status StaticWal::start(const LocalFiles&, vfs::CacheServer&, PageClient&) {
-  renewer_ = start_chore(stop_.get_token(), std::chrono::seconds(1), [this] {
+  const auto renew = [this] {
     const Status renewed = lease_.renew(start_lsn());
     if (renewed) return;
     log::error("could not renew the LSN lease", {{"error", renewed.error()}});
     events_.on_damaged();  // The next run fails to get a lease and reports why.
-  });
+  };
+  renewer_ = PeriodicTask(std::chrono::seconds(1), PeriodicTask::FirstRun::kAfterInterval, renew, stop_.get_token());
   return {};
 }
 

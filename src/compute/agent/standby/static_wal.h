@@ -5,8 +5,8 @@
 #pragma once
 
 #include <atomic>
-#include <thread>
 
+#include "common/base/threads/periodic_task.h"
 #include "compute/agent/standby/lease.h"
 #include "compute/agent/wal/wal_role.h"
 
@@ -37,7 +37,7 @@ class StaticWal final : public WalRole {
   std::stop_source stop_;
   std::atomic<uint64_t> lsn_{0};
   Lease lease_;
-  std::jthread renewer_;
+  PeriodicTask renewer_;
 };
 
 }  // namespace helium::compute

@@ -10,7 +10,7 @@
 #include <cstring>
 
 #include "common/base/threads/mutex.h"
-#include "compute/agent/chore.h"
+#include "common/base/threads/periodic_task.h"
 #include "compute/agent/postgres/settings.h"
 
 namespace helium::compute {
@@ -47,7 +47,7 @@ Status WalRelay::run(const std::stop_token& stop) {
   while (going && !stop.stop_requested()) {
     Fd accepted(::accept4(listener_.get(), nullptr, nullptr, SOCK_CLOEXEC));
     if (!accepted) {
-      rest_unless_stopped(stop, kRelayIdle);
+      sleep_unless_stopped(stop, kRelayIdle);
       continue;
     }
     walclient::PgSocket receiver(std::move(accepted));

@@ -1,10 +1,10 @@
 #include "compute/vfs/cache/page_carrier.h"
 
 #include <algorithm>
-#include <condition_variable>
 
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
+#include "common/base/threads/periodic_task.h"
 #include "common/pg/page/page_message.h"
 #include "compute/vfs/shared/file_names.h"
 
@@ -31,10 +31,7 @@ void PageCarrier::start(PageSource* source) {
 
 void PageCarrier::run(const std::stop_token& stop) {
   using namespace std::chrono_literals;
-  Mutex mutex;
-  std::condition_variable_any bell;
-  MutexLock lock(mutex);
-  for (auto pause = 0ms; !bell.wait_for(lock, stop, pause, [&] { return stop.stop_requested(); });) {
+  for (auto pause = 0ms; sleep_unless_stopped(stop, pause);) {
     const bool has_wal_writer = arena_.header().errand_pids[0].load() != 0;
     evictor_.expect_carrier(has_wal_writer);
     pause = is_eager_ || !has_wal_writer || evictor_.census().to_carry > 0 ? 20ms : 200ms;
