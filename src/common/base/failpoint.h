@@ -1,6 +1,5 @@
-// A failpoint for tests: the command kills itself with SIGKILL at the step that HELIUM_CLI_DIES_AT_STEP=N selects,
-// counted from 1. Each request to a daemon, start of a daemon, and write to .helium counts twice, once before and once
-// after it.
+// Failpoints let a test kill a process with SIGKILL at an exact step, to check that the system recovers from a crash
+// there. An environment variable selects the step, by number or by name. If it is not set, a failpoint does nothing.
 
 #pragma once
 
@@ -8,15 +7,47 @@
 
 #include <atomic>
 #include <cstdlib>
+#include <string>
+#include <string_view>
+
+namespace helium {
+
+// Thread safe. The constructor reads the environment variable once.
+class Failpoint {
+ public:
+  explicit Failpoint(const char* variable) {
+    const char* value = std::getenv(variable);
+    selected_ = value == nullptr ? "" : value;
+    remaining_hits_ = std::atoi(selected_.c_str());
+  }
+
+  // Returns true if the variable is a number, so that a later call of hit() will kill the process.
+  bool is_counting() const { return remaining_hits_.load() > 0; }
+  // Kills the process at the Nth call, counted from 1, where N is the value of the variable.
+  void hit() {
+    if (is_counting() && remaining_hits_.fetch_sub(1) == 1) raise(SIGKILL);
+  }
+  // Kills the process if the value of the variable is `step`, which must not be empty.
+  void hit(std::string_view step) const {
+    if (step == selected_) raise(SIGKILL);
+  }
+
+ private:
+  std::string selected_;
+  std::atomic<int> remaining_hits_;
+};
+
+inline constexpr const char* kCliFailpointVariable = "HELIUM_CLI_DIES_AT_STEP";
+
+}  // namespace helium
 
 namespace helium::cluster {
 
+// Counts one step for HELIUM_CLI_DIES_AT_STEP=N. Each request to a daemon, start of a daemon, and write to .helium
+// counts twice, once before and once after it.
 inline void may_die_here() {
-  static std::atomic<int> left{[] {
-    const char* text = std::getenv("HELIUM_CLI_DIES_AT_STEP");
-    return text == nullptr ? 0 : std::atoi(text);
-  }()};
-  if (left.load() > 0 && left.fetch_sub(1) == 1) raise(SIGKILL);
+  static auto* const failpoint = new Failpoint(kCliFailpointVariable);  // Threads may use it after main() returns.
+  failpoint->hit();
 }
 
 }  // namespace helium::cluster

@@ -152,7 +152,7 @@ std::vector<std::string> daemon_environment(std::string_view program, const Daem
   for (char** each = environ; *each != nullptr; ++each) {
     const std::string_view text = *each;
     if (is_secret_from(program, text)) continue;
-    if (!text.starts_with(kLogFileVariable) && !text.starts_with("HELIUM_CLI_DIES_AT_STEP")) variables.emplace_back(text);
+    if (!text.starts_with(kLogFileVariable) && !text.starts_with(kCliFailpointVariable)) variables.emplace_back(text);
   }
   return variables;
 }

@@ -9,6 +9,7 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
+#include "common/base/failpoint.h"
 #include "common/base/threads/mutex.h"
 #include "common/http/client.h"
 #include "common/wire/membership_json.h"
@@ -45,17 +46,6 @@ struct Mailbox {
   CondVar arrived;
   std::vector<Answer> answers GUARDED_BY(mutex);
   std::map<uint64_t, size_t> outstanding GUARDED_BY(mutex);  // The number of pending requests, by safekeeper id.
-};
-
-// For tests. Kills the process with SIGKILL after a given number of membership messages.
-struct Failpoint {
-  explicit Failpoint(const char* variable) {
-    if (const char* text = getenv(variable)) left = std::atoi(text);
-  }
-  void message() {
-    if (left > 0 && --left == 0) raise(SIGKILL);
-  }
-  int left = 0;
 };
 
 class Host {
@@ -104,9 +94,9 @@ class Host {
         ++outstanding;
       }
       ++begun;
-      if (failpoint_.left > 0) {
+      if (failpoint_.is_counting()) {
         perform(mailbox_, call_of(request), request.to.id, is_delete(request), follow_up(request));
-        failpoint_.message();
+        failpoint_.hit();
       } else {
         std::thread(perform, mailbox_, call_of(request), request.to.id, is_delete(request), follow_up(request)).detach();
       }
@@ -252,7 +242,7 @@ class Host {
   std::shared_ptr<Mailbox> mailbox_ = std::make_shared<Mailbox>();
   std::map<uint64_t, std::string> last_errors_;
   std::string reported_;
-  static Failpoint failpoint_;
+  static Failpoint failpoint_;  // Counts the membership messages that were sent.
 };
 
 Failpoint Host::failpoint_{"HELIUM_CHANGE_DIES_AFTER_MESSAGES"};

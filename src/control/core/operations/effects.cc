@@ -3,6 +3,7 @@
 #include <csignal>
 #include <thread>
 
+#include "common/base/failpoint.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/documents.h"
 #include "control/core/endpoints/endpoint_start.h"
@@ -20,8 +21,8 @@ constexpr Timeout kSuspendPatience = std::chrono::seconds(30), kWakePatience = s
 
 // A failpoint for tests, selected by values like HELIUM_CONTROL_DIES_AT="before swap" or "after start".
 void may_die(std::string_view when, StepKind kind) {
-  static const char* const wanted = std::getenv("HELIUM_CONTROL_DIES_AT");
-  if (wanted != nullptr && wanted == fmt::format("{} {}", when, step_name(kind))) raise(SIGKILL);
+  static const Failpoint failpoint("HELIUM_CONTROL_DIES_AT");
+  failpoint.hit(fmt::format("{} {}", when, step_name(kind)));
 }
 
 // Creates the timeline if it is unfinished. The slow request to the pageserver runs without the cluster lock.
