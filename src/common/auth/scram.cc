@@ -13,7 +13,7 @@ namespace {
 
 constexpr size_t kSaltBytes = 16;
 
-ScramKey scram_hmac(ByteView key, std::string_view text) { return HmacSha256(key).add(as_bytes(text)).finish(); }
+ScramKey scram_hmac(ByteView key, std::string_view text) { return hmac_sha256(key, {as_bytes(text)}); }
 
 ScramKey exclusive_or(ScramKey x, const ScramKey& y) {
   for (size_t i = 0; i < x.size(); ++i) x[i] ^= y[i];
@@ -22,14 +22,7 @@ ScramKey exclusive_or(ScramKey x, const ScramKey& y) {
 
 // Computes the function Hi() of RFC 5802.
 ScramKey salted_password(std::string_view password, ByteView salt, uint32_t iterations) {
-  const HmacSha256 keyed(as_bytes(password));
-  ScramKey round = HmacSha256(keyed).add(salt).add(as_bytes(std::string_view("\0\0\0\1", 4))).finish();
-  ScramKey sum = round;
-  for (uint32_t i = 1; i < iterations; ++i) {
-    round = HmacSha256(keyed).add(round).finish();
-    sum = exclusive_or(sum, round);
-  }
-  return sum;
+  return pbkdf2_sha256(as_bytes(password), salt, iterations);
 }
 
 bool is_client_key(const ScramKey& key, const ScramVerifier& verifier) {

@@ -1,49 +1,45 @@
-// Incremental SHA-256 and HMAC-SHA256.
+// SHA-256, HMAC-SHA256 and PBKDF2, computed by OpenSSL. The functions are thread safe, and a Sha256 object is not.
 //
-// The code never allocates or throws, because the preload library uses it inside PostgreSQL. The classes are plain
-// values and are not thread safe.
-// Source: FIPS 180-4, RFC 2104.
+// The library that is preloaded into PostgreSQL may depend only on libc. It links its own definition of hmac_sha256()
+// (compute/vfs/preload/portable_sha256.cc), so this header must not include OpenSSL's.
+// Source: FIPS 180-4, RFC 2104, RFC 8018.
 
 #pragma once
 
 #include <array>
 #include <cstdint>
+#include <initializer_list>
 
 #include "common/base/bytes.h"
 
 namespace helium {
 
+// Computes a digest incrementally.
 class Sha256 {
  public:
   static constexpr size_t kSize = 32;
   using Digest = std::array<std::byte, kSize>;
 
+  Sha256();
   Sha256& add(ByteView bytes);
   Digest finish();  // Call at most once.
 
  private:
-  void add_block(const std::byte* block);
-
-  uint32_t state_[8] = {0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19};
-  uint64_t size_ = 0;
-  std::byte rest_[64];
+  alignas(8) std::byte context_[112];  // Holds OpenSSL's SHA256_CTX.
 };
 
-class HmacSha256 {
- public:
-  explicit HmacSha256(ByteView key);
-  HmacSha256& add(ByteView bytes) {
-    inner_.add(bytes);
-    return *this;
-  }
-  Sha256::Digest finish();  // Call at most once.
+// Returns the HMAC of the concatenation of `parts`.
+Sha256::Digest hmac_sha256(ByteView key, std::initializer_list<ByteView> parts);
 
- private:
-  Sha256 inner_;
-  Sha256 outer_;
-};
+// Derives a 32-byte key with PBKDF2-HMAC-SHA256. `iterations` must be at least 1.
+Sha256::Digest pbkdf2_sha256(ByteView password, ByteView salt, uint32_t iterations);
 
 // Compares two secrets. The running time does not depend on the position at which they differ.
-bool equal_secrets(ByteView x, ByteView y);
+inline bool equal_secrets(ByteView x, ByteView y) {
+  if (x.size() != y.size()) return false;
+  std::byte difference{0};
+  for (size_t i = 0; i < x.size(); ++i) difference |= x[i] ^ y[i];
+  return difference == std::byte{0};
+}
 
 }  // namespace helium

@@ -42,12 +42,22 @@ TEST(Sha256, DoesNotCareHowBytesAreCut) {
 
 // RFC 4231 test cases 2 and 6.
 TEST(HmacSha256, GivesTheStandardsCodes) {
-  EXPECT_EQ(hex(HmacSha256(as_bytes("Jefe")).add(as_bytes("what do ya want ")).add(as_bytes("for nothing?")).finish()),
+  EXPECT_EQ(hex(hmac_sha256(as_bytes("Jefe"), {as_bytes("what do ya want "), as_bytes("for nothing?")})),
             "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843");
-  EXPECT_EQ(hex(HmacSha256(Bytes(131, std::byte{0xaa}))
-                    .add(as_bytes("Test Using Larger Than Block-Size Key - Hash Key First"))
-                    .finish()),
+  EXPECT_EQ(hex(hmac_sha256(Bytes(131, std::byte{0xaa}),
+                            {as_bytes("Test Using Larger Than Block-Size Key - Hash Key First")})),
             "60e431591ee0b67f0d8a26aacbf5b77f8e0bc6213728c5140546040f0ee37f54");
+}
+
+// RFC 7914, section 11.
+TEST(Pbkdf2, MatchesTheTestVector) {
+  EXPECT_EQ(hex(pbkdf2_sha256(as_bytes("passwd"), as_bytes("salt"), 1)),
+            "55ac046e56e3089fec1691c22544b605f94185216dde0465e68b9d57c20dacbc");
+}
+
+// A client may send an empty password. One iteration of PBKDF2 is the HMAC of the salt and the block number.
+TEST(Pbkdf2, AcceptsAnEmptyPassword) {
+  EXPECT_EQ(pbkdf2_sha256({}, as_bytes("s"), 1), hmac_sha256({}, {as_bytes(std::string_view("s\0\0\0\1", 5))}));
 }
 
 TEST(HmacSha256, SecretsAreEqualOnlyWhole) {

@@ -10,7 +10,7 @@ add_library(helium_vfs SHARED preload/read_only.cc
   preload/outbox.cc preload/postgres/statistics.cc preload/postgres/old_wal.cc preload/postgres/launcher.cc preload/postgres/shared_memory.cc
   preload/postgres/new_files.cc preload/postgres/new_sequences.cc
   shared/arena.cc shared/path_map.cc shared/tablespace_files.cc shared/wal_reserve.cc
-  ../../common/base/sha256.cc ../../common/pg/files/auxiliary_file.cc ../../common/pg/files/system_settings.cc)
+  preload/portable_sha256.cc ../../common/pg/files/auxiliary_file.cc ../../common/pg/files/system_settings.cc)
 target_include_directories(helium_vfs PRIVATE ${PROJECT_SOURCE_DIR}/src)
 target_compile_options(helium_vfs PRIVATE -O2 -Wall -Wextra -Wno-missing-field-initializers -fvisibility=hidden -fno-exceptions -fno-rtti
   -fno-threadsafe-statics -U_FORTIFY_SOURCE -ftls-model=initial-exec -fno-sanitize=all)

@@ -17,24 +17,21 @@ namespace {
 constexpr uint64_t kDigestPieceBytes = 256 << 10;
 
 std::string hex_of(const Sha256::Digest& sum) { return hex({reinterpret_cast<const uint8_t*>(sum.data()), sum.size()}); }
-Sha256::Digest hmac(ByteView key, std::string_view text) { return HmacSha256(key).add(as_bytes(text)).finish(); }
+Sha256::Digest hmac(ByteView key, std::string_view text) { return hmac_sha256(key, {as_bytes(text)}); }
 
 }  // namespace
 
 Result<Digests> digest(const Body& body) {
-  const std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)> context(EVP_MD_CTX_new(), EVP_MD_CTX_free);
-  CHECK(context && EVP_DigestInit_ex(context.get(), EVP_sha256(), nullptr) == 1);
+  Sha256 sha256;
   Crc32c crc;
   Bytes buffer(std::min(body.size, kDigestPieceBytes));
   for (uint64_t offset = 0; offset < body.size; offset += kDigestPieceBytes) {
     const MutableByteView piece = MutableByteView(buffer).first(std::min(body.size - offset, kDigestPieceBytes));
     HELIUM_TRY(body.read(offset, piece));
-    CHECK(EVP_DigestUpdate(context.get(), piece.data(), piece.size()) == 1);
+    sha256.add(piece);
     crc.add(piece);
   }
-  uint8_t sum[Sha256::kSize];
-  CHECK(EVP_DigestFinal_ex(context.get(), sum, nullptr) == 1);
-  return Digests{hex(sum), crc.value()};
+  return Digests{hex_of(sha256.finish()), crc.value()};
 }
 
 std::string content_md5(std::string_view body) {

@@ -1,6 +1,5 @@
 // Signs S3 requests with Signature Version 4 and computes the digests of request bodies. The functions are pure.
 //
-// Bodies are hashed with OpenSSL, which uses the CPU's SHA instructions, unlike common/base/sha256.h.
 // Source: Amazon S3 API Reference, "Signature Calculations for the Authorization Header: Transferring Payload in a
 // Single Chunk".
 

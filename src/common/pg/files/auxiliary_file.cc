@@ -77,7 +77,7 @@ uint64_t auxiliary_size_max(AuxiliaryKind kind) {
 }
 
 AuxiliaryKey auxiliary_key(ByteView nonce, ByteView timeline_id) {
-  return HmacSha256(nonce).add(as_bytes(kAuxiliaryPrefix)).add(timeline_id).finish();
+  return hmac_sha256(nonce, {as_bytes(kAuxiliaryPrefix), timeline_id});
 }
 
 AuxiliaryHead auxiliary_head(const AuxiliaryMessage& message) {
@@ -98,7 +98,7 @@ AuxiliaryHead auxiliary_head(const AuxiliaryMessage& message) {
 }
 
 Sha256::Digest auxiliary_code(const AuxiliaryKey& key, ByteView head, ByteView content) {
-  return HmacSha256(key).add(head).add(content).finish();
+  return hmac_sha256(key, {head, content});
 }
 
 std::string_view to_string(AuxiliaryVerdict verdict) {
