@@ -5,7 +5,6 @@
 
 #include <fcntl.h>
 #include <sys/file.h>
-#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 
@@ -14,6 +13,7 @@
 #include <thread>
 
 #include "common/base/quantity.h"
+#include "common/process/spawn.h"
 #include "control/state/keys.h"
 #include "control/state/notice.h"
 #include "common/base/output.h"
@@ -78,15 +78,11 @@ Result<std::string> stage_import(const ClusterConfig& config, const ImportFolder
   HELIUM_ASSIGN(const fs::path program, sibling_program(kTransferProgram));
   HELIUM_ASSIGN(const Fd report, open_file(folder.path / "report", O_CREAT | O_WRONLY));
   const std::string source = options.from + options.from_server, pgdata = (folder.path / "pgdata").string();
-  const pid_t child = ::fork();
-  if (child < 0) return fail_errno("start a process", errno);
-  if (child == 0) {
-    ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-    ::dup2(report.get(), STDOUT_FILENO);
-    ::execl(program.c_str(), program.c_str(), "stage", options.from.empty() ? "server" : "path", source.c_str(), pgdata.c_str(),
-            config.pg_distrib_dir.c_str(), static_cast<char*>(nullptr));
-    ::_exit(127);
-  }
+  const process::SpawnOptions command{
+      .argv = {program.string(), "stage", options.from.empty() ? "server" : "path", source, pgdata, config.pg_distrib_dir},
+      .stdout_fd = report.get(),
+      .die_with_parent = true};
+  HELIUM_ASSIGN(const pid_t child, process::spawn(command));
   int status = -1;
   while (::waitpid(child, &status, WNOHANG) == 0)
     if (!pause_import()) ::kill(child, SIGKILL);

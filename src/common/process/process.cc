@@ -1,7 +1,6 @@
 #include "common/process/process.h"
 
 #include <fcntl.h>
-#include <linux/close_range.h>
 #include <fmt/format.h>
 #include <signal.h>
 #include <sys/mman.h>
@@ -27,6 +26,7 @@
 #include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 #include "common/io/untrusted_file.h"
+#include "common/process/spawn.h"
 
 namespace helium::cluster {
 namespace {
@@ -118,23 +118,8 @@ std::optional<pid_t> read_pid(const fs::path& pid_file) {
   return pid > 1 ? std::optional(pid) : std::nullopt;
 }
 
-// Prepared before the fork, because the child must not allocate.
-struct DaemonPaths {
-  const char* folder;
-  const char* pid_file;
-  char* const* environment;
-  int ready_fd;  // -1 if there is no ready pipe.
-};
-
 Mutex spawned_mutex;
 std::vector<pid_t> spawned;
-
-std::vector<char*> c_strings(const std::vector<std::string>& texts) {
-  std::vector<char*> pointers;
-  for (const std::string& text : texts) pointers.push_back(const_cast<char*>(text.c_str()));
-  pointers.push_back(nullptr);
-  return pointers;
-}
 
 // Returns true if the variable must not be passed to the program. PostgreSQL's user can read the environment of
 // programs that drop privileges to that user.
@@ -182,28 +167,31 @@ bool write_own_pid(int file) {
 
 // Locks and writes the pid file between fork and exec. The descriptor and the lock survive the exec. Retries because a
 // process that removes a stale file locks it briefly, and may unlink it after it was opened here. On failure, returns
-// false with errno set, to EAGAIN if another daemon holds the file.
+// false with errno set, to EEXIST if another daemon holds the file.
 bool take_pid_file(const char* path) {
   constexpr int kAttempts = 200;
   constexpr timespec kPause{0, 5'000'000};
-  int error = EAGAIN;
+  int error = EEXIST;
   for (int attempt = 0; attempt < kAttempts; ++attempt) {
     const int file = open_untrusted(AT_FDCWD, path, O_RDWR | O_CREAT, 0600);
     if (file < 0 && errno == ENOENT) {  // a stale file was removed while it was being checked
       error = ENOENT;
       continue;
     }
-    if (file < 0) return false;
+    if (file < 0) {
+      if (errno == EAGAIN) errno = EEXIST;  // Other processes keep replacing the file.
+      return false;
+    }
     struct flock lock = whole_file(F_WRLCK);
     struct stat opened {};
     struct stat present {};
     if (fcntl(file, F_SETLK, &lock) == 0) {
       if (fstat(file, &opened) == 0 && stat(path, &present) == 0 && opened.st_ino == present.st_ino) return write_own_pid(file);
     } else {
-      error = errno == EACCES ? EAGAIN : errno;
+      error = errno == EACCES || errno == EAGAIN ? EEXIST : errno;
       lock = whole_file(F_WRLCK);
       if (fcntl(file, F_GETLK, &lock) == 0 && lock.l_type == F_WRLCK) {
-        errno = EAGAIN;
+        errno = EEXIST;
         return false;
       }
     }
@@ -212,28 +200,6 @@ bool take_pid_file(const char* path) {
   }
   errno = error;
   return false;
-}
-
-// Runs in the child between fork and exec, so it makes only async-signal-safe calls. Writes errno to `report` on
-// failure.
-[[noreturn]] void run_child(char* const* argv, const DaemonPaths& paths, int log_fd, int input_fd, int report) {
-  setsid();
-  dup2(input_fd, STDIN_FILENO);
-  dup2(log_fd, STDOUT_FILENO);
-  dup2(log_fd, STDERR_FILENO);
-  sigset_t none;
-  sigemptyset(&none);
-  sigprocmask(SIG_SETMASK, &none, nullptr);
-  signal(SIGPIPE, SIG_DFL);
-  // The daemon must not inherit descriptors, or a pipe of the caller's shell would never reach EOF. They close only at
-  // exec, so the child keeps the cluster lock until it has its pid file. If the parent dies, the next command therefore
-  // cannot miss this daemon.
-  syscall(SYS_close_range, 3U, ~0U, CLOSE_RANGE_CLOEXEC);
-  if (paths.ready_fd >= 0) fcntl(paths.ready_fd, F_SETFD, 0);
-  if (take_pid_file(paths.pid_file) && chdir(paths.folder) == 0) execve(argv[0], argv, paths.environment);
-  const int error = errno;
-  [[maybe_unused]] const ssize_t written = write(report, &error, sizeof(error));
-  _exit(127);
 }
 
 // Returns the process that holds the lock on a pid file. A daemon holds it from before its exec.
@@ -286,38 +252,37 @@ void remove_pid_file(const fs::path& pid_file) {
 
 Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFiles& files, const Fd& input, Fd* ready) {
   HELIUM_ASSIGN(const Fd log, open_untrusted_file(files.log_file, O_CREAT | O_WRONLY | O_APPEND));
-  HELIUM_ASSIGN(const Fd null, open_file("/dev/null", O_RDONLY));
-  int ends[2];
-  if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("create pipe", errno);
-  const Fd report_in(ends[0]);
-  Fd report_out(ends[1]);
-  Fd ready_out;
-  if (ready != nullptr && pipe2(ends, O_CLOEXEC) == 0) std::tie(*ready, ready_out) = std::pair(Fd(ends[0]), Fd(ends[1]));
-  const std::vector<std::string> variables = daemon_environment(argv[0], files, ready_out);
-  const std::vector<char*> environment = c_strings(variables);
-
-  const std::vector<char*> arguments = c_strings(argv);
-  const std::string folder = files.folder.string();
-  const std::string pid_file = files.pid_file.string();
-  const DaemonPaths paths{folder.c_str(), pid_file.c_str(), environment.data(), ready_out.get()};
-
-  may_die_here();
-  const pid_t pid = fork();
-  if (pid > 0) may_die_here();
-  if (pid < 0) return fail_errno("fork", errno);
-  if (pid == 0) run_child(arguments.data(), paths, log.get(), input ? input.get() : null.get(), report_out.get());
-  report_out.reset();
-  int error = 0;
-  if (::read(report_in.get(), &error, sizeof(error)) == sizeof(error)) {
-    waitpid(pid, nullptr, 0);
-    if (error == EAGAIN) {
-      return fail(ErrorCode::kExists, fmt::format("another process has its pid file '{}': another command starts or stops it at "
-                                                  "this moment, try again", pid_file));
-    }
-    return fail(ErrorCode::kIo, fmt::format("run '{}': {}", argv[0], std::strerror(error)));
+  Fd ready_write_end;
+  if (int ends[2]; ready != nullptr && pipe2(ends, O_CLOEXEC) == 0) {
+    *ready = Fd(ends[0]);
+    ready_write_end = Fd(ends[1]);
   }
+  may_die_here();
+  const Result<pid_t> pid = process::spawn({
+      .argv = argv,
+      .environment = daemon_environment(argv[0], files, ready_write_end),
+      .working_dir = files.folder.string(),
+      .stdin_fd = input ? input.get() : process::kDevNull,
+      .stdout_fd = log.get(),
+      .stderr_fd = log.get(),
+      .inherited_fds = ready_write_end ? std::vector{ready_write_end.get()} : std::vector<int>(),
+      // The daemon must not inherit descriptors, or a pipe of the caller's shell would never reach EOF. They close only
+      // at exec, so the child keeps the cluster lock until it has its pid file. If the parent dies, the next command
+      // therefore cannot miss this daemon.
+      .close_other_fds = true,
+      .new_session = true,
+      .unblock_signals = true,
+      .default_sigpipe = true,
+      .before_exec = [&files] { return take_pid_file(files.pid_file.c_str()); },
+      .after_fork = may_die_here,
+  });
+  if (!pid && pid.error().code == ErrorCode::kExists) {
+    return fail(ErrorCode::kExists, fmt::format("pid file '{}' is locked by another process", files.pid_file.string()),
+                "Another command is starting or stopping this daemon. Try again.");
+  }
+  if (!pid) return pid;
   const MutexLock lock(spawned_mutex);
-  return spawned.emplace_back(pid);
+  return spawned.emplace_back(*pid);
 }
 
 void reap_daemons() {
@@ -334,17 +299,12 @@ Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::str
   const Fd stdin_file(memfd_create("input", MFD_CLOEXEC)), stdout_file(memfd_create("output", MFD_CLOEXEC));
   if (!stdin_file || !stdout_file) return fail_errno("make a file in memory", errno);
   HELIUM_TRY(pwrite_all(stdin_file, as_bytes(input), 0));
-  const std::vector<char*> arguments = c_strings(argv);
-  const pid_t pid = fork();
-  if (pid < 0) return fail_errno("fork", errno);
-  if (pid == 0) {
-    dup2(stdin_file.get(), STDIN_FILENO);
-    dup2(error_out.get(), STDERR_FILENO);
-    dup2(stdout_file.get(), STDOUT_FILENO);
-    syscall(SYS_close_range, 3U, ~0U, 0);
-    execv(arguments[0], arguments.data());
-    _exit(127);
-  }
+  const process::SpawnOptions options{.argv = argv,
+                                      .stdin_fd = stdin_file.get(),
+                                      .stdout_fd = stdout_file.get(),
+                                      .stderr_fd = error_out.get(),
+                                      .close_other_fds = true};
+  HELIUM_ASSIGN(const pid_t pid, process::spawn(options));
   error_out.reset();
   ProgramResult result;
   char buffer[4096];

@@ -3,12 +3,12 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <signal.h>
-#include <sys/prctl.h>
 #include <sys/wait.h>
 
 #include <algorithm>
 #include <thread>
 
+#include "common/process/spawn.h"
 #include "compute/agent/postgres/log_tail.h"
 #include "compute/agent/postgres/postgres_process.h"
 #include "common/io/durable_file.h"
@@ -18,22 +18,22 @@ namespace {
 
 constexpr const char* kSingleUserLog = "postgres.log";
 
-// Executes postgres. The data directory is passed through a file descriptor, as for a compute, because this user may
+// Starts postgres. The data directory is passed through a file descriptor, as for a compute, because this user may
 // lack access to its parent directories.
-[[noreturn]] void become_single_user(const char* postgres, const char* database, const Fd& script, const Fd& log, pid_t parent) {
-  ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-  ::setsid();  // Detach from the terminal, which may belong to root.
-  const std::string pgdata = fmt::format("/proc/self/fd/{}", ::open(".", O_RDONLY | O_DIRECTORY));
-  std::vector<std::string> environment = compute::clean_environment();
-  std::vector<char*> pointers;
-  for (std::string& each : environment) pointers.push_back(each.data());
-  pointers.push_back(nullptr);
-  if (::getppid() == parent && ::dup2(script.get(), STDIN_FILENO) >= 0 && ::dup2(::open("/dev/null", O_WRONLY), STDOUT_FILENO) >= 0 &&
-      ::dup2(log.get(), STDERR_FILENO) >= 0 && ::chdir("/") == 0)
-    ::execle(postgres, postgres, "--single", "-j", "-D", pgdata.c_str(), "--", database, static_cast<char*>(nullptr),
-             pointers.data());
-  std::perror(postgres);
-  ::_exit(127);
+Result<pid_t> spawn_single_user(const std::string& postgres, const std::string& database, const Fd& script, const Fd& log) {
+  HELIUM_ASSIGN(const Fd pgdata, open_file(".", O_RDONLY | O_DIRECTORY));
+  return process::spawn({
+      .argv = {postgres, "--single", "-j", "-D", fmt::format("/proc/self/fd/{}", pgdata.get()), "--", database},
+      .environment = compute::clean_environment(),
+      .working_dir = "/",
+      .stdin_fd = script.get(),
+      .stdout_fd = process::kDevNull,
+      .stderr_fd = log.get(),
+      .inherited_fds = {pgdata.get()},
+      .new_session = true,  // Detach from the terminal, which may belong to root.
+      .die_with_parent = true,
+      .failure_prefix = "",
+  });
 }
 
 Result<int> wait_and_tell(pid_t child) {
@@ -64,9 +64,7 @@ Status run_single_user(const std::filesystem::path& postgres, const std::string&
   HELIUM_ASSIGN(const Fd input, open_file("script.sql", O_CREAT | O_TRUNC | O_RDWR, 0600));
   HELIUM_TRY(pwrite_all(input, as_bytes(script), 0));
   HELIUM_ASSIGN(const Fd log, open_file(kSingleUserLog, O_CREAT | O_TRUNC | O_WRONLY, 0600));
-  const pid_t parent = ::getpid(), child = ::fork();
-  if (child < 0) return fail_errno("start a process for postgres", errno);
-  if (child == 0) become_single_user(postgres.c_str(), database.c_str(), input, log, parent);
+  HELIUM_ASSIGN(const pid_t child, spawn_single_user(postgres.string(), database, input, log));
   HELIUM_ASSIGN(const int status, wait_and_tell(child));
   if (status == 0) return {};
   const std::string complaint = last_complaint(status);

@@ -1,10 +1,7 @@
 #include "pageserver/ingest/initdb_run.h"
 
 #include <fcntl.h>
-#include <grp.h>
 #include <pwd.h>
-#include <signal.h>
-#include <spawn.h>
 #include <stdlib.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -20,6 +17,7 @@
 #include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 #include "common/io/fd.h"
+#include "common/process/spawn.h"
 
 namespace helium::pageserver {
 namespace {
@@ -50,27 +48,18 @@ Result<std::string> run_program(const std::vector<std::string>& arguments, const
   int ends[2];
   if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("pipe", errno);
   Fd read_end(ends[0]), write_end(ends[1]);
-  std::vector<char*> argv;
-  for (const std::string& argument : arguments) argv.push_back(const_cast<char*>(argument.c_str()));
-  argv.push_back(nullptr);
-  // The pageserver's locale and PG* variables must not affect the cluster.
-  const char* environment[] = {"PATH=/usr/bin:/bin", "LC_ALL=C", "TZ=UTC", nullptr};
-
-  const pid_t child = fork();
-  if (child < 0) return fail_errno("fork", errno);
-  if (child == 0) {  // The child may only make async-signal-safe calls.
-    sigset_t none;
-    sigemptyset(&none);
-    sigprocmask(SIG_SETMASK, &none, nullptr);
-    dup2(write_end.get(), 1);
-    dup2(write_end.get(), 2);
-    if (chdir("/") != 0) _exit(126);
-    if (user && (setgroups(1, &user->gid) != 0 || setgid(user->gid) != 0 || setuid(user->uid) != 0)) _exit(126);
-    execve(argv[0], argv.data(), const_cast<char**>(environment));
-    const char* why = strerror(errno);
-    (void)!write(2, why, strlen(why));
-    _exit(127);
-  }
+  const process::SpawnOptions options{
+      .argv = arguments,
+      // The pageserver's locale and PG* variables must not affect the cluster.
+      .environment = std::vector<std::string>{"PATH=/usr/bin:/bin", "LC_ALL=C", "TZ=UTC"},
+      .working_dir = "/",
+      .stdout_fd = write_end.get(),
+      .stderr_fd = write_end.get(),
+      .unblock_signals = true,
+      .user = user ? std::optional(process::UserIds{user->uid, user->gid, {user->gid}}) : std::nullopt,
+      .failure_prefix = "",
+  };
+  HELIUM_ASSIGN(const pid_t child, process::spawn(options));
   write_end.reset();
   std::string output;
   char buffer[4096];

@@ -19,50 +19,12 @@
 
 #include "common/base/log.h"
 #include "common/io/durable_file.h"
+#include "common/process/spawn.h"
 
 extern char** environ;
 
 namespace helium::compute {
 namespace {
-
-std::vector<char*> pointers(std::vector<std::string>& strings) {
-  std::vector<char*> result;
-  for (std::string& text : strings) result.push_back(text.data());
-  result.push_back(nullptr);
-  return result;
-}
-
-// Runs in the child between vfork and exec. It shares the agent's memory, so it may only make system calls and must not
-// change the agent's state.
-[[noreturn]] void become_postgres(const PostgresCommand& command, char** argv, char** envp, pid_t agent) {
-  const auto die = [](const char* what) {
-    const char* reason = ::strerrordesc_np(errno);
-    for (const char* part : {"compute_ctl: cannot start postgres: ", what, ": ", reason ? reason : "unknown", "\n"}) {
-      if (::write(STDERR_FILENO, part, std::strlen(part)) < 0) break;
-    }
-    ::_exit(127);
-  };
-  ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-  if (::getppid() != agent) ::_exit(127);  // The agent died before the death signal was set.
-  ::setsid();
-  ::signal(SIGPIPE, SIG_DFL);
-  sigset_t none;
-  sigemptyset(&none);
-  ::sigprocmask(SIG_SETMASK, &none, nullptr);
-
-  const int nothing = ::open("/dev/null", O_RDONLY);
-  if (nothing < 0 || ::dup2(nothing, STDIN_FILENO) < 0) die("open /dev/null");
-  if (::dup2(command.log_fd, STDOUT_FILENO) < 0 || ::dup2(command.log_fd, STDERR_FILENO) < 0) die("open the log");
-  for (const int fd : command.inherited_fds) ::fcntl(fd, F_SETFD, 0);
-  ::fcntl(command.library_fd, F_SETFD, 0);
-  ::fcntl(command.pgdata_fd, F_SETFD, 0);
-  // Up to version 15, PostgreSQL changes directory to locate its binary and then returns by path name. That would fail
-  // if it has no access to the parents of the current directory. It enters the data directory by itself.
-  if (::chdir("/") != 0) die("leave for /");
-  ::execve(argv[0], argv, envp);
-  die(argv[0]);
-  ::_exit(127);
-}
 
 std::optional<pid_t> parent_of(const char* pid_text) {
   const Result<std::string> stat = read_text_file(fmt::format("/proc/{}/stat", pid_text));
@@ -100,15 +62,25 @@ Result<pid_t> spawn_postgres(const PostgresCommand& command) {
   std::vector<std::string> environment = clean_environment();
   environment.insert(environment.end(), command.environment.begin(), command.environment.end());
   environment.push_back(fmt::format("LD_PRELOAD=/proc/self/fd/{}", command.library_fd));
-  std::vector<char*> argv = pointers(arguments);
-  std::vector<char*> envp = pointers(environment);
-
-  // vfork copies no page tables, and causes no copy-on-write faults in the agent's many threads.
-  const pid_t agent = ::getpid();
-  const pid_t pid = ::vfork();
-  if (pid < 0) return fail_errno("start a process for postgres", errno);
-  if (pid == 0) become_postgres(command, argv.data(), envp.data(), agent);
-  return pid;
+  std::vector<int> inherited_fds = command.inherited_fds;
+  inherited_fds.insert(inherited_fds.end(), {command.library_fd, command.pgdata_fd});
+  return process::spawn({
+      .argv = std::move(arguments),
+      .environment = std::move(environment),
+      // Up to version 15, PostgreSQL changes directory to locate its binary and then returns by path name. That would
+      // fail if it has no access to the parents of the current directory. It enters the data directory by itself.
+      .working_dir = "/",
+      .stdin_fd = process::kDevNull,
+      .stdout_fd = command.log_fd,
+      .stderr_fd = command.log_fd,
+      .inherited_fds = std::move(inherited_fds),
+      .new_session = true,
+      .die_with_parent = true,
+      .unblock_signals = true,
+      .default_sigpipe = true,
+      .use_vfork = true,
+      .failure_prefix = "compute_ctl: ",
+  });
 }
 
 void HeldPostgres::hold(const PostgresCommand& foreseen) {

@@ -4,7 +4,6 @@
 #include <fmt/format.h>
 #include <poll.h>
 #include <signal.h>
-#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -17,6 +16,7 @@
 #include <string_view>
 #include <vector>
 
+#include "common/process/spawn.h"
 #include "compute/agent/postgres/data_directory.h"
 #include "compute/agent/postgres/postgres_process.h"
 #include "common/io/durable_file.h"
@@ -28,8 +28,6 @@ namespace helium::compute {
 namespace {
 
 constexpr const char* kTrialFolder = "settings_trial";
-// The child gets the directory as this descriptor, because PostgreSQL's user may have no access to its parents.
-constexpr int kTrialFolderFd = 3;
 constexpr size_t kTrialOutputMax = 64 * 1024;
 constexpr std::chrono::seconds kTrialPatience{60};
 constexpr int kTrialPollMilliseconds = 2;
@@ -120,35 +118,6 @@ Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
   }
 }
 
-// Runs in the child. It prints errors to stderr, as PostgreSQL does.
-[[noreturn]] void become_trial(char** argv, char** envp, const std::optional<RunAs>& user, int folder_fd, int to_agent,
-                               pid_t agent) {
-  ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-  if (::getppid() != agent) ::_exit(127);
-  sigset_t none;
-  sigemptyset(&none);
-  ::sigprocmask(SIG_SETMASK, &none, nullptr);
-  ::signal(SIGPIPE, SIG_DFL);
-  const int nothing = ::open("/dev/null", O_RDWR);
-  ::dup2(nothing, STDIN_FILENO);
-  ::dup2(nothing, STDOUT_FILENO);
-  ::dup2(to_agent, STDERR_FILENO);
-  // dup2() would not clear close-on-exec if the descriptor already has the target number.
-  if (folder_fd == kTrialFolderFd) ::fcntl(folder_fd, F_SETFD, 0);
-  else ::dup2(folder_fd, kTrialFolderFd);
-  if (::chdir("/") != 0) ::_exit(127);  // PostgreSQL's user may have no access to the current directory.
-  if (user) {
-    if (const Status down = step_down(*user); !down) {
-      ::dprintf(STDERR_FILENO, "FATAL:  %s\n", down.error().message.c_str());
-      ::_exit(127);
-    }
-    ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // Changing the user clears this setting.
-  }
-  ::execve(argv[0], argv, envp);
-  ::dprintf(STDERR_FILENO, "FATAL:  cannot run '%s': %s\n", argv[0], ::strerrordesc_np(errno));
-  ::_exit(127);
-}
-
 Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<RunAs>& user, const Fd& folder) {
   int ends[2];
   if (::pipe2(ends, O_CLOEXEC) != 0) return fail_errno("make a pipe", errno);
@@ -156,16 +125,21 @@ Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<
   Fd to_us(ends[1]);
   ::fcntl(from_child.get(), F_SETFL, O_NONBLOCK);
 
-  std::vector<std::string> environment = clean_environment();
-  std::vector<char*> argv, envp;
-  for (std::string& text : arguments) argv.push_back(text.data());
-  for (std::string& text : environment) envp.push_back(text.data());
-  argv.push_back(nullptr);
-  envp.push_back(nullptr);
-  const pid_t agent = ::getpid();
-  const pid_t pid = ::fork();
-  if (pid < 0) return fail_errno("start a process for postgres", errno);
-  if (pid == 0) become_trial(argv.data(), envp.data(), user, folder.get(), to_us.get(), agent);
+  const process::SpawnOptions options{
+      .argv = std::move(arguments),
+      .environment = clean_environment(),
+      .working_dir = "/",  // PostgreSQL's user may have no access to the current directory.
+      .stdin_fd = process::kDevNull,
+      .stdout_fd = process::kDevNull,
+      .stderr_fd = to_us.get(),
+      .inherited_fds = {folder.get()},
+      .die_with_parent = true,
+      .unblock_signals = true,
+      .default_sigpipe = true,
+      .user = user ? std::optional(process::user_ids_with_groups(*user)) : std::nullopt,
+      .failure_prefix = "FATAL:  ",  // The failure is then parsed like one of PostgreSQL's.
+  };
+  HELIUM_ASSIGN(const pid_t pid, process::spawn(options));
 
   to_us.reset();
   Result<Trial> trial = watch_trial(pid, from_child);
@@ -187,7 +161,8 @@ Status try_settings(const std::string& postgres_program, const SettingsInput& in
   HELIUM_ASSIGN(const std::optional<RunAs> user, choose_user());
   if (user) HELIUM_TRY(give_folder(kTrialFolder, *user));
   HELIUM_ASSIGN(const Fd folder, open_file(kTrialFolder, O_RDONLY | O_DIRECTORY));
-  std::vector<std::string> arguments{postgres_program, "-D", fmt::format("/proc/self/fd/{}", kTrialFolderFd)};
+  // The directory is passed as a descriptor, because PostgreSQL's user may have no access to its parents.
+  std::vector<std::string> arguments{postgres_program, "-D", fmt::format("/proc/self/fd/{}", folder.get())};
   arguments.insert(arguments.end(), settings.command_line.begin(), settings.command_line.end());
   // Allow no connections, and send the log to stderr in a known format, whatever the endpoint's log settings are.
   for (const char* each : {"listen_addresses=", "unix_socket_directories=.", "log_destination=stderr", "log_line_prefix=[%p] "}) {
