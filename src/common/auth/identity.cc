@@ -40,7 +40,7 @@ class Knowledge {
 
  private:
   Mutex mutex_;
-  std::set<std::string> good_{token_digest(credentials.token)};
+  std::set<std::string> good_ GUARDED_BY(mutex_){token_digest(credentials.token)};
 };
 
 class OwnFile {
@@ -60,7 +60,7 @@ class OwnFile {
   }
 
  private:
-  Status read(const Fd& file) {
+  Status read(const Fd& file) REQUIRES(mutex_) {
     struct stat status {};
     if (::fstat(file.get(), &status) != 0) return fail_errno("look at it", errno);
     std::string text(static_cast<size_t>(status.st_size), '\0');
@@ -72,8 +72,8 @@ class OwnFile {
   }
 
   Mutex mutex_;
-  Fd file_;
-  std::shared_ptr<Knowledge> known_;
+  Fd file_ GUARDED_BY(mutex_);
+  std::shared_ptr<Knowledge> known_ GUARDED_BY(mutex_);
 };
 
 // The object is never destroyed, because threads may still use it after main() returns.
@@ -116,8 +116,8 @@ class Watches {
   }
 
   Mutex mutex_;
-  std::map<const TokenWatch*, Watched> watched_;
-  bool runs_ = false;
+  std::map<const TokenWatch*, Watched> watched_ GUARDED_BY(mutex_);
+  bool runs_ GUARDED_BY(mutex_) = false;
 };
 
 Watches& watches() {

@@ -75,7 +75,7 @@ void keep_log_small(size_t written) {
   constexpr size_t kEvery = 256 << 10;
   static std::atomic<size_t> unseen{kEvery};
   if (unseen.fetch_add(written, std::memory_order_relaxed) + written < kEvery) return;
-  static Mutex* const mutex = new Mutex;
+  static Mutex* const mutex = new Mutex;  // Serializes rotations.
   const MutexLock lock(*mutex, std::try_to_lock);
   if (!lock.owns_lock()) return;
   unseen.store(0, std::memory_order_relaxed);

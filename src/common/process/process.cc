@@ -119,7 +119,7 @@ std::optional<pid_t> read_pid(const fs::path& pid_file) {
 }
 
 Mutex spawned_mutex;
-std::vector<pid_t> spawned;
+std::vector<pid_t> spawned GUARDED_BY(spawned_mutex);
 
 // Returns true if the variable must not be passed to the program. PostgreSQL's user can read the environment of
 // programs that drop privileges to that user.
