@@ -12,7 +12,7 @@ std::string_view role_name(Role role) {
     case Role::kReader: return "read-only compute";
     case Role::kReplica: return "replica";
   }
-  return "stranger";
+  return "unknown role";
 }
 
 bool permits(const Claims& claims, Action action, const std::optional<TenantTimelineId>& timeline) {

@@ -46,8 +46,8 @@ Result<NamedLines> decode_lines(std::string_view kind, std::string_view text) {
     std::tie(line, rest) = cut_at(rest, '\n');
     lines.insert(cut_at(line, ' '));
   }
-  if (!lines.contains(kind)) return fail(ErrorCode::kCorrupt, "it is a file of another kind");
-  if (line_named(lines, kind) != "1") return fail(ErrorCode::kTooNew, "a later release has written it: use that one");
+  if (!lines.contains(kind)) return fail(ErrorCode::kCorrupt, fmt::format("the file is not a {} file", kind));
+  if (line_named(lines, kind) != "1") return fail(ErrorCode::kTooNew, "the file was written by a newer release of Helium", "Use that release.");
   return lines;
 }
 

@@ -16,6 +16,7 @@
 
 namespace helium::auth {
 
+// The data that a process needs to decide which tokens and addresses it trusts.
 struct Trust {
   std::vector<PublicKey> keys;
   // Maps each replica's name to its token_digest(). A replica token is valid if and only if it is listed here,
@@ -26,7 +27,9 @@ struct Trust {
   friend bool operator==(const Trust&, const Trust&) = default;
 };
 
+// Returns the SHA-256 of a token in base64.
 std::string token_digest(std::string_view token);
+// Returns the claims of a token, or nullopt if `trust` does not accept it.
 std::optional<Claims> judge_token(const Trust& trust, std::string_view token);
 
 struct Credentials {

@@ -62,7 +62,7 @@ class OwnFile {
  private:
   Status read(const Fd& file) REQUIRES(mutex_) {
     struct stat status {};
-    if (::fstat(file.get(), &status) != 0) return fail_errno("look at it", errno);
+    if (::fstat(file.get(), &status) != 0) return fail_errno("could not stat the file", errno);
     std::string text(static_cast<size_t>(status.st_size), '\0');
     HELIUM_TRY(pread_exact(file, std::as_writable_bytes(std::span(text)), 0));
     if (known_ && known_->text == text) return {};
@@ -157,7 +157,8 @@ Status check_server(int socket, const Pass& pass, Timeout timeout) {
   if (!pass.server) return {};
   HELIUM_ASSIGN(const uid_t owner, peer_owner(socket, timeout));
   if (owner == *pass.server || owner == 0) return {};
-  return fail(ErrorCode::kUnavailable, fmt::format("a process of another user (uid {}) has that port, and is told nothing", owner));
+  return fail(ErrorCode::kUnavailable,
+              fmt::format("the port belongs to a process of another user (uid {}), so no token was sent", owner));
 }
 
 Result<Fd> connect_to_daemon(const HostPort& address, const Pass& pass, Timeout timeout) {
@@ -165,7 +166,7 @@ Result<Fd> connect_to_daemon(const HostPort& address, const Pass& pass, Timeout 
   constexpr Timeout kHandshakePatience{5000};
   HELIUM_ASSIGN(Fd socket, tcp_connect(address, std::min(timeout, kHandshakePatience)));
   Status checked = check_server(socket.get(), pass, timeout);
-  if (!checked) return fail(std::move(checked).error().context("connect to " + helium::to_string(address)));
+  if (!checked) return fail(std::move(checked).error().context("could not connect to " + helium::to_string(address)));
   return socket;
 }
 
@@ -174,15 +175,17 @@ Status Caller::may(Action action, const std::optional<TenantTimelineId>& timelin
   const bool is_elsewhere = permits(*claims, action, claims->timeline);
   return fail(ErrorCode::kUnavailable, is_elsewhere
                                            ? "permission denied: the token is for another timeline"
-                                           : fmt::format("permission denied: the token is a {}'s", role_name(claims->role)));
+                                           : fmt::format("permission denied: a {} token does not allow this request", role_name(claims->role)));
 }
 
 Result<Caller> authenticate(std::string_view token) {
   const auto known = own_file().now();
   if (!known) return Caller{std::nullopt, ""};
   if (const std::optional<Claims> claims = known->judge(token)) return Caller{claims, std::string(token)};
-  return fail(ErrorCode::kUnavailable, fmt::format("authentication failed: {}: see 'helium auth --help'",
-                                                   token.empty() ? "a token is needed" : "this cluster does not take that token"));
+  return fail(ErrorCode::kUnavailable,
+              token.empty() ? "authentication failed: a token is required"
+                            : "authentication failed: the token is not valid for this cluster",
+              "See 'helium auth --help'.");
 }
 
 bool is_safekeeper_address(const std::string& address) {

@@ -21,12 +21,16 @@
 
 namespace helium::auth {
 
-inline constexpr const char* kCredentialsHelp = "its file in the cluster's keys/holders; without it anybody may do anything";
+inline constexpr const char* kCredentialsHelp =
+    "Credentials file of this process, in the cluster's keys/holders directory. Without it, authentication is off.";
 
 // Makes `file` the credentials file of this process and disables core dumps. An empty path turns authentication off.
 Status adopt_credentials(const std::filesystem::path& file);
+// Returns true if this process authenticates its callers.
 bool is_on();
+// Returns the claims of this process's token, or nullopt if authentication is off.
 std::optional<Claims> own_claims();
+// Returns Credentials::admin_verifier, or "" if authentication is off.
 std::string own_admin_verifier();
 
 // -- Client side
@@ -51,8 +55,10 @@ Result<Fd> connect_to_daemon(const HostPort& address, const Pass& pass, Timeout 
 struct Caller {
   std::optional<Claims> claims = Claims();  // nullopt means that authentication is off and everything is allowed.
   std::string token;
+  // Returns kUnavailable if the claims do not allow `action` on `timeline`.
   Status may(Action action, const std::optional<TenantTimelineId>& timeline = std::nullopt) const;
 };
+// Verifies the token that a client presented. Returns kUnavailable if it is missing or invalid.
 Result<Caller> authenticate(std::string_view token);
 
 // Returns whether a daemon may connect to this "host:port" when a compute supplies it as a safekeeper address.

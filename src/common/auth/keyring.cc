@@ -24,13 +24,13 @@ SecretKey new_key() { return {load<decltype(SecretKey::bytes)>(random_bytes(size
 Result<Fd> write_in_place(const fs::path& path, const std::string& text) {
   HELIUM_ASSIGN(Fd file, open_file(path, O_CREAT | O_WRONLY, 0600));
   Status written = pwrite_all(file, as_bytes(text), 0);
-  if (written && ::ftruncate(file.get(), static_cast<off_t>(text.size())) != 0) written = fail_errno("cut", errno);
-  if (!written) return fail(std::move(written).error().context(fmt::format("store '{}'", path.string())));
+  if (written && ::ftruncate(file.get(), static_cast<off_t>(text.size())) != 0) written = fail_errno("could not truncate the file", errno);
+  if (!written) return fail(std::move(written).error().context(fmt::format("write '{}'", path.string())));
   return file;
 }
 
 Status close_to_others(const fs::path& path, mode_t mode) {
-  if (::chmod(path.c_str(), mode) != 0) return fail_errno(fmt::format("close '{}' to others", path.string()), errno);
+  if (::chmod(path.c_str(), mode) != 0) return fail_errno(fmt::format("could not set the permissions of '{}'", path.string()), errno);
   return {};
 }
 
@@ -40,10 +40,11 @@ Result<Keyring> Keyring::lock(const fs::path& folder) {
   HELIUM_ASSIGN(Fd lock, open_file(folder, O_RDONLY | O_DIRECTORY));
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(30);
   while (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
-    if (errno != EWOULDBLOCK) return fail_errno(fmt::format("lock '{}'", folder.string()), errno);
+    if (errno != EWOULDBLOCK) return fail_errno(fmt::format("could not lock '{}'", folder.string()), errno);
     if (std::chrono::steady_clock::now() > deadline)
       return fail(ErrorCode::kTimeout,
-                  fmt::format("another helium command keeps '{}' locked: wait for it, or stop it", folder.string()));
+                  fmt::format("timed out waiting for the lock on '{}'", folder.string()),
+                  "Another helium command holds the lock. Wait for it to finish, or stop it.");
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }
   return Keyring(folder, std::move(lock));
@@ -99,7 +100,7 @@ Status Keyring::tell_holders() const {
     const Result<Credentials> present = decode_credentials(text.value_or(""));
     if (present && holder != kControlHolder) HELIUM_TRY(issue(holder, *unverified_claims(present->token)));
   }
-  if (error) return fail_errno(fmt::format("list '{}/holders'", folder_.string()), error.value());
+  if (error) return fail_errno(fmt::format("could not list directory '{}/holders'", folder_.string()), error.value());
   HELIUM_TRY(issue(kControlHolder, {.role = Role::kControl}));
   return {};
 }
@@ -128,7 +129,8 @@ Status Keyring::set_safekeepers(std::set<std::string> addresses) {
 Result<std::string> Keyring::add_replica(const std::string& name, const TenantTimelineId& timeline) {
   std::string token = sign_token(state_.signer, {Role::kReplica, random_u64(), timeline});
   if (!state_.trust.replicas.emplace(name, token_digest(token)).second)
-    return fail(ErrorCode::kExists, fmt::format("replica '{0}' has a token: 'helium auth revoke {0}' ends it", name));
+    return fail(ErrorCode::kExists, fmt::format("replica '{}' already has a token", name),
+                fmt::format("Run 'helium auth revoke {}' to revoke it.", name));
   HELIUM_TRY(tell_holders());
   HELIUM_TRY(store());
   return token;
@@ -136,7 +138,8 @@ Result<std::string> Keyring::add_replica(const std::string& name, const TenantTi
 
 Status Keyring::remove_replica(const std::string& name) {
   if (state_.trust.replicas.erase(name) == 0)
-    return fail(ErrorCode::kNotFound, fmt::format("there is no replica '{}': 'helium auth status' lists them", name));
+    return fail(ErrorCode::kNotFound, fmt::format("there is no replica '{}'", name),
+                "Run 'helium auth status' to list the replicas.");
   HELIUM_TRY(tell_holders());
   return store();
 }

@@ -6,7 +6,7 @@
 //                  It is also rewritten before each launch.
 //
 // A Keyring object holds the directory's lock, so destroy it promptly. If the process is killed between any two writes,
-// all holders still accept each other's tokens, and the next change brings all of them up to date. Functions return
+// all processes still accept each other's tokens, and the next change brings all of them up to date. Functions return
 // file I/O errors. The class is not thread safe.
 
 #pragma once
@@ -25,6 +25,7 @@ class Keyring {
  public:
   // Creates a new keyring, replacing any existing one. `admin_password` must be printable ASCII.
   static Result<Keyring> create(const std::filesystem::path& folder, const std::string& admin_password);
+  // Opens an existing keyring. Waits up to 30 seconds for its lock, and then returns kTimeout.
   static Result<Keyring> open(const std::filesystem::path& folder);
   static std::filesystem::path holder_file(const std::filesystem::path& folder, const std::string& holder) {
     return folder / "holders" / holder;
@@ -32,12 +33,13 @@ class Keyring {
 
   const KeyringState& state() const { return state_; }
 
-  // Writes the credentials file of `holder` and returns its path.
+  // Writes the credentials file of the named process and returns its path.
   Result<std::filesystem::path> issue(const std::string& holder, const Claims& claims) const;
   // Issues a start number that is greater than all earlier ones of this cluster and greater than `seen`. `seen` is
   // needed because storage may know of later starts than a keys directory that was restored from a backup.
   Result<uint64_t> next_start(uint64_t seen) const;
 
+  // Stores the safekeepers' addresses (see Trust), and rewrites all credentials files if they have changed.
   Status set_safekeepers(std::set<std::string> addresses);
   // Registers a replica and returns its token. The token itself is not stored. `name` must be a single word. Returns
   // kExists if the name is taken.
@@ -45,13 +47,13 @@ class Keyring {
   // Revokes a replica's token. Returns kNotFound if there is no such replica.
   Status remove_replica(const std::string& name);
 
-  // These two functions rotate the signing key. begin_rotation() makes all holders accept a new key in addition to the
+  // These two functions rotate the signing key. begin_rotation() makes all processes accept a new key in addition to the
   // old one, and then reissues their tokens with the new key. end_rotation(), called some time later, makes them accept
   // only the new key.
   Status begin_rotation();
   Status end_rotation();
 
-  std::function<void()> after_write = [] {};  // A hook for tests, called after writing the keyring or a holder's file.
+  std::function<void()> after_write = [] {};  // A hook for tests, called after writing the keyring or a credentials file.
 
  private:
   Keyring(std::filesystem::path folder, Fd lock) : folder_(std::move(folder)), lock_(std::move(lock)) {}

@@ -97,16 +97,16 @@ std::optional<ScramKey> check_password(const ScramVerifier& verifier, std::strin
 
 Result<std::string> ScramServer::first(std::string_view mechanism, std::string_view client_first) {
   const bool binds = mechanism == kScramPlus && !binding_.empty();
-  if (!binds && mechanism != kScram) return malformed_scram("this mechanism was not offered");
+  if (!binds && mechanism != kScram) return malformed_scram("the client selected a mechanism that was not offered");
   const std::string_view flag = take_until(client_first, ',');
-  if (flag == "y" && !binding_.empty()) return malformed_scram("the offer of channel binding did not reach the client");
+  if (flag == "y" && !binding_.empty()) return malformed_scram("the client supports channel binding but thinks that the server does not");
   if (binds ? flag != "p=tls-server-end-point" : flag != "n" && flag != "y") return malformed_scram("unexpected channel binding");
   if (!take_until(client_first, ',').empty()) return malformed_scram("an authorization identity is not supported");
   const std::string_view bare = client_first;
   // The user name is ignored, because the one in the startup packet is used.
-  if (!take_until(client_first, ',').starts_with("n=")) return malformed_scram("no user name");
+  if (!take_until(client_first, ',').starts_with("n=")) return malformed_scram("the user name is missing");
   const std::string_view nonce = take_until(client_first, ',');
-  if (!is_nonce_attribute(nonce)) return malformed_scram("no nonce");
+  if (!is_nonce_attribute(nonce)) return malformed_scram("the nonce is missing or invalid");
 
   const std::string channel = fmt::format("{},,{}", flag, binds ? as_text(binding_) : "");
   expected_ = fmt::format("c={},{}{},", to_base64(as_bytes(channel)), nonce, nonce_);
@@ -116,10 +116,10 @@ Result<std::string> ScramServer::first(std::string_view mechanism, std::string_v
 }
 
 Result<std::string> ScramServer::last(std::string_view client_final) {
-  if (expected_.empty() || !client_final.starts_with(expected_)) return malformed_scram("channel binding or nonce do not match");
+  if (expected_.empty() || !client_final.starts_with(expected_)) return malformed_scram("the channel binding or the nonce does not match");
   const size_t at = client_final.rfind(",p=");
   const std::optional<ScramKey> proof = at == std::string_view::npos ? std::nullopt : parse_scram_key(client_final.substr(at + 3));
-  if (!proof) return malformed_scram("no proof");
+  if (!proof) return malformed_scram("the proof is missing or invalid");
   transcript_ += client_final.substr(0, at);
   client_key_ = exclusive_or(*proof, scram_hmac(verifier_.stored_key, transcript_));
   if (!is_client_key(client_key_, verifier_)) return fail(ErrorCode::kInvalid, "wrong password");
@@ -136,7 +136,7 @@ Result<std::string> ScramClient::last(std::string_view server_first) {
 
 Status ScramClient::verify(std::string_view server_final) const {
   if (!transcript_.empty() && equal_secrets(as_bytes(server_final), as_bytes(server_final_of(verifier_, transcript_)))) return {};
-  return fail(ErrorCode::kInvalid, "the server does not know the password");
+  return fail(ErrorCode::kInvalid, "the server's SCRAM signature is wrong");
 }
 
 }  // namespace helium::auth

@@ -38,8 +38,8 @@ Status check_same_cluster(const ClusterIdentity& ours, const ClusterIdentity& th
   if (!ours.is_known() || !theirs.is_known()) return {};
   if (ours.id == theirs.id && !is_elsewhere(ours.folder, theirs.folder)) return {};
   return fail(ErrorCode::kInvalid, std::string(ours_is) + " belongs to " + describe_cluster(ours) + ", not to " +
-                                       describe_cluster(theirs) +
-                                       ": the two use the same ports; stop one of them, or give one other ports");
+                                       describe_cluster(theirs),
+              "The two clusters use the same ports. Stop one of them, or change its ports.");
 }
 
 std::string encode_folder(std::string_view folder) {

@@ -58,7 +58,7 @@ bool FolderWatch::is_gone() const {
 
 int wait_for_stop(const FolderWatch& folder, std::chrono::milliseconds timeout) {
   if (folder.is_gone()) {
-    log::error("the daemon's folder was deleted or replaced: the daemon ends", {{"folder", folder.folder()}});
+    log::error("exiting because the daemon's directory was deleted or replaced", {{"folder", folder.folder()}});
     std::_Exit(EXIT_FAILURE);
   }
   return wait_for_stop(timeout);

@@ -45,7 +45,7 @@ Result<std::array<uint8_t, 16>> parse_id_bytes(std::string_view what, std::strin
     good = high >= 0 && low >= 0;
     if (good) bytes[i] = static_cast<uint8_t>(high << 4 | low);
   }
-  if (!good) return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a {}: it must be 32 hex digits", text, what));
+  if (!good) return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a {}: expected 32 hex digits", text, what));
   return bytes;
 }
 

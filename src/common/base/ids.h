@@ -16,6 +16,7 @@
 
 namespace helium {
 
+// Formats bytes as lower-case hex digits.
 std::string hex(std::span<const uint8_t> bytes);
 
 template <typename Tag>
@@ -70,6 +71,7 @@ IdType random_id() {
 }
 uint64_t random_u64();
 
+// Parses 32 hex digits, or returns kInvalid. `what` names the kind of id in the error message.
 Result<std::array<uint8_t, 16>> parse_id_bytes(std::string_view what, std::string_view text);
 inline Result<TenantId> parse_tenant_id(std::string_view text) {
   HELIUM_ASSIGN(auto bytes, parse_id_bytes(TenantTag::kName, text));

@@ -12,7 +12,7 @@ std::string to_string(Lsn lsn) {
 
 Result<Lsn> parse_lsn(std::string_view text) {
   auto bad = [&] {
-    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not an LSN; write it as 0/16B3740", text));
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not an LSN: expected a value such as 0/16B3740", text));
   };
   const size_t slash = text.find('/');
   if (slash == std::string_view::npos) return bad();

@@ -15,6 +15,7 @@ namespace helium::cluster {
 // If true, all output goes to the log instead. A daemon sets it at the start of main().
 inline bool speaks_to_log = false;
 
+// Prints one line of the result on stdout.
 template <typename... Args>
 void say(fmt::format_string<Args...> format, Args&&... args) {
   if (speaks_to_log) return log::info(fmt::format(format, std::forward<Args>(args)...));

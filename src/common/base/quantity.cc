@@ -23,17 +23,17 @@ Result<uint64_t> parse_quantity(std::string_view text, std::span<const Unit> uni
   for (const Unit& unit : units) {
     if (error == std::errc() && name == unit.name && number < (1ul << 62) / unit.factor) return number * unit.factor;
   }
-  return fail(ErrorCode::kInvalid, fmt::format("'{}' is no {}", text, what));
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a {}", text, what));
 }
 
 }  // namespace
 
 Result<uint64_t> parse_size(std::string_view text) {
-  return parse_quantity(text, kSizeUnits, "size: write a whole number and one of B, kB, MB, GB, TB, like 512MB");
+  return parse_quantity(text, kSizeUnits, "size: expected an integer and a unit (B, kB, MB, GB, TB), such as 512MB");
 }
 
 Result<uint64_t> parse_duration(std::string_view text) {
-  return parse_quantity(text, kTimeUnits, "duration: write a whole number and one of s, min, h, d, like 7d");
+  return parse_quantity(text, kTimeUnits, "duration: expected an integer and a unit (s, min, h, d), such as 7d");
 }
 
 std::string format_size(uint64_t bytes) {

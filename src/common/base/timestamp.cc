@@ -23,7 +23,8 @@ Result<Timestamp> parse_timestamp(std::string_view text) {
   const year_month_day date = year(parts.tm_year + 1900) / (parts.tm_mon + 1) / parts.tm_mday;
   if (rest != copy.data() + copy.size() || !date.ok()) {
     return fail(ErrorCode::kInvalid,
-                fmt::format("'{}' is no time: write it with its zone as an offset, like '2026-11-22 06:00:00+00'", text));
+                fmt::format("'{}' is not a timestamp: expected a date, a time and a UTC offset, "
+                            "such as '2026-11-22 06:00:00+00'", text));
   }
   return sys_days(date) + hours(parts.tm_hour) + minutes(parts.tm_min) + seconds(parts.tm_sec - parts.tm_gmtoff) + fraction;
 }

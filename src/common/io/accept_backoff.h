@@ -17,12 +17,12 @@ class AcceptBackoff {
   static constexpr std::chrono::milliseconds kPause{100};
 
   void failed(std::string_view port, const Error& error) {
-    if (!failing_) log::warn("connections wait: none can be accepted", {{"port", port}, {"error", error}});
+    if (!failing_) log::warn("could not accept connections, retrying", {{"port", port}, {"error", error}});
     failing_ = true;
     std::this_thread::sleep_for(kPause);
   }
   void succeeded(std::string_view port) {
-    if (failing_) log::info("connections are accepted again", {{"port", port}});
+    if (failing_) log::info("accepting connections again", {{"port", port}});
     failing_ = false;
   }
 

@@ -76,16 +76,16 @@ class RealDisk : public Disk {
     return std::unique_ptr<WritableFile>(std::make_unique<RealFile>(std::move(fd), path));
   }
   Status rename(const fs::path& from, const fs::path& to) override {
-    if (::rename(from.c_str(), to.c_str()) != 0) return fail_errno(fmt::format("rename '{}'", from.string()), errno);
+    if (::rename(from.c_str(), to.c_str()) != 0) return fail_errno(fmt::format("could not rename '{}'", from.string()), errno);
     return {};
   }
   Status remove_file(const fs::path& path) override {
-    if (::unlink(path.c_str()) != 0) return fail_errno(fmt::format("remove '{}'", path.string()), errno);
+    if (::unlink(path.c_str()) != 0) return fail_errno(fmt::format("could not remove '{}'", path.string()), errno);
     return {};
   }
   Status make_folder(const fs::path& path) override {
     if (::mkdir(path.c_str(), 0755) != 0 && errno != EEXIST) {
-      return fail_errno(fmt::format("create folder '{}'", path.string()), errno);
+      return fail_errno(fmt::format("could not create directory '{}'", path.string()), errno);
     }
     return {};
   }
@@ -103,7 +103,7 @@ class RealDisk : public Disk {
 Result<fs::directory_iterator> entries_of(const fs::path& path) {
   std::error_code error;
   fs::directory_iterator entries(path, error);
-  if (error) return fail_errno(fmt::format("list folder '{}'", path.string()), error.value());
+  if (error) return fail_errno(fmt::format("could not list directory '{}'", path.string()), error.value());
   return entries;
 }
 
@@ -130,7 +130,7 @@ Status Disk::create_filled(const fs::path& path, std::span<const Piece> pieces, 
       at += piece.bytes.size();
     }
     HELIUM_TRY(zeros_up_to(size));
-    if (::ftruncate(file.get(), static_cast<off_t>(size)) != 0) return fail_errno("set its size", errno);
+    if (::ftruncate(file.get(), static_cast<off_t>(size)) != 0) return fail_errno("could not set the file size", errno);
     fsync_or_die(file, path.string());
     return {};
   };
@@ -156,7 +156,7 @@ Status Disk::link(const fs::path& from, const fs::path& to) {
 Status Disk::remove_tree(const fs::path& path) {
   std::error_code error;
   fs::remove_all(path, error);
-  if (error) return fail_errno(fmt::format("remove '{}'", path.string()), error.value());
+  if (error) return fail_errno(fmt::format("could not remove '{}'", path.string()), error.value());
   return {};
 }
 
@@ -196,7 +196,7 @@ Result<std::vector<Disk::Entry>> Disk::list_folder(const fs::path& path) {
     if (::stat(entries->path().c_str(), &status) != 0 || !S_ISREG(status.st_mode)) continue;
     found.push_back({entries->path().filename().string(), static_cast<uint64_t>(status.st_size)});
   }
-  if (error) return fail_errno(fmt::format("list folder '{}'", path.string()), error.value());
+  if (error) return fail_errno(fmt::format("could not list directory '{}'", path.string()), error.value());
   return found;
 }
 
@@ -208,7 +208,7 @@ Result<std::vector<std::string>> Disk::list_folders(const fs::path& path) {
     std::error_code gone;
     if (entries->is_directory(gone)) found.push_back(entries->path().filename().string());
   }
-  if (error) return fail_errno(fmt::format("list folder '{}'", path.string()), error.value());
+  if (error) return fail_errno(fmt::format("could not list directory '{}'", path.string()), error.value());
   return found;
 }
 

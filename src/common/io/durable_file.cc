@@ -13,7 +13,7 @@ namespace helium {
 namespace {
 
 [[noreturn]] void die_of_sync(std::string_view what, int error) {
-  std::fprintf(stderr, "fsync of %.*s failed (%s): the page cache cannot be trusted, ending\n",
+  std::fprintf(stderr, "could not fsync %.*s (%s): aborting, because written data may have been lost\n",
                static_cast<int>(what.size()), what.data(), std::strerror(error));
   std::abort();
 }
@@ -25,7 +25,7 @@ Result<Fd> open_file(const std::filesystem::path& path, int flags, int mode) {
   do {
     fd = ::open(path.c_str(), flags | O_CLOEXEC, mode);
   } while (fd < 0 && errno == EINTR);
-  if (fd < 0) return fail_errno(fmt::format("open '{}'", path.string()), errno);
+  if (fd < 0) return fail_errno(fmt::format("could not open '{}'", path.string()), errno);
   return Fd(fd);
 }
 
@@ -35,11 +35,11 @@ Status pread_exact(const Fd& file, MutableByteView bytes, uint64_t offset) {
     const ssize_t n = ::pread(file.get(), bytes.data() + got, bytes.size() - got, static_cast<off_t>(offset + got));
     if (n < 0) {
       if (errno == EINTR) continue;
-      return fail_errno(fmt::format("read {} bytes at {}", bytes.size(), offset), errno);
+      return fail_errno(fmt::format("could not read {} bytes at offset {}", bytes.size(), offset), errno);
     }
     if (n == 0) {
-      return fail(ErrorCode::kTruncated, fmt::format("read {} bytes at {}: the file ends after {}", bytes.size(),
-                                                     offset, offset + got));
+      return fail(ErrorCode::kTruncated, fmt::format("could not read {} bytes at offset {}: the file ends at {}",
+                                                     bytes.size(), offset, offset + got));
     }
     got += static_cast<size_t>(n);
   }
@@ -52,7 +52,7 @@ Status pwrite_all(const Fd& file, ByteView bytes, uint64_t offset) {
     const ssize_t n = ::pwrite(file.get(), bytes.data() + put, bytes.size() - put, static_cast<off_t>(offset + put));
     if (n < 0) {
       if (errno == EINTR) continue;
-      return fail_errno(fmt::format("write {} bytes at {}", bytes.size(), offset), errno);
+      return fail_errno(fmt::format("could not write {} bytes at offset {}", bytes.size(), offset), errno);
     }
     put += static_cast<size_t>(n);
   }
@@ -86,7 +86,7 @@ Status write_durable(const std::filesystem::path& path, ByteView content) {
     fsync_or_die(file, temporary.string());
   }
   if (::rename(temporary.c_str(), path.c_str()) != 0) {
-    return fail_errno(fmt::format("rename '{}' into place", temporary.string()), errno);
+    return fail_errno(fmt::format("could not rename '{}' into place", temporary.string()), errno);
   }
   return sync_folder(path.parent_path());
 }
@@ -100,7 +100,7 @@ Result<Bytes> read_file(const std::filesystem::path& path) {
     const ssize_t n = ::read(file.get(), content.data() + got, content.size() - got);
     if (n < 0) {
       if (errno == EINTR) continue;
-      return fail_errno(fmt::format("read '{}'", path.string()), errno);
+      return fail_errno(fmt::format("could not read '{}'", path.string()), errno);
     }
     if (n == 0) break;
     got += static_cast<size_t>(n);
@@ -120,7 +120,7 @@ Status make_folders(const std::filesystem::path& folder) {
   const std::filesystem::path parent = folder.parent_path();
   HELIUM_TRY(make_folders(parent));
   if (::mkdir(folder.c_str(), 0755) != 0 && errno != EEXIST) {
-    return fail_errno(fmt::format("create folder '{}'", folder.string()), errno);
+    return fail_errno(fmt::format("could not create directory '{}'", folder.string()), errno);
   }
   return sync_folder(parent);
 }

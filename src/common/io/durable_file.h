@@ -23,6 +23,7 @@ Status write_durable(const std::filesystem::path& path, ByteView content);
 Result<Bytes> read_file(const std::filesystem::path& path);
 Result<std::string> read_text_file(const std::filesystem::path& path);
 
+// Works like open(2), but adds O_CLOEXEC and retries after EINTR.
 Result<Fd> open_file(const std::filesystem::path& path, int flags, int mode = 0644);
 // Reads exactly bytes.size() bytes at `offset`. Returns kTruncated if the file ends earlier.
 Status pread_exact(const Fd& file, MutableByteView bytes, uint64_t offset);

@@ -38,7 +38,7 @@ Result<sockaddr_in> resolve(const HostPort& address) {
   hints.ai_socktype = SOCK_STREAM;
   addrinfo* found = nullptr;
   if (const int error = getaddrinfo(address.host.c_str(), nullptr, &hints, &found); error != 0) {
-    return fail(ErrorCode::kUnavailable, fmt::format("resolve host '{}': {}", address.host, gai_strerror(error)));
+    return fail(ErrorCode::kUnavailable, fmt::format("could not resolve host '{}': {}", address.host, gai_strerror(error)));
   }
   sockaddr_in result;
   std::memcpy(&result, found->ai_addr, sizeof(result));
@@ -77,16 +77,16 @@ Result<HostPort> parse_host_port(std::string_view text) {
     const auto [end, error] = std::from_chars(port.data(), port.data() + port.size(), address.port);
     if (!port.empty() && error == std::errc() && end == port.data() + port.size()) return address;
   }
-  return fail(ErrorCode::kInvalid, fmt::format("'{}' is not an address; write it as HOST:PORT", text));
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' is not an address: expected HOST:PORT", text));
 }
 
 Result<Fd> tcp_listen(const HostPort& address) {
   HELIUM_ASSIGN(const sockaddr_in where, resolve(address));
   Fd fd(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
-  if (!fd) return fail_errno("create socket", errno);
+  if (!fd) return fail_errno("could not create a socket", errno);
   const int one = 1;
   setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
-  const std::string what = fmt::format("listen on {}", to_string(address));
+  const std::string what = fmt::format("could not listen on {}", to_string(address));
   if (bind(fd.get(), reinterpret_cast<const sockaddr*>(&where), sizeof(where)) != 0) return fail_errno(what, errno);
   if (listen(fd.get(), 512) != 0) return fail_errno(what, errno);
   return fd;
@@ -108,15 +108,15 @@ Result<Fd> tcp_accept(const Fd& listener) {
     }
     if (errno == EINTR || errno == ECONNABORTED) continue;
     if (errno == EINVAL) return fail(ErrorCode::kClosed, "listener was shut down");
-    return fail_net("accept connection", errno);
+    return fail_net("could not accept a connection", errno);
   }
 }
 
 Result<Fd> tcp_connect(const HostPort& address, Timeout timeout) {
   HELIUM_ASSIGN(const sockaddr_in where, resolve(address));
-  const std::string what = fmt::format("connect to {}", to_string(address));
+  const std::string what = fmt::format("could not connect to {}", to_string(address));
   Fd fd(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-  if (!fd) return fail_errno("create socket", errno);
+  if (!fd) return fail_errno("could not create a socket", errno);
   if (connect(fd.get(), reinterpret_cast<const sockaddr*>(&where), sizeof(where)) != 0) {
     if (errno != EINPROGRESS) return fail_net(what, errno);
     pollfd waiting{fd.get(), POLLOUT, 0};
@@ -124,7 +124,7 @@ Result<Fd> tcp_connect(const HostPort& address, Timeout timeout) {
     do {
       ready = poll(&waiting, 1, static_cast<int>(timeout.count()));
     } while (ready < 0 && errno == EINTR);
-    if (ready == 0) return fail(ErrorCode::kTimeout, what + ": no answer in time");
+    if (ready == 0) return fail(ErrorCode::kTimeout, what + ": timed out");
     int error = 0;
     socklen_t size = sizeof(error);
     getsockopt(fd.get(), SOL_SOCKET, SO_ERROR, &error, &size);
@@ -147,7 +147,7 @@ Status send_all(const Fd& socket, std::initializer_list<ByteView> parts) {
     ssize_t sent = sendmsg(socket.get(), &message, MSG_NOSIGNAL);
     if (sent < 0) {
       if (errno == EINTR) continue;
-      return fail_net("send", errno);
+      return fail_net("could not send data", errno);
     }
     while (first < vectors.size() && static_cast<size_t>(sent) >= vectors[first].iov_len) {
       sent -= static_cast<ssize_t>(vectors[first].iov_len);
@@ -170,7 +170,7 @@ Result<size_t> send_now(const Fd& socket, std::initializer_list<ByteView> parts)
     const ssize_t sent = sendmsg(socket.get(), &message, MSG_NOSIGNAL | MSG_DONTWAIT);
     if (sent >= 0) return static_cast<size_t>(sent);
     if (errno == EAGAIN || errno == EWOULDBLOCK) return size_t{0};
-    if (errno != EINTR) return fail_net("send", errno);
+    if (errno != EINTR) return fail_net("could not send data", errno);
   }
 }
 
@@ -180,7 +180,7 @@ Status recv_exact(const Fd& socket, MutableByteView bytes) {
     const ssize_t n = recv(socket.get(), bytes.data() + got, bytes.size() - got, 0);
     if (n < 0) {
       if (errno == EINTR) continue;
-      return fail_net("receive", errno);
+      return fail_net("could not receive data", errno);
     }
     if (n == 0) {
       return fail(ErrorCode::kClosed, got == 0 ? "" : "connection closed in the middle of a message");
@@ -196,12 +196,12 @@ Result<size_t> recv_some(const Fd& socket, MutableByteView bytes, std::optional<
       pollfd waiting{socket.get(), POLLIN, 0};
       const int ready = poll(&waiting, 1, static_cast<int>(timeout->count()));
       if (ready < 0 && errno == EINTR) continue;
-      if (ready == 0) return fail(ErrorCode::kTimeout, "receive: nothing arrived in time");
+      if (ready == 0) return fail(ErrorCode::kTimeout, "timed out waiting for data");
     }
     const ssize_t n = recv(socket.get(), bytes.data(), bytes.size(), 0);
     if (n > 0) return static_cast<size_t>(n);
     if (n == 0) return fail(ErrorCode::kClosed, "");
-    if (errno != EINTR) return fail_net("receive", errno);
+    if (errno != EINTR) return fail_net("could not receive data", errno);
   }
 }
 

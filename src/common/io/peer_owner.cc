@@ -63,11 +63,11 @@ std::optional<TcpSocketInfo> read_proc_table(const sockaddr_in& local, const soc
 
 Result<uid_t> peer_owner(int socket, Timeout timeout, SocketTable table) {
   constexpr Backoff<long> kBackoffNs{30'000, 20'000'000, 150};
-  const auto ended = [] { return fail(ErrorCode::kUnavailable, "the connection was closed at once"); };
+  const auto ended = [] { return fail(ErrorCode::kUnavailable, "the server closed the connection immediately"); };
   sockaddr_in ours{}, theirs{};
   socklen_t size = sizeof ours;
   if (::getsockname(socket, reinterpret_cast<sockaddr*>(&ours), &size) != 0 || ours.sin_family != AF_INET)
-    return fail(ErrorCode::kUnavailable, "the connection is not one of IPv4");
+    return fail(ErrorCode::kUnavailable, "the connection does not use IPv4");
   if (::getpeername(socket, reinterpret_cast<sockaddr*>(&theirs), &size) != 0) return ended();
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   for (timespec pause{0, kBackoffNs.first};; pause.tv_nsec = kBackoffNs.next(pause.tv_nsec)) {
@@ -75,7 +75,8 @@ Result<uid_t> peer_owner(int socket, Timeout timeout, SocketTable table) {
     if (!peer) peer = read_proc_table(theirs, ours);
     if (peer && peer->is_accepted()) return peer->owner;
     if (std::chrono::steady_clock::now() >= deadline)
-      return fail(ErrorCode::kTimeout, peer ? "no answer in time" : "no process of this machine has taken the connection");
+      return fail(ErrorCode::kTimeout, peer ? "timed out waiting for the server to accept the connection"
+                                            : "no process on this machine accepted the connection");
     pollfd end{socket, POLLRDHUP, 0};
     if (::ppoll(&end, 1, &pause, nullptr) > 0) return ended();
   }

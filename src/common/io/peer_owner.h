@@ -15,6 +15,7 @@
 
 namespace helium {
 
+// Selects the source of the information. kProc lets tests force the fallback to /proc/net/tcp.
 enum class SocketTable { kAny, kProc };
 
 // Returns the uid that owns the other end of `socket`, which must be a connected IPv4 socket.

@@ -28,7 +28,7 @@ std::optional<fs::path> bin_dir_in(const fs::path& folder, int pg_version) {
 
 Status check_pg_version(int pg_version) {
   if (is_supported_pg_version(pg_version)) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL {} is not supported: {} to {} are", pg_version,
+  return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL {} is not supported (supported versions: {} to {})", pg_version,
                                                kOldestPgVersion, kNewestPgVersion));
 }
 
@@ -49,14 +49,14 @@ Result<fs::path> find_pg_bin_dir(const fs::path& distrib_dir, int pg_version) {
     there += fmt::format("{}{}", there.empty() ? "" : ", ", version);
   }
   return fail(ErrorCode::kNotFound,
-              fmt::format("there is no PostgreSQL {} in '{}' (found: {}): {}", pg_version, folder.string(),
-                          there.empty() ? "none" : there,
-                          distrib_dir.empty()
-                              ? fmt::format("install postgresql-{}, or name a directory that holds v{}/bin/postgres "
-                                            "with 'helium init --pg-distrib-dir' (in a cluster that exists: pg_distrib_dir in its "
-                                            "config.json)",
-                                            pg_version, pg_version)
-                              : fmt::format("that directory must hold v{}/bin/postgres; v{} may be a link", pg_version, pg_version)));
+              fmt::format("there is no PostgreSQL {} in '{}' (found: {})", pg_version, folder.string(),
+                          there.empty() ? "none" : there),
+              distrib_dir.empty()
+                  ? fmt::format("Install postgresql-{0}, or pass a directory that contains v{0}/bin/postgres to "
+                                "'helium init --pg-distrib-dir'. For an existing cluster, set pg_distrib_dir in its "
+                                "config.json.",
+                                pg_version)
+                  : fmt::format("The directory must contain v{0}/bin/postgres. v{0} may be a symbolic link.", pg_version));
 }
 
 }  // namespace helium

@@ -4,7 +4,7 @@
 // contains bin/postgres. An empty `distrib_dir` means Debian's /usr/lib/postgresql. A subdirectory may be a symbolic
 // link, so v17 can point to any unpacked PostgreSQL.
 //
-// A kNotFound error names the directory that was searched, the versions found there, and how to fix the problem. Every
+// A kNotFound error names the directory that was searched and the versions found there, and has a hint. Every
 // call checks the disk again. The functions are thread safe.
 
 #pragma once

@@ -30,7 +30,7 @@ class PgDistribution : public testing::Test {
   std::string refusal(int version) {
     const auto found = find_pg_bin_dir(folder_, version);
     EXPECT_FALSE(found);
-    return found ? "" : found.error().message;
+    return found ? "" : found.error().full_text();
   }
 
   fs::path folder_;

@@ -19,6 +19,8 @@ namespace {
 
 namespace fs = std::filesystem;
 
+constexpr const char* kUserHint = "Set HELIUM_PG_USER to the name of an unprivileged user.";
+
 std::optional<RunAs> find_user(const char* name) {
   const passwd* entry = ::getpwnam(name);
   if (entry == nullptr) return {};
@@ -39,10 +41,10 @@ Result<std::optional<RunAs>> choose_user() {
   if (const char* wanted = std::getenv("HELIUM_PG_USER"); wanted != nullptr && *wanted != '\0') {
     std::optional<RunAs> user = find_user(wanted);
     if (!user) {
-      return fail(ErrorCode::kInvalid, fmt::format("there is no user '{}': set HELIUM_PG_USER to an ordinary user", wanted));
+      return fail(ErrorCode::kInvalid, fmt::format("operating system user '{}' does not exist", wanted), kUserHint);
     }
     if (user->uid == 0) {
-      return fail(ErrorCode::kInvalid, "PostgreSQL does not run as root: set HELIUM_PG_USER to an ordinary user");
+      return fail(ErrorCode::kInvalid, "PostgreSQL cannot run as root", kUserHint);
     }
     return user;
   }
@@ -50,7 +52,7 @@ Result<std::optional<RunAs>> choose_user() {
     if (std::optional<RunAs> user = find_user(name); user && user->uid != 0) return user;
   }
   return fail(ErrorCode::kInvalid,
-              "PostgreSQL does not run as root, and there is neither a user 'postgres' nor 'nobody': set HELIUM_PG_USER");
+              "PostgreSQL cannot run as root, and neither user 'postgres' nor user 'nobody' exists", kUserHint);
 }
 
 // This works on file descriptors, because the user could replace entries with links while it runs.
@@ -66,18 +68,18 @@ Status give_folder(const std::string& folder, const RunAs& user, std::string_vie
     if (!S_ISDIR(status.st_mode) && !is_only_name(it->path(), status)) continue;
     if (S_ISDIR(status.st_mode)) HELIUM_TRY(give_folder(fmt::format("/proc/self/fd/{}", entry.get()), user));
     else if (::fchownat(entry.get(), "", user.uid, user.gid, AT_EMPTY_PATH) != 0)
-      return fail_errno(fmt::format("give '{}' to user '{}'", name, user.name), errno);
+      return fail_errno(fmt::format("could not change the owner of '{}' to '{}'", name, user.name), errno);
   }
-  if (error) return fail(ErrorCode::kIo, fmt::format("list folder '{}': {}", folder, error.message()));
+  if (error) return fail(ErrorCode::kIo, fmt::format("could not list directory '{}': {}", folder, error.message()));
   if (::chown(folder.c_str(), user.uid, user.gid) != 0)
-    return fail_errno(fmt::format("give folder '{}' to user '{}'", folder, user.name), errno);
+    return fail_errno(fmt::format("could not change the owner of directory '{}' to '{}'", folder, user.name), errno);
   return {};
 }
 
 Status step_down(const RunAs& user) {
-  if (::initgroups(user.name.c_str(), user.gid) != 0) return fail_errno("set the groups of PostgreSQL's user", errno);
-  if (::setgid(user.gid) != 0) return fail_errno("set the group of PostgreSQL's user", errno);
-  if (::setuid(user.uid) != 0) return fail_errno(fmt::format("become user '{}'", user.name), errno);
+  if (::initgroups(user.name.c_str(), user.gid) != 0) return fail_errno("could not set the groups of PostgreSQL's user", errno);
+  if (::setgid(user.gid) != 0) return fail_errno("could not set the group of PostgreSQL's user", errno);
+  if (::setuid(user.uid) != 0) return fail_errno(fmt::format("could not switch to user '{}'", user.name), errno);
   // After setuid() the process cannot read its own /proc/self, which it needs to refer to inherited descriptors by
   // path.
   ::prctl(PR_SET_DUMPABLE, 1);

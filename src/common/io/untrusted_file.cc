@@ -46,17 +46,17 @@ Result<Fd> open_untrusted_file(const std::filesystem::path& path, int flags, int
   Fd file(open_untrusted(AT_FDCWD, path.c_str(), flags | O_CLOEXEC, mode));
   if (file) return file;
   const int error = errno;
-  const std::string what = fmt::format("open '{}'", path.string());
-  if (error == ENXIO) return fail(ErrorCode::kIo, what + ": it is not a regular file: remove it");
-  if (error == EMLINK) return fail(ErrorCode::kIo, what + ": it is a hard link: remove it, or replace it with a copy");
+  const std::string what = fmt::format("could not open '{}'", path.string());
+  if (error == ENXIO) return fail(ErrorCode::kIo, what + ": it is not a regular file", "Remove it.");
+  if (error == EMLINK) return fail(ErrorCode::kIo, what + ": it is a hard link", "Remove it, or replace it with a copy.");
   return fail_errno(what, error);
 }
 
 Result<std::string> read_untrusted_file(const Fd& file, size_t bytes_max) {
   struct stat status {};
-  if (::fstat(file.get(), &status) != 0) return fail_errno("get the size of a file", errno);
+  if (::fstat(file.get(), &status) != 0) return fail_errno("could not get the file size", errno);
   if (static_cast<uint64_t>(status.st_size) > bytes_max)
-    return fail(ErrorCode::kInvalid, fmt::format("the file has more than {} bytes", bytes_max));
+    return fail(ErrorCode::kInvalid, fmt::format("the file is larger than {} bytes", bytes_max));
   std::string text(static_cast<size_t>(status.st_size), '\0');
   HELIUM_TRY(pread_exact(file, std::as_writable_bytes(std::span(text)), 0));
   return text;

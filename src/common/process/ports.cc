@@ -136,10 +136,11 @@ Status wait_for_port(const HostPort& address, std::string_view purpose, std::str
     const std::optional<PortUser> user = find_port_user(address.port);
     const std::string who = describe(user);
     if (waited >= patience_with(user)) {
-      return fail(ErrorCode::kExists, fmt::format("port {} for {} is taken by {}: {}", address.port, purpose, who, remedy));
+      return fail(ErrorCode::kExists, fmt::format("port {} for {} is taken by {}", address.port, purpose, who),
+                  std::string(remedy));
     }
     if (!said && waited >= kPortSilence) {
-      tell("Waiting for port {} for {}, which {} has ...", address.port, purpose, who);
+      tell("Waiting for port {} for {}, which is in use by {} ...", address.port, purpose, who);
       said = true;
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(50));

@@ -32,8 +32,8 @@ std::optional<PortUser> find_port_user(uint16_t port);
 std::string describe(const std::optional<PortUser>& user);
 
 // Waits a few seconds for a port that a connection or one of Helium's programs holds, and prints a message after one
-// second. Returns kExists if the port stays in use. The error names the holder, `purpose`, and the advice in `remedy`
-// ("stop that program, or …").
+// second. Returns kExists if the port stays in use. The error names the process that uses it and `purpose`, and
+// `remedy` becomes its hint.
 Status wait_for_port(const HostPort& address, std::string_view purpose, std::string_view remedy);
 
 // Like running_pid(), but also finds a daemon without a valid pid file if it runs in its directory and listens on its

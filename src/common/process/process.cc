@@ -292,12 +292,12 @@ void reap_daemons() {
 
 Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::string_view input) {
   int ends[2];
-  if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("create pipe", errno);
+  if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("could not create a pipe", errno);
   const Fd error_in(ends[0]);
   Fd error_out(ends[1]);
   // Use memory files for stdin and stdout. The data is small, and pipes could deadlock.
   const Fd stdin_file(memfd_create("input", MFD_CLOEXEC)), stdout_file(memfd_create("output", MFD_CLOEXEC));
-  if (!stdin_file || !stdout_file) return fail_errno("make a file in memory", errno);
+  if (!stdin_file || !stdout_file) return fail_errno("could not create an in-memory file", errno);
   HELIUM_TRY(pwrite_all(stdin_file, as_bytes(input), 0));
   const process::SpawnOptions options{.argv = argv,
                                       .stdin_fd = stdin_file.get(),
@@ -316,7 +316,7 @@ Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::str
   while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
   }
   result.status = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
-  if (result.status == 127) return fail(ErrorCode::kIo, fmt::format("run '{}': it cannot be started", argv[0]));
+  if (result.status == 127) return fail(ErrorCode::kIo, fmt::format("could not run '{}': exit status 127", argv[0]));
   result.output.resize(static_cast<size_t>(lseek(stdout_file.get(), 0, SEEK_END)));
   HELIUM_TRY(pread_exact(stdout_file, std::as_writable_bytes(std::span(result.output)), 0));
   return result;
@@ -374,7 +374,7 @@ bool wait_until_stopped(const fs::path& pid_file, Timeout timeout, const std::st
     const auto now = std::chrono::steady_clock::now();
     if (now >= deadline) return false;
     if (!said && now >= begin + std::chrono::seconds(1)) {
-      tell("Waiting for {} (pid: {}) to end ...", name, *pid);
+      tell("Waiting for {} (pid: {}) to exit ...", name, *pid);
       said = true;
     }
     std::this_thread::sleep_for(pause);

@@ -135,7 +135,7 @@ TEST_F(ProcessTest, OutputGoesToTheLogAndItsTailIsFound) {
   EXPECT_EQ(log_tail(files_.log_file, 0, 2), "  line 3\n  line 4\n");
   EXPECT_THAT(log_tail(files_.log_file, 0, 99), testing::HasSubstr(folder_.string()));
   EXPECT_EQ(log_tail(files_.log_file, fs::file_size(files_.log_file), 5), "");
-  EXPECT_EQ(log_tail(files_.log_file, fs::file_size(files_.log_file) + 1, 2), "  line 3\n  line 4\n") << "begun anew meanwhile";
+  EXPECT_EQ(log_tail(files_.log_file, fs::file_size(files_.log_file) + 1, 2), "  line 3\n  line 4\n") << "the log was rotated in the meantime";
   EXPECT_EQ(log_tail(folder_ / "none", 0, 5), "");
 }
 

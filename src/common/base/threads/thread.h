@@ -19,11 +19,11 @@ inline std::atomic<bool> no_threads_left{false};
 // Starts a thread that runs `work`. Returns kUnavailable if the system cannot create one. A retry may succeed.
 template <typename Work>
 Result<std::thread> start_thread(Work work) {
-  if (no_threads_left) return fail(ErrorCode::kUnavailable, "start a thread: none is left (a test)");
+  if (no_threads_left) return fail(ErrorCode::kUnavailable, "could not start a thread: disabled by a test");
   try {
     return std::thread(std::move(work));
   } catch (const std::system_error& error) {
-    return fail(ErrorCode::kUnavailable, std::string("start a thread: ") + error.what());
+    return fail(ErrorCode::kUnavailable, std::string("could not start a thread: ") + error.what());
   }
 }
 
