@@ -70,7 +70,7 @@ TEST_F(PgDistribution, VersionsThatWeDoNotRunAreRefusedEvenIfTheyAreThere) {
   install("v19");
   EXPECT_TRUE(installed_pg_versions(folder_).empty());
   for (const int version : {-1, 0, 9, 13, 19}) {
-    EXPECT_NE(refusal(version).find("is not supported: 14 to 18 are"), std::string::npos) << version;
+    EXPECT_NE(refusal(version).find("is not supported (supported versions: 14 to 18)"), std::string::npos) << version;
     EXPECT_EQ(find_pg_bin_dir(folder_, version).error().code, ErrorCode::kInvalid);
   }
 }
