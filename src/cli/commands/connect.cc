@@ -8,7 +8,7 @@
 
 #include "cli/arguments.h"
 #include "cli/psql_session.h"
-#include "common/base/percent_encoding.h"
+#include "common/base/text/percent_encoding.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
 #include "common/base/output.h"

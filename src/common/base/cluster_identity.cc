@@ -2,7 +2,7 @@
 
 #include <filesystem>
 
-#include "common/base/percent_encoding.h"
+#include "common/base/text/percent_encoding.h"
 
 namespace helium {
 namespace {

@@ -8,7 +8,7 @@
 #include <nlohmann/json.hpp>
 
 #include "common/base/cluster_identity.h"
-#include "common/base/percent_encoding.h"
+#include "common/base/text/percent_encoding.h"
 
 namespace helium::http {
 namespace {

@@ -3,7 +3,7 @@
 #include "common/http/target.h"
 
 #include "common/base/check.h"
-#include "common/base/percent_encoding.h"
+#include "common/base/text/percent_encoding.h"
 
 using namespace helium;
 using namespace helium::http;

@@ -5,7 +5,7 @@
 #include "control/core/log_limiter.h"
 #include "control/core/catalog/sealing.h"
 #include "control/api/handlers/protection.h"
-#include "common/base/percent_encoding.h"
+#include "common/base/text/percent_encoding.h"
 
 namespace helium::control_api {
 namespace {

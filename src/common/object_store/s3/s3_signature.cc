@@ -8,7 +8,7 @@
 #include "common/base/check.h"
 #include "common/base/crc32c.h"
 #include "common/base/ids.h"
-#include "common/base/percent_encoding.h"
+#include "common/base/text/percent_encoding.h"
 #include "common/base/sha256.h"
 
 namespace helium::s3 {

@@ -8,7 +8,7 @@
 #include <memory>
 #include <utility>
 
-#include "common/base/percent_encoding.h"
+#include "common/base/text/percent_encoding.h"
 
 namespace helium::cluster {
 

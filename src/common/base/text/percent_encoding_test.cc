@@ -1,6 +1,6 @@
 // Tests percent_encode() and percent_decode().
 
-#include "common/base/percent_encoding.h"
+#include "common/base/text/percent_encoding.h"
 
 #include <gtest/gtest.h>
 

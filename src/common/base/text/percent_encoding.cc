@@ -1,4 +1,4 @@
-#include "common/base/percent_encoding.h"
+#include "common/base/text/percent_encoding.h"
 
 #include <fmt/format.h>
 
