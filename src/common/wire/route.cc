@@ -10,8 +10,6 @@
 
 namespace helium::wire {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Route, folder, project, branch, timeline, roles_from, allowed_ips, disabled, gated)
-
 namespace {
 
 std::optional<IpAddress> parse_ip(std::string_view text) {
@@ -57,7 +55,10 @@ bool Route::allows(const IpAddress& address) const {
 }
 
 std::string encode_route(const Route& route) {
-  nlohmann::json out = route;
+  nlohmann::json out{{"folder", route.folder},         {"project", route.project},
+                     {"branch", route.branch},         {"timeline", route.timeline},
+                     {"roles_from", route.roles_from}, {"allowed_ips", route.allowed_ips},
+                     {"disabled", route.disabled},     {"gated", route.gated}};
   if (route.pg_version != 0) out["pg_version"] = route.pg_version;
   if (!route.pending_roles.empty()) out["pending_roles"] = route.pending_roles;
   if (!route.pending_databases.empty()) out["pending_databases"] = route.pending_databases;
@@ -68,7 +69,15 @@ std::string encode_route(const Route& route) {
 Result<Route> parse_route(std::string_view text) {
   try {
     const nlohmann::json in = nlohmann::json::parse(text);
-    Route route = in.get<Route>();
+    Route route;
+    in.at("folder").get_to(route.folder);
+    in.at("project").get_to(route.project);
+    in.at("branch").get_to(route.branch);
+    in.at("timeline").get_to(route.timeline);
+    in.at("roles_from").get_to(route.roles_from);
+    in.at("allowed_ips").get_to(route.allowed_ips);
+    in.at("disabled").get_to(route.disabled);
+    in.at("gated").get_to(route.gated);
     route.pg_version = in.value("pg_version", 0);
     route.pending_roles = in.value("pending_roles", route.pending_roles);
     route.pending_databases = in.value("pending_databases", route.pending_databases);
