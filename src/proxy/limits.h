@@ -46,13 +46,14 @@ class Lobby {
   };
 
  private:
-  void remove(wire::IpAddress origin, uint64_t number);
+  void remove(wire::IpAddress origin, uint64_t number) REQUIRES(mutex_);
 
   const size_t places_;
   Mutex mutex_;
-  std::map<wire::IpAddress, std::map<uint64_t, std::function<void()>>> guests_;
-  size_t taken_ = 0;
-  uint64_t entered_ = 0;
+  // The eviction callbacks, by address and then by order of arrival.
+  std::map<wire::IpAddress, std::map<uint64_t, std::function<void()>>> guests_ GUARDED_BY(mutex_);
+  size_t taken_ GUARDED_BY(mutex_) = 0;
+  uint64_t entered_ GUARDED_BY(mutex_) = 0;
 };
 
 // Limits the unauthenticated clients that wait for a role lookup, per endpoint. This separate limit is needed because
@@ -77,7 +78,7 @@ class Waiters {
  private:
   const size_t per_endpoint_;
   Mutex mutex_;
-  std::map<std::string, size_t> counts_;
+  std::map<std::string, size_t> counts_ GUARDED_BY(mutex_);
 };
 
 // Counts wrong passwords, and decides when the next password may be checked. All counts are reset once a minute.
@@ -117,16 +118,17 @@ class Guesses {
     Time next_check;
     Time oldest_waiter = Time::max();  // the earliest `since` of the callers deferred since the last turn
   };
-  void expire(Time now);
+  void expire(Time now) REQUIRES(mutex_);
   // Returns the count that throttles this attempt, or null. That is the client address's count at this endpoint, or
   // its count over all endpoints.
-  Count* slowing_count(const Attempt& key);
+  Count* slowing_count(const Attempt& key) REQUIRES(mutex_);
 
   const uint32_t per_minute_;
   Mutex mutex_;
-  Time since_;
-  std::map<Attempt, Count> counts_;  // an empty role stands for all roles, an empty endpoint for all endpoints
-  std::set<Attempt> proved_;
+  Time since_ GUARDED_BY(mutex_);  // when the counts were last reset
+  // In a key, an empty role stands for all roles, and an empty endpoint for all endpoints.
+  std::map<Attempt, Count> counts_ GUARDED_BY(mutex_);
+  std::set<Attempt> proved_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::proxy

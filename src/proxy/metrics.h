@@ -40,7 +40,7 @@ class Metrics {
   prometheus::Family<prometheus::Gauge>& sessions_;
   prometheus::Family<prometheus::Counter>&logins_, &ingress_, &egress_, &refusals_;
   Mutex mutex_;
-  std::map<std::string, std::shared_ptr<Usage>> usage_;
+  std::map<std::string, std::shared_ptr<Usage>> usage_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::proxy

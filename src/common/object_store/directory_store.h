@@ -67,7 +67,7 @@ class DirectoryStore : public ObjectStore {
   std::atomic<bool> is_canceled_{false};
   Mutex durable_mutex_;
   // The directories whose entries are known to be durable, each with its creation time.
-  std::map<std::string, int64_t> durable_;
+  std::map<std::string, int64_t> durable_ GUARDED_BY(durable_mutex_);
 };
 
 }  // namespace helium

@@ -70,14 +70,14 @@ class MemoryStore : public ObjectStore {
 
  private:
   Status ask(Operation operation, std::string_view key) const { return before ? before(operation, key) : Status(); }
-  Result<const Bytes*> find(std::string_view key) const {
+  Result<const Bytes*> find(std::string_view key) const REQUIRES(mutex_) {
     const auto found = objects_.find(key);
     if (found == objects_.end()) return fail(ErrorCode::kNotFound, std::string(key));
     return &found->second;
   }
 
   Mutex mutex_;
-  std::map<std::string, Bytes, std::less<>> objects_;
+  std::map<std::string, Bytes, std::less<>> objects_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium

@@ -105,17 +105,19 @@ TermHistory WalProposer::term_history() const {
 
 void WalProposer::stop() {
   const MutexLock one_at_a_time(impl_->stop_mutex);
+  std::vector<std::thread*> peer_threads;  // No peer is added once `stopping` is set.
   {
     const MutexLock lock(impl_->mutex_);
     impl_->send_due(Impl::Clock::now() + kSendInterval);  // Send what was delayed for batching.
     impl_->stopping = true;
     for (const auto& peer : impl_->peers) {
       if (peer->socket) peer->socket->shutdown();
+      peer_threads.push_back(&peer->thread);
     }
     impl_->wake_all();
   }
-  for (const auto& peer : impl_->peers) {
-    if (peer->thread.joinable()) peer->thread.join();
+  for (std::thread* thread : peer_threads) {
+    if (thread->joinable()) thread->join();
   }
   if (impl_->loop_thread.joinable()) impl_->loop_thread.join();
 }

@@ -46,7 +46,7 @@ void WalProposer::Impl::run_peer(Peer& peer) {
                 {{"timeline", to_string(options.timeline)}, {"safekeeper", peer.safekeeper.id}, {"term", core.term()},
                  {"promised", peer.promised}});
     }
-    changed.wait_for(lock, backoff, [&] { return stopping || fenced || peer.removed; });
+    changed.wait_for(lock, backoff, [&]() REQUIRES(mutex_) { return stopping || fenced || peer.removed; });
     if (stopping || fenced || peer.removed) return;
     backoff = (peer.left ? kLeftMemberBackoff : kReconnectBackoff).next(backoff);
   }

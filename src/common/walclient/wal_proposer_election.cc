@@ -39,7 +39,7 @@ void WalProposer::Impl::ask_for_votes() {
 }
 
 bool WalProposer::Impl::all_have_spoken() const {
-  return std::ranges::all_of(peers, [&](const auto& peer) {
+  return std::ranges::all_of(peers, [&](const std::unique_ptr<Peer>& peer) REQUIRES(mutex_) {
     return peer->removed || peer->last_error || core.is_heard(peer->safekeeper.id);
   });
 }
@@ -53,13 +53,13 @@ Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
   const auto deadline = Clock::now() + timeout;
   MutexLock lock(mutex_);
   start_peers();
-  const auto is_over = [&] { return stopping || core.fenced_by(); };
+  const auto is_over = [&]() REQUIRES(mutex_) { return stopping || core.fenced_by(); };
   for (int attempt = 1;;) {
     const bool heard = changed.wait_until(
-        lock, deadline, [&] { return is_over() || core.next_term().has_value() || hopeless().has_value(); });
+        lock, deadline, [&]() REQUIRES(mutex_) { return is_over() || core.next_term().has_value() || hopeless().has_value(); });
     if (core.next_term()) {
       changed.wait_until(lock, std::min(deadline, Clock::now() + kOthersPatience),
-                         [&] { return is_over() || all_have_spoken(); });
+                         [&]() REQUIRES(mutex_) { return is_over() || all_have_spoken(); });
     }
     if (stopping) return fail(ErrorCode::kCanceled, "the proposer was stopped");
     if (core.fenced_by()) return fail(fenced_error());
@@ -70,7 +70,7 @@ Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
     }
     ask_for_votes();
     changed.wait_until(lock, deadline,
-                       [&] { return is_over() || core.election() != Proposer::Election::kWaiting || hopeless(); });
+                       [&]() REQUIRES(mutex_) { return is_over() || core.election() != Proposer::Election::kWaiting || hopeless(); });
     if (stopping) return fail(ErrorCode::kCanceled, "the proposer was stopped");
     if (core.election() == Proposer::Election::kWon) {
       if (auto finished = finish_election(lock, deadline)) return std::move(*finished);
@@ -89,14 +89,14 @@ Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
     }
     // Another compute interfered, so back off for a random time.
     const auto pause = std::chrono::milliseconds(5 + random_u64() % 50);
-    changed.wait_until(lock, std::min(deadline, Clock::now() + pause), [&] { return stopping; });
+    changed.wait_until(lock, std::min(deadline, Clock::now() + pause), [&]() REQUIRES(mutex_) { return stopping; });
   }
 }
 
 std::optional<Result<WalProposer::Elected>> WalProposer::Impl::finish_election(MutexLock& lock,
                                                                                 Clock::time_point deadline) {
-  const auto is_lost = [&] { return core.election() == Proposer::Election::kLost; };
-  const bool ended = changed.wait_until(lock, deadline, [&] {
+  const auto is_lost = [&]() REQUIRES(mutex_) { return core.election() == Proposer::Election::kLost; };
+  const bool ended = changed.wait_until(lock, deadline, [&]() REQUIRES(mutex_) {
     return stopping || fenced || core.fenced_by() || is_lost() || core.commit_lsn() >= core.start_lsn();
   });
   if (stopping) return fail(ErrorCode::kCanceled, "the proposer was stopped");
@@ -226,8 +226,8 @@ Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
     bool greets = false;
     {
       MutexLock lock(mutex_);
-      const auto is_won = [&] { return core.election() == Proposer::Election::kWon; };
-      changed.wait(lock, [&] {
+      const auto is_won = [&]() REQUIRES(mutex_) { return core.election() == Proposer::Election::kWon; };
+      changed.wait(lock, [&]() REQUIRES(mutex_) {
         return stopping || fenced || is_won() || !core.is_heard(safekeeper) ||
                (votes_wanted && core.vote_request().term > voted && core.may_vote(safekeeper));
       });

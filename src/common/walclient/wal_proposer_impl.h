@@ -37,6 +37,8 @@ inline constexpr Timeout kHeartbeatInterval = std::chrono::seconds(1);
 struct WalProposer::Impl {
   using Clock = std::chrono::steady_clock;
 
+  // The state of one safekeeper. mutex_ guards all members except `safekeeper`, which is constant, and `thread`. The
+  // peer's own thread is the only writer of `promised`, and may read it without the lock.
   struct Peer {
     Safekeeper safekeeper;
     std::thread thread;
@@ -76,7 +78,7 @@ struct WalProposer::Impl {
     for (const Safekeeper& safekeeper : options.safekeepers) add_peer(safekeeper);
   }
 
-  Peer& add_peer(const Safekeeper& safekeeper) {
+  Peer& add_peer(const Safekeeper& safekeeper) REQUIRES(mutex_) {
     peers.push_back(std::make_unique<Peer>());
     peers.back()->safekeeper = safekeeper;
     return *peers.back();
@@ -84,16 +86,17 @@ struct WalProposer::Impl {
 
   // -- election -----------------------------------------------------------------------------------------------------
   Result<WalProposer::Elected> elect(Timeout timeout);
-  void start_peers();    // Requires mutex_.
-  void ask_for_votes();  // Requires mutex_ and a next_term().
-  bool all_have_spoken() const;  // Requires mutex_. True if each safekeeper has reported its term or is unreachable.
+  void start_peers() REQUIRES(mutex_);
+  void ask_for_votes() REQUIRES(mutex_);  // core.next_term() must have a value.
+  // Returns true if each safekeeper has reported its term or is unreachable.
+  bool all_have_spoken() const REQUIRES(mutex_);
   // Waits until the term's start is committed. Returns nullopt if the term was lost first, as when its generation ends.
-  std::optional<Result<WalProposer::Elected>> finish_election(MutexLock& lock,
-                                                              Clock::time_point deadline);
-  std::optional<Error> hopeless() const;
-  Error timed_out() const;
-  std::string trouble_with(const Peer& peer) const;  // Requires mutex_. Empty if there is no error.
-  Error fenced_error() const;  // Requires mutex_ and a core.fenced_by().
+  std::optional<Result<WalProposer::Elected>> finish_election(MutexLock& lock, Clock::time_point deadline)
+      REQUIRES(mutex_);
+  std::optional<Error> hopeless() const REQUIRES(mutex_);
+  Error timed_out() const REQUIRES(mutex_);
+  std::string trouble_with(const Peer& peer) const REQUIRES(mutex_);  // Empty if there is no error.
+  Error fenced_error() const REQUIRES(mutex_);  // core.fenced_by() must have a value.
   Result<wire::GreetingReply> greet(Peer& peer, PgSocket& socket);
   Status ask_for_log(Peer& peer, PgSocket& socket);
   Status vote(Peer& peer, PgSocket& socket);
@@ -107,38 +110,38 @@ struct WalProposer::Impl {
   template <typename Reply>
   Result<Reply> receive(Peer& peer, PgSocket& socket, Timeout timeout);
   template <typename Reply>
-  Result<Reply> understand(Peer& peer, const PgSocket::Message& message);  // Requires mutex_.
+  Result<Reply> understand(Peer& peer, const PgSocket::Message& message) REQUIRES(mutex_);
 
-  // -- the event loop; all require mutex_ ------------------------------------------------------------------------------
-  void start_loop();
-  void wake_loop();
-  void turn(MutexLock& lock, Timeout longest);
-  void wait_for_commits(MutexLock& lock, Timeout longest);  // May return early.
-  void enter_loop(Peer& peer);
-  void leave_loop(Peer& peer, Error why);
-  void watch_for_room(Peer& peer);
-  void take_answers(Peer& peer);
-  Status on_ack(Peer& peer, const wire::AppendReply& ack);
+  // -- the event loop --------------------------------------------------------------------------------------------------
+  void start_loop() REQUIRES(mutex_);
+  void wake_loop() REQUIRES(mutex_);
+  void turn(MutexLock& lock, Timeout longest) REQUIRES(mutex_);
+  void wait_for_commits(MutexLock& lock, Timeout longest) REQUIRES(mutex_);  // May return early.
+  void enter_loop(Peer& peer) REQUIRES(mutex_);
+  void leave_loop(Peer& peer, Error why) REQUIRES(mutex_);
+  void watch_for_room(Peer& peer) REQUIRES(mutex_);
+  void take_answers(Peer& peer) REQUIRES(mutex_);
+  Status on_ack(Peer& peer, const wire::AppendReply& ack) REQUIRES(mutex_);
 
   // -- the membership, as the safekeepers report it --------------------------------------------------------------------
   Status tell_membership(Peer& peer, PgSocket& socket);
-  void on_refusal(Peer& peer, const wire::Refusal& refusal);  // Requires mutex_.
-  void follow_membership();  // Requires mutex_. Connects to new members and updates lagging ones.
-  void drop_removed();       // Requires mutex_.
+  void on_refusal(Peer& peer, const wire::Refusal& refusal) REQUIRES(mutex_);
+  void follow_membership() REQUIRES(mutex_);  // Connects to new members and updates lagging ones.
+  void drop_removed() REQUIRES(mutex_);
 
-  // -- sending; all require mutex_ -------------------------------------------------------------------------------------
-  Clock::time_point send_due(Clock::time_point now);  // Returns when the next send is due.
-  bool may_send(const Peer& peer) const;
-  bool is_prompt(const Peer& peer, Clock::time_point now) const;
-  Clock::time_point due_at(const Peer& peer, Clock::time_point now) const;
-  void send_next(Peer& peer, Clock::time_point now);
-  void send_rest(Peer& peer);
-  const Safekeeper* choose_donor(const Peer& peer, Lsn upto);
-  Result<Lsn> relay(Peer& peer, PgSocket& socket, Lsn from, MutexLock& lock);
+  // -- sending ---------------------------------------------------------------------------------------------------------
+  Clock::time_point send_due(Clock::time_point now) REQUIRES(mutex_);  // Returns when the next send is due.
+  bool may_send(const Peer& peer) const REQUIRES(mutex_);
+  bool is_prompt(const Peer& peer, Clock::time_point now) const REQUIRES(mutex_);
+  Clock::time_point due_at(const Peer& peer, Clock::time_point now) const REQUIRES(mutex_);
+  void send_next(Peer& peer, Clock::time_point now) REQUIRES(mutex_);
+  void send_rest(Peer& peer) REQUIRES(mutex_);
+  const Safekeeper* choose_donor(const Peer& peer, Lsn upto) REQUIRES(mutex_);
+  Result<Lsn> relay(Peer& peer, PgSocket& socket, Lsn from, MutexLock& lock) REQUIRES(mutex_);
 
   // -- notifications ---------------------------------------------------------------------------------------------------
-  void check_fenced();  // Requires mutex_.
-  void wake_all() {     // Requires mutex_.
+  void check_fenced() REQUIRES(mutex_);
+  void wake_all() REQUIRES(mutex_) {
     changed.notify_all();
     for_threads.notify_all();
     wake_loop();
@@ -150,26 +153,26 @@ struct WalProposer::Impl {
   mutable Mutex mutex_;
   CondVar changed;
   CondVar for_threads;  // Wakes streaming peers' threads and loop_thread. Commits do not signal it.
-  int commit_waiters = 0;               // Threads waiting on `changed` for a commit.
-  Proposer core;
-  WalBuffer buffer;
-  std::vector<std::unique_ptr<Peer>> peers;
-  bool started = false;
-  bool stopping = false;
-  bool fenced = false;
-  size_t donor_turn = 0;
-  bool votes_wanted = false;  // True while votes are being requested for core's term.
-  uint32_t followed_generation = 0;  // Members of generations up to this one have a Peer.
-  uint32_t dropped_generation = 0;   // Safekeepers in no generation from this one on have been removed.
-  uint64_t system_id = 0;
-  Lsn timeline_start;
+  int commit_waiters GUARDED_BY(mutex_) = 0;  // Threads waiting on `changed` for a commit.
+  Proposer core GUARDED_BY(mutex_);
+  WalBuffer buffer GUARDED_BY(mutex_);
+  std::vector<std::unique_ptr<Peer>> peers GUARDED_BY(mutex_);
+  bool started GUARDED_BY(mutex_) = false;
+  bool stopping GUARDED_BY(mutex_) = false;
+  bool fenced GUARDED_BY(mutex_) = false;
+  size_t donor_turn GUARDED_BY(mutex_) = 0;
+  bool votes_wanted GUARDED_BY(mutex_) = false;  // True while votes are being requested for core's term.
+  uint32_t followed_generation GUARDED_BY(mutex_) = 0;  // Members of generations up to this one have a Peer.
+  uint32_t dropped_generation GUARDED_BY(mutex_) = 0;   // Safekeepers in no generation from this one on have been removed.
+  uint64_t system_id GUARDED_BY(mutex_) = 0;
+  Lsn timeline_start GUARDED_BY(mutex_);
   std::thread fence_thread;
 
-  Fd epoll, bell;
+  Fd epoll, bell;  // start_loop() sets them before any thread uses them.
   std::thread loop_thread;
-  std::thread::id driver;     // The thread that holds a Loop. loop_thread sleeps meanwhile.
-  bool turns_itself = false;  // True while loop_thread is still running the loop.
-  bool loop_sleeps = false;
+  std::thread::id driver GUARDED_BY(mutex_);  // The thread that holds a Loop. loop_thread sleeps meanwhile.
+  bool turns_itself GUARDED_BY(mutex_) = false;  // True while loop_thread is still running the loop.
+  bool loop_sleeps GUARDED_BY(mutex_) = false;
 
   Mutex stop_mutex;  // Serializes stop(), so that every caller waits for the threads.
 };

@@ -50,7 +50,7 @@ WalProposer::Loop::Loop(WalProposer& proposer, int bell) : impl_(*proposer.impl_
   CHECK(impl_.started && impl_.driver == std::thread::id());
   impl_.driver = std::this_thread::get_id();
   impl_.wake_loop();
-  impl_.changed.wait(lock, [&] { return !impl_.turns_itself || impl_.stopping; });
+  impl_.changed.wait(lock, [&]() REQUIRES(impl_.mutex_) { return !impl_.turns_itself || impl_.stopping; });
   if (bell_ >= 0) watch_bell(impl_.epoll, bell_);
 }
 
@@ -75,7 +75,8 @@ void WalProposer::Impl::wait_for_commits(MutexLock& lock, Timeout longest) {
 
 // -- one iteration -----------------------------------------------------------------------------------------------------
 
-void WalProposer::Impl::turn(MutexLock& lock, Timeout longest) {
+// The analysis is off because it cannot follow `lock`, which this function releases during epoll_wait().
+void WalProposer::Impl::turn(MutexLock& lock, Timeout longest) NO_THREAD_SAFETY_ANALYSIS {
   const auto now = Clock::now();
   const auto due = std::clamp(send_due(now), now, now + longest);
   epoll_event events[kEventsPerTurn];
@@ -98,7 +99,7 @@ void WalProposer::Impl::turn(MutexLock& lock, Timeout longest) {
 }
 
 void WalProposer::Impl::take_answers(Peer& peer) {
-  const auto take = [&]() -> Status {
+  const auto take = [&]() REQUIRES(mutex_) -> Status {
     do {
       HELIUM_ASSIGN(const auto message, peer.socket->receive(Timeout(0)));
       if (!message) break;

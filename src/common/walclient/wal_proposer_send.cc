@@ -36,7 +36,7 @@ bool WalProposer::Impl::is_prompt(const Peer& peer, Clock::time_point now) const
   const wire::Membership& membership = *core.newest();
   if (membership.is_joint() || membership.generation != core.oldest_generation() || !peer.counts) return true;
   const auto rank = [&](const Peer& each) { return std::pair(each.pace.latency(now), each.safekeeper.id); };
-  const auto before = std::ranges::count_if(peers, [&](const auto& other) {
+  const auto before = std::ranges::count_if(peers, [&](const std::unique_ptr<Peer>& other) REQUIRES(mutex_) {
     return other->counts && may_send(*other) && (other->next == buffer.end() || rank(*other) < rank(peer));
   });
   return static_cast<size_t>(before) < majority(membership.members.size());
@@ -117,13 +117,15 @@ const Safekeeper* WalProposer::Impl::choose_donor(const Peer& peer, Lsn upto) {
 }
 
 // Relays WAL that is no longer in the buffer from a donor to this peer. Returns the position reached.
-Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, MutexLock& lock) {
+// The analysis is off because it cannot follow `lock`, which this function releases during the transfer.
+Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, MutexLock& lock)
+    NO_THREAD_SAFETY_ANALYSIS {
   const Lsn upto = buffer.start();
   const uint64_t term = core.term();
   const uint32_t generation = peer.generation;
   const Safekeeper* donor = choose_donor(peer, upto);
   if (donor == nullptr) {
-    changed.wait_for(lock, kDonorRetry, [&] { return stopping || fenced; });
+    changed.wait_for(lock, kDonorRetry, [&]() REQUIRES(mutex_) { return stopping || fenced; });
     return from;
   }
   lock.unlock();
@@ -154,7 +156,7 @@ Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, Mut
   if (!sent) return fail(sent.error());
   if (!got) {
     log::info("a donor failed; trying another", {{"donor", donor->id}, {"error", got.error()}});
-    changed.wait_for(lock, kDonorRetry, [&] { return stopping || fenced; });
+    changed.wait_for(lock, kDonorRetry, [&]() REQUIRES(mutex_) { return stopping || fenced; });
   }
   return reached;
 }

@@ -38,7 +38,7 @@ class CancelKeys {
 
  private:
   Mutex mutex_;
-  std::map<std::string, Backend> backends_;
+  std::map<std::string, Backend> backends_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::proxy

@@ -77,7 +77,7 @@ Result<Answer> Client::attempt(Request request, const Keys& keys, Clock::time_po
 
 Result<std::unique_ptr<HttpConnection>> Client::borrow(bool is_large, Clock::time_point deadline) {
   MutexLock lock(mutex_);
-  const bool is_free = changed_.wait_until(lock, deadline, [&] {
+  const bool is_free = changed_.wait_until(lock, deadline, [&]() REQUIRES(mutex_) {
     return canceled_ || (busy_ < limits_.connections && (!is_large || 2 * busy_large_ < limits_.connections));
   });
   if (canceled_) return canceled();

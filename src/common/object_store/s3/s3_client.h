@@ -73,9 +73,9 @@ class Client {
   std::atomic<bool> canceled_ = false;
   Mutex mutex_;
   CondVar changed_;
-  std::vector<std::unique_ptr<HttpConnection>> idle_;
-  size_t busy_ = 0;
-  size_t busy_large_ = 0;
+  std::vector<std::unique_ptr<HttpConnection>> idle_ GUARDED_BY(mutex_);
+  size_t busy_ GUARDED_BY(mutex_) = 0;
+  size_t busy_large_ GUARDED_BY(mutex_) = 0;
 };
 
 }  // namespace helium::s3
