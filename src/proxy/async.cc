@@ -11,7 +11,7 @@ void spawn(asio::io_context& io, Task<> task) {
     try {
       if (thrown) std::rethrow_exception(thrown);
     } catch (const std::exception& error) {
-      log::error("a connection is given up", {{"error", error.what()}});
+      log::error("closing a connection after an unexpected exception", {{"error", error.what()}});
     }
   });
 }

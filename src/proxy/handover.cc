@@ -26,7 +26,7 @@ Status send_listener(const Fd& successor, const Fd& listener) {
   header->cmsg_type = SCM_RIGHTS;
   store(CMSG_DATA(header), listener.get());
   if (::sendmsg(successor.get(), &envelope.message, MSG_NOSIGNAL) != 1)
-    return fail(ErrorCode::kUnavailable, "the successor has gone");
+    return fail(ErrorCode::kUnavailable, "could not send the listening socket to the new proxy");
   return {};
 }
 
@@ -36,7 +36,8 @@ Result<Fd> receive_listener(const Fd& predecessor) {
   Envelope envelope;
   if (::poll(&readable, 1, kPatienceMs) != 1 || ::recvmsg(predecessor.get(), &envelope.message, MSG_CMSG_CLOEXEC) != 1 ||
       CMSG_FIRSTHDR(&envelope.message) == nullptr) {
-    return fail(ErrorCode::kUnavailable, "the running proxy does not hand its port over: stop it, and start anew");
+    return fail(ErrorCode::kUnavailable, "the running proxy did not hand over its listening socket",
+                "Stop the running proxy, then start the new one.");
   }
   return Fd(load<int>(CMSG_DATA(CMSG_FIRSTHDR(&envelope.message))));
 }

@@ -7,7 +7,7 @@
 //   4. The predecessor stops accepting clients and drains its sessions.
 //   5. The successor forwards cancel keys that it does not know, and sends "stop" when it stops.
 //
-// If the successor fails before it sends "taken", the predecessor continues as before. Each note, which is a message
+// If the successor fails before it sends "taken", the predecessor continues as before. Each message
 // from the successor, has eight bytes. "taken" and "stop" begin with 0xff, and no cancel key does.
 // Errors: kUnavailable. send_note() is safe from any thread. The other functions are for one thread.
 

@@ -90,7 +90,7 @@ Guesses::Time Guesses::take_turn(Time now, const Attempt& attempt, Time since) {
   if (count == nullptr) return now;
   count->oldest_waiter = std::min(count->oldest_waiter, since);
   if (now < count->next_check) return count->next_check;
-  // The oldest waiter may have disconnected, so its turn is reserved only for a limited time.
+  // The oldest waiter may have disconnected, so the next check is reserved for it only for a limited time.
   const Time held_until = count->next_check + kPause / 2;
   if (since > count->oldest_waiter && now < held_until) return held_until;
   count->oldest_waiter = Time::max();
@@ -110,7 +110,7 @@ void Guesses::count_wrong(Time now, const Attempt& attempt) {
 void Guesses::count_right(Time now, const Attempt& attempt) {
   const MutexLock lock(mutex_);
   const Attempt key = key_of(attempt);
-  if (Count* const count = slowing_count(key)) count->next_check = now;  // a correct password does not use up a turn
+  if (Count* const count = slowing_count(key)) count->next_check = now;  // a correct password causes no delay
   if (proved_.size() >= kEntriesMax) proved_.clear();
   proved_.insert(key);
 }

@@ -105,18 +105,18 @@ class Guesses {
   // Returns true if this address has reached the limit of wrong passwords for this role.
   bool are_used_up(Time now, const Attempt& attempt);
   // Returns `now` if the password may be checked. Otherwise the caller must retry at the returned time. `since` is the
-  // time of the caller's first attempt. Each turn is reserved for half of kPause for the caller that has waited
+  // time of the caller's first attempt. Each check is reserved for half of kPause for the caller that has waited
   // longest.
   Time take_turn(Time now, const Attempt& attempt, Time since);
   void count_wrong(Time now, const Attempt& attempt);
   void count_right(Time now, const Attempt& attempt);
-  size_t entries();
+  size_t entries();  // returns the number of entries in memory, for tests
 
  private:
   struct Count {
     uint64_t wrong = 0;
     Time next_check;
-    Time oldest_waiter = Time::max();  // the earliest `since` of the callers deferred since the last turn
+    Time oldest_waiter = Time::max();  // the earliest `since` of the callers deferred since the last check
   };
   void expire(Time now) REQUIRES(mutex_);
   // Returns the count that throttles this attempt, or null. That is the client address's count at this endpoint, or

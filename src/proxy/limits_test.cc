@@ -9,7 +9,7 @@ namespace {
 
 wire::IpAddress ip(std::string_view text) { return wire::parse_ip_range(text).value().first; }
 
-TEST(Lobby, ACrowdPushesOutItsOwn) {
+TEST(PendingAuthLimiter, ACrowdPushesOutItsOwn) {
   Lobby lobby(3);
   std::string evicted;
   std::list<Lobby::Place> places;
@@ -28,7 +28,7 @@ TEST(Lobby, ACrowdPushesOutItsOwn) {
   EXPECT_EQ(evicted, "bca");
 }
 
-TEST(Guesses, CountByAddressEndpointAndRoleForAMinute) {
+TEST(PasswordThrottle, CountByAddressEndpointAndRoleForAMinute) {
   Guesses guesses(2);
   const Guesses::Time now;
   guesses.count_wrong(now, {ip("1::1"), "ep-a", "ann"});
@@ -54,13 +54,13 @@ uint64_t sprayed_in_a_minute(Guesses& guesses, bool varies_endpoint) {
   return checked;
 }
 
-TEST(Guesses, SprayingOverRolesOrEndpointsIsSlow) {
+TEST(PasswordThrottle, SprayingOverRolesOrEndpointsIsSlow) {
   Guesses over_roles(10), over_endpoints(10);
   EXPECT_LE(sprayed_in_a_minute(over_roles, false), 30u + 120u);
   EXPECT_LE(sprayed_in_a_minute(over_endpoints, true), 300u + 120u);
 }
 
-TEST(Guesses, SprayingDelaysOnlyRolesThatTheAddressHasNotProved) {
+TEST(PasswordThrottle, SprayingDelaysOnlyRolesThatTheAddressHasNotProved) {
   Guesses guesses(1);
   const Guesses::Time now;
   const Guesses::Attempt ann{ip("1::1"), "ep-a", "ann"}, bob{ip("1::1"), "ep-a", "bob"}, eve{ip("1::1"), "ep-a", "eve"};
@@ -75,7 +75,7 @@ TEST(Guesses, SprayingDelaysOnlyRolesThatTheAddressHasNotProved) {
   EXPECT_FALSE(guesses.are_used_up(now, bob));
 }
 
-TEST(Guesses, TheLongestWaiterGetsTheTurnUnlessItHasLeft) {
+TEST(PasswordThrottle, TheLongestWaiterGetsTheTurnUnlessItHasLeft) {
   Guesses guesses(1);
   const Guesses::Time start, later = start + std::chrono::milliseconds(1), turn = start + Guesses::kPause;
   const Guesses::Attempt bob{ip("1::1"), "ep-a", "bob"}, eve{ip("1::1"), "ep-a", "eve"};
@@ -92,7 +92,7 @@ TEST(Guesses, TheLongestWaiterGetsTheTurnUnlessItHasLeft) {
   EXPECT_EQ(guesses.take_turn(released, bob, next), released);
 }
 
-TEST(Guesses, MemoryIsBounded) {
+TEST(PasswordThrottle, MemoryIsBounded) {
   Guesses guesses(10);
   Guesses::Attempt attempt{ip("1::1"), "ep-a", ""};
   for (size_t number = 0; number < Guesses::kEntriesMax; ++number) {

@@ -16,15 +16,15 @@ auto& family(Builder builder, prometheus::Registry& registry, const std::string&
 using prometheus::BuildCounter, prometheus::BuildGauge, prometheus::BuildHistogram;
 
 Metrics::Metrics()
-    : connections(family(BuildGauge(), *registry, "connections", "Open connections of clients").Add({})),
-      evictions(family(BuildCounter(), *registry, "evictions_total", "Strangers that were dropped to make room").Add({})),
-      wake_seconds(family(BuildHistogram(), *registry, "wake_seconds", "Waits for the control plane to start an endpoint")
+    : connections(family(BuildGauge(), *registry, "connections", "Open client connections").Add({})),
+      evictions(family(BuildCounter(), *registry, "evictions_total", "Unauthenticated connections closed because their limit was reached").Add({})),
+      wake_seconds(family(BuildHistogram(), *registry, "wake_seconds", "Time that the control plane took to wake an endpoint")
                        .Add({}, std::vector<double>{0.025, 0.05, 0.1, 0.15, 0.25, 0.5, 1, 2.5, 10, 30})),
-      sessions_(family(BuildGauge(), *registry, "sessions", "Authenticated clients")),
-      logins_(family(BuildCounter(), *registry, "logins_total", "Clients that PostgreSQL took")),
-      ingress_(family(BuildCounter(), *registry, "ingress_bytes_total", "From clients, behind their login")),
-      egress_(family(BuildCounter(), *registry, "egress_bytes_total", "To clients, behind their login")),
-      refusals_(family(BuildCounter(), *registry, "refusals_total", "Clients that were sent away")) {
+      sessions_(family(BuildGauge(), *registry, "sessions", "Open sessions of authenticated clients")),
+      logins_(family(BuildCounter(), *registry, "logins_total", "Logins that PostgreSQL accepted")),
+      ingress_(family(BuildCounter(), *registry, "ingress_bytes_total", "Bytes received from clients after login")),
+      egress_(family(BuildCounter(), *registry, "egress_bytes_total", "Bytes sent to clients after login")),
+      refusals_(family(BuildCounter(), *registry, "refusals_total", "Connections refused with an error, by SQLSTATE")) {
   for (const char* sqlstate : {kProtocolViolation, kNotAuthorized, kWrongPassword, kTooManyConnections, kCannotConnectNow, "other"})
     refusals_.Add({{"sqlstate", sqlstate}});
 }

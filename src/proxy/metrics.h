@@ -16,6 +16,7 @@
 
 namespace helium::proxy {
 
+// The metrics of one endpoint.
 struct Usage {
   prometheus::Gauge& sessions;
   prometheus::Counter& logins;
@@ -27,7 +28,9 @@ class Metrics {
  public:
   Metrics();
 
+  // Returns the metrics of the endpoint or branch `id`, and creates them on first use.
   std::shared_ptr<Usage> usage(const std::string& id, const wire::Route& route);
+  // Removes the metrics of endpoints that have neither a route nor a session.
   void forget_deleted(const Directory& directory);
   void count_refusal(const std::string& sqlstate);
 

@@ -48,7 +48,8 @@ Result<Doors> open_doors(const ProxyOptions& options, const Fd& folder) {
     HELIUM_ASSIGN(doors.clients, receive_listener(doors.predecessor));
     HELIUM_ASSIGN(doors.successors, receive_listener(doors.predecessor));
     if (local_port(doors.clients) == options.address.port) return doors;
-    return fail(ErrorCode::kInvalid, "the running proxy has another port: stop it, and start anew");
+    return fail(ErrorCode::kInvalid, "could not take over from the running proxy: it listens on a different port",
+                "Stop the running proxy, then start the new one.");
   }
   HELIUM_ASSIGN(doors.clients, tcp_listen(options.address));
   if (::listen(doors.clients.get(), SOMAXCONN) != 0 || ::fcntl(doors.clients.get(), F_SETFL, O_NONBLOCK) != 0) {
@@ -71,7 +72,7 @@ void keep_log_bounded() {
   struct stat status {};
   if (std::getenv(kLogFileVariable) == nullptr || ::fstat(STDERR_FILENO, &status) != 0) return;
   if (static_cast<uint64_t>(status.st_size) < kLogFiles * kLogFileBytes || ::ftruncate(STDERR_FILENO, 0) != 0) return;
-  log::info("the log was full, and begins anew");
+  log::info("truncated the log because it reached its size limit");
 }
 
 void run_for_ever(asio::io_context& io) {
@@ -105,15 +106,15 @@ class Proxy {
     while (why_stop_.empty()) {
       handle_events();
       keep_log_bounded();
-      if (struct stat status {}; ::fstat(folder.get(), &status) == 0 && status.st_nlink == 0) why_stop_ = "its folder was deleted";
-      if (!doors_.clients && !has_predecessor_ && shared_.metrics.connections.Value() == 0) why_stop_ = "it has drained";
-      if (Clock::now() > drain_deadline_) why_stop_ = "the time for draining is over";
+      if (struct stat status {}; ::fstat(folder.get(), &status) == 0 && status.st_nlink == 0) why_stop_ = "its directory was deleted";
+      if (!doors_.clients && !has_predecessor_ && shared_.metrics.connections.Value() == 0) why_stop_ = "all sessions have ended";
+      if (Clock::now() > drain_deadline_) why_stop_ = "the drain timeout expired";
       if (Clock::now() - swept_at_ < std::chrono::minutes(10)) continue;
       swept_at_ = Clock::now();
       shared_.metrics.forget_deleted(shared_.directory);
     }
     send_note(doors_.predecessor, kStopNote);
-    log::info("proxy stops", {{"why", why_stop_}, {"pid", ::getpid()}});
+    log::info("proxy stopping", {{"why", why_stop_}, {"pid", ::getpid()}});
     std::_Exit(0);
   }
 
@@ -125,7 +126,7 @@ class Proxy {
                     {successor_ ? successor_.get() : doors_.successors.get(), POLLIN, 0},
                     {has_predecessor_ ? doors_.predecessor.get() : -1, POLLIN, 0}};
     if (::poll(fds, std::size(fds), kLookAroundMs) <= 0) return;
-    if (fds[0].revents != 0) why_stop_ = "a signal";
+    if (fds[0].revents != 0) why_stop_ = "received a stop signal";
     if (fds[1].revents != 0) accept_client();
     if (fds[2].revents != 0) successor_ ? hear_successor() : greet_successor();
     if (fds[3].revents != 0) has_predecessor_ = false;
@@ -154,15 +155,15 @@ class Proxy {
     if (!note) {
       successor_.reset();
       if (!doors_.clients) return;
-      log::info("the successor did not start: this proxy goes on");
-      if (Status served = serve_http(); !served) log::error("no more status and metrics", {{"error", served.error()}});
+      log::info("the new proxy did not start, so this proxy keeps serving");
+      if (Status served = serve_http(); !served) log::error("could not restart the HTTP server for status and metrics", {{"error", served.error()}});
     } else if (note == kTakenNote) {
       doors_.clients.reset();
       doors_.successors.reset();
       drain_deadline_ = Clock::now() + std::chrono::seconds(options_.drain_seconds);
-      log::info("a successor has taken over: this proxy drains", {{"pid", ::getpid()}});
+      log::info("a new proxy has taken over; draining sessions", {{"pid", ::getpid()}});
     } else if (note == kStopNote) {
-      why_stop_ = "its successor stops";
+      why_stop_ = "the new proxy is stopping";
     } else if (!shared_.cancel_keys.cancel(shared_.directory, *note)) {
       send_note(doors_.predecessor, *note);
     }
@@ -192,7 +193,7 @@ Status run_proxy(const ProxyOptions& options) {
   const std::filesystem::path own = options.cluster / "proxy";
   HELIUM_TRY(make_folders(own));
   HELIUM_ASSIGN(const Fd folder, open_file(own, O_RDONLY | O_DIRECTORY));
-  if (::fchmod(folder.get(), 0700) != 0) return fail_errno("close " + own.string() + " to others", errno);
+  if (::fchmod(folder.get(), 0700) != 0) return fail_errno("restrict the permissions of " + own.string(), errno);
   HELIUM_ASSIGN(
       Tls tls, options.certificate.empty() ? tls_of_own_ca(own, options.domain) : tls_of_files(options.certificate, options.key));
   HELIUM_ASSIGN(Bytes secret, secret_in(own / "secret"));
@@ -202,7 +203,7 @@ Status run_proxy(const ProxyOptions& options) {
 
   Shared shared{options.limits, std::move(tls), std::move(secret), std::move(directory),
                 [&doors](const std::string& key) {
-                  // An unauthenticated client chose the key, so it must not pass as a "stop" or "taken" note.
+                  // An unauthenticated client chose the key, so it must not pass as a "stop" or "taken" message.
                   if (key[0] != kStopNote[0]) send_note(doors.predecessor, key);
                 }};
   Proxy proxy(options, shared, doors);

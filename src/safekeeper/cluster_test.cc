@@ -209,7 +209,7 @@ TEST(Cluster, AVoteForAComputeThatDiesEndsNobody) {
   ASSERT_TRUE(commits());
   const Status voted = take_one_vote(cluster, 3, 9);
   ASSERT_TRUE(voted) << voted.error().message;
-  const auto is_left = [&] { return first.safekeepers().at(2).error.find("promised term 9, which nobody won") != std::string::npos; };
+  const auto is_left = [&] { return first.safekeepers().at(2).error.find("promised term 9, which no compute won") != std::string::npos; };
   EXPECT_TRUE(eventually(is_left)) << first.safekeepers().at(2).error;
   EXPECT_TRUE(commits());
   EXPECT_EQ(fenced_by, 0u);

@@ -63,10 +63,10 @@ Result<Upload> create_upload(const fs::path& uploads) {
       if (::access(path.c_str(), F_OK) == 0) return Upload{path, std::move(file)};
     } else if (const int error = errno; error != EWOULDBLOCK) {
       ::unlink(path.c_str());
-      return fail_errno("lock the upload", error);
+      return fail_errno("lock the temporary file", error);
     }
   }
-  return fail(ErrorCode::kIo, fmt::format("somebody keeps removing new files of '{}'", uploads.string()));
+  return fail(ErrorCode::kIo, fmt::format("could not create a temporary file in '{}': another process keeps removing it", uploads.string()));
 }
 
 // Removes the temporary files of crashed writers. A running writer holds a lock on its file.
@@ -140,7 +140,7 @@ Status DirectoryStore::check_there() const {
   const int error = ::stat(uploads().c_str(), &status) == 0 ? (S_ISDIR(status.st_mode) ? 0 : ENOTDIR) : errno;
   if (error == 0) return {};
   return fail(ErrorCode::kUnavailable,
-              fmt::format("the object store '{}' is not there: {}", folder_.string(), std::strerror(error)));
+              fmt::format("could not access object store '{}': {}", folder_.string(), std::strerror(error)));
 }
 
 std::unexpected<Error> DirectoryStore::missing(Error error) const {
@@ -163,12 +163,12 @@ Status DirectoryStore::make_folders(const fs::path& folder) const {
   }
   HELIUM_TRY(make_folders(folder.parent_path()));
   if (::mkdir(folder.c_str(), 0755) != 0 && errno != EEXIST) {
-    return fail_errno(fmt::format("create folder '{}'", folder.string()), errno);
+    return fail_errno(fmt::format("create directory '{}'", folder.string()), errno);
   }
   return {};
 }
 
-// Syncs the directory entries on the path from the store's root to `folder`. Every process does this once per
+// Syncs the directory entries on the path from the store's root to `dir`. Every process does this once per
 // directory, because the process that created the directory may have crashed or failed to sync it.
 Status DirectoryStore::make_names_durable(const fs::path& folder) {
   for (fs::path at = folder; at != folder_.parent_path() && at.has_relative_path(); at = at.parent_path()) {
@@ -202,7 +202,7 @@ Status DirectoryStore::put_from(std::string_view key, uint64_t size, const Conte
     Bytes buffer(std::min(size, kCopyBytes));
     for (uint64_t offset = 0; offset < size; offset += kCopyBytes) {
       const MutableByteView piece = MutableByteView(buffer).first(std::min(size - offset, kCopyBytes));
-      if (is_canceled_) return fail(ErrorCode::kCanceled, "stopping");
+      if (is_canceled_) return fail(ErrorCode::kCanceled, "canceled because the process is shutting down");
       HELIUM_TRY(read(offset, piece));
       HELIUM_TRY(pwrite_all(file, piece, offset));
     }
@@ -233,7 +233,7 @@ Status DirectoryStore::put_file(std::string_view key, PutMode mode, const std::f
     // The caller relies on an existing object being durable, but its writer may have crashed or failed before syncing
     // the name.
     if (Status synced = make_object_durable(path); !synced) return failed(std::move(synced).error());
-    return fail(ErrorCode::kExists, fmt::format("object '{}' exists", key));
+    return fail(ErrorCode::kExists, fmt::format("object '{}' already exists", key));
   };
   HELIUM_TRY(check_there());
   struct stat status {};
@@ -296,7 +296,7 @@ Result<uint64_t> DirectoryStore::size(std::string_view key) {
   HELIUM_ASSIGN(const fs::path path, path_of(key));
   struct stat status {};
   if (::stat(path.c_str(), &status) != 0) return missing(fail_errno(fmt::format("object '{}'", key), errno).error());
-  if (!S_ISREG(status.st_mode)) return fail(ErrorCode::kNotFound, fmt::format("'{}' is no object", key));
+  if (!S_ISREG(status.st_mode)) return fail(ErrorCode::kNotFound, fmt::format("object '{}' is not a regular file", key));
   HELIUM_TRY(make_object_durable(path));  // The writer's sync may have failed or not happened yet.
   return static_cast<uint64_t>(status.st_size);
 }

@@ -233,7 +233,7 @@ TEST_F(Directory, AStoreThatBecameAFileFailsEachCall) {
   const auto store = open();
   ASSERT_TRUE(store->put("a/b", as_bytes("x"), PutMode::kReplace));
   fs::remove_all(folder_);
-  { std::ofstream(folder_) << "not a folder"; }
+  { std::ofstream(folder_) << "not a directory"; }
   EXPECT_EQ(store->put("a/b", as_bytes("y"), PutMode::kReplace).error().code, ErrorCode::kUnavailable);
   EXPECT_EQ(store->put("a/b", as_bytes("y"), PutMode::kIfAbsent).error().code, ErrorCode::kUnavailable);
   EXPECT_FALSE(store->get("a/b"));

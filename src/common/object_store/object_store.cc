@@ -44,7 +44,7 @@ Status check_object_key(std::string_view key) {
     if (slash == std::string_view::npos) break;
     rest = rest.substr(slash + 1);
   }
-  if (!good) return fail(ErrorCode::kInvalid, fmt::format("'{}' is no object key", key.substr(0, kKeyMax)));
+  if (!good) return fail(ErrorCode::kInvalid, fmt::format("invalid object key '{}'", key.substr(0, kKeyMax)));
   return {};
 }
 

@@ -56,8 +56,9 @@ Result<WalHorizon> WalFolder::horizon() const {
   HELIUM_ASSIGN(const auto objects, store_.list(horizon_prefix()));
   if (objects.empty()) return WalHorizon();
   if (const auto highest = parse_horizon_name(objects.back().key.substr(horizon_prefix().size()))) return *highest;
-  return fail(ErrorCode::kCorrupt, fmt::format("object '{}' in {} is none of this release's: upgrade, or move it away",
-                                               objects.back().key, store_.describe()));
+  return fail(ErrorCode::kCorrupt, fmt::format("object '{}' in {} is not a WAL horizon that this release understands",
+                                               objects.back().key, store_.describe()),
+              "Upgrade Helium, or move the object out of the object store.");
 }
 
 Status WalFolder::put_horizon(const WalHorizon& horizon) const {

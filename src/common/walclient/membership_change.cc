@@ -214,17 +214,17 @@ void MembershipChange::check_order(const wire::Membership& current) {
   if (config_.abort || is_goal(current)) return;
   if (current.is_joint()) {
     if (!leads_to_goal(current)) {
-      return fail(fmt::format("another replacement is not finished ({}): finish it, or undo it with --abort",
+      return fail(fmt::format("another safekeeper replacement is in progress ({}); finish it, or undo it with --abort",
                               wire::to_string(current)));
     }
     return check_lost_newcomers(current);
   }
   if (!wire::is_in(current.members, config_.remove)) {
-    return fail(fmt::format("safekeeper {} is not a member ({}): name one of {}", config_.remove,
+    return fail(fmt::format("safekeeper {} is not a member ({}); choose one of {}", config_.remove,
                             wire::to_string(current), list_ids(current.members)));
   }
   if (wire::is_in(current.members, config_.add.id)) {
-    return fail(fmt::format("safekeeper {} is a member already ({}): name one that is not, or make a new one with 'helium "
+    return fail(fmt::format("safekeeper {} is already a member ({}); choose another safekeeper, or create one with 'helium "
                             "safekeeper add'",
                             config_.add.id, wire::to_string(current)));
   }
@@ -233,8 +233,8 @@ void MembershipChange::check_order(const wire::Membership& current) {
 void MembershipChange::check_lost_newcomers(const wire::Membership& current) {
   for (const uint64_t id : newcomers(current)) {
     if (!missing_.contains(id)) continue;
-    fail(fmt::format("safekeeper {} has lost its state while it was joining ({}), and an acceptor never comes back with an "
-                     "empty memory: undo the change with --abort, then use a new safekeeper",
+    fail(fmt::format("safekeeper {} lost its data while it was joining ({}) and cannot be used again; "
+                     "undo the change with --abort, then use a new safekeeper",
                      id, wire::to_string(current)));
   }
 }
@@ -437,8 +437,8 @@ std::string MembershipChange::waits_for() const {
     std::string& list = replies_.contains(id) ? answered : missing_.contains(id) ? without : silent;
     list += fmt::format("{}{}", list.empty() ? "" : ",", id);
   }
-  std::string text = fmt::format("safekeepers that answer: {}", answered.empty() ? "none" : answered);
-  if (!silent.empty()) text += "; silent: " + silent;
+  std::string text = fmt::format("responding safekeepers: {}", answered.empty() ? "none" : answered);
+  if (!silent.empty()) text += "; not responding: " + silent;
   if (!without.empty()) text += "; without this timeline: " + without;
   if (const wire::Membership* current = newest()) text += "; " + wire::to_string(*current);
   return text;
@@ -446,12 +446,12 @@ std::string MembershipChange::waits_for() const {
 
 std::string to_string(MembershipChange::State state) {
   switch (state) {
-    case MembershipChange::State::kDiscovering: return "asking the members";
+    case MembershipChange::State::kDiscovering: return "querying the members";
     case MembershipChange::State::kPreparing: return "preparing";
-    case MembershipChange::State::kCreating: return "creating the newcomer";
+    case MembershipChange::State::kCreating: return "creating the timeline on the new member";
     case MembershipChange::State::kAccepting: return "changing the membership";
-    case MembershipChange::State::kFilling: return "filling the newcomer";
-    case MembershipChange::State::kCleaning: return "removing what is left";
+    case MembershipChange::State::kFilling: return "copying WAL to the new member";
+    case MembershipChange::State::kCleaning: return "deleting the timeline from the removed member";
     case MembershipChange::State::kDone: return "done";
     case MembershipChange::State::kFailed: return "failed";
   }

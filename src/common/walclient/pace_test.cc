@@ -7,7 +7,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-TEST(Pace, WhoOwesAnAnswerIsAsSlowAsItsSilenceAndIsForgivenByAndBy) {
+TEST(FlushLatency, WhoOwesAnAnswerIsAsSlowAsItsSilenceAndIsForgivenByAndBy) {
   Pace pace;
   Pace::Clock::time_point now;
   pace.on_sent(Lsn(100), now);

@@ -79,7 +79,7 @@ Result<ByteView> PgSocket::receive_startup(Timeout timeout) {
       const auto* p = reinterpret_cast<const uint8_t*>(buffer_.data() + begin_);
       const uint32_t length = uint32_t{p[0]} << 24 | uint32_t{p[1]} << 16 | uint32_t{p[2]} << 8 | p[3];
       if (length < 8 || length > wire::kMaxStartupPacket) {
-        return fail(ErrorCode::kCorrupt, fmt::format("startup packet of {} bytes", length));
+        return fail(ErrorCode::kCorrupt, fmt::format("invalid length of startup packet: {} bytes", length));
       }
       if (end_ - begin_ >= length) {
         const ByteView body(buffer_.data() + begin_ + 4, length - 4);
@@ -89,7 +89,7 @@ Result<ByteView> PgSocket::receive_startup(Timeout timeout) {
       need = length;
     }
     HELIUM_ASSIGN(const bool more, fill(need, remaining(deadline)));
-    if (!more) return fail(ErrorCode::kTimeout, "no startup packet in time");
+    if (!more) return fail(ErrorCode::kTimeout, "timed out waiting for the startup packet");
   }
 }
 
@@ -158,7 +158,7 @@ Result<PgSocket> connect_wal_service(const HostPort& address, const TenantTimeli
   HELIUM_TRY(socket.send(wire::encode_startup_packet(parameters)));
   while (true) {
     HELIUM_ASSIGN(const std::optional<PgSocket::Message> message, socket.receive(remaining(deadline)));
-    if (!message) return fail(ErrorCode::kTimeout, fmt::format("connect to {}: no answer in time", to_string(address)));
+    if (!message) return fail(ErrorCode::kTimeout, fmt::format("connect to {}: timed out waiting for a response", to_string(address)));
     if (message->type == 'E') return fail(to_error(message->payload));
     if (message->type == 'Z') return socket;
     const bool asks_for_password = message->type == 'R' && ByteReader(message->payload).u32() != 0;
@@ -173,7 +173,7 @@ Status start_copy(PgSocket& socket, const std::string& command, Timeout timeout)
   HELIUM_TRY(socket.send(query.view()));
   while (true) {
     HELIUM_ASSIGN(const std::optional<PgSocket::Message> message, socket.receive(remaining(deadline)));
-    if (!message) return fail(ErrorCode::kTimeout, fmt::format("{}: no answer in time", command));
+    if (!message) return fail(ErrorCode::kTimeout, fmt::format("{}: timed out waiting for a response", command));
     if (message->type == 'E') return fail(to_error(message->payload));
     if (message->type == 'W' || message->type == 'H') return {};
   }
@@ -186,13 +186,13 @@ Status read_wal(const HostPort& address, const TenantTimelineId& timeline, uint6
   Lsn next = start;
   while (next < end) {
     HELIUM_ASSIGN(const std::optional<PgSocket::Message> message, socket.receive(timeout));
-    if (!message) return fail(ErrorCode::kTimeout, fmt::format("read WAL from {}: stalled", to_string(address)));
+    if (!message) return fail(ErrorCode::kTimeout, fmt::format("read WAL from {}: timed out waiting for data", to_string(address)));
     if (message->type == 'E') return fail(to_error(message->payload));
-    if (message->type != 'd') return fail(ErrorCode::kClosed, "WAL ended early");
+    if (message->type != 'd') return fail(ErrorCode::kClosed, "the safekeeper ended the stream before it had sent all requested WAL");
     HELIUM_ASSIGN(const wire::FeedMessage parsed, wire::parse_feed_message(message->payload));
     const auto* data = std::get_if<wire::WalData>(&parsed);
     if (data == nullptr || data->start != next || data->bytes.size() > end - next) {
-      return fail(ErrorCode::kCorrupt, fmt::format("read WAL from {}: not what was asked for", to_string(address)));
+      return fail(ErrorCode::kCorrupt, fmt::format("read WAL from {}: received data outside the requested range", to_string(address)));
     }
     HELIUM_TRY(consume(next, data->bytes));
     next = next + data->bytes.size();

@@ -83,7 +83,7 @@ class Proposer {
   // -- election --------------------------------------------------------------------------------------------------------
   // Returns a term above all that were seen or requested. Returns nullopt until a quorum of one generation has replied
   // to greetings since the last attempt, so a proposer that cannot win never raises any acceptor's term. Filling
-  // members and members with a claim() do not count.
+  // members and members with a competing_term() do not count.
   std::optional<uint64_t> next_term() const;
   // Returns the term that this member has promised to a competing compute, if this proposer must respect that promise.
   // There are two cases:
@@ -135,7 +135,7 @@ class Proposer {
     uint32_t generation = 0;
     bool filling = false;
     bool heard = false;      // Greeted since the last attempt, and still connected.
-    bool has_answered = false;  // Has replied to question() since its greeting.
+    bool has_answered = false;  // Has replied to log_term_probe() since its greeting.
   };
   struct Held {  // A member's durable position in this term's log, at least X, as reported in `generation`.
     uint32_t generation = 0;

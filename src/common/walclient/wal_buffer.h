@@ -37,7 +37,7 @@ class WalBuffer {
     while (other.end_ < end_) other.append(piece(other.end_, capacity));
     *this = std::move(other);
   }
-  // Appends `bytes`, overwriting the oldest bytes if the buffer is full. Check room() first.
+  // Appends `bytes`, overwriting the oldest bytes if the buffer is full. Check free_space() first.
   void append(ByteView bytes) {
     CHECK(bytes.size() <= capacity_);
     while (!bytes.empty()) {

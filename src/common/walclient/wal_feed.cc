@@ -23,7 +23,7 @@ Result<std::unique_ptr<WalFeed>> WalFeed::connect(const HostPort& safekeeper, co
 
 Result<WalFeed::Event> WalFeed::next(Timeout timeout) {
   HELIUM_ASSIGN(const auto message, impl_->socket.receive(timeout));
-  if (!message) return fail(ErrorCode::kTimeout, "the WAL feed is silent");
+  if (!message) return fail(ErrorCode::kTimeout, "timed out waiting for a message on the WAL feed");
   if (message->type == 'E') return fail(to_error(message->payload));
   if (message->type != 'd') return fail(ErrorCode::kClosed, "the safekeeper ended the WAL feed");
   HELIUM_ASSIGN(wire::FeedMessage parsed, wire::parse_feed_message(message->payload));
@@ -31,7 +31,7 @@ Result<WalFeed::Event> WalFeed::next(Timeout timeout) {
   if (const auto* keepalive = std::get_if<wire::Keepalive>(&parsed)) return Event(Keepalive{keepalive->wal_end});
   const auto& data = std::get<wire::WalData>(parsed);
   if (data.start != impl_->next || data.bytes.empty()) {
-    return fail(ErrorCode::kCorrupt, fmt::format("the WAL feed goes on at {} instead of {}", to_string(data.start),
+    return fail(ErrorCode::kCorrupt, fmt::format("the WAL feed continues at {} instead of {}", to_string(data.start),
                                                  to_string(impl_->next)));
   }
   impl_->next = data.start + data.bytes.size();

@@ -82,7 +82,7 @@ Status WalProposer::wait_commit(Lsn lsn, Timeout timeout) {
     if (impl_->fenced) return fail(ErrorCode::kFenced, "another compute holds a later term");
     if (impl_->stopping) return fail(ErrorCode::kCanceled, "the proposer was stopped");
     const auto left = std::chrono::ceil<Timeout>(deadline - Impl::Clock::now());
-    if (left <= Timeout(0)) return fail(ErrorCode::kTimeout, fmt::format("{} is not committed in time", to_string(lsn)));
+    if (left <= Timeout(0)) return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for WAL up to {} to be committed", to_string(lsn)));
     impl_->wait_for_commits(lock, left);
   }
   return {};

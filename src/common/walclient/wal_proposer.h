@@ -85,17 +85,17 @@ class WalProposer {
   void append(Lsn start, ByteView whole_records);
 
   // While a Loop exists, the thread that created it runs the event loop, so that a commit needs no handoff to another
-  // thread. Messages are then sent and received only in turn(), or while that thread waits in append() or
+  // thread. Messages are then sent and received only in run_once(), or while that thread waits in append() or
   // wait_commit(). Create it after elect(), and only one at a time.
   class Loop {
    public:
-    // `bell` is an eventfd that wakes turn() when it is written, or -1. The caller must not read it.
+    // `wakeup_fd` is an eventfd that wakes run_once() when it is written, or -1. The caller must not read it.
     Loop(WalProposer& proposer, int bell);
     ~Loop();
     Loop(const Loop&) = delete;
     Loop& operator=(const Loop&) = delete;
     // Runs one iteration, which sends what is due and handles responses. It waits at most `longest`, and returns at the
-    // first response or write to `bell`, or earlier.
+    // first response or write to `wakeup_fd`, or earlier.
     void turn(Timeout longest);
 
    private:

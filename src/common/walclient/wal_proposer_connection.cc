@@ -35,14 +35,14 @@ void WalProposer::Impl::run_peer(Peer& peer) {
     if (fenced || peer.removed) return;
     if (std::exchange(peer.retry_now, false)) continue;  // Happens once per generation, so no backoff is needed.
     if (news || was_streaming) {
-      log::info("safekeeper lost; trying again", {{"safekeeper", peer.safekeeper.id},
+      log::info("connection to safekeeper failed; retrying", {{"safekeeper", peer.safekeeper.id},
                                                   {"address", to_string(peer.safekeeper.address)},
                                                   {"timeline", to_string(options.timeline)},
                                                   {"error", ended.error()}});
     }
     if (was_streaming && Clock::now() - began > kReconnectBackoff.max) backoff = kReconnectBackoff.first;
     if (peer.left && backoff >= kReconnectBackoff.max && std::exchange(peer.warned_of, peer.promised) != peer.promised) {
-      log::warn("a safekeeper takes no WAL before the compute's next start: it has promised a later term, which nobody won",
+      log::warn("a safekeeper accepts no WAL until this compute restarts, because it promised a later term that no compute won",
                 {{"timeline", to_string(options.timeline)}, {"safekeeper", peer.safekeeper.id}, {"term", core.term()},
                  {"promised", peer.promised}});
     }
@@ -59,20 +59,20 @@ Status WalProposer::Impl::serve_connection(Peer& peer) {
   const auto socket = std::make_shared<PgSocket>(std::move(connected));
   {
     const MutexLock lock(mutex_);
-    if (stopping) return fail(ErrorCode::kCanceled, "stopping");
+    if (stopping) return fail(ErrorCode::kCanceled, "the proposer is stopping");
     peer.socket = socket;
   }
   HELIUM_TRY(start_copy(*socket, "START_WAL_PUSH", kConnectTimeout));
   HELIUM_ASSIGN(const wire::GreetingReply greeting, greet(peer, *socket));
   if (greeting.safekeeper_id != peer.safekeeper.id) {
-    return fail(ErrorCode::kInvalid, fmt::format("{} is safekeeper {}, not {}", to_string(peer.safekeeper.address),
+    return fail(ErrorCode::kInvalid, fmt::format("the safekeeper at {} has id {}, expected {}", to_string(peer.safekeeper.address),
                                                  greeting.safekeeper_id, peer.safekeeper.id));
   }
   {
     const MutexLock lock(mutex_);
     if (system_id == 0) system_id = greeting.system_id;
     if (greeting.system_id != system_id) {
-      return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} has system identifier {}, another one {}",
+      return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} has system identifier {}, expected {}",
                                                    peer.safekeeper.id, greeting.system_id, system_id));
     }
     timeline_start = greeting.timeline_start_lsn;
@@ -97,9 +97,9 @@ Error WalProposer::Impl::stream(Peer& peer, PgSocket& socket) {
   enter_loop(peer);
   while (peer.in_loop) {
     if (stopping || fenced) {
-      leave_loop(peer, {ErrorCode::kCanceled, "stopping"});
+      leave_loop(peer, {ErrorCode::kCanceled, "the proposer is stopping"});
     } else if (core.election() != Proposer::Election::kWon || core.term() != peer.term) {
-      leave_loop(peer, {ErrorCode::kUnavailable, "the term was given up"});
+      leave_loop(peer, {ErrorCode::kUnavailable, "the proposer abandoned the term"});
     } else if (peer.relaying) {
       const Result<Lsn> reached = relay(peer, socket, peer.next, lock);
       if (reached) {

@@ -45,7 +45,7 @@ bool WalProposer::Impl::all_have_spoken() const {
 }
 
 Error WalProposer::Impl::fenced_error() const {
-  return {ErrorCode::kFenced, fmt::format("another compute took timeline {} over: term {} is not ours",
+  return {ErrorCode::kFenced, fmt::format("another compute took over timeline {} in term {}",
                                           to_string(options.timeline), *core.fenced_by())};
 }
 
@@ -85,7 +85,7 @@ Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
     if (attempt++ == kElectionAttempts) {
       // A compute that was elected before is fenced only by WAL of a later term.
       return fail(options.earlier.was_elected ? ErrorCode::kUnavailable : ErrorCode::kFenced,
-                  fmt::format("another compute of timeline {} wins the elections", to_string(options.timeline)));
+                  fmt::format("could not win an election for timeline {}: another compute keeps competing", to_string(options.timeline)));
     }
     // Another compute interfered, so back off for a random time.
     const auto pause = std::chrono::milliseconds(5 + random_u64() % 50);
@@ -147,7 +147,7 @@ std::optional<Error> WalProposer::Impl::hopeless() const {
 }
 
 Error WalProposer::Impl::timed_out() const {
-  std::string text = "no majority of safekeepers in time:";
+  std::string text = "timed out waiting for a majority of safekeepers:";
   for (const auto& peer : peers) {
     const std::string trouble = trouble_with(*peer);
     if (trouble.empty()) continue;
@@ -158,9 +158,9 @@ Error WalProposer::Impl::timed_out() const {
 }
 
 std::string WalProposer::Impl::trouble_with(const Peer& peer) const {
-  if (peer.last_error) return peer.last_error->message;
+  if (peer.last_error) return peer.last_error->full_text();
   if (const auto claim = core.claim(peer.safekeeper.id)) return fmt::format("it has promised term {} to another compute", *claim);
-  return core.is_heard(peer.safekeeper.id) ? "" : "no answer yet";
+  return core.is_heard(peer.safekeeper.id) ? "" : "no response yet";
 }
 
 // -- with one safekeeper ------------------------------------------------------------------------------------------------
@@ -210,7 +210,7 @@ Status WalProposer::Impl::lead_up(Peer& peer, PgSocket& socket, wire::VoteReques
     step.term = peer.promised + wire::kTermStep;
     HELIUM_TRY(socket.send_copy_data({wire::encode(wire::ProposerMessage(step))}));
     HELIUM_ASSIGN(const wire::VoteReply reply, receive<wire::VoteReply>(peer, socket, kAnswerTimeout));
-    if (reply.term < step.term) return fail(ErrorCode::kCorrupt, "the safekeeper neither votes nor says why");
+    if (reply.term < step.term) return fail(ErrorCode::kCorrupt, "the safekeeper did not raise its term in response to a vote request");
     peer.promised = reply.term;
   }
   return {};
@@ -231,7 +231,7 @@ Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
         return stopping || fenced || is_won() || !core.is_heard(safekeeper) ||
                (votes_wanted && core.vote_request().term > voted && core.may_vote(safekeeper));
       });
-      if (stopping || fenced) return fail(ErrorCode::kCanceled, "stopping");
+      if (stopping || fenced) return fail(ErrorCode::kCanceled, "the proposer is stopping");
       if (is_won()) return {};
       greets = !core.is_heard(safekeeper);
       if (!greets) {
@@ -247,7 +247,7 @@ Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
                          {.term = greeting.term, .filling = greeting.filling, .membership = greeting.membership});
         follow_membership();
         changed.notify_all();
-        if (!core.is_heard(safekeeper)) return fail(ErrorCode::kUnavailable, "it answered with a membership of before");
+        if (!core.is_heard(safekeeper)) return fail(ErrorCode::kUnavailable, "the safekeeper responded with an outdated membership");
       }
       HELIUM_TRY(ask_for_log(peer, socket));
       continue;
@@ -272,10 +272,10 @@ Status WalProposer::Impl::announce(Peer& peer, PgSocket& socket) {
   wire::ProposerMessage message;
   {
     const MutexLock lock(mutex_);
-    if (core.election() != Proposer::Election::kWon) return fail(ErrorCode::kUnavailable, "the term was given up");
+    if (core.election() != Proposer::Election::kWon) return fail(ErrorCode::kUnavailable, "the proposer abandoned the term");
     if (core.has_left(peer.safekeeper.id)) {
-      return fail(ErrorCode::kUnavailable, fmt::format("it has promised term {}, which nobody won, and takes no WAL of term {}: the "
-                                                       "compute's next start gets it back", peer.promised, core.term()));
+      return fail(ErrorCode::kUnavailable, fmt::format("it has promised term {}, which no compute won, and accepts no WAL of term {} "
+                                                       "until this compute restarts", peer.promised, core.term()));
     }
     peer.generation = core.generation_of(peer.safekeeper.id);
     message = core.elected_message(peer.safekeeper.id);

@@ -180,7 +180,7 @@ struct WalProposer::Impl {
 template <typename Reply>
 Result<Reply> WalProposer::Impl::receive(Peer& peer, PgSocket& socket, Timeout timeout) {
   HELIUM_ASSIGN(const auto message, socket.receive(timeout));
-  if (!message) return fail(ErrorCode::kTimeout, "no answer in time");
+  if (!message) return fail(ErrorCode::kTimeout, "timed out waiting for the safekeeper's response");
   const MutexLock lock(mutex_);
   return understand<Reply>(peer, *message);
 }
@@ -188,14 +188,14 @@ Result<Reply> WalProposer::Impl::receive(Peer& peer, PgSocket& socket, Timeout t
 template <typename Reply>
 Result<Reply> WalProposer::Impl::understand(Peer& peer, const PgSocket::Message& message) {
   if (message.type == 'E') return fail(to_error(message.payload));
-  if (message.type != 'd') return fail(ErrorCode::kClosed, "the safekeeper ended the push");
+  if (message.type != 'd') return fail(ErrorCode::kClosed, "the safekeeper ended the WAL stream");
   HELIUM_ASSIGN(wire::AcceptorMessage decoded, wire::decode_acceptor_message(message.payload));
   if (const auto* refusal = std::get_if<wire::Refusal>(&decoded)) {
     on_refusal(peer, *refusal);
     return fail(refusal->code, refusal->text);
   }
   auto* reply = std::get_if<Reply>(&decoded);
-  if (reply == nullptr) return fail(ErrorCode::kClosed, "the safekeeper's answer is out of order");
+  if (reply == nullptr) return fail(ErrorCode::kClosed, "the safekeeper sent an unexpected type of response");
   return std::move(*reply);
 }
 

@@ -94,7 +94,7 @@ void WalProposer::Impl::turn(MutexLock& lock, Timeout longest) NO_THREAD_SAFETY_
   for (const auto& peer : peers) {
     // A full socket blocks heartbeats, so start the timeout.
     if (!peer->unsent.empty() && !peer->asked_at) peer->asked_at = now;
-    if (peer->asked_at && now - *peer->asked_at > kAnswerTimeout) leave_loop(*peer, {ErrorCode::kTimeout, "no answer in time"});
+    if (peer->asked_at && now - *peer->asked_at > kAnswerTimeout) leave_loop(*peer, {ErrorCode::kTimeout, "timed out waiting for the safekeeper's response"});
   }
 }
 
@@ -120,7 +120,7 @@ Status WalProposer::Impl::on_ack(Peer& peer, const wire::AppendReply& ack) {
   peer.asked_at.reset();
   peer.pace.on_flushed(ack.flush_lsn, Clock::now());
   check_fenced();
-  if (stopping || fenced) return fail(ErrorCode::kCanceled, "stopping");
+  if (stopping || fenced) return fail(ErrorCode::kCanceled, "the proposer is stopping");
   if (!rose) return {};
   if (options.on_commit) options.on_commit(core.commit_lsn());
   drop_removed();

@@ -1,4 +1,4 @@
-// Sends WAL to safekeepers. The event loop sends it from the buffer, at once or in batches (pace.h), along with
+// Sends WAL to safekeepers. The event loop sends it from the buffer, at once or in batches (flush_latency.h), along with
 // commit_lsn updates and heartbeats. WAL that is no longer in the buffer is relayed from a donor by the peer's own
 // thread.
 
@@ -129,7 +129,7 @@ Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, Mut
     return from;
   }
   lock.unlock();
-  log::info("feeding a lagging safekeeper", {{"safekeeper", peer.safekeeper.id},
+  log::info("relaying WAL from a donor to a lagging safekeeper", {{"safekeeper", peer.safekeeper.id},
                                              {"from", from},
                                              {"upto", upto},
                                              {"donor", donor->id}});
@@ -155,7 +155,7 @@ Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, Mut
   lock.lock();
   if (!sent) return fail(sent.error());
   if (!got) {
-    log::info("a donor failed; trying another", {{"donor", donor->id}, {"error", got.error()}});
+    log::info("could not read WAL from a donor; trying another one", {{"donor", donor->id}, {"error", got.error()}});
     changed.wait_for(lock, kDonorRetry, [&]() REQUIRES(mutex_) { return stopping || fenced; });
   }
   return reached;

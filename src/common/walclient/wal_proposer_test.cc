@@ -25,7 +25,7 @@ struct WalProposerInside {
   static void begin_election(WalProposer& proposer) {
     MutexLock lock(proposer.impl_->mutex_);
     proposer.impl_->start_peers();
-    proposer.impl_->changed.wait(lock, [&] { return proposer.impl_->core.next_term().has_value(); });
+    proposer.impl_->changed.wait(lock, [&]() REQUIRES(proposer.impl_->mutex_) { return proposer.impl_->core.next_term().has_value(); });
     proposer.impl_->ask_for_votes();
   }
 };
@@ -150,11 +150,11 @@ class FakeSafekeeper {
     if (!append.wants_reply) return std::nullopt;
     return progress();
   }
-  wire::AcceptorMessage too_far(uint64_t term) const {
+  wire::AcceptorMessage too_far(uint64_t term) const REQUIRES(mutex_) {
     return wire::Refusal{.generation = 1, .term = term_, .code = ErrorCode::kInvalid, .text = std::to_string(term), .membership = kMembership};
   }
-  Lsn flush_lsn() const { return kEnd + log_.size(); }
-  wire::AppendReply progress() const {
+  Lsn flush_lsn() const REQUIRES(mutex_) { return kEnd + log_.size(); }
+  wire::AppendReply progress() const REQUIRES(mutex_) {
     return {.generation = 1, .term = term_, .log_term = log_term_at(history_, flush_lsn()), .flush_lsn = flush_lsn(), .commit_lsn = {}};
   }
 
@@ -162,11 +162,11 @@ class FakeSafekeeper {
   const Fd listener_;
   const uint16_t port_;
   mutable Mutex mutex_;
-  uint64_t term_ = 0;
-  TermHistory history_;
-  Bytes log_;
-  Lsn told_commit_;
-  std::list<std::weak_ptr<PgSocket>> sockets_;
+  uint64_t term_ GUARDED_BY(mutex_) = 0;
+  TermHistory history_ GUARDED_BY(mutex_);
+  Bytes log_ GUARDED_BY(mutex_);
+  Lsn told_commit_ GUARDED_BY(mutex_);
+  std::list<std::weak_ptr<PgSocket>> sockets_ GUARDED_BY(mutex_);
   std::list<std::thread> connections_;
   std::thread acceptor_;
 };
@@ -257,7 +257,7 @@ TEST(WalProposer, PromisesOfALaterTermEndNobodyAndItsWinnerDoes) {
   const auto error_of_three = [&] { return proposer.safekeepers().at(2).error; };
   safekeepers.three.promise(elected->term + 1);
   safekeepers.three.drop_connections();
-  EXPECT_TRUE(eventually([&] { return error_of_three().find("which nobody won") != std::string::npos; })) << error_of_three();
+  EXPECT_TRUE(eventually([&] { return error_of_three().find("which no compute won") != std::string::npos; })) << error_of_three();
   proposer.append(kEnd, Bytes(100));
   EXPECT_TRUE(proposer.wait_commit(kEnd + 100, 20s));
   EXPECT_FALSE(proposer.is_abandoned());

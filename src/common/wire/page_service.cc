@@ -101,6 +101,11 @@ class FrameReader : public ByteReader {
   bool refused_ = false;
 };
 
+// The protocol has one text field for an error. The detail is left out, because a tenant may see the text.
+std::string message_with_hint(const Error& error) {
+  return error.hint.empty() ? error.message : error.message + ". " + error.hint;
+}
+
 std::unexpected<Error> malformed(std::string_view what) {
   return fail(ErrorCode::kCorrupt, "decode page service message: malformed " + std::string(what));
 }
@@ -111,8 +116,8 @@ Result<ClientMessage> decode_hello(FrameReader& in) {
   Hello message;
   message.version = in.u16();
   if (message.version < kPageServiceVersionMin || message.version > kPageServiceVersion)
-    return fail(ErrorCode::kTooNew, "decode page service message: the client speaks protocol version " +
-                                        std::to_string(message.version) + ", we speak " +
+    return fail(ErrorCode::kTooNew, "decode page service message: the client uses protocol version " +
+                                        std::to_string(message.version) + ", but the pageserver supports " +
                                         std::to_string(kPageServiceVersionMin) + " to " +
                                         std::to_string(kPageServiceVersion));
   message.timeline.tenant.bytes = in.array<16>();
@@ -401,7 +406,7 @@ Bytes encode(const ErrorReply& message) {
   FrameWriter out(PageMessageType::kErrorReply);
   out.u64(message.request_id);
   out.u16(static_cast<uint16_t>(message.error.code));
-  out.text(message.error.message);
+  out.text(message_with_hint(message.error));
   return out.finish();
 }
 
@@ -521,7 +526,7 @@ MutableByteView GetPagesReplyWriter::add(ByteView page) {
 void GetPagesReplyWriter::add(const Error& error) {
   ByteWriter out;
   out.u16(static_cast<uint16_t>(error.code));
-  out.text(error.message);
+  out.text(message_with_hint(error));
   frame_.insert(frame_.end(), out.view().begin(), out.view().end());
 }
 
@@ -596,11 +601,10 @@ Result<Bytes> frames_of_reply(Bytes reply, uint64_t request_id, uint16_t client_
   const size_t length = reply.size() - sizeof(uint32_t);
   if (length <= frame_max) return reply;
   if (client_version < 2)
-    return fail(ErrorCode::kInvalid, "the answer has " + std::to_string(length) +
-                                         " bytes, more than a client of an earlier release can take: start it anew with the "
-                                         "pageserver's release");
+    return fail(ErrorCode::kInvalid, "the response of " + std::to_string(length) + " bytes is too large for a client of an earlier release",
+                "Restart the endpoint with the pageserver's release.");
   if (length > kMaxReplyLength)
-    return fail(ErrorCode::kInvalid, "the answer has " + std::to_string(length) + " bytes, more than the protocol's " +
+    return fail(ErrorCode::kInvalid, "the response of " + std::to_string(length) + " bytes exceeds the protocol's limit of " +
                                          std::to_string(kMaxReplyLength));
   Bytes frames;
   ByteView rest = ByteView(reply).subspan(sizeof(uint32_t));
@@ -619,7 +623,7 @@ Result<std::optional<ServerMessage>> ReplyAssembler::add(ServerMessage message) 
   const auto* part = std::get_if<ReplyPart>(&message);
   if (part == nullptr) return std::optional(std::move(message));
   if (held_ + part->bytes.size() > kMaxReplyLength)
-    return fail(ErrorCode::kCorrupt, "decode page service message: more than " + std::to_string(kMaxReplyLength) + " bytes in parts");
+    return fail(ErrorCode::kCorrupt, "decode page service message: incomplete replies exceed " + std::to_string(kMaxReplyLength) + " bytes");
   Bytes& open = open_[part->request_id];
   open.insert(open.end(), part->bytes.begin(), part->bytes.end());
   held_ += part->bytes.size();
@@ -630,15 +634,15 @@ Result<std::optional<ServerMessage>> ReplyAssembler::add(ServerMessage message) 
   const uint8_t type = load<uint8_t>(whole_.data());
   if (type == static_cast<uint8_t>(PageMessageType::kReplyPart)) return malformed("ReplyPart");
   HELIUM_ASSIGN(ServerMessage whole, decode_server_message(type, ByteView(whole_).subspan(1)));
-  if (request_id_of(whole) != part->request_id) return malformed("ReplyPart: of another reply");
+  if (request_id_of(whole) != part->request_id) return malformed("ReplyPart: its request id differs from the reply's");
   return std::optional(std::move(whole));
 }
 
 Result<FrameHeader> decode_frame_header(std::span<const std::byte, kFrameHeaderSize> bytes) {
   const uint32_t length = load<uint32_t>(bytes.data());
   if (length == 0 || length > kMaxFrameLength)
-    return fail(ErrorCode::kCorrupt, "decode page service frame: a length of " + std::to_string(length) +
-                                         " bytes; the peer does not speak this protocol");
+    return fail(ErrorCode::kCorrupt, "decode page service frame: invalid length " + std::to_string(length) +
+                                         "; the peer does not use this protocol");
   return FrameHeader{.type = load<uint8_t>(bytes.data() + 4), .payload_size = length - 1};
 }
 

@@ -71,20 +71,20 @@ Result<StartupPacket> parse_startup_packet(ByteView body) {
     case kCancelCode: packet.kind = StartupKind::kCancelRequest; return packet;
     default:
       if (code >> 16 != 3) {
-        return fail(ErrorCode::kInvalid, fmt::format("protocol {}.{} is not spoken here, 3.0 is", code >> 16,
+        return fail(ErrorCode::kInvalid, fmt::format("unsupported frontend protocol {}.{}: server supports 3.0", code >> 16,
                                                      code & 0xFFFF));
       }
   }
   std::string_view rest = as_text(in.rest());
   while (true) {
     const auto name = take_text(rest);
-    if (!name) return malformed_packet("startup packet: parameters without an end");
+    if (!name) return malformed_packet("startup packet: the parameter list has no terminator");
     if (name->empty()) break;
     const auto value = take_text(rest);
-    if (!value) return malformed_packet("startup packet: a parameter without a value");
+    if (!value) return malformed_packet("startup packet: a parameter has no value");
     packet.parameters[std::string(*name)] = std::string(*value);
   }
-  if (!rest.empty()) return malformed_packet("startup packet: bytes behind its end");
+  if (!rest.empty()) return malformed_packet("startup packet: extra bytes after the terminator");
   return packet;
 }
 

@@ -71,10 +71,10 @@ std::string encode_link_message(const LinkMessage& message) { return std::visit(
 
 Result<std::optional<LinkMessage>> take_link_message(std::string& received) {
   const size_t end = received.find('\n');
-  if (std::min(end, received.size()) >= kLinkLineBytes) return fail(ErrorCode::kCorrupt, "proxy link: a line is too long");
+  if (std::min(end, received.size()) >= kLinkLineBytes) return fail(ErrorCode::kCorrupt, "message between proxy and agent is too long");
   if (end == std::string::npos) return std::nullopt;
   std::optional<LinkMessage> message = parse_link_line(std::string_view(received).substr(0, end + 1));
-  if (!message) return fail(ErrorCode::kCorrupt, "proxy link: a malformed line");
+  if (!message) return fail(ErrorCode::kCorrupt, "malformed message between proxy and agent");
   received.erase(0, end + 1);
   return message;
 }

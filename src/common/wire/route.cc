@@ -44,7 +44,7 @@ Result<IpRange> parse_ip_range(std::string_view text) {
       return IpRange{*first, *last};
     }
   }
-  return fail(ErrorCode::kInvalid, fmt::format("'{}' is no address, network (10.0.0.0/8) or range (10.0.0.1-10.0.0.9)", text));
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' is not an IP address, network (10.0.0.0/8) or range (10.0.0.1-10.0.0.9)", text));
 }
 
 bool Route::allows(const IpAddress& address) const {
@@ -84,7 +84,7 @@ Result<Route> parse_route(std::string_view text) {
     route.past_for_all_roles = in.value("past_for_all_roles", false);
     return route;
   } catch (const nlohmann::json::exception& error) {
-    return fail(ErrorCode::kInvalid, fmt::format("read a route: {}", error.what()));
+    return fail(ErrorCode::kInvalid, fmt::format("could not parse route: {}", error.what()));
   }
 }
 

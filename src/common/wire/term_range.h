@@ -26,7 +26,7 @@ struct TermRange {
   bool contains(uint64_t term) const { return begin <= term && term < end; }
   Status check(uint64_t term) const {
     if (contains(term)) return {};
-    return fail(ErrorCode::kInvalid, "term " + std::to_string(term) + " is refused: it is not one of this token's start");
+    return fail(ErrorCode::kInvalid, "term " + std::to_string(term) + " is outside the range of terms that the token allows");
   }
   friend bool operator==(const TermRange&, const TermRange&) = default;
 };

@@ -48,7 +48,7 @@ Result<T> parse_number(std::string_view what, std::string_view text) {
   T value{};
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
   if (text.empty() || error != std::errc() || end != text.data() + text.size()) {
-    return fail(ErrorCode::kInvalid, fmt::format("'{}' is no {}", text, what));
+    return fail(ErrorCode::kInvalid, fmt::format("invalid {} '{}'", what, text));
   }
   return value;
 }
@@ -91,7 +91,7 @@ Result<WalCommand> parse_create_slot(Words& words) {
     word = upper(words.next());
   }
   if (word == "LOGICAL") {
-    return fail(ErrorCode::kInvalid, "logical slots are made at the compute, not at the WAL service");
+    return fail(ErrorCode::kInvalid, "logical slots must be created on the compute, not on the WAL service");
   }
   if (word != "PHYSICAL") return fail(ErrorCode::kInvalid, "CREATE_REPLICATION_SLOT: PHYSICAL is missing");
   for (word = upper(words.next()); !word.empty(); word = upper(words.next())) {

@@ -27,7 +27,7 @@ Result<std::string> read_below(const Fd& folder, const std::string& name) {
 Result<Fd> open_passage(const std::filesystem::path& path) {
   HELIUM_TRY(make_folders(path));
   HELIUM_ASSIGN(Fd folder, open_file(path, O_RDONLY | O_DIRECTORY));
-  if (::geteuid() == 0 && ::fchmod(folder.get(), 0711) != 0) return fail_errno("open " + path.string() + " for passing", errno);
+  if (::geteuid() == 0 && ::fchmod(folder.get(), 0711) != 0) return fail_errno("change the permissions of " + path.string(), errno);
   return folder;
 }
 

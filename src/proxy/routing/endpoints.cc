@@ -25,7 +25,7 @@ std::string wake_request(const Target& target) {
 Result<std::string> folder_in_answer(const std::string& answer) {
   const nlohmann::json body =
       nlohmann::json::parse(answer.substr(std::min(answer.find("\r\n\r\n"), answer.size())), nullptr, false);
-  if (!body.is_object()) return fail(ErrorCode::kUnavailable, "the control plane does not answer");
+  if (!body.is_object()) return fail(ErrorCode::kUnavailable, "the control plane did not respond");
   if (answer.starts_with("HTTP/1.1 200")) return body.value("folder", "");
   // 423 means that an operation has locked the endpoint, which is retryable.
   const bool is_final = answer.starts_with("HTTP/1.1 4") && !answer.starts_with("HTTP/1.1 423");
@@ -47,12 +47,12 @@ Task<Verdict<void>> Endpoints::wait_while_pending(const Target& target, PendingL
     co_await rest_for(kPendingPoll);
   }
   co_return refuse(kCannotConnectNow, fmt::format("\"{}\" is still being created or changed", printable(name)),
-                   "Try again when the API's operation has finished.");
+                   "Try again when the API operation has finished.");
 }
 
 Verdict<wire::Route> Endpoints::route_of(const std::string& id) const {
   Result<wire::Route> route = shared_.directory.route(id);
-  if (!route) return refuse(kCannotConnectNow, fmt::format("{} is not there any more", id));
+  if (!route) return refuse(kCannotConnectNow, fmt::format("{} no longer exists", id));
   return std::move(*route);
 }
 
@@ -77,7 +77,7 @@ Task<> Endpoints::keep(Link link) {
 }
 
 Task<Verdict<Endpoints::Link>> Endpoints::reach(const Target& target, Clock::time_point deadline) {
-  std::string reason = "it is still starting", woken;
+  std::string reason = "timed out waiting for it to start", woken;
   while (Clock::now() < deadline) {
     HELIUM_CO_ASSIGN(wire::Route route, route_of(target.id));
     if (route.disabled) co_return refuse(kCannotConnectNow, disabled_message(target, route));
@@ -98,12 +98,12 @@ Task<Result<std::string>> Endpoints::wake(const Target& target, Clock::time_poin
   if (!wakes_.contains(request)) {
     const auto is_of_target = [&target](const auto& each) { return each.second->id == target.id; };
     if (std::ranges::count_if(wakes_, is_of_target) >= kPointsStarting)
-      co_return fail(ErrorCode::kInvalid, "too many points in time of this branch are starting");
+      co_return fail(ErrorCode::kInvalid, "too many points in time of this branch are starting at once");
     (wakes_[request] = std::make_shared<Wake>())->id = target.id;
     spawn(io_, ask_control(request, wakes_[request]));
   }
   const std::shared_ptr<Wake> wake = wakes_.at(request);
-  if (wake->waiters >= shared_.limits.sessions_per_endpoint) co_return fail(ErrorCode::kInvalid, "too many clients wait for it");
+  if (wake->waiters >= shared_.limits.sessions_per_endpoint) co_return fail(ErrorCode::kInvalid, "too many clients are waiting for it");
   ++wake->waiters;
   co_await wake->done.wait(deadline);
   --wake->waiters;
@@ -143,7 +143,7 @@ Task<std::optional<wire::LinkRole>> Endpoints::role_without_wake(const wire::Rou
 
 Task<Verdict<wire::LinkRole>> Endpoints::role(const Target& target, const std::string& name, Clock::time_point deadline) {
   const std::string hex_name = wire::hex_name(name);
-  std::string reason = "its agent cannot read them";
+  std::string reason = "the endpoint's agent could not read pg_authid";
   for (int round = 0; Clock::now() < deadline; ++round) {
     if (round > 1) co_await rest_for(kAfterMissedAgent * round);
     HELIUM_CO_ASSIGN(const wire::Route route, route_of(target.id));
@@ -153,12 +153,12 @@ Task<Verdict<wire::LinkRole>> Endpoints::role(const Target& target, const std::s
     present.id = target.is_in_the_past() ? route.roles_from : target.id;
     const Verdict<Link> link = co_await reach(present, deadline);
     if (link) continue;
-    reason = link.error().message;
+    reason = link.error().full_text();
     break;
   }
   // The reason is only logged, because it may quote PostgreSQL's log and this client is not authenticated.
-  [&] { log::info("the roles of an endpoint are not to be had", {{"endpoint", target.id}, {"why", reason}}); }();
-  co_return refuse(kCannotConnectNow, fmt::format("{} did not start", target.id), "The proxy's log says why.");
+  [&] { log::info("could not read the roles of an endpoint", {{"endpoint", target.id}, {"why", reason}}); }();
+  co_return refuse(kCannotConnectNow, fmt::format("{} did not start", target.id), "See the proxy's log for the reason.");
 }
 
 }  // namespace helium::proxy

@@ -40,7 +40,7 @@ class Endpoints {
     Signal done;
     size_t waiters = 0;
     // the result; kInvalid means that a retry is pointless
-    Result<std::string> folder = fail(ErrorCode::kTimeout, "it is still starting");
+    Result<std::string> folder = fail(ErrorCode::kTimeout, "timed out waiting for it to start");
   };
 
   Verdict<wire::Route> route_of(const std::string& id) const;

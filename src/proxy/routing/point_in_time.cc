@@ -52,13 +52,13 @@ Task<Verdict<Access>> read_access(Worker& worker, const Client& original, const 
   const Bytes request = wire::MessageWriter().begin('Q').text(kReadAccess).end().begin('X').end().take();
   co_await backend.stream->write(as_text(request));
 
-  Verdict<Access> access = refuse(kCannotConnectNow, "the endpoint's PostgreSQL does not answer");
+  Verdict<Access> access = refuse(kCannotConnectNow, "the endpoint's PostgreSQL server did not respond");
   while (true) {
     const Verdict<Message> message = co_await backend.stream->read_message(kAccessMessageBytes);
     if (!message) co_return access;
     if (message->type == 'E') {
       const auto error = wire::parse_error_response(as_bytes(message->payload)).value_or(wire::ErrorFields());
-      if (!error.sqlstate.empty()) access = refuse(error.sqlstate, "cannot check the privileges: " + error.message);
+      if (!error.sqlstate.empty()) access = refuse(error.sqlstate, "could not check the role's privileges: " + error.message);
     } else if (message->type == 'D') {
       const auto row = wire::parse_data_row(as_bytes(message->payload));
       if (row && row->size() == 5)
@@ -76,8 +76,8 @@ Task<Verdict<Backend>> log_in_to_past(Worker& worker, const Client& client) {
   HELIUM_CO_ASSIGN(const Access now, co_await read_access(worker, client, primary));
   // A replication connection accepts BASE_BACKUP, which would also expose the past state of other owners' databases.
   if (now.is_replication) {
-    co_return refuse(kFeatureNotSupported, "a point in time accepts no replication connections",
-                     "Make a branch at that moment, and connect to its endpoint.");
+    co_return refuse(kFeatureNotSupported, "replication connections to a point in time are not supported",
+                     "Create a branch at that point in time, and connect to its endpoint.");
   }
   if (!now.is_owner && !client.route.past_for_all_roles) {
     co_return refuse(kInsufficientPrivilege,
@@ -89,16 +89,16 @@ Task<Verdict<Backend>> log_in_to_past(Worker& worker, const Client& client) {
   if (then.database_oid != now.database_oid && !then.is_owner) {
     co_return refuse(
         kInsufficientPrivilege,
-        fmt::format("\"{}\" was another database at that time, which role \"{}\" did not own", database, role));
+        fmt::format("at that time, the name \"{}\" belonged to a different database, which role \"{}\" did not own", database, role));
   }
   if (then.is_superuser && !now.is_superuser) {
-    co_return refuse(kNotAuthorized, fmt::format("role \"{}\" was a superuser at that time, and is none now", role),
-                     "Choose a later time, or another role.");
+    co_return refuse(kNotAuthorized, fmt::format("role \"{}\" was a superuser at that time, but no longer is", role),
+                     "Choose a later point in time, or log in as another role.");
   }
   if (then.uses_server_files && !now.uses_server_files) {
     co_return refuse(kNotAuthorized,
-                     fmt::format("role \"{}\" could use the server's files or programs then, and cannot now", role),
-                     "Choose a later time, or another role.");
+                     fmt::format("role \"{}\" had access to server files or programs at that time, but no longer has", role),
+                     "Choose a later point in time, or log in as another role.");
   }
   co_return co_await log_in(worker, client);
 }

@@ -33,7 +33,7 @@ class Authentication {
     give_time();
     HELIUM_CO_ASSIGN(client_.greeting, co_await greet());
     if (!stream_.has_tls() && !is_loopback(client_.address))
-      co_return refuse(kNotAuthorized, "TLS is required", "Use sslmode=require.");
+      co_return refuse(kNotAuthorized, "TLS is required", "Connect with sslmode=require.");
     const Bytes negotiation = negotiate(client_.greeting, pg_version());
     co_await stream_.write(as_text(negotiation));
     if (target_.id.empty()) {
@@ -64,7 +64,7 @@ class Authentication {
     if (is_direct) {
       HELIUM_CO_TRY(co_await stream_.accept_tls(shared_.tls));
       if (!stream_.has_alpn())
-        co_return refuse(kProtocolViolation, "TLS without an SSLRequest needs the ALPN protocol \"postgresql\"");
+        co_return refuse(kProtocolViolation, "a direct TLS connection requires the ALPN protocol \"postgresql\"");
     }
     for (bool asked_for_gss = false;;) {
       HELIUM_CO_ASSIGN(const std::string body, co_await stream_.read_packet(wire::kMaxStartupPacket));
@@ -82,7 +82,7 @@ class Authentication {
         co_return hang_up();
       }
       if (stream_.has_tls() || (packet->kind == kGssEncRequest && std::exchange(asked_for_gss, true))) {
-        co_return refuse(kProtocolViolation, "encryption is negotiated once");
+        co_return refuse(kProtocolViolation, "encryption was already negotiated on this connection");
       }
       const std::string_view answer = packet->kind == kSslRequest ? "S" : "N";
       co_await stream_.write(answer);
@@ -112,17 +112,18 @@ class Authentication {
     client_.verifier = auth::mock_verifier(shared_.secret, scope + " " + client_.greeting.role);
     if (!route && route.error().code == ErrorCode::kNotFound) co_return Verdict<void>();
     if (!route) {
-      [&] { log::info("a route cannot be read", {{"endpoint", target_.id}, {"error", route.error()}}); }();
-      co_return refuse(kCannotConnectNow, fmt::format("{} is not available", target_.id), "The proxy's log says why.");
+      [&] { log::info("could not read the route of an endpoint", {{"endpoint", target_.id}, {"error", route.error()}}); }();
+      co_return refuse(kCannotConnectNow, fmt::format("{} is not available", target_.id), "See the proxy's log for the reason.");
     }
     if (!route->allows(client_.address)) {
-      co_return refuse(kNotAuthorized, "this address may not connect to this endpoint", "Add it to the project's allowed_ips.");
+      co_return refuse(kNotAuthorized, "this IP address is not allowed to connect to this endpoint",
+                       "Add the address to the project's allowed_ips.");
     }
     if (route->disabled) co_return refuse(kCannotConnectNow, disabled_message(target_, *route));
     client_.route = std::move(*route);
 
     const Waiters::Place waiting(shared_.waiters, target_.id);
-    if (waiting.is_one_too_many()) co_return refuse(kTooManyConnections, fmt::format("too many clients wait for {}", target_.id));
+    if (waiting.is_one_too_many()) co_return refuse(kTooManyConnections, fmt::format("too many clients are waiting for {}", target_.id));
     stream_.end_at(kNever);
     const Clock::time_point deadline = Clock::now() + shared_.patience();
     if (!client_.route.pending_roles.empty()) {
@@ -177,7 +178,7 @@ class Authentication {
     HELIUM_CO_TRY(co_await find_verifier());
     if (client_.verifier.iterations > kCleartextIterations) co_return wrong_password();
     if (worker_.hashes_waiting >= kHashesWaiting)
-      co_return refuse(kTooManyConnections, "too many cleartext passwords wait to be checked");
+      co_return refuse(kTooManyConnections, "too many cleartext passwords are waiting to be checked");
 
     std::optional<auth::ScramKey> key;
     Signal hashed;
@@ -202,7 +203,7 @@ class Authentication {
   Task<Verdict<std::string>> ask(AuthenticationCode code, std::string_view text) {
     co_await tell(code, text);
     HELIUM_CO_ASSIGN(const Message answer, co_await stream_.read_message(kPasswordMessageBytes));
-    if (answer.type != 'p') co_return refuse(kProtocolViolation, "a password message was expected");
+    if (answer.type != 'p') co_return refuse(kProtocolViolation, "expected a password message");
     co_return answer.payload;
   }
 
@@ -231,7 +232,7 @@ class Authentication {
   std::unexpected<Refusal> wrong_password() {
     shared_.guesses.count_wrong(Clock::now(), attempt());
     return refuse(kWrongPassword, fmt::format("password authentication failed for user \"{}\"", printable(client_.greeting.role)),
-                  "Check the endpoint's id, the role and its password. A password that is stored as MD5 must be set again. "
+                  "Check the endpoint id, the role name and the password. A password that is stored as MD5 must be set again. "
                   "A superuser can log in only if the operator allows it.");
   }
 

@@ -33,9 +33,9 @@ std::string error_field(const std::string& payload, char code) {
   return {};
 }
 
-std::unexpected<Refusal> no_answer() { return refuse(kCannotConnectNow, "the endpoint's PostgreSQL does not answer"); }
+std::unexpected<Refusal> no_answer() { return refuse(kCannotConnectNow, "the endpoint's PostgreSQL server did not respond"); }
 std::unexpected<Refusal> impostor() {
-  return refuse(kProtocolViolation, "the endpoint's PostgreSQL does not authenticate as it must");
+  return refuse(kProtocolViolation, "the endpoint's PostgreSQL server violated the authentication protocol");
 }
 
 class Login {
@@ -133,7 +133,7 @@ Task<Verdict<Backend>> try_in_turn(Worker& worker, const Client& client, const E
   co_await link->take_turn();
   const auto turn = std::make_shared<Turn>(worker.io, link);
   const Clock::time_point began = Clock::now();
-  Verdict<void> outcome = refuse(kTooManyConnections, "the endpoint has taken no client for a long time");
+  Verdict<void> outcome = refuse(kTooManyConnections, "timed out waiting for a free connection slot at the endpoint");
   const auto deadline = [&] {
     return (outcome.error().sqlstate == kTooManyConnections ? std::max(came, link->last_login()) : began) + worker.shared.patience();
   };

@@ -34,7 +34,7 @@ Result<Fd> CancelKeys::cancel(const Directory& directory, const std::string& key
   constexpr uint32_t kCancelRequest = 1234 << 16 | 5678;
   const MutexLock lock(mutex_);
   const auto found = backends_.find(key);
-  if (found == backends_.end()) return fail(ErrorCode::kNotFound, "no such cancel key");
+  if (found == backends_.end()) return fail(ErrorCode::kNotFound, "unknown cancel key");
   const Backend& backend = found->second;
   HELIUM_ASSIGN(const Fd folder, directory.socket_folder(backend.folder));
   HELIUM_ASSIGN(Fd socket, connect_in(folder, wire::postgres_socket(backend.port)));

@@ -31,9 +31,10 @@ bool looks_like_id(std::string_view text) {
 Verdict<void> name_target(Target& target, std::string_view id) {
   constexpr std::string_view kPooler = "-pooler";
   if (id.ends_with(kPooler)) id.remove_suffix(kPooler.size());
-  if (!looks_like_id(id)) return refuse(kNotAuthorized, "the endpoint's id is malformed", "It looks like ep-cool-mode-12ab34cd.");
+  if (!looks_like_id(id)) return refuse(kNotAuthorized, "invalid endpoint id", "An endpoint id has the form ep-cool-mode-12ab34cd.");
   if (!target.id.empty() && target.id != id) {
-    return refuse(kNotAuthorized, fmt::format("two endpoints are named, {} and {}", target.id, id), "Name one.");
+    return refuse(kNotAuthorized, fmt::format("the connection specifies two different endpoints, {} and {}", target.id, id),
+                  "Use the same endpoint id in the host name, the options and the user name.");
   }
   target.id = id;
   return {};
@@ -45,11 +46,11 @@ Verdict<bool> read_option(std::string_view word, Target& target) {
     HELIUM_TRY(name_target(target, word));
   } else if (cut_prefix(word, "neon_lsn:")) {
     const Result<Lsn> lsn = parse_lsn(word);
-    if (!lsn) return refuse(kNotAuthorized, "neon_lsn is malformed", "It looks like neon_lsn:0/16B5A50.");
+    if (!lsn) return refuse(kNotAuthorized, "invalid value for neon_lsn", "Use the form neon_lsn:0/16B5A50.");
     target.lsn = to_string(*lsn);
   } else if (cut_prefix(word, "neon_timestamp:")) {
     const Result<Timestamp> time = parse_timestamp(word);
-    if (!time) return refuse(kNotAuthorized, "neon_timestamp is malformed", "It looks like neon_timestamp:2026-11-22T06:00:00Z.");
+    if (!time) return refuse(kNotAuthorized, "invalid value for neon_timestamp", "Use the form neon_timestamp:2026-11-22T06:00:00Z.");
     target.timestamp = format_timestamp(*time);
   } else {
     return false;
@@ -75,8 +76,9 @@ Verdict<std::string> take_own_options(std::string_view options, Target& target) 
 Verdict<void> check_point_in_time(const Target& target) {
   const int points = !target.lsn.empty() + !target.timestamp.empty();
   if (target.id.empty() || points == (target.id.starts_with("br-") ? 1 : 0)) return {};
-  return refuse(kNotAuthorized, "a branch is read at one point in time, an endpoint at none",
-                "Put the branch's id in place of the endpoint's, and neon_lsn:LSN or neon_timestamp:TIME into the options.");
+  return refuse(kNotAuthorized, "a branch id requires exactly one point in time, and an endpoint id allows none",
+                "To read a branch at a point in time, use the branch id instead of the endpoint id, and add either "
+                "neon_lsn:LSN or neon_timestamp:TIME to the options.");
 }
 
 // Of "user", "database" and "options", PostgreSQL uses the last occurrence.
@@ -120,8 +122,8 @@ Verdict<Greeting> read_greeting(std::string_view server_name, uint16_t minor_ver
   // PostgreSQL gets the truncated name that the proxy has checked, so that both refer to the same role.
   greeting.role = role.substr(0, wire::kSqlNameBytes);
   if (wire::is_reserved_role(greeting.role)) {
-    return refuse(kNotAuthorized, fmt::format("role \"{}\" does not come through the proxy", printable(greeting.role)),
-                  "Use a role of the project, or 'helium psql' on the cluster's machine.");
+    return refuse(kNotAuthorized, fmt::format("role \"{}\" is reserved and cannot log in through the proxy", printable(greeting.role)),
+                  "Use one of the project's roles, or run 'helium psql' on the cluster's machine.");
   }
   HELIUM_TRY(check_point_in_time(target));
   greeting.database = last_value(parameters, "database").substr(0, wire::kSqlNameBytes);
@@ -166,8 +168,8 @@ Verdict<std::string> take_endpoint_from_password(std::string_view password, Targ
 }
 
 std::unexpected<Refusal> no_endpoint_named() {
-  return refuse(kNotAuthorized, "no endpoint is named",
-                "Connect by TLS to the endpoint's host name, or add options=endpoint=ID, or log in as ROLE@ID.");
+  return refuse(kNotAuthorized, "the connection does not specify an endpoint",
+                "Connect to the endpoint's host name with TLS, add options=endpoint=ID, or log in as ROLE@ID.");
 }
 
 std::string sasl_prepared(const std::string& password) {

@@ -23,14 +23,19 @@ struct Refusal {
   // When PostgreSQL refused the login: its messages up to the ErrorResponse, which the client gets unchanged.
   std::string response{};
   std::string routine{};  // the R (routine) field of that ErrorResponse
+
+  // Returns the message and the hint as one line, for logs.
+  std::string full_text() const { return hint.empty() ? message : message + ". " + hint; }
 };
 
+// A value, or the error with which the client is rejected.
 template <typename T>
 using Verdict = std::expected<T, Refusal>;
 
 inline std::unexpected<Refusal> refuse(std::string sqlstate, std::string message, std::string hint = {}) {
   return std::unexpected(Refusal{std::move(sqlstate), std::move(message), std::move(hint)});
 }
+// Closes the connection without sending an error.
 inline std::unexpected<Refusal> hang_up() { return std::unexpected(Refusal()); }
 
 }  // namespace helium::proxy

@@ -73,7 +73,7 @@ class Session {
     usage_ = shared_.metrics.usage(client.greeting.target.id, client.route);
     usage_->sessions.Increment();
     if (const uint32_t limit = shared_.limits.sessions_per_endpoint; usage_->sessions.Value() > limit) {
-      co_return refuse(kTooManyConnections, fmt::format("the proxy takes at most {} clients for one endpoint", limit));
+      co_return refuse(kTooManyConnections, fmt::format("too many connections to this endpoint: the proxy allows at most {}", limit));
     }
     const auto log_in_to_target = client.greeting.target.is_in_the_past() ? log_in_to_past : log_in;
     HELIUM_CO_ASSIGN(backend_, co_await log_in_to_target(worker_, client));
@@ -89,7 +89,7 @@ class Session {
 
   Bytes send_away(const Client& client, const Refusal& refusal) {
     char address[INET6_ADDRSTRLEN];
-    log::info("a client is refused", {{"address", ::inet_ntop(AF_INET6, client.address.data(), address, sizeof(address))},
+    log::info("refused a client", {{"address", ::inet_ntop(AF_INET6, client.address.data(), address, sizeof(address))},
                                       {"endpoint", client.greeting.target.id},
                                       {"why", printable(refusal.message.substr(0, 1000))}});
     shared_.metrics.count_refusal(refusal.sqlstate);

@@ -155,7 +155,7 @@ Task<Verdict<std::string>> Stream::read_exactly(size_t size) {
 Task<Verdict<std::string>> Stream::read_packet(size_t bytes_max) {
   HELIUM_CO_ASSIGN(const std::string length, co_await read_exactly(4));
   const uint32_t size = number_at(length, 0) - 4;
-  if (size > bytes_max) co_return refuse(kProtocolViolation, fmt::format("a message of a login has at most {} bytes", bytes_max));
+  if (size > bytes_max) co_return refuse(kProtocolViolation, fmt::format("invalid message length during login: the limit is {} bytes", bytes_max));
   co_return co_await read_exactly(size);
 }
 

@@ -30,11 +30,11 @@ struct Identity {
   Owned<X509> certificate;
 };
 
-std::unexpected<Error> openssl_failed(std::string_view what) {
+std::unexpected<Error> openssl_failed(std::string_view what, std::string hint = {}) {
   char words[256];
   ERR_error_string_n(ERR_get_error(), words, sizeof(words));
   ERR_clear_error();
-  return fail(ErrorCode::kInvalid, fmt::format("{}: {}", what, words));
+  return fail(ErrorCode::kInvalid, fmt::format("could not {}: {}", what, words), std::move(hint));
 }
 
 // Creates a key and a certificate. If `issuer` is null, the certificate is self-signed.
@@ -56,7 +56,7 @@ Result<Identity> issue(const std::string& name, long days, const Identity* issue
     const Owned<X509_EXTENSION> extension(ok ? X509V3_EXT_conf_nid(nullptr, &context, nid, value.c_str()) : nullptr);
     ok = extension && X509_add_ext(x, extension.get(), -1);
   }
-  if (!ok || X509_sign(x, issuer->key.get(), EVP_sha256()) <= 0) return openssl_failed("make a certificate");
+  if (!ok || X509_sign(x, issuer->key.get(), EVP_sha256()) <= 0) return openssl_failed("create a TLS certificate");
   return made;
 }
 
@@ -74,7 +74,7 @@ Status make_ca(const std::filesystem::path& folder) {
   const Owned<BIO> key(BIO_new(BIO_s_mem())), certificate(BIO_new(BIO_s_mem()));
   if (!PEM_write_bio_PrivateKey(key.get(), ca.key.get(), nullptr, nullptr, 0, nullptr, nullptr) ||
       !PEM_write_bio_X509(certificate.get(), ca.certificate.get())) {
-    return openssl_failed("write the CA");
+    return openssl_failed("encode the key and certificate of the proxy's CA");
   }
   HELIUM_TRY(write_pem(folder / "ca.key", key.get()));
   return write_pem(folder / "ca.crt", certificate.get());
@@ -86,8 +86,8 @@ Result<Identity> read_ca(const std::filesystem::path& folder) {
   if (key) ca.key.reset(PEM_read_bio_PrivateKey(key.get(), nullptr, nullptr, nullptr));
   if (certificate) ca.certificate.reset(PEM_read_bio_X509(certificate.get(), nullptr, nullptr, nullptr));
   if (ca.key && ca.certificate && X509_check_private_key(ca.certificate.get(), ca.key.get())) return ca;
-  return openssl_failed(
-      fmt::format("read the CA in '{}' (delete ca.crt for a new one, which clients must be given)", folder.string()));
+  return openssl_failed(fmt::format("read the proxy's CA in '{}'", folder.string()),
+                        "Delete ca.crt to make the proxy create a new CA, then give the new ca.crt to your clients.");
 }
 
 int choose_protocol(SSL*, const uint8_t** chosen, uint8_t* chosen_size, const uint8_t* offered, unsigned size, void*) {
@@ -117,7 +117,8 @@ Result<Tls> with_binding(std::shared_ptr<SSL_CTX> context) {
   Bytes binding(EVP_MAX_MD_SIZE);
   unsigned size = 0;
   if (digest == nullptr || !X509_digest(certificate, digest, reinterpret_cast<uint8_t*>(binding.data()), &size)) {
-    return fail(ErrorCode::kInvalid, "clients cannot bind a channel to this certificate: have it signed with ECDSA or RSA");
+    return fail(ErrorCode::kInvalid, "the TLS certificate's signature algorithm does not support channel binding",
+                "Use a certificate that is signed with ECDSA or RSA.");
   }
   binding.resize(size);
   return Tls{std::move(context), std::move(binding)};
@@ -127,7 +128,7 @@ Result<Tls> with_binding(std::shared_ptr<SSL_CTX> context) {
 
 Result<Tls> tls_of_own_ca(const std::filesystem::path& folder, const std::string& domain) {
   if (domain.empty() || domain.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-.") != std::string::npos) {
-    return fail(ErrorCode::kInvalid, fmt::format("'{}' is no domain: use a-z, 0-9, '-' and '.'", domain));
+    return fail(ErrorCode::kInvalid, fmt::format("invalid domain '{}'", domain), "Use only a-z, 0-9, '-' and '.'.");
   }
   if (::access((folder / "ca.crt").c_str(), F_OK) != 0 && errno == ENOENT) HELIUM_TRY(make_ca(folder));
   HELIUM_ASSIGN(const Identity ca, read_ca(folder));
@@ -138,7 +139,7 @@ Result<Tls> tls_of_own_ca(const std::filesystem::path& folder, const std::string
                                                                             {NID_authority_key_identifier, "keyid"}}));
   const std::shared_ptr<SSL_CTX> context = new_tls_context();
   if (!SSL_CTX_use_cert_and_key(context.get(), leaf.certificate.get(), leaf.key.get(), nullptr, 1)) {
-    return openssl_failed("use our certificate");
+    return openssl_failed("load the proxy's own TLS certificate");
   }
   return with_binding(context);
 }
@@ -146,10 +147,10 @@ Result<Tls> tls_of_own_ca(const std::filesystem::path& folder, const std::string
 Result<Tls> tls_of_files(const std::string& certificate, const std::string& key) {
   const std::shared_ptr<SSL_CTX> context = new_tls_context();
   if (SSL_CTX_use_certificate_chain_file(context.get(), certificate.c_str()) != 1) {
-    return openssl_failed(fmt::format("read the certificate '{}'", certificate));
+    return openssl_failed(fmt::format("read the TLS certificate '{}'", certificate));
   }
   if (SSL_CTX_use_PrivateKey_file(context.get(), key.c_str(), SSL_FILETYPE_PEM) != 1 || !SSL_CTX_check_private_key(context.get())) {
-    return openssl_failed(fmt::format("read the certificate's key '{}'", key));
+    return openssl_failed(fmt::format("read the TLS private key '{}'", key));
   }
   return with_binding(context);
 }

@@ -377,7 +377,7 @@ TEST(MembershipChange, ANewcomerThatLostItsMemoryIsNotMadeAgain) {
   world.lose_disk(4);
   MembershipChange second(replace(2, 3, 4));
   EXPECT_EQ(world.run(second), State::kFailed);
-  EXPECT_NE(second.error().find("has lost its state"), std::string::npos) << second.error();
+  EXPECT_NE(second.error().find("lost its data while it was joining"), std::string::npos) << second.error();
   EXPECT_FALSE(world.has(4));
   auto config = replace(3, 0, 0);
   config.add = {};
@@ -410,12 +410,12 @@ TEST(MembershipChange, SaysWhatIsWrongWithAnOrder) {
   EXPECT_NE(unknown.error().find("is not a member"), std::string::npos);
   MembershipChange twice(replace(1, 3, 2));
   EXPECT_EQ(world.run(twice), State::kFailed);
-  EXPECT_NE(twice.error().find("is a member already"), std::string::npos);
+  EXPECT_NE(twice.error().find("is already a member"), std::string::npos);
   MembershipChange first(replace(1, 3, 4));
   ASSERT_EQ(world.run_until(first, State::kFilling), State::kFilling);
   MembershipChange other(replace(2, 1, 5));
   EXPECT_EQ(world.run(other), State::kFailed);
-  EXPECT_NE(other.error().find("is not finished"), std::string::npos);
+  EXPECT_NE(other.error().find("replacement is in progress"), std::string::npos);
 }
 
 TEST(MembershipChange, AStableMembershipThatAMinorityHasIsMadeAFactBeforeAnythingElse) {

@@ -133,7 +133,7 @@ def test_a_token_ends_with_the_next_start_though_the_counter_is_lost(shared, mai
     last_of_its_start = later - later % TERMS_PER_START - 1
     assert not Push(shared, token).vote(last_of_its_start)
     for forge in (Push.vote, Push.elected, Push.append):
-        with pytest.raises(Refused, match="not one of this token's start"):
+        with pytest.raises(Refused, match="outside the range of terms that the token allows"):
             forge(Push(shared, token), later)
     with pytest.raises(Refused, match="superseded"):
         PageService(shared, token, last_of_its_start)

@@ -12,7 +12,7 @@ STORAGE_UNAVAILABLE = [
 
 # A second primary was started on a branch, or its start was interrupted.
 TAKE_OVER = [
-    "promised a later term, which nobody won",
+    "promised a later term that no compute won",
     "the last state of statistics, slots and sequences",
     "could not (fetch a block|look up relations).*was superseded by term",
 ]

@@ -208,7 +208,7 @@ def test_the_past_is_for_owners_and_for_logins_that_would_succeed_now(api, past)
     as_admin(branch, "DROP DATABASE other")
     assert_refused(branch, "does not exist", dbname="other", **then)
     as_admin(branch, "CREATE DATABASE other OWNER reader")
-    assert_refused(branch, "another database at that time", dbname="other", **reader)
+    assert_refused(branch, "belonged to a different database", dbname="other", **reader)
     assert branch.sql("SELECT 1", dbname="other", **then) == 1
 
     api("PATCH", branch.project, {"project": {"settings": {"quota": {"logical_size_bytes": 1}}}})
@@ -231,4 +231,4 @@ def test_the_past_accepts_no_replication_connection(api, past):
     then["options"] = "neon_lsn:" + branch.sql("SELECT pg_current_wal_flush_lsn()::text")
     assert branch.sql("TABLE t", replication="off", **then) == 1
     assert_refused(branch, "physical replication", replication="true", **then)
-    assert_refused(branch, "no replication connections", replication="database", **then)
+    assert_refused(branch, "replication connections to a point in time", replication="database", **then)

@@ -56,12 +56,12 @@ def test_it_agrees_to_sleep_only_at_rest_and_passes_nothing_on_until_the_agent_o
 
 
 def test_a_server_that_does_not_prove_the_verifier_gets_no_client(proxy):
-    with pytest.raises(Refused, match="does not authenticate"):
+    with pytest.raises(Refused, match="violated the authentication protocol"):
         proxy.log_in(Client(proxy.port), password="another tenant's")
     for trick in [WELCOME, message(b"R", b"\0\0\0\3"), message(b"S", bytes(1000)) * 70]:
         client = Client(proxy.port)
         backend = proxy.authenticate(client).send(trick)
-        with pytest.raises(Refused, match="does not authenticate"):
+        with pytest.raises(Refused, match="violated the authentication protocol"):
             client.query("secret").ready()
         with pytest.raises(Refused, match="closed"):
             backend.read(1)
@@ -69,17 +69,17 @@ def test_a_server_that_does_not_prove_the_verifier_gets_no_client(proxy):
 
 def test_what_is_no_login_is_refused_with_a_reason(proxy):
     for data, reason in [
-        (struct.pack("!I", 1 << 30), "at most 10000 bytes"), (b"GET ", "at most"), (bytes(4), "at most"),
-        (startup(2 << 16, user="ann"), "protocol 2.0"), (startup(user="ann"), "no endpoint is named"),
-        (startup(user="ann", options="endpoint=ep-a/../ep-a"), "malformed"), (startup(user="ann\0@ep-a"), "08P01"),
-        (startup(user="ann@ep-a", options="endpoint=ep-b"), "two endpoints"), (startup(user="cloud_admin@ep-a"), "helium psql"),
+        (struct.pack("!I", 1 << 30), "limit is 10000 bytes"), (b"GET ", "limit is"), (bytes(4), "limit is"),
+        (startup(2 << 16, user="ann"), "protocol 2.0"), (startup(user="ann"), "does not specify an endpoint"),
+        (startup(user="ann", options="endpoint=ep-a/../ep-a"), "invalid endpoint id"), (startup(user="ann\0@ep-a"), "08P01"),
+        (startup(user="ann@ep-a", options="endpoint=ep-b"), "two different endpoints"), (startup(user="cloud_admin@ep-a"), "helium psql"),
         (startup(user="ann@ep-b") + message(b"Q", b"SELECT 1\0"), "password message"),
         (startup(user="ann@ep-b") + message(b"p", b"SCRAM-SHA-256"), "malformed"),
-        (startup(user="ann@ep-b") + b"p\x7f\0\0\0", "at most 2048"),
+        (startup(user="ann@ep-b") + b"p\x7f\0\0\0", "limit is 2048"),
     ]:
         with pytest.raises(Refused, match=reason):
             Client(proxy.port).send(data).ready()
-    with pytest.raises(Refused, match="negotiated once"):
+    with pytest.raises(Refused, match="already negotiated"):
         Client(proxy.port).tls().send(SSL_REQUEST).ready()
     with pytest.raises(Refused, match="ALPN"):
         Client(proxy.port).tls(direct=True).ready()
@@ -174,5 +174,5 @@ def test_an_own_certificate_and_the_limit_of_sessions(folder):
     with LoneProxy(folder, "--tls-cert", folder / "cert", "--tls-key", folder / "key", "--sessions-per-endpoint", "1") as proxy:
         first, second = Client(proxy.port).tls(), Client(proxy.port)
         assert ssl.DER_cert_to_PEM_cert(first.socket.getpeercert(True)) == (folder / "cert").read_text()
-        with proxy.log_in(first).socket, pytest.raises(Refused, match="at most 1 clients"):
+        with proxy.log_in(first).socket, pytest.raises(Refused, match=r"allows at most 1\b"):
             proxy.prove(second).ready()

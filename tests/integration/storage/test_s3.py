@@ -41,7 +41,7 @@ def check_that_wal_leaves_and_comes_back(cluster, endpoint, folder):
 def test_wal_goes_to_s3_and_comes_back_though_the_server_fails(make_s3_cluster, s3_server, folder, monkeypatch):
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", s3_server.secret)
     cluster = make_s3_cluster(init_options=["--keep-wal-mb", "0", "--evict-idle-after", "1"])
-    cluster.expect_log("no answer from the endpoint")
+    cluster.expect_log("(no response from|timed out waiting for) the S3 server")
     endpoint = cluster.endpoint()
 
     # An unresponsive server does not block a commit, a stop or a start.
@@ -76,32 +76,32 @@ def check_refusals(server, cluster, folder):
         assert not cluster.repo.exists() and server.secret not in error and "hush" not in error
         return error
 
-    assert "there is no bucket 'other'" in refused(object_store="s3://other")
-    assert "check AWS_ACCESS_KEY_ID" in refused(s3_keys_file=write_keys(folder / "bad", "hush", server.secret))
-    assert "check AWS_SECRET_ACCESS_KEY" in refused(s3_keys_file=write_keys(folder / "bad", server.key_id, "hush"))
+    assert "bucket 'other' does not exist" in refused(object_store="s3://other")
+    assert "Check AWS_ACCESS_KEY_ID" in refused(s3_keys_file=write_keys(folder / "bad", "hush", server.secret))
+    assert "Check AWS_SECRET_ACCESS_KEY" in refused(s3_keys_file=write_keys(folder / "bad", server.key_id, "hush"))
     return refused
 
 
 def test_init_says_what_is_wrong_with_an_s3_store(s3_server, make_cluster, folder):
     refused = check_refusals(s3_server, make_cluster(start=False), folder)
-    assert "a bucket's name" in refused(object_store="s3://me:hush@helium/")
-    assert "a prefix" in refused(object_store="s3://helium/a/../b")
-    assert "a folder or s3://" in refused(object_store="gs://helium")
-    assert "need --object-store s3://" in refused(object_store=None)
-    assert "needs --s3-endpoint" in refused(s3_endpoint=None)
+    assert "invalid bucket name" in refused(object_store="s3://me:hush@helium/")
+    assert "invalid prefix" in refused(object_store="s3://helium/a/../b")
+    assert "a directory or s3://" in refused(object_store="gs://helium")
+    assert "require --object-store s3://" in refused(object_store=None)
+    assert "requires --s3-endpoint" in refused(s3_endpoint=None)
     for endpoint in ("localhost:9000", "ftp://localhost", "http://me:hush@localhost", "http://localhost/helium"):
-        assert "--s3-endpoint is https://" in refused(s3_endpoint=endpoint)
+        assert "--s3-endpoint must be https://" in refused(s3_endpoint=endpoint)
     with socket.socket() as deaf:
         deaf.bind(("127.0.0.1", 0))
-        assert "no answer from the endpoint" in refused(s3_endpoint=f"http://127.0.0.1:{deaf.getsockname()[1]}")
-    assert "use --s3-region us-east-1" in refused(s3_region="north-1")
-    assert "there are no keys" in refused(s3_keys_file=None)
+        assert "no response from the S3 server" in refused(s3_endpoint=f"http://127.0.0.1:{deaf.getsockname()[1]}")
+    assert "Use --s3-region us-east-1" in refused(s3_region="north-1")
+    assert "no S3 keys are configured" in refused(s3_keys_file=None)
     assert "No such file" in refused(s3_keys_file="absent")
-    assert "needs the lines" in refused(s3_keys_file=write_keys(folder / "bad", "hush", ""))
+    assert "must contain the lines" in refused(s3_keys_file=write_keys(folder / "bad", "hush", ""))
     (folder / "bad").chmod(0o640)
     assert "chmod 600" in refused(s3_keys_file=str(folder / "bad"))
     s3_server.flaw = "ignores_conditions"
-    assert "no conditional put" in refused()
+    assert "does not support conditional puts" in refused()
     assert not s3_server.objects
 
 
@@ -115,7 +115,7 @@ def test_s3_by_https_trusts_whom_it_is_told_to(make_cluster, folder):
         init = ["init", *cluster.port_options(), *s3_options(server, folder), "--s3-region", "north-1"]
         assert "certificate is not trusted" in cluster.refused(*init)
         init += ["--s3-ca-file", "../certificate.pem"]
-        assert "for another name" in cluster.refused(*(word.replace("//127.0.0.1", "//localhost") for word in init))
+        assert "does not match the host name" in cluster.refused(*(word.replace("//127.0.0.1", "//localhost") for word in init))
         assert not server.requests
         cluster.helium(*init)
         server.requests.clear()

@@ -60,7 +60,7 @@ struct Transfer {
   uint64_t moved_bytes = 0;
 
   size_t too_long() {
-    status = fail(ErrorCode::kUnavailable, "the answer is too long");
+    status = fail(ErrorCode::kUnavailable, "the S3 server's response is too long");
     return 0;
   }
   static size_t send(char* to, size_t, size_t room, void* self) {
@@ -98,10 +98,11 @@ struct Transfer {
 // in order to log a repeated error only once.
 std::unexpected<Error> transfer_failed(CURLcode code) {
   if (code == CURLE_PEER_FAILED_VERIFICATION) {
-    return fail(ErrorCode::kIo, "the server's certificate is not trusted, or is for another name: check --s3-endpoint and --s3-ca-file");
+    return fail(ErrorCode::kIo, "the S3 server's certificate is not trusted or does not match the host name",
+                "Check --s3-endpoint and --s3-ca-file.");
   }
-  if (code == CURLE_SSL_CACERT_BADFILE) return fail(ErrorCode::kIo, "the trusted certificates cannot be read: check --s3-ca-file");
-  return fail(ErrorCode::kUnavailable, fmt::format("no answer from the endpoint: {}", curl().easy_strerror(code)));
+  if (code == CURLE_SSL_CACERT_BADFILE) return fail(ErrorCode::kIo, "could not read the trusted CA certificates", "Check --s3-ca-file.");
+  return fail(ErrorCode::kUnavailable, fmt::format("no response from the S3 server: {}", curl().easy_strerror(code)));
 }
 
 }  // namespace
@@ -119,11 +120,12 @@ std::string_view Answer::header(std::string_view name) const {
 }
 
 Result<std::unique_ptr<HttpConnection>> HttpConnection::create(std::string endpoint, std::string ca_file) {
-  if (!curl().usable) return fail(ErrorCode::kInvalid, "S3 needs libcurl.so.4, 7.66 or later: install the package libcurl4");
+  if (!curl().usable) return fail(ErrorCode::kInvalid, "could not load libcurl.so.4, which S3 support requires",
+                                  "Install the package libcurl4, version 7.66 or later.");
   std::unique_ptr<HttpConnection> connection(new HttpConnection(std::move(endpoint), std::move(ca_file)));
   connection->easy_ = curl().easy_init();
   connection->multi_ = curl().multi_init();
-  if (!connection->easy_ || !connection->multi_) return fail(ErrorCode::kIo, "libcurl has no room for a connection");
+  if (!connection->easy_ || !connection->multi_) return fail(ErrorCode::kIo, "could not allocate a libcurl handle");
   return connection;
 }
 

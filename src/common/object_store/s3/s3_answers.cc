@@ -18,7 +18,7 @@ constexpr size_t kXmlDepthMax = 16;
 constexpr size_t kXmlElementsMax = 200'000;
 
 std::unexpected<Error> malformed(std::string_view what) {
-  return fail(ErrorCode::kUnavailable, fmt::format("the answer is not that of an S3 server: {}", what));
+  return fail(ErrorCode::kUnavailable, fmt::format("invalid S3 response: {}", what));
 }
 
 struct Element {
@@ -67,10 +67,10 @@ Result<Element> parse_xml(std::string_view xml, std::string_view root) {
   const bool whole = xml.size() <= INT_MAX && XML_Parse(reading.parser, xml.data(), static_cast<int>(xml.size()), 1) == XML_STATUS_OK;
   XML_ParserFree(reading.parser);
   std::vector<Element>& roots = reading.open.front().children;
-  if (!whole || roots.empty()) return malformed("no whole XML document");
+  if (!whole || roots.empty()) return malformed("the XML document is incomplete or malformed");
   if (roots.front().name == root) return std::move(roots.front());
-  if (roots.front().name == "Error") return fail(ErrorCode::kUnavailable, "the server failed: " + roots.front().word_of("Code"));
-  return malformed(fmt::format("no {}", root));
+  if (roots.front().name == "Error") return fail(ErrorCode::kUnavailable, "the S3 server reported an error: " + roots.front().word_of("Code"));
+  return malformed(fmt::format("element {} is missing", root));
 }
 
 }  // namespace
@@ -87,18 +87,18 @@ std::optional<std::pair<std::string, std::string>> parse_header(std::string_view
 Result<uint64_t> parse_size(std::string_view text) {
   uint64_t size = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), size);
-  if (error != std::errc() || end != text.data() + text.size()) return malformed("a size is no number");
+  if (error != std::errc() || end != text.data() + text.size()) return malformed("a size is not a number");
   return size;
 }
 
 Result<ContentRange> parse_content_range(std::string_view text) {
   constexpr std::string_view kUnit = "bytes ";
   const size_t dash = text.find('-'), slash = text.find('/', dash);
-  if (!text.starts_with(kUnit) || slash == std::string_view::npos) return malformed("no Content-Range");
+  if (!text.starts_with(kUnit) || slash == std::string_view::npos) return malformed("the Content-Range header is missing or malformed");
   HELIUM_ASSIGN(const uint64_t first, parse_size(text.substr(kUnit.size(), dash - kUnit.size())));
   HELIUM_ASSIGN(const uint64_t last, parse_size(text.substr(dash + 1, slash - dash - 1)));
   HELIUM_ASSIGN(const uint64_t size, parse_size(text.substr(slash + 1)));
-  if (first > last || last >= size) return malformed("a range outside of its object");
+  if (first > last || last >= size) return malformed("the range is outside the object");
   return ContentRange{first, last + 1, size};
 }
 
@@ -112,19 +112,19 @@ Result<ListPage> parse_list_page(std::string_view xml) {
   ListPage page;
   for (const Element& entry : list.children) {
     if (entry.name != "Contents") continue;
-    if (entry.text_of("Key").empty()) return malformed("an object without a key");
+    if (entry.text_of("Key").empty()) return malformed("a listed object has no key");
     HELIUM_ASSIGN(const uint64_t size, parse_size(entry.text_of("Size")));
     page.objects.push_back({std::string(entry.text_of("Key")), size});
   }
   if (list.text_of("IsTruncated") == "false") return page;
   page.next = list.text_of("NextContinuationToken");
-  if (page.next.empty()) return malformed("a list that neither ends nor goes on");
+  if (page.next.empty()) return malformed("a truncated listing has no continuation token");
   return page;
 }
 
 Result<std::string> parse_upload_id(std::string_view xml) {
   HELIUM_ASSIGN(const Element begun, parse_xml(xml, "InitiateMultipartUploadResult"));
-  if (begun.text_of("UploadId").empty()) return malformed("no UploadId");
+  if (begun.text_of("UploadId").empty()) return malformed("element UploadId is missing");
   return std::string(begun.text_of("UploadId"));
 }
 
@@ -142,7 +142,7 @@ Status parse_removals(std::string_view xml) {
   HELIUM_ASSIGN(const Element removals, parse_xml(xml, "DeleteResult"));
   for (const Element& entry : removals.children) {
     if (entry.name == "Error" && entry.text_of("Code") != "NoSuchKey") {
-      return fail(ErrorCode::kUnavailable, "the server kept an object: " + entry.word_of("Code"));
+      return fail(ErrorCode::kUnavailable, "the S3 server could not delete an object: " + entry.word_of("Code"));
     }
   }
   return {};

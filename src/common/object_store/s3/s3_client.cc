@@ -13,7 +13,7 @@ namespace {
 
 constexpr uint64_t kLargeBodyBytes = 1 << 20;
 
-std::unexpected<Error> canceled() { return fail(ErrorCode::kCanceled, "stopping"); }
+std::unexpected<Error> canceled() { return fail(ErrorCode::kCanceled, "canceled because the process is shutting down"); }
 
 bool may_pass(const Answer& refused) {
   if (refused.status >= 500) return refused.status != 501 && refused.status != 507;
@@ -27,7 +27,7 @@ bool may_pass(const Answer& refused) {
 
 Result<Answer> Client::send(Request request, const Accept& accept, std::optional<Duration> deadline) {
   const Result<Keys> keys = load_keys(access_.keys_file);
-  if (!keys) return fail(ErrorCode::kIo, keys.error().message);
+  if (!keys) return fail(ErrorCode::kIo, keys.error().message, keys.error().hint);
   request.headers["host"] = bucket_.host;
   if (!request.headers.contains("x-amz-content-sha256")) {
     HELIUM_ASSIGN(const Digests digests, digest(request.body));
@@ -35,7 +35,10 @@ Result<Answer> Client::send(Request request, const Accept& accept, std::optional
   }
   const auto try_once = [&](Clock::time_point end) -> Result<Answer> {
     HELIUM_ASSIGN(Answer answer, attempt(request, *keys, end));
-    if (!answer.ok() && may_pass(answer)) return fail(ErrorCode::kUnavailable, error_of(answer).message);
+    if (!answer.ok() && may_pass(answer)) {
+      const Error error = error_of(answer);
+      return fail(ErrorCode::kUnavailable, error.message, error.hint);
+    }
     if (answer.ok() && accept) HELIUM_TRY(accept(answer));
     return answer;
   };
@@ -69,7 +72,7 @@ Result<Answer> Client::attempt(Request request, const Keys& keys, Clock::time_po
     const Clock::time_point now = Clock::now();
     if (std::exchange(seen_bytes, moved_bytes) != moved_bytes) moved_at = now;
     if (now - moved_at < limits_.stall && now < deadline + std::chrono::seconds(moved_bytes / limits_.slowest_bytes_per_s)) return {};
-    return fail(ErrorCode::kUnavailable, "no answer from the endpoint in time");
+    return fail(ErrorCode::kUnavailable, "timed out waiting for the S3 server");
   });
   give_back(std::move(connection), is_large);
   return answer;
@@ -81,7 +84,7 @@ Result<std::unique_ptr<HttpConnection>> Client::borrow(bool is_large, Clock::tim
     return canceled_ || (busy_ < limits_.connections && (!is_large || 2 * busy_large_ < limits_.connections));
   });
   if (canceled_) return canceled();
-  if (!is_free) return fail(ErrorCode::kUnavailable, "all connections to the endpoint stay busy");
+  if (!is_free) return fail(ErrorCode::kUnavailable, "timed out waiting for a free connection to the S3 server");
   std::unique_ptr<HttpConnection> connection;
   if (idle_.empty()) {
     HELIUM_ASSIGN(connection, HttpConnection::create(bucket_.endpoint, access_.ca_file));
@@ -111,25 +114,28 @@ void Client::cancel() {
 Error Client::error_of(const Answer& refused) const {
   const Refusal refusal = parse_refusal(as_text(refused.body));
   const std::string& code = refusal.code;
-  const auto says = [&](ErrorCode ours, std::string_view text) {
-    return Error{ours, fmt::format("{} (HTTP {}{}{})", text, refused.status, code.empty() ? "" : " ", code)};
+  const auto says = [&](ErrorCode ours, std::string_view text, std::string hint = {}) {
+    return Error{.code = ours,
+                 .message = fmt::format("{} (HTTP {}{}{})", text, refused.status, code.empty() ? "" : " ", code),
+                 .hint = std::move(hint)};
   };
   using enum ErrorCode;
-  if (code == "NoSuchKey") return says(kNotFound, "there is no such object");
-  if (refused.status == 416) return says(kTruncated, "the range lies past the object's end");
-  if (refused.status == 507 || code == "QuotaExceeded") return says(kNoSpace, "the store is full");
-  if (code == "NoSuchBucket") return says(kUnavailable, fmt::format("there is no bucket '{}': create it, or check its name", bucket_.name));
-  if (code == "InvalidAccessKeyId") return says(kIo, "the server does not know the key: check AWS_ACCESS_KEY_ID");
-  if (code == "SignatureDoesNotMatch") return says(kIo, "the secret does not fit the key: check AWS_SECRET_ACCESS_KEY");
-  if (code == "ExpiredToken" || code == "InvalidToken") return says(kIo, "the temporary keys are not valid: check AWS_SESSION_TOKEN");
-  if (code == "RequestTimeTooSkewed") return says(kIo, "this machine's clock is too far from the server's: set it");
-  if (code == "AccessDenied") return says(kIo, "the keys must be allowed to list the bucket, and to get, put and delete objects");
+  if (code == "NoSuchKey") return says(kNotFound, "the object does not exist");
+  if (refused.status == 416) return says(kTruncated, "the range extends past the end of the object");
+  if (refused.status == 507 || code == "QuotaExceeded") return says(kNoSpace, "the object store is full");
+  if (code == "NoSuchBucket") return says(kUnavailable, fmt::format("bucket '{}' does not exist", bucket_.name), "Create the bucket, or check its name.");
+  if (code == "InvalidAccessKeyId") return says(kIo, "the S3 server does not know the access key", "Check AWS_ACCESS_KEY_ID.");
+  if (code == "SignatureDoesNotMatch") return says(kIo, "the secret key does not match the access key", "Check AWS_SECRET_ACCESS_KEY.");
+  if (code == "ExpiredToken" || code == "InvalidToken") return says(kIo, "the session token is invalid or has expired", "Check AWS_SESSION_TOKEN.");
+  if (code == "RequestTimeTooSkewed") return says(kIo, "this machine's clock differs too much from the S3 server's", "Synchronize the clock.");
+  if (code == "AccessDenied") return says(kIo, "the S3 server denied access", "The keys must be allowed to list the bucket, and to get, put and delete objects.");
   if (!refusal.region.empty() && refusal.region != bucket_.region) {
-    return says(kIo, fmt::format("the bucket is in another region: use --s3-region {}", refusal.region));
+    return says(kIo, "the bucket is in another region", fmt::format("Use --s3-region {}.", refusal.region));
   }
-  if (refused.status / 100 == 3) return says(kIo, "the bucket is served elsewhere: check --s3-endpoint and --s3-region");
-  if (refused.status >= 500 && refused.status != 501) return says(kUnavailable, "the server fails");
-  return says(kIo, code.empty() ? "the answer is not that of an S3 server: check --s3-endpoint" : "the server refuses");
+  if (refused.status / 100 == 3) return says(kIo, "the S3 server redirected the request", "Check --s3-endpoint and --s3-region.");
+  if (refused.status >= 500 && refused.status != 501) return says(kUnavailable, "the S3 server reported an error");
+  if (code.empty()) return says(kIo, "invalid S3 response", "Check --s3-endpoint.");
+  return says(kIo, "the S3 server refused the request");
 }
 
 }  // namespace helium::s3

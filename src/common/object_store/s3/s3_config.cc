@@ -18,7 +18,9 @@ namespace {
 constexpr std::pair<const char*, std::string Keys::*> kKeyNames[] = {
     {"AWS_ACCESS_KEY_ID", &Keys::id}, {"AWS_SECRET_ACCESS_KEY", &Keys::secret}, {"AWS_SESSION_TOKEN", &Keys::session_token}};
 
-std::unexpected<Error> invalid(std::string message) { return fail(ErrorCode::kInvalid, std::move(message)); }
+std::unexpected<Error> invalid(std::string message, std::string hint = {}) {
+  return fail(ErrorCode::kInvalid, std::move(message), std::move(hint));
+}
 
 // Returns whether `text` is non-empty and consists only of letters, digits and characters from `others`.
 bool is_word(std::string_view text, std::string_view others) {
@@ -41,20 +43,21 @@ std::string trimmed(std::string_view text) {
 
 Result<Keys> read_keys(const std::string& file) {
   struct stat status {};
-  if (::stat(file.c_str(), &status) != 0) return invalid(fmt::format("read the S3 keys in '{}': {}", file, std::strerror(errno)));
-  if (!S_ISREG(status.st_mode)) return invalid(fmt::format("read the S3 keys in '{}': it is no plain file", file));
+  if (::stat(file.c_str(), &status) != 0) return invalid(fmt::format("could not read the S3 keys file '{}': {}", file, std::strerror(errno)));
+  if (!S_ISREG(status.st_mode)) return invalid(fmt::format("the S3 keys file '{}' is not a regular file", file));
   if ((status.st_mode & 0077) != 0) {
-    return invalid(fmt::format("the S3 keys in '{0}' are open to other users: run chmod 600 '{0}'", file));
+    return invalid(fmt::format("the S3 keys file '{}' is accessible to other users", file),
+                   fmt::format("Run chmod 600 '{}'.", file));
   }
   const Result<std::string> text = read_text_file(file);
-  if (!text) return invalid("read the S3 keys: " + text.error().message);
+  if (!text) return invalid("could not read the S3 keys file: " + text.error().message);
   Keys keys;
   for (std::string_view rest = *text; !rest.empty();) {
     std::string_view line = take_until(rest, "\n");
     const std::string found = trimmed(take_until(line, "="));
     for (const auto& [name, member] : kKeyNames) {
       if (::strcasecmp(found.c_str(), name) != 0) continue;
-      if (!(keys.*member).empty()) return invalid(fmt::format("'{}' has {} twice: keep one set of keys in it", file, name));
+      if (!(keys.*member).empty()) return invalid(fmt::format("the S3 keys file '{}' sets {} twice", file, name), "Keep only one set of keys in the file.");
       keys.*member = trimmed(line);
     }
   }
@@ -66,30 +69,32 @@ Result<Keys> read_keys(const std::string& file) {
 Result<Bucket> parse_bucket(const StoreLocation& location) {
   Bucket bucket;
   std::string_view rest = location.text;
-  if (take_until(rest, "://") != "s3") return invalid("--object-store is a folder or s3://BUCKET/PREFIX; a server's URL is for --s3-endpoint");
+  if (take_until(rest, "://") != "s3") return invalid("--object-store must be a directory or s3://BUCKET/PREFIX", "Pass the server's URL with --s3-endpoint.");
   bucket.name = take_until(rest, "/");
   if (!is_word(bucket.name, "._-") || bucket.name.size() < 3 || bucket.name.size() > 63) {
-    return invalid("--object-store s3://BUCKET/PREFIX: a bucket's name has 3 to 63 letters, digits, '.', '_' and '-'");
+    return invalid("invalid bucket name in --object-store", "A bucket name consists of 3 to 63 letters, digits, '.', '_' and '-'.");
   }
   if (rest.ends_with('/')) rest.remove_suffix(1);
   if (!rest.empty()) {
     if (!check_object_key(rest)) {
-      return invalid("--object-store s3://BUCKET/PREFIX: a prefix has letters, digits and '_.=-' between single '/', no '.' first");
+      return invalid("invalid prefix in --object-store",
+                     "A prefix consists of components that are separated by a single '/'. A component may contain "
+                     "letters, digits and '_.=-', and must not begin with '.'.");
     }
     bucket.prefix = std::string(rest) + "/";
   }
 
   rest = location.s3.endpoint;
-  if (rest.empty()) return invalid("an s3:// object store needs --s3-endpoint URL, such as https://s3.eu-west-1.amazonaws.com");
+  if (rest.empty()) return invalid("an s3:// object store requires --s3-endpoint", "Pass the server's URL, such as https://s3.eu-west-1.amazonaws.com.");
   const std::string_view scheme = take_until(rest, "://");
   bucket.host = take_until(rest, "/");
   if ((scheme != "http" && scheme != "https") || !is_word(bucket.host, "._-:[]") || !rest.empty()) {
-    return invalid("--s3-endpoint is https://HOST[:PORT] or http://HOST[:PORT], without user, bucket or path");
+    return invalid("--s3-endpoint must be https://HOST[:PORT] or http://HOST[:PORT], without a user, bucket or path");
   }
   bucket.endpoint = fmt::format("{}://{}", scheme, bucket.host);
 
   bucket.region = location.s3.region.empty() ? "us-east-1" : location.s3.region;
-  if (!is_word(bucket.region, "_-")) return invalid("--s3-region is a name such as eu-west-1");
+  if (!is_word(bucket.region, "_-")) return invalid("--s3-region must be a region name such as eu-west-1");
   return bucket;
 }
 
@@ -101,12 +106,12 @@ Result<Keys> load_keys(const std::string& file) {
   for (const auto& [name, member] : kKeyNames) {
     if (const char* value = file.empty() ? std::getenv(name) : nullptr) keys.*member = value;
     if (std::ranges::any_of(keys.*member, [](char c) { return c <= ' ' || c > '~'; })) {
-      return invalid(fmt::format("{} holds a blank or another character that no key has", name));
+      return invalid(fmt::format("{} contains a space or another invalid character", name));
     }
   }
   if (!keys.id.empty() && !keys.secret.empty()) return keys;
-  if (!file.empty()) return invalid(fmt::format("'{}' needs the lines AWS_ACCESS_KEY_ID=... and AWS_SECRET_ACCESS_KEY=...", file));
-  return invalid("there are no keys for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use --s3-keys-file");
+  if (!file.empty()) return invalid(fmt::format("the S3 keys file '{}' must contain the lines AWS_ACCESS_KEY_ID=... and AWS_SECRET_ACCESS_KEY=...", file));
+  return invalid("no S3 keys are configured", "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use --s3-keys-file.");
 }
 
 }  // namespace helium::s3

@@ -26,7 +26,7 @@ std::string crc_text(uint32_t crc) { return fmt::format("{:08x}", crc); }
 
 // Checks that the response has an ETag. Status 200 alone could come from any web server.
 Status has_etag(const s3::Answer& answer) {
-  if (answer.header("etag").empty()) return fail(ErrorCode::kUnavailable, "the answer is not that of an S3 server: no ETag");
+  if (answer.header("etag").empty()) return fail(ErrorCode::kUnavailable, "invalid S3 response: the ETag header is missing");
   return {};
 }
 
@@ -74,15 +74,15 @@ Status S3Store::probe(s3::Duration patience) {
     for (const bool is_there : {false, true}) {
       HELIUM_ASSIGN(const s3::Answer answer, client_.send(put, nullptr, left()));
       if (answer.status == 501 || (is_there && answer.ok())) {
-        return fail(ErrorCode::kInvalid, "the server has no conditional put (If-None-Match: *), without which two writers could "
-                                         "overwrite each other: use a server that has it, or a folder");
+        return fail(ErrorCode::kInvalid, "the S3 server does not support conditional puts (If-None-Match: *)",
+                    "Without them, two writers could overwrite each other. Use another S3 server, or a directory.");
       }
       if (!answer.ok() && answer.status != 412) return fail(client_.error_of(answer));
     }
     HELIUM_ASSIGN(const auto listed, list_all(key, left()));
     if (!listed.empty()) return {};
-    return fail(ErrorCode::kInvalid, "the server's lists do not show at once what was put, so a writer could miss its successor: "
-                                     "use a server whose lists do, or a folder");
+    return fail(ErrorCode::kInvalid, "the S3 server's listings do not show new objects immediately",
+                "Helium needs consistent listings to detect a newer writer. Use another S3 server, or a directory.");
   };
   const Status examined = examine();
   const Result<s3::Answer> removed = client_.demand(request("DELETE", key), nullptr, left());
@@ -119,7 +119,7 @@ Status S3Store::put_whole(std::string_view key, const s3::Body& body, PutMode mo
   if (answer.ok()) return {};
   if (answer.status != 412) return fail(client_.error_of(answer));
   HELIUM_ASSIGN(const bool is_ours, was_put_by(key, put_id));
-  return is_ours ? Status() : fail(ErrorCode::kExists, "it exists");
+  return is_ours ? Status() : fail(ErrorCode::kExists, "the object already exists");
 }
 
 Status S3Store::put_in_parts(std::string_view key, const s3::Body& body, const std::string& put_id) {
@@ -187,7 +187,7 @@ Result<s3::Answer> S3Store::head(std::string_view key) {
 Result<uint64_t> S3Store::size(std::string_view key) {
   HELIUM_TRY(check_object_key(key));
   const Result<s3::Answer> answer = head(key);
-  if (!answer) return failed("look for object", key, answer.error());
+  if (!answer) return failed("get the size of object", key, answer.error());
   return s3::parse_size(answer->header("content-length"));
 }
 
@@ -200,7 +200,7 @@ Result<Bytes> S3Store::get(std::string_view key) {
     HELIUM_TRY(has_etag(answer));
     const std::string_view crc = answer.header(kCrcHeader);
     if (crc.empty() || crc == crc_text(crc32c(answer.body))) return {};
-    return fail(++damaged < client_.limits().attempts ? ErrorCode::kUnavailable : ErrorCode::kCorrupt, "its bytes do not fit its checksum");
+    return fail(++damaged < client_.limits().attempts ? ErrorCode::kUnavailable : ErrorCode::kCorrupt, "checksum mismatch");
   });
   if (!got) return failed("get object", key, got.error());
   return std::move(got->body);
@@ -208,7 +208,7 @@ Result<Bytes> S3Store::get(std::string_view key) {
 
 Status S3Store::get_range(std::string_view key, uint64_t offset, MutableByteView to) {
   HELIUM_TRY(check_object_key(key));
-  const auto past_end = [] { return fail(ErrorCode::kTruncated, "the range lies past the object's end"); };
+  const auto past_end = [] { return fail(ErrorCode::kTruncated, "the range extends past the end of the object"); };
   if (to.empty() || offset > INT64_MAX - to.size()) {  // An HTTP range cannot express these cases.
     HELIUM_ASSIGN(const uint64_t object_size, size(key));
     return offset <= object_size ? Status() : past_end();
@@ -227,7 +227,7 @@ Status S3Store::get_range(std::string_view key, uint64_t offset, MutableByteView
     }
     if (end > range.object_size) return past_end();
     if (range.begin > offset || range.end < end || answer.body.size() != range.end - range.begin) {
-      return fail(ErrorCode::kUnavailable, "the server sent another range than was asked for");
+      return fail(ErrorCode::kUnavailable, "the S3 server sent a different range than requested");
     }
     std::memcpy(to.data(), answer.body.data() + (offset - range.begin), to.size());
     return {};
@@ -255,16 +255,16 @@ Result<std::vector<ObjectInfo>> S3Store::list_all(std::string_view prefix, s3::D
     };
     HELIUM_TRY(client_.demand(request("GET", "", query), read_page, page_deadline));
     for (ObjectInfo& object : page.objects) {
-      if (!object.key.starts_with(wanted)) return fail(ErrorCode::kIo, "the server lists what was not asked for");
+      if (!object.key.starts_with(wanted)) return fail(ErrorCode::kIo, "the S3 server listed an object outside the requested prefix");
       object.key.erase(0, root.size());
-      if (!objects.empty() && object.key <= objects.back().key) return fail(ErrorCode::kIo, "the server's list is out of order");
+      if (!objects.empty() && object.key <= objects.back().key) return fail(ErrorCode::kIo, "the S3 server's listing is not sorted");
       objects.push_back(std::move(object));
     }
     if (page.next.empty()) return objects;
     empty_pages = page.objects.empty() ? empty_pages + 1 : 0;
     query["continuation-token"] = page.next;
   }
-  return fail(ErrorCode::kUnavailable, "the server's list does not end");
+  return fail(ErrorCode::kUnavailable, "the S3 server's listing has too many consecutive empty pages");
 }
 
 // -- removing ---------------------------------------------------------------------------------------------------------
@@ -289,7 +289,7 @@ Status S3Store::remove_many(std::span<const std::string> keys) {
     remove.headers = {{"content-md5", s3::content_md5(xml)}, {"content-type", "application/xml"}};
     remove.body = s3::Body::of(as_bytes(xml));
     const auto removed = client_.demand(std::move(remove), [](const s3::Answer& answer) { return s3::parse_removals(as_text(answer.body)); });
-    if (!removed) return failed("remove objects from", batch.front(), removed.error());
+    if (!removed) return failed("remove objects starting with", batch.front(), removed.error());
   }
   return {};
 }
