@@ -22,16 +22,16 @@ constexpr auto kFollowInterval = std::chrono::seconds(1);
 constexpr const char* kIdFile = "safekeeper.id";
 constexpr std::string_view kCreationMark = ".creating";
 
-bool same_facts(const ControlFile& a, const ControlFile& b) {
-  return a.pg_version == b.pg_version && a.system_id == b.system_id && a.acceptor.start_lsn == b.acceptor.start_lsn;
+bool same_facts(const TimelineConstants& a, const ControlFile& b) {
+  return a.pg_version == b.pg_version && a.system_id == b.system_id && a.start_lsn == b.acceptor.start_lsn;
 }
 
-void count(const Timeline::Retention& known, Metrics::Residencies& total) {
+void count(const RetentionInputs& known, Metrics::Residencies& total) {
   switch (known.residency) {
-    case Timeline::Residency::kRecovering: ++total.recovering; break;
-    case Timeline::Residency::kOpen: ++total.open; break;
-    case Timeline::Residency::kClosed: ++total.closed; break;
-    case Timeline::Residency::kEvicted: ++total.evicted; return;
+    case Residency::kRecovering: ++total.recovering; break;
+    case Residency::kOpen: ++total.open; break;
+    case Residency::kClosed: ++total.closed; break;
+    case Residency::kEvicted: ++total.evicted; return;
   }
   const uint64_t first = pg::wal_segment_number(known.local_start_lsn);
   total.local_wal_bytes += (pg::wal_segment_number(known.flush_lsn) + 1 - first) * pg::kWalSegmentSize;
@@ -193,7 +193,7 @@ std::filesystem::path Safekeeper::creation_mark_of(const TenantTimelineId& id) c
 }
 
 void Safekeeper::adopt(const std::shared_ptr<Timeline>& timeline) {
-  timeline->set_hooks({.wants_housekeeping =
+  timeline->listeners().set_hooks({.wants_housekeeping =
                            [this] {
                              const MutexLock lock(work_mutex_);
                              housekeep_soon_ = true;
@@ -326,7 +326,7 @@ void Safekeeper::start(const HostPort& wal_address, const HostPort& http_address
     std::vector<Metrics::TimelinePositions> all;
     for (const Listed& listed : timelines()) {
       if (!listed.timeline || !listed.timeline->recovered()) continue;
-      const Timeline::View view = listed.timeline->view();
+      const TimelineView view = listed.timeline->view();
       all.push_back({.id = listed.id,
                      .term = view.term,
                      .flush_lsn = view.flush_lsn,
@@ -428,7 +428,7 @@ void Safekeeper::publish_loop() {
       if (!listed.timeline || !listed.timeline->recovered()) continue;
       // Closed timelines do not change, so they are published less often. The broker client resends them by itself
       // after a reconnect.
-      const bool due = all && (listed.timeline->is_open() || number % kPublishClosedParts == part || number == 1);
+      const bool due = all && (listed.timeline->wal().is_open() || number % kPublishClosedParts == part || number == 1);
       if (due || changed.contains(listed.id)) publish(listed.id, *listed.timeline);
     }
     lock.lock();
@@ -437,7 +437,7 @@ void Safekeeper::publish_loop() {
 }
 
 void Safekeeper::publish(const TenantTimelineId& id, const Timeline& timeline) {
-  const Timeline::View view = timeline.view();
+  const TimelineView view = timeline.view();
   broker_->publish({.id = id,
                     .safekeeper_id = options_.id,
                     .wal_address = to_string(wal_address_),
@@ -465,7 +465,7 @@ void Safekeeper::housekeep_loop() {
         ++residencies.broken;
         continue;
       }
-      listed.timeline->housekeep();
+      listed.timeline->wal().housekeep();
       count(listed.timeline->retention(), residencies);
     }
     metrics_.set_residencies(residencies);

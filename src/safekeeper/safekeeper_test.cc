@@ -95,7 +95,7 @@ TEST_F(Starting, AMissingControlFileIsNamedAndTheWalStays) {
     auto safekeeper = *open();
     ASSERT_TRUE(safekeeper->create_timeline(control_));
     auto timeline = *safekeeper->timeline(control_.id);
-    ASSERT_TRUE(timeline->wake());  // Creates the first segment.
+    ASSERT_TRUE(timeline->wal().ensure_open());  // Creates the first segment.
   }
   const fs::path control = folder() / kControlFileName, away = temp_.path() / "away";
   fs::rename(control, away);

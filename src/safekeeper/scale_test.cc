@@ -106,13 +106,13 @@ TEST(Scale, AThousandIdleTimelinesCostLittleMemoryAndNoReading) {
     const ProposerId proposer = random_id<ProposerId>();
     TermHistory history = control.acceptor.history;
     history.push_back({21, test::kStart});
-    ASSERT_TRUE((*timeline)->elected({.generation = 1, .term = 21, .proposer = proposer, .history = history}));
+    ASSERT_TRUE((*timeline)->acceptor().elected({.generation = 1, .term = 21, .proposer = proposer, .history = history}));
     test::WalMaker maker(test::kStart);
     const Bytes wal = maker.records(500'000, 5000);
-    ASSERT_TRUE((*timeline)->append({.generation = 1, .term = 21, .start_lsn = test::kStart, .commit_lsn = maker.end(), .wal = wal}));
-    (*timeline)->flush();
+    ASSERT_TRUE((*timeline)->acceptor().append({.generation = 1, .term = 21, .start_lsn = test::kStart, .commit_lsn = maker.end(), .wal = wal}));
+    (*timeline)->acceptor().flush();
     if (i % 2 == 0) {
-      ASSERT_TRUE((*timeline)->evict());
+      ASSERT_TRUE((*timeline)->evictor().evict());
     }
   }
   std::printf("%zu timelines made in %.2f s\n", kTimelines, seconds_since(begin));

@@ -1,9 +1,10 @@
 // Acceptor makes the decisions of one safekeeper in the WAL commit protocol.
 //
 // It does no I/O and uses no clock or threads. A call takes one message and returns what the caller (the host) must do,
-// and in which order, before it sends the reply. The host does that and then reports completion. The host is Timeline
-// (timeline.h), which works on real files or, in the simulation (src/safekeeper/sim), on a disk that loses unsynced data. All LSNs
-// are record ends, because the host parses what it writes and reports only complete records (rule 3).
+// and in which order, before it sends the reply. The host does that and then reports completion. The host is
+// AcceptorHost (timeline/acceptor_host.h), which works on real files or, in the simulation (src/safekeeper/sim), on a
+// disk that loses unsynced data. All LSNs are record ends, because the host parses what it writes and reports only
+// complete records (rule 3).
 // docs/protocols/wal_commit.md has the protocol and a proof sketch. Rule numbers refer to docs/internals/invariants.md.
 
 #pragma once

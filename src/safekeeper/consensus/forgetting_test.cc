@@ -45,7 +45,7 @@ class Forgetting : public testing::Test {
     const ProposerId proposer = random_id<ProposerId>();
     std::optional<wire::VoteReply> best;
     for (const uint64_t id : here) {
-      const auto vote = members_[id]->vote({.generation = 1, .term = term_, .proposer = proposer});
+      const auto vote = members_[id]->acceptor().vote({.generation = 1, .term = term_, .proposer = proposer});
       ASSERT_TRUE(vote.has_value()) << vote.error().message;
       if (!best || vote->flush_lsn > best->flush_lsn) best = *vote;
     }
@@ -55,18 +55,18 @@ class Forgetting : public testing::Test {
     const Bytes record = maker_.record(100);
     wal_.insert(wal_.end(), record.begin(), record.end());
     for (const uint64_t id : here) {
-      const auto adopted = members_[id]->elected({.generation = 1, .term = term_, .proposer = proposer, .history = history});
+      const auto adopted = members_[id]->acceptor().elected({.generation = 1, .term = term_, .proposer = proposer, .history = history});
       ASSERT_TRUE(adopted.has_value()) << id << ": " << adopted.error().message;
-      ASSERT_TRUE(members_[id]->append({.generation = 1, .term = term_, .wants_reply = true, .start_lsn = adopted->flush_lsn,
+      ASSERT_TRUE(members_[id]->acceptor().append({.generation = 1, .term = term_, .wants_reply = true, .start_lsn = adopted->flush_lsn,
                                         .commit_lsn = maker_.end(), .wal = ByteView(wal_).subspan(adopted->flush_lsn - kStart)}));
-      EXPECT_EQ(members_[id]->flush().commit_lsn, maker_.end());
+      EXPECT_EQ(members_[id]->acceptor().flush().commit_lsn, maker_.end());
     }
   }
 
   // Exchanges progress between the members, advances the clock and runs their background maintenance.
   void rest(const Ids& here) {
     for (const uint64_t from : here) {
-      const Timeline::View view = members_[from]->view();
+      const TimelineView view = members_[from]->view();
       for (const uint64_t to : here) {
         members_[to]->on_peer({.safekeeper_id = from, .generation = 1, .filling = false, .term = view.term, .log_term = view.log_term,
                                .flush_lsn = view.flush_lsn, .commit_lsn = view.commit_lsn});
@@ -75,7 +75,7 @@ class Forgetting : public testing::Test {
     clock_.pass(std::chrono::minutes(1));
     for (const uint64_t id : here) {
       members_[id]->note_remote_consistent(maker_.end());
-      members_[id]->housekeep();
+      members_[id]->wal().housekeep();
     }
   }
   size_t longest() const {

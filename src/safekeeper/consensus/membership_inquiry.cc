@@ -64,7 +64,7 @@ Status MembershipInquiry::take_from(const HostPort& peer) {
   HELIUM_ASSIGN(const std::string text, http::expect_ok(http::request(peer, "GET", path, "", kInquiryPatience)));
   HELIUM_ASSIGN(const wire::MembershipReply theirs, wire::decode_membership_reply_json(text));
   if (theirs.membership.generation > timeline_.current_generation())
-    HELIUM_TRY(timeline_.accept({.membership = theirs.membership, .changer = {}}));
+    HELIUM_TRY(timeline_.acceptor().accept({.membership = theirs.membership, .changer = {}}));
   return {};
 }
 

@@ -31,12 +31,12 @@ class FeedSession {
               .flushed = {},
               .applied = {}} {
     CHECK(wakeup_);
-    listener_ = timeline_.add_listener([this] {
+    listener_ = timeline_.listeners().add([this] {
       if (wants_news_.exchange(false)) eventfd_write(wakeup_.get(), 1);
     });
-    timeline_.note_reader(listener_, told_);
+    timeline_.listeners().set_reader_status(listener_, told_);
   }
-  ~FeedSession() { timeline_.remove_listener(listener_); }
+  ~FeedSession() { timeline_.listeners().remove(listener_); }
 
   // Returns true when the client has ended the copy and may send another command.
   Result<bool> run() {
@@ -66,7 +66,7 @@ class FeedSession {
       told_.received = status->written;
       told_.flushed = status->flushed;
       told_.applied = status->applied;
-      timeline_.note_reader(listener_, told_);
+      timeline_.listeners().set_reader_status(listener_, told_);
       if (kind_ == FeedKind::kFeed) timeline_.note_remote_consistent(status->flushed);
       if (!status->reply_requested) continue;
       gather_until_ = {};
@@ -87,7 +87,7 @@ class FeedSession {
     last_sent_ = last_wal_ = Clock::now();
     told_.sent = item.start + item.wal.size();
     if (kind_ == FeedKind::kFeed && told_.sent == item.commit_lsn) gather_until_ = last_wal_ + walclient::WalFeed::kGatherTime;
-    timeline_.note_reader(listener_, told_);
+    timeline_.listeners().set_reader_status(listener_, told_);
     return true;
   }
 
@@ -132,7 +132,7 @@ class FeedSession {
   Clock::time_point gather_until_;
   uint64_t listener_ = 0;
   FeedCursor cursor_;
-  Timeline::Reader told_;
+  ReaderStatus told_;
   Lsn commit_lsn_;
   Clock::time_point last_wal_;
   Clock::time_point last_sent_;  // Starts at the epoch, so the first keepalive is sent at once.

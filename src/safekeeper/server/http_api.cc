@@ -31,8 +31,8 @@ json to_json(const TermHistory& history) {
 }
 
 json to_json(const Timeline& timeline) {
-  const Timeline::View view = timeline.view();
-  const ControlFile& constants = timeline.constants();
+  const TimelineView view = timeline.view();
+  const TimelineConstants& constants = timeline.constants();
   json members = json::array();
   for (const wire::Member& member : view.membership.members) {
     members.push_back({{"id", member.id},
@@ -41,7 +41,7 @@ json to_json(const Timeline& timeline) {
                        {"http_port", member.http_port}});
   }
   json readers = json::array();
-  for (const Timeline::Reader& reader : timeline.readers()) {
+  for (const ReaderStatus& reader : timeline.listeners().readers()) {
     readers.push_back({{"name", reader.name},
                        {"kind", reader.kind},
                        {"sent_lsn", to_string(reader.sent)},
@@ -50,7 +50,7 @@ json to_json(const Timeline& timeline) {
                        {"apply_lsn", to_string(reader.applied)}});
   }
   json peers = json::array();
-  for (const Timeline::Peer& peer : timeline.peers()) {
+  for (const PeerStatus& peer : timeline.peers()) {
     peers.push_back({{"id", peer.progress.safekeeper_id},
                      {"log_term", peer.progress.log_term},
                      {"flush_lsn", to_string(peer.progress.flush_lsn)},
@@ -72,7 +72,7 @@ json to_json(const Timeline& timeline) {
           {"start_lsn", to_string(view.start_lsn)},
           {"flush_lsn", to_string(view.flush_lsn)},
           {"commit_lsn", to_string(view.commit_lsn)},
-          {"residency", Timeline::name_of(view.residency)},
+          {"residency", residency_name(view.residency)},
           {"local_start_lsn", to_string(view.local_start_lsn)},
           {"backup_lsn", to_string(view.backup_lsn)},
           {"remote_consistent_lsn", to_string(view.remote_consistent_lsn)},
@@ -181,7 +181,7 @@ Result<json> create(Safekeeper& safekeeper, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, safekeeper.timeline(control.id));
   if (control.acceptor.filling) {
     // The timeline may remain from an earlier attempt, with an older membership.
-    HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->accept({.membership = control.acceptor.membership,
+    HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->acceptor().accept({.membership = control.acceptor.membership,
                                                                        .changer = control.acceptor.changer}));
     return json::parse(wire::encode_json(reply));
   }
@@ -217,7 +217,7 @@ Result<json> catch_up(Safekeeper& safekeeper, const http::Request& request) {
     history.push_back({entry.get<uint64_t>("term"), entry.parsed("lsn", parse_lsn)});
   });
   HELIUM_TRY(fields.status());
-  HELIUM_TRY(timeline->catch_up(peer, generation, log_term, history, upto));
+  HELIUM_TRY(timeline->acceptor().catch_up(peer, generation, log_term, history, upto));
   return to_json(*timeline);
 }
 
@@ -227,27 +227,27 @@ json to_json(const wire::MembershipReply& reply) { return json::parse(wire::enco
 
 Result<json> membership(Safekeeper& safekeeper, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, timeline_of(safekeeper, request));
-  return to_json(timeline->membership());
+  return to_json(timeline->acceptor().membership());
 }
 
 Result<json> prepare(Safekeeper& safekeeper, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, timeline_of(safekeeper, request));
   HELIUM_ASSIGN(const wire::PrepareRequest order, wire::decode_prepare_json(request.body));
-  HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->prepare(order));
+  HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->acceptor().prepare(order));
   return to_json(reply);
 }
 
 Result<json> accept(Safekeeper& safekeeper, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, timeline_of(safekeeper, request));
   HELIUM_ASSIGN(const wire::AcceptRequest order, wire::decode_accept_json(request.body));
-  HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->accept(order));
+  HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->acceptor().accept(order));
   return to_json(reply);
 }
 
 Result<json> fill(Safekeeper& safekeeper, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, timeline_of(safekeeper, request));
   HELIUM_ASSIGN(const wire::FillRequest order, wire::decode_fill_json(request.body));
-  HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->fill(order));
+  HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->acceptor().fill(order));
   return to_json(reply);
 }
 

@@ -100,11 +100,11 @@ class Connection {
   Status while_token_lasts(Timeline& timeline, const std::function<Status()>& read) {
     if (owned_.is_all()) return read();
     const auto has_ended = [&] { return timeline.current_term() >= owned_.end; };
-    const uint64_t listener = timeline.add_listener([&] {
+    const uint64_t listener = timeline.listeners().add([&] {
       if (has_ended()) socket_->shutdown();
     });
     Status done = has_ended() ? send_error("FATAL", "42501", "permission denied: the timeline has a later start") : read();
-    timeline.remove_listener(listener);
+    timeline.listeners().remove(listener);
     return done;
   }
 
@@ -315,7 +315,7 @@ class Connection {
                                                                      to_string(command.start),
                                                                      to_string(command.end))});
     }
-    if (const Status allowed = (*found)->check_uncommitted_read(command.term, command.end); !allowed) {
+    if (const Status allowed = (*found)->acceptor().check_uncommitted_read(command.term, command.end); !allowed) {
       return send_error("ERROR", allowed.error());
     }
     return run_read(*socket_, **found, command);

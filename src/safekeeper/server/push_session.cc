@@ -21,14 +21,14 @@ constexpr size_t kSyncAsideBytes = 64 * 1024;
 class PushSession {
  public:
   PushSession(std::shared_ptr<walclient::PgSocket> socket, Timeline& timeline, const wire::TermRange& owned)
-      : socket_(std::move(socket)), timeline_(timeline), writer_(timeline), owned_(owned) {
+      : socket_(std::move(socket)), timeline_(timeline), writer_(timeline.wal()), owned_(owned) {
     // Wake the connection's thread, so that even an idle proposer learns of a later term at once.
-    listener_ = timeline_.add_listener([this] {
+    listener_ = timeline_.listeners().add([this] {
       if (fenced() || is_stale() || timeline_.stopping()) socket_->shutdown_receive();
     });
   }
   ~PushSession() {
-    timeline_.remove_listener(listener_);
+    timeline_.listeners().remove(listener_);
     {
       const MutexLock lock(mutex_);
       ending_ = true;
@@ -36,7 +36,7 @@ class PushSession {
     }
     if (answerer_.joinable()) answerer_.join();
     // The compute's last appends must count too, so sync them and publish the new position.
-    timeline_.flush();
+    timeline_.acceptor().flush();
   }
 
   Status run() {
@@ -71,7 +71,7 @@ class PushSession {
   bool is_stale() const { return generation_ != 0 && timeline_.current_generation() > generation_; }
 
   Status on(const wire::Greeting& greeting) {
-    const auto reply = timeline_.greet(greeting);
+    const auto reply = timeline_.acceptor().greet(greeting);
     if (!reply) return refuse(reply.error());
     greeted_ = true;
     return send(*reply);
@@ -81,14 +81,14 @@ class PushSession {
     generation_ = 0;  // The generation is about to change, which must not end this session as stale.
     const bool is_believed = owned_.is_all();  // True if authentication is off.
     if (!is_believed) inquiry_.emplace(timeline_, told.membership);
-    const auto reply = is_believed ? timeline_.accept({.membership = told.membership, .changer = {}}) : timeline_.membership();
+    const auto reply = is_believed ? timeline_.acceptor().accept({.membership = told.membership, .changer = {}}) : timeline_.acceptor().membership();
     if (!reply) return refuse(reply.error());
     return send(wire::MembershipTold{.term = reply->term, .filling = reply->filling, .membership = reply->membership});
   }
   Status on(const wire::VoteRequest& request) {
     if (!greeted_) return refuse({ErrorCode::kInvalid, "a vote request before the greeting"});
     generation_ = request.generation;
-    const auto reply = timeline_.vote(request);
+    const auto reply = timeline_.acceptor().vote(request);
     if (!reply) return refuse(reply.error());
     if (reply->term == request.term) term_ = request.term;
     return send(*reply);
@@ -96,7 +96,7 @@ class PushSession {
   Status on(const wire::Elected& message) {
     if (!greeted_) return refuse({ErrorCode::kInvalid, "an election before the greeting"});
     generation_ = message.generation;
-    const auto reply = timeline_.elected(message);
+    const auto reply = timeline_.acceptor().elected(message);
     if (!reply) return refuse(reply.error());
     term_ = message.term;
     elected_ = true;
@@ -107,7 +107,7 @@ class PushSession {
   }
   Status on(const wire::Append& append) {
     if (!elected_) return refuse({ErrorCode::kInvalid, "an append before the election"});
-    if (const Status written = timeline_.append(append); !written) return refuse(written.error());
+    if (const Status written = timeline_.acceptor().append(append); !written) return refuse(written.error());
     const MutexLock lock(mutex_);
     answer_due_ = answer_due_ || append.wants_reply;
     unanswered_bytes_ += append.wal.size();
@@ -137,7 +137,7 @@ class PushSession {
     answer_due_ = false;
     unanswered_bytes_ = 0;
     lock.unlock();
-    const Status sent = send(timeline_.flush());
+    const Status sent = send(timeline_.acceptor().flush());
     lock.lock();
     answering_ = false;
     return sent;
@@ -159,17 +159,17 @@ class PushSession {
     }
   }
   Status tell_fenced() {
-    const wire::AppendReply now = timeline_.flush();
+    const wire::AppendReply now = timeline_.acceptor().flush();
     if (Status sent = send(now); !sent) return sent;
     return refuse({ErrorCode::kFenced, fmt::format("term {} is over: term {} was promised", term_.load(), now.term)});
   }
   Status tell_stale() {
-    timeline_.flush();
+    timeline_.acceptor().flush();
     return refuse({ErrorCode::kUnavailable, fmt::format("membership generation {} is over", generation_.load())});
   }
   Status refuse(const Error& error) {
     log::info("push refused", {{"timeline", to_string(timeline_.id())}, {"term", term_.load()}, {"error", error}});
-    const Timeline::View view = timeline_.view();
+    const TimelineView view = timeline_.view();
     const Status sent = send(wire::Refusal{.generation = view.membership.generation,
                                            .term = view.term,
                                            .code = error.code,
@@ -185,7 +185,7 @@ class PushSession {
 
   const std::shared_ptr<walclient::PgSocket> socket_;
   Timeline& timeline_;
-  const Timeline::Writer writer_;
+  const TimelineWal::WriterGuard writer_;
   const wire::TermRange owned_;
   std::optional<MembershipInquiry> inquiry_;
   uint64_t listener_ = 0;

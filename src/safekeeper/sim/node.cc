@@ -14,6 +14,7 @@ using safekeeper::ControlFile;
 using safekeeper::Environment;
 using safekeeper::Safekeeper;
 using safekeeper::Timeline;
+using safekeeper::TimelineView;
 
 namespace {
 
@@ -54,10 +55,10 @@ std::shared_ptr<Timeline> Node::timeline() {
 std::shared_ptr<Timeline> Node::awake_timeline() {
   const auto sleeps = [&] {
     const auto here = timeline();
-    return here && here->view().local_start_lsn > World::start_of(world_) && !here->is_local(here->view().flush_lsn);
+    return here && here->view().local_start_lsn > World::start_of(world_) && !here->wal().is_local(here->view().flush_lsn);
   };
   if (!world_.truth.horizon().lsn.is_valid()) return timeline();
-  if (sleeps()) guarded([&] { (void)timeline()->wake(); });
+  if (sleeps()) guarded([&] { (void)timeline()->wal().ensure_open(); });
   return sleeps() ? nullptr : timeline();
 }
 
@@ -158,7 +159,7 @@ void Node::check_recovered(const Status& opened) {
     if (opened.error().code == ErrorCode::kNotFound ? may_be_missing : damaged_) return;
     return world_.truth.violated(fmt::format("node {} refuses, and nothing was damaged: {}", id_, opened.error().message));
   }
-  const Timeline::View view = timeline()->view();
+  const TimelineView view = timeline()->view();
   world_.trace("node {} started: generation {}, term {}, log term {}, flush {}, commit {}, history {}", id_,
                view.membership.generation, view.term, view.log_term, to_string(view.flush_lsn),
                to_string(view.commit_lsn), to_string(view.history));
@@ -194,7 +195,7 @@ void Node::check_served(Timeline& timeline) {
 void Node::check_said() {
   const auto here = timeline();
   if (!here) return;
-  Timeline::View view = here->view();
+  TimelineView view = here->view();
   if (view.commit_lsn > said_.commit_lsn || !created_) {
     world_.truth.committed(fmt::format("node {}", id_), view.log_term, view.commit_lsn);
   }
@@ -236,7 +237,7 @@ Bytes Node::wal(Lsn end) const {
 void Node::may_cut(const TermHistory& next) {
   const auto here = timeline();
   if (!here) return;
-  const Timeline::View view = here->view();
+  const TimelineView view = here->view();
   may_cut_to_ = fork_point(view.history, view.flush_lsn, next).value_or(view.commit_lsn);
   if (*may_cut_to_ >= view.flush_lsn) return;
   ++world_.figures.truncations;
@@ -296,7 +297,7 @@ void Node::refuses_what_is_right(const Error& error) {
 void Node::refuse(int to, const Error& error) {
   const auto here = timeline();
   if (!here) return;
-  const Timeline::View view = here->view();
+  const TimelineView view = here->view();
   world_.trace("node {} refuses {}: {}", id_, to, error.message);
   if (error.code == ErrorCode::kCorrupt) refuses_what_is_right(error);
   if (error.code == ErrorCode::kNoSpace) ++world_.figures.full_disks;
@@ -310,7 +311,7 @@ struct Node::OfPush {
   const int from;
 
   Status operator()(const wire::Greeting& greeting) const {
-    HELIUM_ASSIGN(auto answer, timeline.greet(greeting));
+    HELIUM_ASSIGN(auto answer, timeline.acceptor().greet(greeting));
     node.reply(from, std::move(answer));
     return {};
   }
@@ -328,12 +329,12 @@ struct Node::OfPush {
   }
   Status operator()(const wire::TellMembership& told) const {
     const wire::Membership later = node.world_.has_tokens() ? ask_peers(told.membership) : told.membership;
-    HELIUM_ASSIGN(const auto answer, timeline.accept({.membership = later, .changer = {}}));
+    HELIUM_ASSIGN(const auto answer, timeline.acceptor().accept({.membership = later, .changer = {}}));
     node.reply(from, wire::MembershipTold{.term = answer.term, .filling = answer.filling, .membership = answer.membership});
     return {};
   }
   Status operator()(const wire::VoteRequest& request) const {
-    HELIUM_ASSIGN(const auto answer, timeline.vote(request));
+    HELIUM_ASSIGN(const auto answer, timeline.acceptor().vote(request));
     node.world_.trace("node {} {} term {} to {}: flush {}, history {}", node.id_, answer.granted ? "gives" : "refuses",
                       request.term, from, to_string(answer.flush_lsn), to_string(answer.history));
     if (answer.granted) {
@@ -347,12 +348,12 @@ struct Node::OfPush {
   }
   Status operator()(const wire::Elected& message) const {
     node.may_cut(message.history);
-    HELIUM_ASSIGN(const auto answer, timeline.elected(message));
+    HELIUM_ASSIGN(const auto answer, timeline.acceptor().elected(message));
     node.reply(from, answer);
     return {};
   }
   Status operator()(const wire::Append& append) const {
-    HELIUM_TRY(timeline.append(append));
+    HELIUM_TRY(timeline.acceptor().append(append));
     if (append.wants_reply) node.unanswered_.insert(from);
     return {};
   }
@@ -374,7 +375,7 @@ void Node::flush() {
   guarded([&] {
     const auto here = timeline();
     if (!here) return;
-    const wire::AppendReply answer = here->flush();
+    const wire::AppendReply answer = here->acceptor().flush();
     for (const int to : std::exchange(unanswered_, {})) reply(to, answer);
   });
 }
@@ -382,7 +383,7 @@ void Node::flush() {
 std::optional<safekeeper::MemberProgress> Node::progress() {
   const auto here = timeline();
   if (!here) return std::nullopt;
-  const Timeline::View view = here->view();
+  const TimelineView view = here->view();
   return safekeeper::MemberProgress{.safekeeper_id = id_, .generation = view.membership.generation, .filling = view.filling,
                                     .term = view.term, .log_term = view.log_term, .flush_lsn = view.flush_lsn,
                                     .commit_lsn = view.commit_lsn};
@@ -401,12 +402,12 @@ void Node::housekeep() {
   guarded([&] {
     const auto here = timeline();
     if (!here) return;
-    here->housekeep();
+    here->wal().housekeep();
     // Trim as the offloader does.
     const Lsn kept_from = world_.truth.horizon().kept_from_lsn();
     if (!kept_from.is_valid() || here->view().commit_lsn < kept_from) return;
     here->note_backup(kept_from);
-    (void)here->trim(kept_from);
+    (void)here->evictor().trim(kept_from);
   });
 }
 
@@ -415,9 +416,9 @@ void Node::catch_up(Node& peer) {
     const auto here = timeline();
     const auto there = peer.timeline();
     if (!here || !there) return;
-    const Timeline::View view = there->view();
+    const TimelineView view = there->view();
     may_cut(view.history);
-    const Status done = here->catch_up({"node", static_cast<uint16_t>(peer.id())}, view.membership.generation, view.log_term,
+    const Status done = here->acceptor().catch_up({"node", static_cast<uint16_t>(peer.id())}, view.membership.generation, view.log_term,
                                        view.history, view.flush_lsn);
     note_catch_up(peer.id(), done);
   });
@@ -430,7 +431,7 @@ void Node::follow() {
     const auto donor = here ? here->donor() : std::nullopt;
     if (!donor) return;
     if (const Node* peer = world_.node(donor->safekeeper_id)) may_cut(peer->said().history);
-    const Status done = here->follow(*donor, {"node", static_cast<uint16_t>(donor->safekeeper_id)});
+    const Status done = here->acceptor().follow(*donor, {"node", static_cast<uint16_t>(donor->safekeeper_id)});
     note_catch_up(donor->safekeeper_id, done);
   });
 }
@@ -471,16 +472,16 @@ Status Node::read_from_peer(const Environment::PeerWal& wanted, const Environmen
 
 Result<wire::MembershipReply> Node::change(Timeline& timeline, const walclient::MembershipChange::Message& message) {
   using Change = walclient::MembershipChange;
-  if (const auto* prepare = std::get_if<wire::PrepareRequest>(&message)) return timeline.prepare(*prepare);
-  if (const auto* accept = std::get_if<wire::AcceptRequest>(&message)) return timeline.accept(*accept);
-  if (const auto* create = std::get_if<Change::Create>(&message)) return timeline.accept(create->request);
-  if (const auto* fill = std::get_if<wire::FillRequest>(&message)) return timeline.fill(*fill);
+  if (const auto* prepare = std::get_if<wire::PrepareRequest>(&message)) return timeline.acceptor().prepare(*prepare);
+  if (const auto* accept = std::get_if<wire::AcceptRequest>(&message)) return timeline.acceptor().accept(*accept);
+  if (const auto* create = std::get_if<Change::Create>(&message)) return timeline.acceptor().accept(create->request);
+  if (const auto* fill = std::get_if<wire::FillRequest>(&message)) return timeline.acceptor().fill(*fill);
   if (const auto* pull = std::get_if<Change::CatchUp>(&message)) {
     may_cut(pull->history);
-    HELIUM_TRY(timeline.catch_up({"node", static_cast<uint16_t>(pull->donor.id)}, pull->generation, pull->log_term,
+    HELIUM_TRY(timeline.acceptor().catch_up({"node", static_cast<uint16_t>(pull->donor.id)}, pull->generation, pull->log_term,
                                  pull->history, pull->upto_lsn));
   }
-  return timeline.membership();
+  return timeline.acceptor().membership();
 }
 
 void Node::on_change(const walclient::MembershipChange::Message& message, const std::function<void(Answer)>& answer) {

@@ -41,7 +41,7 @@ class Node {
   // Returns true if the timeline was or may have been deleted here, so that it cannot be created again.
   bool is_spent() const { return may_be_deleted_; }
   // Returns the state that it last reported, even while it is down.
-  const safekeeper::Timeline::View& said() const { return said_; }
+  const safekeeper::TimelineView& said() const { return said_; }
   // Returns true if it has all the state required to count toward a quorum.
   bool is_healthy() const { return !lost_ && created_ && !may_be_deleted_ && !said_.filling; }
   bool is_busy();  // True if its slow disk delays a message.
@@ -99,7 +99,7 @@ class Node {
   bool lost_ = false;
   bool is_blank_ = false;  // It has reported nothing since it lost its disk.
   bool damaged_ = false;
-  safekeeper::Timeline::View said_;
+  safekeeper::TimelineView said_;
   std::optional<Lsn> may_cut_to_;  // Target of a truncation in progress.
   std::set<int> unanswered_;
 };

@@ -141,11 +141,11 @@ Status append(Machine& machine, uint64_t term, const Bytes& log, Lsn end) {
   const auto timeline = machine.timeline();
   for (Lsn at = timeline->view().flush_lsn; at < end;) {
     const ByteView piece = ByteView(log).subspan(at - kStart, std::min<uint64_t>(700, end - at));
-    HELIUM_TRY(timeline->append({.generation = timeline->view().membership.generation, .term = term, .wants_reply = true,
+    HELIUM_TRY(timeline->acceptor().append({.generation = timeline->view().membership.generation, .term = term, .wants_reply = true,
                                  .start_lsn = at, .commit_lsn = Lsn(), .wal = piece}));
     at = at + piece.size();
   }
-  if (timeline->flush().flush_lsn < end) return fail(ErrorCode::kInternal, "not flushed");
+  if (timeline->acceptor().flush().flush_lsn < end) return fail(ErrorCode::kInternal, "not flushed");
   return {};
 }
 
@@ -166,20 +166,20 @@ const std::vector<Step>& steps() {
          control.flushed_lsn = control.verify_lsn = kStart;
          return m.safekeeper().create_timeline(control);
        }},
-      {"vote", [](Machine& m) { return status(m.timeline()->vote({1, 1, kFirst})); }},
-      {"adopt", [](Machine& m) { return status(m.timeline()->elected({1, 1, kFirst, history(1)})); }},
+      {"vote", [](Machine& m) { return status(m.timeline()->acceptor().vote({1, 1, kFirst})); }},
+      {"adopt", [](Machine& m) { return status(m.timeline()->acceptor().elected({1, 1, kFirst, history(1)})); }},
       {"append", [](Machine& m) { return append(m, 1, logs().first, logs().first_short); }},
       {"append over a segment's end", [](Machine& m) { return append(m, 1, logs().first, logs().first_end); }},
       {"housekeep", [](Machine& m) {
          m.time.at += std::chrono::minutes(1);
-         m.timeline()->housekeep();
+         m.timeline()->wal().housekeep();
          return Status();
        }},
-      {"vote again", [](Machine& m) { return status(m.timeline()->vote({1, 2, kSecond})); }},
-      {"truncate", [](Machine& m) { return status(m.timeline()->elected({1, 2, kSecond, history(2)})); }},
+      {"vote again", [](Machine& m) { return status(m.timeline()->acceptor().vote({1, 2, kSecond})); }},
+      {"truncate", [](Machine& m) { return status(m.timeline()->acceptor().elected({1, 2, kSecond, history(2)})); }},
       {"append in the second term", [](Machine& m) { return append(m, 2, logs().second, logs().second_end); }},
-      {"prepare a change", [](Machine& m) { return status(m.timeline()->prepare({2, kChanger})); }},
-      {"accept a change", [](Machine& m) { return status(m.timeline()->accept({membership(2), kChanger})); }},
+      {"prepare a change", [](Machine& m) { return status(m.timeline()->acceptor().prepare({2, kChanger})); }},
+      {"accept a change", [](Machine& m) { return status(m.timeline()->acceptor().accept({membership(2), kChanger})); }},
       {"close", [](Machine& m) {
          m.close();
          m.boot();
@@ -190,7 +190,7 @@ const std::vector<Step>& steps() {
   return all;
 }
 
-// The fields of a Timeline::View that must be durable.
+// The fields of a TimelineView that must be durable.
 struct State {
   bool exists = false;
   uint32_t generation = 0;
@@ -200,7 +200,7 @@ struct State {
 State state_of(Machine& machine) {
   const auto timeline = machine.timeline();
   if (!timeline) return {};
-  const Timeline::View view = timeline->view();
+  const safekeeper::TimelineView view = timeline->view();
   return {true, view.membership.generation, view.term, view.log_term, view.flush_lsn};
 }
 
@@ -342,10 +342,10 @@ TEST_F(PowerCutTest, WhatAVoteLeftOutDoesNotGrowBehindIt) {
     WalWriter writer(kStart, Lsn(), kSystemId, kVersion);
     const Bytes record = writer.record(501, 1);
     ASSERT_EQ(record.back(), std::byte{0}) << "padding";
-    ASSERT_TRUE(timeline->append({.generation = 1, .term = 1, .wants_reply = true, .start_lsn = kStart, .commit_lsn = Lsn(),
+    ASSERT_TRUE(timeline->acceptor().append({.generation = 1, .term = 1, .wants_reply = true, .start_lsn = kStart, .commit_lsn = Lsn(),
                                   .wal = ByteView(record).first(record.size() - 1)}));
-    if (flushed) (void)timeline->flush();
-    const auto vote = timeline->vote({1, 2, kSecond});
+    if (flushed) (void)timeline->acceptor().flush();
+    const auto vote = timeline->acceptor().vote({1, 2, kSecond});
     ASSERT_TRUE(vote.has_value());
     EXPECT_EQ(vote->flush_lsn, kStart);
     timeline.reset();
@@ -367,7 +367,7 @@ class PowerCutInASkip : public PowerCutTest, public testing::WithParamInterface<
     run_before(machine, 4);
   }
   Status send_next(Machine& machine) const {
-    return machine.timeline()->append({.generation = 1, .term = 1, .wants_reply = true, .start_lsn = horizon_, .commit_lsn = Lsn(),
+    return machine.timeline()->acceptor().append({.generation = 1, .term = 1, .wants_reply = true, .start_lsn = horizon_, .commit_lsn = Lsn(),
                                        .wal = ByteView(kept_).subspan(horizon_ - kept_from_)});
   }
   // Checks that the member is durably at its old position or at the horizon, and can continue from there.
@@ -384,7 +384,7 @@ class PowerCutInASkip : public PowerCutTest, public testing::WithParamInterface<
       ASSERT_FALSE(send_next(machine));
     }
     ASSERT_TRUE(send_next(machine));
-    (void)machine.timeline()->flush();
+    (void)machine.timeline()->acceptor().flush();
     machine.power_off();
     machine.boot();
     ASSERT_EQ(state_of(machine).flush_lsn, kept_from_ + kept_.size());

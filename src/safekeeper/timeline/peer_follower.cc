@@ -18,7 +18,7 @@ bool PeerFollower::round(Timeline& timeline) {
     return false;
   }
   const TimePoint now = time_.now();
-  const Timeline::Retention known = timeline.retention();
+  const RetentionInputs known = timeline.retention();
   State& state = states_.try_emplace(timeline.id(), State{.flush_lsn = known.flush_lsn, .since = now, .failures = {}}).first->second;
   if (state.flush_lsn != known.flush_lsn || known.has_writers) {
     state.flush_lsn = known.flush_lsn;
@@ -36,7 +36,7 @@ bool PeerFollower::round(Timeline& timeline) {
                                                                  {"flush_lsn", known.flush_lsn},
                                                                  {"peer", donor->safekeeper_id},
                                                                  {"peer_flush_lsn", donor->flush_lsn}});
-  const Status done = timeline.follow(*donor, *peer);
+  const Status done = timeline.acceptor().follow(*donor, *peer);
   if (done) {
     state.failures.erase(donor->safekeeper_id);
     return true;

@@ -22,7 +22,6 @@ namespace {
 namespace fs = std::filesystem;
 using test::kStart;
 using test::WalMaker;
-using Residency = Timeline::Residency;
 
 constexpr uint64_t kSegment = pg::kWalSegmentSize;
 constexpr uint64_t kNever = std::numeric_limits<uint64_t>::max();
@@ -105,16 +104,16 @@ class Box {
   // Starts a new term as a proposer would.
   Status elect() {
     const uint64_t term = promised_term + 1;
-    HELIUM_ASSIGN(const wire::VoteReply vote, timeline->vote({.generation = 1, .term = term, .proposer = proposer_}));
+    HELIUM_ASSIGN(const wire::VoteReply vote, timeline->acceptor().vote({.generation = 1, .term = term, .proposer = proposer_}));
     promised_term = term;
     EXPECT_EQ(vote.flush_lsn, acknowledged) << "it answers with all that it promised, and nothing else";
     history = vote.history;
     history.push_back({term, vote.flush_lsn});
     HELIUM_ASSIGN(const wire::AppendReply adopted,
-                  timeline->elected({.generation = 1, .term = term, .proposer = proposer_, .history = history}));
+                  timeline->acceptor().elected({.generation = 1, .term = term, .proposer = proposer_, .history = history}));
     EXPECT_EQ(adopted.flush_lsn, acknowledged);
     // The only member is a majority, so the start of the term is committed.
-    HELIUM_TRY(timeline->append({.generation = 1, .term = term, .wants_reply = true, .start_lsn = acknowledged,
+    HELIUM_TRY(timeline->acceptor().append({.generation = 1, .term = term, .wants_reply = true, .start_lsn = acknowledged,
                                  .commit_lsn = acknowledged, .wal = {}}));
     // Discard the WAL that was not acknowledged.
     wal.resize(acknowledged - kStart);
@@ -128,11 +127,11 @@ class Box {
     wal.insert(wal.end(), made.begin(), made.end());
     for (uint64_t at = 0; at < made.size();) {
       const ByteView part = ByteView(made).subspan(at, std::min<uint64_t>(wire::kMaxAppendBytes, made.size() - at));
-      HELIUM_TRY(timeline->append({.generation = 1, .term = promised_term, .wants_reply = true, .start_lsn = start + at,
+      HELIUM_TRY(timeline->acceptor().append({.generation = 1, .term = promised_term, .wants_reply = true, .start_lsn = start + at,
                                    .commit_lsn = at + part.size() == made.size() ? maker.end() : Lsn(), .wal = part}));
       at += part.size();
     }
-    const wire::AppendReply reply = timeline->flush();
+    const wire::AppendReply reply = timeline->acceptor().flush();
     EXPECT_EQ(reply.flush_lsn, maker.end());
     EXPECT_EQ(reply.commit_lsn, maker.end());
     acknowledged = reply.flush_lsn;
@@ -207,7 +206,7 @@ TEST(TimelineResidency, FinishedSegmentsAreOffloadedAndTrimmedAndReadBackFromThe
   ASSERT_TRUE(box.elect());
   ASSERT_TRUE(box.write(3 * kSegment));
   box.rounds();
-  const Timeline::View view = box.timeline->view();
+  const TimelineView view = box.timeline->view();
   EXPECT_EQ(view.backup_lsn, pg::wal_segment_start(pg::wal_segment_number(box.acknowledged)));
   EXPECT_EQ(box.store->list("")->size(), pg::wal_segment_number(box.acknowledged) - pg::wal_segment_number(kStart));
   // The segment in which recovery starts stays. According to the control file on disk, that may not be the last one.
@@ -276,7 +275,7 @@ TEST(TimelineResidency, ANewcomerWhichMayCutCommittedWalOffLendsTheStoreNoFile) 
     box.store = store;
     ASSERT_TRUE(box.open());
     const TermHistory history{{1, kStart}};
-    ASSERT_TRUE(box.timeline->elected({.generation = 1, .term = box.promised_term = 1, .history = history}));
+    ASSERT_TRUE(box.timeline->acceptor().elected({.generation = 1, .term = box.promised_term = 1, .history = history}));
     ASSERT_TRUE(box.write(kSegment));
     box.rounds();
     EXPECT_EQ(store->list("")->size(), 1u);
@@ -346,7 +345,7 @@ TEST(TimelineResidency, NobodyIsPutToSleepWhileSomebodyWrites) {
   ASSERT_TRUE(box.elect());
   ASSERT_TRUE(box.write(1000));
   {
-    const Timeline::Writer writer(*box.timeline);
+    const TimelineWal::WriterGuard writer(box.timeline->wal());
     box.rounds(Age(0));
     EXPECT_EQ(box.timeline->view().residency, Residency::kOpen);
   }
@@ -383,7 +382,7 @@ TEST(TimelineResidency, DamageUnderACleanCloseIsFoundAtTheFirstUse) {
     ASSERT_TRUE(pwrite_all(*file, as_bytes("damage"), pg::wal_segment_offset(kStart) + 100'000));
   }
   const wire::VoteRequest request{.generation = 1, .term = 50, .proposer = random_id<ProposerId>()};
-  EXPECT_EQ(box.timeline->vote(request).error().code, ErrorCode::kCorrupt);
+  EXPECT_EQ(box.timeline->acceptor().vote(request).error().code, ErrorCode::kCorrupt);
   EXPECT_FALSE(box.timeline->recovered()) << "nobody hears of it any more";
 }
 
@@ -447,9 +446,9 @@ TEST(TimelineResidency, AnAcceptorWhosePartIsDamagedInTheStoreDoesNotAnswer) {
   const wire::VoteRequest request{.generation = 1, .term = 50, .proposer = random_id<ProposerId>()};
 
   ASSERT_TRUE(box.store->put(objects->front().key, damaged, PutMode::kReplace));
-  EXPECT_EQ(box.timeline->vote(request).error().code, ErrorCode::kCorrupt);
+  EXPECT_EQ(box.timeline->acceptor().vote(request).error().code, ErrorCode::kCorrupt);
   ASSERT_TRUE(box.store->remove(objects->front().key));
-  EXPECT_EQ(box.timeline->vote(request).error().code, ErrorCode::kUnavailable);
+  EXPECT_EQ(box.timeline->acceptor().vote(request).error().code, ErrorCode::kUnavailable);
   EXPECT_EQ(box.timeline->view().term, box.promised_term) << "nothing was promised";
   ASSERT_TRUE(box.store->put(objects->front().key, good, PutMode::kReplace));
   ASSERT_TRUE(box.elect());

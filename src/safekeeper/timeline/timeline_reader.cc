@@ -14,7 +14,7 @@ constexpr uint64_t kWindow = 1024 * 1024;  // Size of a request to the object st
 TimelineReader::TimelineReader(Timeline& timeline)
     : timeline_(timeline),
       local_(timeline.environment().disk, timeline.folder()),
-      epoch_(timeline.files_epoch()) {}
+      epoch_(timeline.wal().files_epoch()) {}
 
 void TimelineReader::rest() {
   local_.close();
@@ -23,7 +23,7 @@ void TimelineReader::rest() {
 
 Status TimelineReader::read(Lsn start, MutableByteView bytes) {
   // After an eviction and restore, reopen the files. The old ones lack the WAL written since the eviction.
-  if (const uint64_t now = timeline_.files_epoch(); now != epoch_) {
+  if (const uint64_t now = timeline_.wal().files_epoch(); now != epoch_) {
     local_.close();
     epoch_ = now;
   }
@@ -38,7 +38,7 @@ Status TimelineReader::read(Lsn start, MutableByteView bytes) {
 }
 
 Status TimelineReader::read_local(Lsn start, MutableByteView bytes) {
-  if (timeline_.is_local(start)) return local_.read(start, bytes);
+  if (timeline_.wal().is_local(start)) return local_.read(start, bytes);
   return fail(ErrorCode::kLsnTooOld, "WAL at " + to_string(start) + " has left this safekeeper's disk");
 }
 
@@ -48,7 +48,7 @@ Status TimelineReader::read_in_segment(Lsn start, MutableByteView bytes) {
   const Lsn segment_end = pg::wal_segment_start(pg::wal_segment_number(start) + 1);
   if (segment_end <= timeline_.retention().backup_lsn) return read_from_store(start, bytes);
   // The timeline is evicted, or the segment was removed between the local read and the check of backup_lsn.
-  HELIUM_TRY(timeline_.wake());
+  HELIUM_TRY(timeline_.wal().ensure_open());
   got = read_local(start, bytes);
   if (got || got.error().code != ErrorCode::kLsnTooOld) return got;
   if (segment_end <= timeline_.retention().backup_lsn) return read_from_store(start, bytes);

@@ -20,7 +20,7 @@ Lsn feed_chunk_end(Lsn start, Lsn end) {
 }
 
 Result<FeedCursor::Item> FeedCursor::next() {
-  const Timeline::View view = timeline_.view();
+  const TimelineView view = timeline_.view();
   Item item{.history = {}, .start = next_, .wal = {}, .commit_lsn = view.commit_lsn};
   if (kind_ == FeedKind::kFeed && view.committed_history != history_) {
     history_ = view.committed_history;
@@ -28,7 +28,7 @@ Result<FeedCursor::Item> FeedCursor::next() {
   }
   const Lsn end = planted(Bug::kServeUncommitted) ? view.flush_lsn : view.commit_lsn;
   if (next_ >= end) return item;
-  timeline_.touch();
+  timeline_.wal().touch();
   chunk_.resize(feed_chunk_end(next_, end) - next_);
   HELIUM_TRY(reader_.read(next_, chunk_));
   item.wal = chunk_;
@@ -38,15 +38,15 @@ Result<FeedCursor::Item> FeedCursor::next() {
 
 Status read_uncommitted(Timeline& timeline, uint64_t term, Lsn start, Lsn end,
                         const std::function<Status(Lsn start, ByteView wal)>& consume) {
-  HELIUM_TRY(timeline.check_uncommitted_read(term, end));
+  HELIUM_TRY(timeline.acceptor().check_uncommitted_read(term, end));
   TimelineReader reader(timeline);
   Bytes chunk;
   for (Lsn at = start; at < end; at = at + chunk.size()) {
-    timeline.touch();
+    timeline.wal().touch();
     chunk.resize(std::min<uint64_t>(kReadChunk, end - at));
     HELIUM_TRY(reader.read(at, chunk));
     // The WAL may have been truncated during the read. In that case the term has changed, so check it again.
-    HELIUM_TRY(timeline.check_uncommitted_read(term, end));
+    HELIUM_TRY(timeline.acceptor().check_uncommitted_read(term, end));
     HELIUM_TRY(consume(at, chunk));
   }
   return {};

@@ -20,7 +20,7 @@ constexpr int kSegmentsPerRound = 8;  // Limits one timeline's uploads so that o
 
 bool Offloader::round(Timeline& timeline, const Silence& silence) {
   if (timeline.stopping() || !timeline.recovered()) return false;
-  Timeline::Retention known = timeline.retention();
+  RetentionInputs known = timeline.retention();
   State& state = states_[timeline.id()];
   if (state.retry_at > time_.now()) return false;
   bool more = false;
@@ -33,7 +33,7 @@ bool Offloader::round(Timeline& timeline, const Silence& silence) {
   return more;
 }
 
-bool Offloader::offload(Timeline& timeline, const Timeline::Retention& known, const Silence& silence, State& state) {
+bool Offloader::offload(Timeline& timeline, const RetentionInputs& known, const Silence& silence, State& state) {
   const TimePoint now = time_.now();
   if (now - state.checked_at > kCheckKept) state.check.reset();
   if (!segment_to_offload(known.start_lsn, known.backup_lsn, known.commit_lsn)) {
@@ -64,7 +64,7 @@ bool Offloader::offload(Timeline& timeline, const Timeline::Retention& known, co
   return more;
 }
 
-Status Offloader::offload_segments(Timeline& timeline, const Timeline::Retention& known, SegmentCheck& check, bool& more) {
+Status Offloader::offload_segments(Timeline& timeline, const RetentionInputs& known, SegmentCheck& check, bool& more) {
   WalArchive& archive = *timeline.archive();
   WalReader local(timeline.environment().disk, timeline.folder());
   segment_.resize(pg::kWalSegmentSize);
@@ -112,8 +112,8 @@ Status Offloader::offload_segments(Timeline& timeline, const Timeline::Retention
   return {};
 }
 
-void Offloader::trim(Timeline& timeline, const Timeline::Retention& known, State& state) {
-  if (known.residency == Timeline::Residency::kEvicted) return;
+void Offloader::trim(Timeline& timeline, const RetentionInputs& known, State& state) {
+  if (known.residency == Residency::kEvicted) return;
   const Lsn to = trim_to({.local_start_lsn = known.local_start_lsn,
                           .backup_lsn = known.backup_lsn,
                           .commit_lsn = known.commit_lsn,
@@ -121,14 +121,14 @@ void Offloader::trim(Timeline& timeline, const Timeline::Retention& known, State
                           .wanted_from = known.wanted_from,
                           .keep_bytes = options_.keep_bytes});
   if (to <= known.local_start_lsn) return;
-  const Status done = timeline.trim(to);
+  const Status done = timeline.evictor().trim(to);
   if (!done && done.error().code != ErrorCode::kCanceled) failed(timeline, "cannot trim WAL", done.error(), state);
 }
 
-void Offloader::sleep_if_idle(Timeline& timeline, const Timeline::Retention& known, State& state) {
+void Offloader::sleep_if_idle(Timeline& timeline, const RetentionInputs& known, State& state) {
   const IdleAction action = idle_action({.has_store = timeline.archive() != nullptr,
-                                         .is_open = known.residency == Timeline::Residency::kOpen,
-                                         .is_evicted = known.residency == Timeline::Residency::kEvicted,
+                                         .is_open = known.residency == Residency::kOpen,
+                                         .is_evicted = known.residency == Residency::kEvicted,
                                          .has_writers = known.has_writers,
                                          .idle_for = known.idle_for,
                                          .idle_after = options_.idle_after,
@@ -136,7 +136,7 @@ void Offloader::sleep_if_idle(Timeline& timeline, const Timeline::Retention& kno
                                          .backup_lsn = known.backup_lsn,
                                          .flush_lsn = known.flush_lsn});
   if (action == IdleAction::kNone) return;
-  const Status done = action == IdleAction::kEvict ? timeline.evict() : timeline.unload();
+  const Status done = action == IdleAction::kEvict ? timeline.evictor().evict() : timeline.wal().unload();
   if (!done && done.error().code != ErrorCode::kCanceled) failed(timeline, "cannot put a timeline to sleep", done.error(), state);
 }
 

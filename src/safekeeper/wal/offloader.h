@@ -1,5 +1,5 @@
 // Offloader uploads finished WAL to the object store, removes local WAL that is already there, and unloads or evicts
-// idle timelines. retention.h makes the decisions, and Timeline carries out the crash-safe steps.
+// idle timelines. retention.h makes the decisions, and WalEvictor carries out the crash-safe steps.
 //
 // After an object store error it retries with a backoff of up to a minute, and trims nothing meanwhile. A content error
 // (other bytes under a segment's name, or damage in the local segment) is logged as an error and retried every minute.
@@ -47,10 +47,10 @@ class Offloader {
     std::optional<SegmentCheck> check;  // Carried over between rounds.
     TimePoint checked_at{};
   };
-  bool offload(Timeline& timeline, const Timeline::Retention& known, const Silence& silence, State& state);
-  Status offload_segments(Timeline& timeline, const Timeline::Retention& known, SegmentCheck& check, bool& more);
-  void trim(Timeline& timeline, const Timeline::Retention& known, State& state);
-  void sleep_if_idle(Timeline& timeline, const Timeline::Retention& known, State& state);
+  bool offload(Timeline& timeline, const RetentionInputs& known, const Silence& silence, State& state);
+  Status offload_segments(Timeline& timeline, const RetentionInputs& known, SegmentCheck& check, bool& more);
+  void trim(Timeline& timeline, const RetentionInputs& known, State& state);
+  void sleep_if_idle(Timeline& timeline, const RetentionInputs& known, State& state);
   void failed(const Timeline& timeline, const char* what, const Error& error, State& state);
   void succeeded(State& state);
 

@@ -54,6 +54,8 @@ std::filesystem::path segment_path(const std::filesystem::path& folder, uint64_t
   return folder / pg::wal_segment_name(kPgTimeline, segno);
 }
 
+Lsn segment_begin(Lsn lsn) { return pg::wal_segment_start(pg::wal_segment_number(lsn)); }
+
 Status WalStorage::create(Disk& disk, const std::filesystem::path& folder, Lsn start, uint64_t system_id,
                           int pg_version) {
   const std::vector<pg::WalPiece> headers = pg::build_sparse_pieces(start, {}, system_id, pg_version);

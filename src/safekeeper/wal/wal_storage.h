@@ -152,5 +152,7 @@ class WalReader {
 };
 
 std::filesystem::path segment_path(const std::filesystem::path& folder, uint64_t segno);
+// Returns the start of the segment that contains `lsn`.
+Lsn segment_begin(Lsn lsn);
 
 }  // namespace helium::safekeeper

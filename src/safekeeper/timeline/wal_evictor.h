@@ -1,0 +1,47 @@
+// WalEvictor removes WAL of one timeline from the local disk, when the object store has that WAL or it has expired.
+//
+// Each operation first makes sure that the remaining WAL can be found, then saves the control file, and only then
+// removes files, so a crash at any point loses nothing. The steps are listed in docs/internals/offload.md, "Steps".
+// Offloader decides when to evict and trim. No lock is held while the object store is checked or written, so a writer
+// does not wait for that. All calls are thread safe and pass on disk and object store errors.
+
+#pragma once
+
+#include <string>
+
+#include "safekeeper/timeline/timeline_wal.h"
+
+namespace helium::safekeeper {
+
+class WalEvictor {
+ public:
+  WalEvictor(const TimelineContext& context, TimelineState& state, ControlFileWriter& control_file, TimelineWal& wal)
+      : context_(context), state_(state), control_file_(control_file), wal_(wal) {}
+
+  // Closes the WAL files, uploads the partial last segment, and removes all local WAL. Does nothing while the timeline
+  // has writers. Returns kInvalid if the object store lacks a finished segment. Requires an object store.
+  Status evict();
+
+  // Removes local WAL before `to` (see trim_to() in retention.h). Returns kInvalid if the object store does not have
+  // it. Requires an object store.
+  Status trim(Lsn to);
+
+  // Lets a member that lacks expired WAL continue at the horizon, a record end in the first unexpired segment. One
+  // durable step turns it into a timeline that was evicted at that position, and it is then restored like any evicted
+  // timeline. docs/internals/wal-expiry.md explains why this is safe.
+  // Returns true if the log skipped to the horizon. The caller must then notify the listeners.
+  Result<bool> skip_expired();
+
+ private:
+  // Checks that the object store has all whole segments in the range, except expired ones.
+  Status check_in_store(Lsn from, Lsn to) const;
+  Status finish_eviction(const std::string& partial_object) REQUIRES(wal_.write_mutex);
+  Status mark_evicted_at(const WalHorizon& horizon, ByteView partial_segment) REQUIRES(wal_.write_mutex);
+
+  const TimelineContext& context_;
+  TimelineState& state_;
+  ControlFileWriter& control_file_;
+  TimelineWal& wal_;
+};
+
+}  // namespace helium::safekeeper
