@@ -90,6 +90,7 @@ Status Safekeeper::recover() {
     const Result<TenantId> tenant = parse_tenant_id(name);
     if (tenant) HELIUM_TRY(recover_tenant(options_.datadir / name, *tenant));
   }
+  const MutexLock timelines_lock(mutex_);
   metrics_.set_timelines(timelines_.size());
   return {};
 }
@@ -109,6 +110,7 @@ Status Safekeeper::recover_tenant(const std::filesystem::path& folder, TenantId 
     }
     Result<std::shared_ptr<Timeline>> opened =
         Timeline::load(options_.environment, folder / name, options_.id, metrics_);
+    const MutexLock lock(mutex_);
     if (opened) {
       adopt(*opened);
       continue;
@@ -386,7 +388,7 @@ void Safekeeper::follow_loop() {
   std::set<TenantTimelineId> known;
   MutexLock lock(work_mutex_);
   while (!stopping_) {
-    work_.wait_for(lock, kFollowInterval, [&] { return stopping_; });
+    work_.wait_for(lock, kFollowInterval, [&]() REQUIRES(work_mutex_) { return stopping_; });
     lock.unlock();
     std::set<TenantTimelineId> seen;
     for (const Listed& listed : timelines()) {
@@ -413,7 +415,8 @@ void Safekeeper::publish_loop() {
   NewsPace pace;
   MutexLock lock(work_mutex_);
   while (!stopping_) {
-    news_.wait_until(lock, last_all + kPublishAllInterval, [&] { return stopping_ || !changed_.empty() || !pace.is_idle(); });
+    news_.wait_until(lock, last_all + kPublishAllInterval,
+                     [&]() REQUIRES(work_mutex_) { return stopping_ || !changed_.empty() || !pace.is_idle(); });
     const std::set<TenantTimelineId> changed = pace.round(std::exchange(changed_, {}));
     lock.unlock();
     const auto now = std::chrono::steady_clock::now();
@@ -432,7 +435,7 @@ void Safekeeper::publish_loop() {
       if (due || changed.contains(listed.id)) publish(listed.id, *listed.timeline);
     }
     lock.lock();
-    work_.wait_for(lock, kPublishInterval, [&] { return stopping_; });
+    work_.wait_for(lock, kPublishInterval, [&]() REQUIRES(work_mutex_) { return stopping_; });
   }
 }
 
@@ -456,7 +459,7 @@ void Safekeeper::publish(const TenantTimelineId& id, const Timeline& timeline) {
 void Safekeeper::housekeep_loop() {
   MutexLock lock(work_mutex_);
   while (!stopping_) {
-    work_.wait_for(lock, kHousekeepInterval, [&] { return stopping_ || housekeep_soon_; });
+    work_.wait_for(lock, kHousekeepInterval, [&]() REQUIRES(work_mutex_) { return stopping_ || housekeep_soon_; });
     housekeep_soon_ = false;
     lock.unlock();
     Metrics::Residencies residencies;
@@ -496,7 +499,7 @@ void Safekeeper::offload_loop() {
   bool more = false;
   MutexLock lock(work_mutex_);
   while (!stopping_) {
-    if (!more) work_.wait_for(lock, kOffloadInterval, [&] { return stopping_; });
+    if (!more) work_.wait_for(lock, kOffloadInterval, [&]() REQUIRES(work_mutex_) { return stopping_; });
     more = false;
     if (stopping_) return;
     lock.unlock();

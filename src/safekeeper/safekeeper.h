@@ -73,8 +73,8 @@ class Safekeeper {
 
  private:
   explicit Safekeeper(Options options) : options_(std::move(options)) {}
-  Status recover();
-  Status recover_tenant(const std::filesystem::path& folder, TenantId tenant);
+  Status recover() EXCLUDES(mutex_);
+  Status recover_tenant(const std::filesystem::path& folder, TenantId tenant) EXCLUDES(mutex_);
   std::filesystem::path folder_of(const TenantTimelineId& id) const;
   std::filesystem::path tombstone_of(const TenantTimelineId& id) const;
   std::filesystem::path creation_mark_of(const TenantTimelineId& id) const;
@@ -83,7 +83,7 @@ class Safekeeper {
   Status undo_creation(const TenantTimelineId& id);
   Status remove_creation_mark(const TenantTimelineId& id);
   void remove_files(const TenantTimelineId& id);
-  void adopt(const std::shared_ptr<Timeline>& timeline);  // Requires mutex_.
+  void adopt(const std::shared_ptr<Timeline>& timeline) REQUIRES(mutex_);
   void note_change(const TenantTimelineId& id);
   std::shared_ptr<Timeline> find(const TenantTimelineId& id) const;  // Null if missing or broken.
   void on_progress(const broker::TimelineProgress& progress);
@@ -106,15 +106,16 @@ class Safekeeper {
     std::shared_ptr<Timeline> timeline;
     Error broken;
   };
-  std::map<TenantTimelineId, Entry> timelines_;
-  std::set<TenantTimelineId> being_created_;
+  std::map<TenantTimelineId, Entry> timelines_ GUARDED_BY(mutex_);
+  std::set<TenantTimelineId> being_created_ GUARDED_BY(mutex_);
 
   Mutex work_mutex_;
   CondVar work_;
   CondVar news_;  // Wakes the idle publisher thread.
-  bool stopping_ = false;
-  bool housekeep_soon_ = false;
-  std::set<TenantTimelineId> changed_;  // Timelines waiting to be published.
+  bool stopping_ GUARDED_BY(work_mutex_) = false;
+  bool housekeep_soon_ GUARDED_BY(work_mutex_) = false;
+  std::set<TenantTimelineId> changed_ GUARDED_BY(work_mutex_);  // Timelines waiting to be published.
+
   std::unique_ptr<broker::BrokerClient> broker_;
   std::thread publisher_, housekeeper_, recoverer_, offloader_thread_, follower_;
 
@@ -123,7 +124,7 @@ class Safekeeper {
     TimeSource::TimePoint at;
     std::string wal_address;
   };
-  std::map<uint64_t, Heard> heard_;  // The last broker message from each other safekeeper.
+  std::map<uint64_t, Heard> heard_ GUARDED_BY(heard_mutex_);  // The last broker message from each other safekeeper.
 };
 
 }  // namespace helium::safekeeper

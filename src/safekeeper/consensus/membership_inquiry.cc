@@ -31,7 +31,7 @@ MembershipInquiry::MembershipInquiry(Timeline& timeline, const wire::Membership&
   }
   thread_ = std::move(*thread);
   MutexLock lock(mutex_);
-  changed_.wait_for(lock, kInquiryPatience, [this] { return has_asked_; });
+  changed_.wait_for(lock, kInquiryPatience, [this]() REQUIRES(mutex_) { return has_asked_; });
 }
 
 MembershipInquiry::~MembershipInquiry() {
@@ -44,7 +44,7 @@ MembershipInquiry::~MembershipInquiry() {
 }
 
 void MembershipInquiry::run(const std::set<HostPort>& peers, uint32_t generation) {
-  const auto is_over = [&] { return ending_ || timeline_.current_generation() >= generation; };
+  const auto is_over = [&]() REQUIRES(mutex_) { return ending_ || timeline_.current_generation() >= generation; };
   MutexLock lock(mutex_);
   do {
     for (const HostPort& peer : peers) {

@@ -26,8 +26,8 @@ class MembershipInquiry {
   Timeline& timeline_;
   Mutex mutex_;
   CondVar changed_;
-  bool has_asked_ = false;
-  bool ending_ = false;
+  bool has_asked_ GUARDED_BY(mutex_) = false;
+  bool ending_ GUARDED_BY(mutex_) = false;
   std::thread thread_;
 };
 

@@ -57,7 +57,7 @@ class PositionsRegistry : public prometheus::Registry {
 
  private:
   // Keeps the timelines whose flush_lsn changed most recently.
-  void choose(std::vector<Positions>& timelines) const {
+  void choose(std::vector<Positions>& timelines) const REQUIRES(mutex_) {
     ++scrape_;
     std::map<TenantTimelineId, Seen> now;
     for (const Positions& timeline : timelines) {
@@ -66,7 +66,8 @@ class PositionsRegistry : public prometheus::Registry {
       now[timeline.id] = still ? before->second : Seen{timeline.flush_lsn, scrape_};
     }
     seen_ = std::move(now);
-    std::ranges::stable_sort(timelines, std::ranges::greater(), [&](const Positions& t) { return seen_[t.id].moved_at; });
+    std::ranges::stable_sort(timelines, std::ranges::greater(),
+                             [&](const Positions& t) REQUIRES(mutex_) { return seen_[t.id].moved_at; });
     if (timelines.size() > Metrics::kTimelinesShown) timelines.resize(Metrics::kTimelinesShown);
   }
 
@@ -75,9 +76,9 @@ class PositionsRegistry : public prometheus::Registry {
     uint64_t moved_at;  // Number of the scrape at which flush_lsn last changed.
   };
   mutable Mutex mutex_;
-  std::function<std::vector<Positions>()> source_;
-  mutable uint64_t scrape_ = 0;
-  mutable std::map<TenantTimelineId, Seen> seen_;
+  std::function<std::vector<Positions>()> source_ GUARDED_BY(mutex_);
+  mutable uint64_t scrape_ GUARDED_BY(mutex_) = 0;
+  mutable std::map<TenantTimelineId, Seen> seen_ GUARDED_BY(mutex_);
 };
 
 const prometheus::Histogram::BucketBoundaries kSeconds{0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01,

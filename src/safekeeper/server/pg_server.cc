@@ -421,7 +421,7 @@ void PgServer::stop() {
   stopping_ = true;
   if (listener_) shutdown_socket(listener_);
   for (const auto& [number, socket] : connections_) socket->shutdown();
-  ended_.wait(lock, [this] { return connections_.empty(); });
+  ended_.wait(lock, [this]() REQUIRES(mutex_) { return connections_.empty(); });
   lock.unlock();
   if (acceptor_.joinable()) acceptor_.join();
 }

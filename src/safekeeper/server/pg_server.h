@@ -42,9 +42,9 @@ class PgServer {
 
   Mutex mutex_;
   CondVar ended_;
-  bool stopping_ = false;
-  uint64_t next_number_ = 1;
-  std::map<uint64_t, std::shared_ptr<walclient::PgSocket>> connections_;
+  bool stopping_ GUARDED_BY(mutex_) = false;
+  uint64_t next_number_ GUARDED_BY(mutex_) = 1;
+  std::map<uint64_t, std::shared_ptr<walclient::PgSocket>> connections_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::safekeeper

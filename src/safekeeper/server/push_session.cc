@@ -128,17 +128,18 @@ class PushSession {
   }
   // Syncs and responds, unless the other thread is already doing so.
   Status answer() {
-    MutexLock lock(mutex_);
+    const MutexLock lock(mutex_);
     if (!answer_due_ || answering_) return {};
-    return answer(lock);
+    return answer_locked();
   }
-  Status answer(MutexLock& lock) {
+  // Syncs the WAL and sends its acknowledgement. Releases mutex_ meanwhile.
+  Status answer_locked() REQUIRES(mutex_) {
     answering_ = true;
     answer_due_ = false;
     unanswered_bytes_ = 0;
-    lock.unlock();
+    mutex_.unlock();
     const Status sent = send(timeline_.acceptor().flush());
-    lock.lock();
+    mutex_.lock();
     answering_ = false;
     return sent;
   }
@@ -147,11 +148,11 @@ class PushSession {
     MutexLock lock(mutex_);
     bool busy = false;
     while (true) {
-      wake_.wait(lock, [&] {
+      wake_.wait(lock, [&]() REQUIRES(mutex_) {
         return ending_ || (!answering_ && (unanswered_bytes_ >= kSyncAsideBytes || (busy && answer_due_)));
       });
       if (ending_) return;
-      if (!answer(lock)) {
+      if (!answer_locked()) {
         socket_->shutdown();  // Makes the receiving thread notice the failure.
         return;
       }
@@ -194,15 +195,15 @@ class PushSession {
   std::atomic<uint64_t> term_ = 0;        // The proposer's term. The listener also reads this and generation_.
   std::atomic<uint32_t> generation_ = 0;  // The membership generation that the proposer uses.
 
-  Mutex mutex_;  // Guards the fields below.
+  Mutex mutex_;
   CondVar wake_;
-  bool answer_due_ = false;
-  size_t unanswered_bytes_ = 0;
-  bool answering_ = false;
-  bool ending_ = false;
-  std::thread answerer_;  // The sync thread, started for the first large batch.
+  bool answer_due_ GUARDED_BY(mutex_) = false;
+  size_t unanswered_bytes_ GUARDED_BY(mutex_) = 0;
+  bool answering_ GUARDED_BY(mutex_) = false;
+  bool ending_ GUARDED_BY(mutex_) = false;
+  std::thread answerer_;  // The sync thread. The connection's thread starts it for the first large batch.
 
-  Mutex send_mutex_;
+  Mutex send_mutex_;  // Serializes the two threads' writes to the socket.
 };
 
 }  // namespace

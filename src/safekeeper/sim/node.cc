@@ -27,7 +27,7 @@ std::string control_path() { return folder() + "/" + safekeeper::kControlFileNam
 }  // namespace
 
 Node::Node(World& world, uint64_t id) : world_(world), id_(id), disk_(world.random) {
-  disk_.skips = [this](SimDisk::Operation operation, const std::string& path) {
+  disk_.skips = [](SimDisk::Operation operation, const std::string& path) {
     switch (operation) {
       case SimDisk::Operation::kSync: return planted(Bug::kControlNotSynced) && path.ends_with(".control.tmp");
       case SimDisk::Operation::kSyncFolder: return planted(Bug::kFolderNotSynced) && path == folder();

@@ -34,6 +34,7 @@ class Campaign {
     std::vector<std::thread> threads;
     for (unsigned i = 0; i < std::max(1u, arguments_.threads); ++i) threads.emplace_back([this] { work(); });
     for (std::thread& thread : threads) thread.join();
+    const MutexLock lock(mutex_);
     report();
     return failed_ == 0 ? 0 : 1;
   }
@@ -59,7 +60,7 @@ class Campaign {
       if (Clock::now() - told_ > std::chrono::seconds(30)) report();
     }
   }
-  void report() {
+  void report() REQUIRES(mutex_) {
     told_ = Clock::now();
     std::printf("%.0f s, %llu failed: %s\n", std::chrono::duration<double>(told_ - begin_).count(),
                 static_cast<unsigned long long>(failed_), to_string(sum_).c_str());
@@ -76,9 +77,9 @@ class Campaign {
   const Clock::time_point begin_ = Clock::now();
   std::atomic<uint64_t> next_;
   Mutex mutex_;
-  Clock::time_point told_ = Clock::now();
-  Figures sum_;
-  uint64_t failed_ = 0;
+  Clock::time_point told_ GUARDED_BY(mutex_) = Clock::now();
+  Figures sum_ GUARDED_BY(mutex_);
+  uint64_t failed_ GUARDED_BY(mutex_) = 0;
 };
 
 }  // namespace

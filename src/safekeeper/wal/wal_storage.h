@@ -129,7 +129,7 @@ class WalStorage {
   // Serializes fsyncs, because only one of two concurrent calls would report a failed write.
   Mutex sync_mutex_;
 
-  Mutex create_mutex_;           // Held while segment files are created or removed.
+  Mutex create_mutex_;  // Serializes the creation and removal of segment files.
   std::atomic<uint64_t> wanted_segment_{0};    // The segment to prepare next.
   std::atomic<uint64_t> prepared_segment_{0};
 };
