@@ -151,7 +151,7 @@ class Service {
   explicit Service(int safekeepers) : cluster_(safekeepers), proposer_((cluster_.create_timeline(), cluster_.proposer_options())) {
     const auto elected = proposer_.elect(10s);
     if (!elected) {
-      std::fprintf(stderr, "wal_bench: no election: %s\n", elected.error().message.c_str());
+      std::fprintf(stderr, "wal_bench: could not win the election: %s\n", elected.error().message.c_str());
       std::exit(1);
     }
   }

@@ -16,7 +16,7 @@ Result<TermHistory> Environment::read_history_over_network(const HostPort& peer,
   HELIUM_ASSIGN(const auto feed, walclient::WalFeed::connect(peer, id, at, kPeerConnect));
   HELIUM_ASSIGN(const auto event, feed->next(kPeerConnect));
   if (const auto* history = std::get_if<walclient::WalFeed::History>(&event)) return history->entries;
-  return fail(ErrorCode::kCorrupt, "the feed does not begin with a term history");
+  return fail(ErrorCode::kCorrupt, "the peer's WAL feed does not begin with a term history");
 }
 
 Status Environment::read_wal_over_network(const PeerWal& wanted, const Consume& consume) {

@@ -35,27 +35,27 @@ struct Arguments {
 };
 
 Result<Arguments> parse(int argc, char** argv, int& help_exit) {
-  CLI::App app{"Helium safekeeper: keeps WAL durable on a majority, and serves what is committed"};
+  CLI::App app{"Helium safekeeper: stores WAL durably as one member of a quorum, and serves committed WAL"};
   Arguments arguments;
   std::string pg = "127.0.0.1:5454", http = "127.0.0.1:7676", broker, advertised_pg, advertised_http;
-  app.add_option("--id", arguments.id, "this safekeeper's number, 1 or higher; never used by another one")->required();
-  app.add_option("--datadir", arguments.datadir, "folder of its state; created if missing")->required();
-  app.add_option("--listen-pg", pg, "HOST:PORT of the PostgreSQL protocol")->capture_default_str();
-  app.add_option("--listen-http", http, "HOST:PORT of the management API and metrics")->capture_default_str();
-  app.add_option("--advertise-pg", advertised_pg, "HOST:PORT that others reach --listen-pg at, if it is another one");
-  app.add_option("--advertise-http", advertised_http, "HOST:PORT that others reach --listen-http at, likewise");
-  app.add_option("--broker", broker, "HOST:PORT of the storage broker; without it, safekeepers hear from computes only");
+  app.add_option("--id", arguments.id, "Id of this safekeeper, 1 or higher. An id must never be reused")->required();
+  app.add_option("--datadir", arguments.datadir, "Data directory. It is created if it is missing")->required();
+  app.add_option("--listen-pg", pg, "HOST:PORT to listen on for the PostgreSQL protocol")->capture_default_str();
+  app.add_option("--listen-http", http, "HOST:PORT to listen on for the management API and metrics")->capture_default_str();
+  app.add_option("--advertise-pg", advertised_pg, "HOST:PORT that other processes connect to, if it differs from --listen-pg");
+  app.add_option("--advertise-http", advertised_http, "HOST:PORT that other processes connect to, if it differs from --listen-http");
+  app.add_option("--broker", broker, "HOST:PORT of the storage broker. Without it, safekeepers do not exchange their WAL positions");
   app.add_option("--object-store", arguments.object_store.text,
-                 "folder or s3://BUCKET/PREFIX that finished WAL goes to; without it, all WAL stays in --datadir for ever");
+                 "Directory or s3://BUCKET/PREFIX to upload finished WAL segments to. Without it, all WAL stays in --datadir forever");
   add_s3_options(app, arguments.object_store.s3);
   app.add_option("--keep-wal-mb", arguments.keep_wal_mb,
-                 "megabytes of offloaded WAL that stay in --datadir for readers that lag")->capture_default_str();
+                 "Maximum megabytes of uploaded WAL to keep in --datadir for lagging readers")->capture_default_str();
   app.add_option("--evict-idle-after", arguments.evict_idle_after,
-                 "seconds after which a timeline that nobody uses leaves memory, and with --object-store the disk")
+                 "Seconds after which an idle timeline is unloaded from memory. With --object-store, its local WAL is removed too")
       ->capture_default_str();
   app.add_option("--credentials", arguments.credentials, auth::kCredentialsHelp);
-  app.add_option("--cluster-id", arguments.cluster.id, "the cluster's id: processes of another one are refused");
-  app.add_option("--cluster-folder", arguments.cluster.folder, "where it lies, for messages");
+  app.add_option("--cluster-id", arguments.cluster.id, "Id of the cluster. Connections from processes of other clusters are refused");
+  app.add_option("--cluster-folder", arguments.cluster.folder, "Directory of the cluster, used only in error messages");
   help_exit = -1;
   try {
     app.parse(argc, argv);
@@ -89,12 +89,12 @@ Status run(const Arguments& arguments) {
   Environment environment;
   if (auth::is_on()) environment.term_step = wire::kTermMax;
   if (!arguments.object_store.text.empty()) {
-    const auto when_away = [](const Error& error) { log::warn("WAL stays here until the object store is back", {{"error", error}}); };
+    const auto when_away = [](const Error& error) { log::warn("the object store is unavailable, keeping WAL on the local disk", {{"error", error}}); };
     HELIUM_ASSIGN(environment.store, open_store(arguments.object_store, when_away));
   }
   std::error_code error;
   const std::filesystem::path datadir = std::filesystem::absolute(arguments.datadir, error);
-  if (error) return fail_errno("find the current folder", error.value());
+  if (error) return fail_errno("get the current directory", error.value());
   HELIUM_ASSIGN(const auto safekeeper,
                 Safekeeper::open({.id = arguments.id,
                                   .datadir = datadir,
@@ -121,7 +121,7 @@ Status run(const Arguments& arguments) {
                                    {"listen_http", to_string(HostPort{arguments.http.host, http.port()})},
                                    {"timelines", safekeeper->timelines().size()}});
   const int signal = wait_for_stop(FolderWatch(arguments.datadir));
-  log::info("safekeeper stops", {{"signal", signal}});
+  log::info("safekeeper is shutting down", {{"signal", signal}});
   if (environment.store) environment.store->cancel();
   http.stop();
   pg.stop();
@@ -143,6 +143,6 @@ int main(int argc, char** argv) {
   if (help_exit >= 0) return help_exit;
   const Status done = arguments ? safekeeper::run(*arguments) : fail(arguments.error());
   if (done) return 0;
-  std::fprintf(stderr, "safekeeper: %s\n", done.error().message.c_str());
+  std::fprintf(stderr, "safekeeper: %s\n", done.error().full_text().c_str());
   return 1;
 }

@@ -60,17 +60,19 @@ Status Safekeeper::recover() {
   if (Result<Bytes> content = disk.read_all(id_file); content) {
     const std::string_view text = as_text(*content);
     if (text != fmt::format("{}\n", options_.id)) {
-      return fail(ErrorCode::kInvalid, fmt::format("'{}' holds the state of safekeeper {}; start it with --id of that "
-                                                   "number, or use another --datadir",
-                                                   options_.datadir.string(), text.substr(0, text.find('\n'))));
+      return fail(ErrorCode::kInvalid,
+                  fmt::format("data directory '{}' belongs to safekeeper {}", options_.datadir.string(),
+                              text.substr(0, text.find('\n'))),
+                  "Pass that number as --id, or use another --datadir.");
     }
   } else if (content.error().code == ErrorCode::kNotFound) {
     HELIUM_ASSIGN(const std::vector<std::string> there, disk.list_folders(options_.datadir));
     for (const std::string& name : there) {
       if (!parse_tenant_id(name)) continue;
-      return fail(ErrorCode::kInvalid, fmt::format("'{}' is missing, though there are tenants: put it back (it holds the "
-                                                   "number of the safekeeper whose state this is), or use another --datadir",
-                                                   id_file.string()));
+      return fail(ErrorCode::kInvalid,
+                  fmt::format("'{}' is missing, but the data directory contains tenants", id_file.string()),
+                  "Restore the file, which holds the id of the safekeeper that owns this data directory, or use "
+                  "another --datadir.");
     }
     HELIUM_TRY(disk.replace_file(id_file, as_bytes(fmt::format("{}\n", options_.id))));
   } else {
@@ -78,8 +80,9 @@ Status Safekeeper::recover() {
   }
   auto lock = disk.lock_file(id_file);
   if (!lock && lock.error().code == ErrorCode::kExists) {
-    return fail(ErrorCode::kExists, fmt::format("another safekeeper runs on '{}'; stop it first",
-                                                options_.datadir.string()));
+    return fail(ErrorCode::kExists,
+                fmt::format("another safekeeper is using data directory '{}'", options_.datadir.string()),
+                "Stop it first.");
   }
   if (!lock) return fail(std::move(lock).error());
   lock_ = std::move(*lock);
@@ -118,11 +121,12 @@ Status Safekeeper::recover_tenant(const std::filesystem::path& folder, TenantId 
     Error error = std::move(opened).error();
     // The control file was lost. Never recreate it (rule 8), and leave the other files untouched.
     if (error.code == ErrorCode::kNotFound) {
-      error = {ErrorCode::kCorrupt, fmt::format("'{}' is missing: delete the timeline here and replace this "
-                                                "member (docs/operations/safekeepers.md)",
-                                                (folder / name / kControlFileName).string())};
+      error = {.code = ErrorCode::kCorrupt,
+               .message = fmt::format("control file '{}' is missing", (folder / name / kControlFileName).string()),
+               .hint = "Delete the timeline on this safekeeper and replace this member "
+                       "(docs/operations/safekeepers.md)."};
     }
-    log::error("timeline refused", {{"timeline", to_string(id)}, {"error", error}});
+    log::error("could not load timeline", {{"timeline", to_string(id)}, {"error", error}});
     timelines_[id] = {.timeline = nullptr, .broken = std::move(error)};
   }
   return {};
@@ -173,7 +177,7 @@ void Safekeeper::remove_files(const TenantTimelineId& id) {
   // Remove the control file first, so that the remaining files cannot be loaded as a timeline.
   (void)disk.remove_file(folder_of(id) / kControlFileName);
   if (const Status removed = disk.remove_tree(folder_of(id)); !removed) {
-    log::warn("cannot remove a timeline's files; the next start will",
+    log::warn("could not remove a timeline's files, will retry at the next start",
               {{"timeline", to_string(id)}, {"error", removed.error()}});
   }
 }
@@ -210,7 +214,7 @@ Status Safekeeper::create_timeline(const ControlFile& initial) {
   {
     MutexLock lock(mutex_);
     if (options_.environment.disk->exists(tombstone_of(id))) {
-      return fail(ErrorCode::kExists, fmt::format("timeline {} was deleted here; its id cannot be used again",
+      return fail(ErrorCode::kExists, fmt::format("timeline {} was deleted on this safekeeper, and its id cannot be reused",
                                                   to_string(id)));
     }
     if (const auto found = timelines_.find(id); found != timelines_.end()) {
@@ -219,12 +223,12 @@ Status Safekeeper::create_timeline(const ControlFile& initial) {
         // A killed process may have created it without a sync.
         return options_.environment.disk->sync_folder(folder_of(id));
       }
-      return fail(ErrorCode::kExists, fmt::format("timeline {} is there already, with another start_lsn, version or "
-                                                  "system identifier",
+      return fail(ErrorCode::kExists, fmt::format("timeline {} already exists with a different start_lsn, PostgreSQL version or system identifier",
                                                   to_string(id)));
     }
     if (!being_created_.insert(id).second) {
-      return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is being created; ask again", to_string(id)));
+      return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is being created", to_string(id)),
+                  "Retry the request.");
     }
   }
   Result<std::shared_ptr<Timeline>> opened = fail(ErrorCode::kInternal, "");
@@ -258,7 +262,7 @@ Status Safekeeper::delete_timeline(const TenantTimelineId& id) {
     const auto found = timelines_.find(id);
     if (found == timelines_.end()) {
       if (options_.environment.disk->exists(tombstone_of(id))) return {};
-      return fail(ErrorCode::kNotFound, fmt::format("timeline {} is not here", to_string(id)));
+      return fail(ErrorCode::kNotFound, fmt::format("timeline {} does not exist on this safekeeper", to_string(id)));
     }
     timeline = found->second.timeline;
     // Write the tombstone first. From then on the timeline counts as deleted, even after a crash (rule 8).
@@ -272,7 +276,7 @@ Status Safekeeper::delete_timeline(const TenantTimelineId& id) {
     // them.
     const Status removed = timeline->archive() ? timeline->archive()->remove_partials(options_.id, "") : Status();
     if (!removed) {
-      log::warn("cannot remove a deleted timeline's partial segment from the object store",
+      log::warn("could not remove a deleted timeline's partial segment from the object store",
                 {{"timeline", to_string(id)}, {"error", removed.error()}});
     }
   }
@@ -287,7 +291,7 @@ Result<std::shared_ptr<Timeline>> Safekeeper::timeline(const TenantTimelineId& i
     const MutexLock lock(mutex_);
     const auto found = timelines_.find(id);
     if (found == timelines_.end()) {
-      return fail(ErrorCode::kNotFound, fmt::format("timeline {} is not at safekeeper {}", to_string(id), options_.id));
+      return fail(ErrorCode::kNotFound, fmt::format("timeline {} does not exist on safekeeper {}", to_string(id), options_.id));
     }
     if (!found->second.timeline) return fail(found->second.broken);
     timeline = found->second.timeline;
@@ -295,7 +299,7 @@ Result<std::shared_ptr<Timeline>> Safekeeper::timeline(const TenantTimelineId& i
   if (timeline->recovered()) return timeline;
   if (const Status recovered = timeline->ensure_recovered(); !recovered) {
     if (recovered.error().code == ErrorCode::kCorrupt) {
-      log::error("timeline refused", {{"timeline", to_string(id)}, {"error", recovered.error()}});
+      log::error("could not load timeline", {{"timeline", to_string(id)}, {"error", recovered.error()}});
       const MutexLock lock(mutex_);
       const auto found = timelines_.find(id);
       if (found != timelines_.end() && found->second.timeline == timeline) {
@@ -317,7 +321,7 @@ std::shared_ptr<Timeline> Safekeeper::find(const TenantTimelineId& id) const {
 std::vector<Safekeeper::Listed> Safekeeper::timelines() const {
   const MutexLock lock(mutex_);
   std::vector<Listed> all;
-  for (const auto& [id, entry] : timelines_) all.push_back({id, entry.timeline, entry.broken.message});
+  for (const auto& [id, entry] : timelines_) all.push_back({id, entry.timeline, entry.broken.full_text()});
   return all;
 }
 
@@ -484,7 +488,7 @@ void Safekeeper::recover_loop() {
     }
     if (!listed.timeline || listed.timeline->recovered()) continue;
     if (const auto recovered = timeline(listed.id); !recovered && recovered.error().code != ErrorCode::kCorrupt) {
-      log::warn("cannot recover a timeline now; its first user will", {{"timeline", to_string(listed.id)},
+      log::warn("could not recover a timeline, will retry on first use", {{"timeline", to_string(listed.id)},
                                                                        {"error", recovered.error()}});
     }
   }

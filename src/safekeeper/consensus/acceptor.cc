@@ -17,7 +17,7 @@ namespace {
 // jump to any term, because no quorum relies on it.
 Status check_term_step(const AcceptorState& state, uint64_t step, uint64_t term) {
   if (term <= state.term || term - state.term <= step || state.filling) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("term {} is refused: this safekeeper has promised term {}, and takes {} at a time",
+  return fail(ErrorCode::kInvalid, fmt::format("term {} is too high: this safekeeper has promised term {}, and one message may raise that by at most {}",
                                                term, state.term, step));
 }
 
@@ -112,13 +112,13 @@ Acceptor::MembershipDecision Acceptor::on_fill(const wire::FillRequest& request)
 Status Acceptor::check_generation(uint32_t generation) const {
   if (generation == state_.membership.generation) return {};
   if (planted(Bug::kOldGenerationAccepted) && generation < state_.membership.generation) return {};
-  return fail(ErrorCode::kUnavailable, fmt::format("membership generation {} is not in force here: this safekeeper has {}",
+  return fail(ErrorCode::kUnavailable, fmt::format("membership generation {} is not current: this safekeeper has {}",
                                                    generation, wire::to_string(state_.membership)));
 }
 
 Status Acceptor::check_member() const {
   if (wire::is_member(state_.membership, safekeeper_id_)) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} is not a member any more ({})", safekeeper_id_,
+  return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} is no longer a member of the timeline ({})", safekeeper_id_,
                                                wire::to_string(state_.membership)));
 }
 
@@ -128,7 +128,7 @@ Result<Acceptor::VoteDecision> Acceptor::on_vote_request(const wire::VoteRequest
   HELIUM_TRY(check_generation(request.generation));
   HELIUM_TRY(check_member());
   if (state_.filling) {
-    return fail(ErrorCode::kUnavailable, "this newcomer is being filled: it does not vote yet");
+    return fail(ErrorCode::kUnavailable, "this safekeeper is a new member and cannot vote until it has fetched the timeline's WAL");
   }
   HELIUM_TRY(check_term_step(state_, term_step_, request.term));
   CHECK(written_lsn_ == flush_lsn_ || planted(Bug::kVoteBeforeFlush));
@@ -160,7 +160,7 @@ Result<Acceptor::ElectedDecision> Acceptor::on_elected(const wire::Elected& mess
   HELIUM_TRY(check_generation(message.generation));
   HELIUM_TRY(check_member());
   if (message.term < state_.term) {
-    return fail(ErrorCode::kFenced, fmt::format("term {} is over: term {} was promised", message.term, state_.term));
+    return fail(ErrorCode::kFenced, fmt::format("term {} is outdated: this safekeeper has promised term {}", message.term, state_.term));
   }
   return adopt(message);
 }
@@ -168,14 +168,14 @@ Result<Acceptor::ElectedDecision> Acceptor::on_elected(const wire::Elected& mess
 Result<Acceptor::ElectedDecision> Acceptor::adopt(const wire::Elected& message) const {
   if (message.history.empty() || message.history.back().term != message.term || !is_valid_history(message.history) ||
       message.history.front().lsn < state_.start_lsn) {
-    return fail(ErrorCode::kInvalid, fmt::format("term history '{}' is none of term {} on a timeline that starts at {}",
+    return fail(ErrorCode::kInvalid, fmt::format("term history '{}' is not valid for term {} on a timeline that starts at {}",
                                                  to_string(message.history), message.term, to_string(state_.start_lsn)));
   }
   HELIUM_TRY(check_term_step(state_, term_step_, message.term));
   const std::optional<Lsn> fork = fork_point(state_.history, flush_lsn_, message.history);
   if (!fork && !state_.filling) {
     return fail(ErrorCode::kCorrupt,
-                fmt::format("term {} has forgotten what came before '{}': nothing proves that our log, '{}' up to {}, is its beginning",
+                fmt::format("could not compare WAL with term {}: its trimmed history '{}' does not overlap the local history '{}', whose WAL ends at {}",
                             message.term, to_string(message.history), to_string(state_.history), to_string(flush_lsn_)));
   }
   ElectedDecision decision;
@@ -183,7 +183,7 @@ Result<Acceptor::ElectedDecision> Acceptor::adopt(const wire::Elected& message) 
   decision.truncate_to = fork.value_or(state_.commit_lsn);
   if (decision.truncate_to < state_.commit_lsn) {
     return fail(ErrorCode::kCorrupt,
-                fmt::format("term {} would cut committed WAL off: commit_lsn {}, its history '{}' leaves ours '{}' at {}",
+                fmt::format("term {} would truncate committed WAL: commit_lsn is {}, but its history '{}' diverges from the local history '{}' at {}",
                             message.term, to_string(state_.commit_lsn), to_string(message.history),
                             to_string(state_.history), to_string(decision.truncate_to)));
   }
@@ -199,12 +199,12 @@ Result<Acceptor::ElectedDecision> Acceptor::adopt(const wire::Elected& message) 
 Result<Acceptor::ElectedDecision> Acceptor::on_catch_up(uint32_t generation, uint64_t log_term,
                                                         const TermHistory& history) const {
   if (log_term < log_term_at(state_.history, flush_lsn_)) {
-    return fail(ErrorCode::kInvalid, fmt::format("log term {} is behind ours, {}", log_term, this->log_term()));
+    return fail(ErrorCode::kInvalid, fmt::format("cannot catch up to log term {}, which is older than the local log term {}", log_term, this->log_term()));
   }
   HELIUM_TRY(check_generation(generation));
   HELIUM_TRY(check_member());
   if (log_term < state_.term && !state_.filling) {
-    return fail(ErrorCode::kFenced, fmt::format("term {} is over: term {} was promised", log_term, state_.term));
+    return fail(ErrorCode::kFenced, fmt::format("term {} is outdated: this safekeeper has promised term {}", log_term, state_.term));
   }
   // Drop the later terms that the peer has adopted but has no WAL of.
   TermHistory of_log = history;
@@ -265,13 +265,13 @@ Result<Acceptor::AppendDecision> Acceptor::on_append(const wire::Append& append,
   HELIUM_TRY(check_generation(append.generation));
   CHECK(end_of_bytes >= written_lsn_);
   if (append.term < state_.term && !state_.filling) {
-    return fail(ErrorCode::kFenced, fmt::format("term {} is over: term {} was promised", append.term, state_.term));
+    return fail(ErrorCode::kFenced, fmt::format("term {} is outdated: this safekeeper has promised term {}", append.term, state_.term));
   }
   if (append.term > state_.term || state_.history.empty() || state_.history.back().term != append.term) {
-    return fail(ErrorCode::kInvalid, fmt::format("append of term {} before its history", append.term));
+    return fail(ErrorCode::kInvalid, fmt::format("received WAL of term {} before that term's history", append.term));
   }
   if (append.start_lsn > end_of_bytes) {
-    return fail(ErrorCode::kInvalid, fmt::format("append at {} leaves a gap behind {}", to_string(append.start_lsn),
+    return fail(ErrorCode::kInvalid, fmt::format("append at {} leaves a gap after {}", to_string(append.start_lsn),
                                                  to_string(end_of_bytes)));
   }
   // A term has only one log, so the bytes already stored are identical.

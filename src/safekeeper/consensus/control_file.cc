@@ -123,12 +123,12 @@ Result<ControlFile> decode_payload(ByteView payload, uint32_t version) {
   control.verify_lsn = in.lsn();
   control.local_start_lsn = control.acceptor.start_lsn;
   if (version >= 2) get_places_v2(in, control, valid);
-  if (!in.done()) return fail(ErrorCode::kCorrupt, "its fields do not fill it");
+  if (!in.done()) return fail(ErrorCode::kCorrupt, "the payload size does not match its fields");
   if (!is_supported_pg_version(control.pg_version)) {
-    return fail(ErrorCode::kInvalid, fmt::format("it is of PostgreSQL {}: {} to {} are supported", control.pg_version,
+    return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL {} is not supported, only versions {} to {} are", control.pg_version,
                                                  kOldestPgVersion, kNewestPgVersion));
   }
-  if (!valid || !is_sane(control)) return fail(ErrorCode::kCorrupt, "its fields contradict each other");
+  if (!valid || !is_sane(control)) return fail(ErrorCode::kCorrupt, "the fields are invalid or inconsistent");
   return control;
 }
 
@@ -148,17 +148,17 @@ Bytes encode_control_file(const ControlFile& control) {
 Result<ControlFile> decode_control_file(ByteView file) {
   if (file.size() < kHeaderSize) return fail(ErrorCode::kTruncated, "control file: shorter than its header");
   ByteReader in(file);
-  if (in.u32() != kControlMagic) return fail(ErrorCode::kCorrupt, "control file: wrong magic");
+  if (in.u32() != kControlMagic) return fail(ErrorCode::kCorrupt, "control file: wrong magic number");
   const uint32_t version = in.u32();
   const uint32_t size = in.u32();
   const uint32_t crc = in.u32();
   if (version > kControlFormatVersion) {
-    return fail(ErrorCode::kTooNew, fmt::format("control file: format version {}, we know {}", version,
+    return fail(ErrorCode::kTooNew, fmt::format("control file: format version {} is newer than the supported version {}", version,
                                                 kControlFormatVersion));
   }
-  if (version == 0) return fail(ErrorCode::kCorrupt, "control file: format version 0");
-  if (in.remaining() < size) return fail(ErrorCode::kTruncated, "control file: shorter than it says");
-  if (in.remaining() > size) return fail(ErrorCode::kCorrupt, "control file: longer than it says");
+  if (version == 0) return fail(ErrorCode::kCorrupt, "control file: invalid format version 0");
+  if (in.remaining() < size) return fail(ErrorCode::kTruncated, "control file: shorter than the size in its header");
+  if (in.remaining() > size) return fail(ErrorCode::kCorrupt, "control file: longer than the size in its header");
   const ByteView payload = in.raw(size);
   if (crc32c(payload) != crc) return fail(ErrorCode::kCorrupt, "control file: checksum mismatch");
   Result<ControlFile> control = decode_payload(payload, version);

@@ -26,7 +26,7 @@ MembershipInquiry::MembershipInquiry(Timeline& timeline, const wire::Membership&
   }
   auto thread = start_thread([this, peers, generation = rumour.generation] { run(peers, generation); });
   if (!thread) {
-    log::warn("peers are not asked for the membership", {{"error", thread.error()}});
+    log::warn("could not start the thread that fetches the membership from peers", {{"error", thread.error()}});
     return;
   }
   thread_ = std::move(*thread);
@@ -50,7 +50,7 @@ void MembershipInquiry::run(const std::set<HostPort>& peers, uint32_t generation
     for (const HostPort& peer : peers) {
       if (is_over()) break;
       lock.unlock();
-      if (const Status taken = take_from(peer); !taken) log::debug("no membership from a peer", {{"error", taken.error()}});
+      if (const Status taken = take_from(peer); !taken) log::debug("could not fetch the membership from a peer", {{"error", taken.error()}});
       lock.lock();
     }
     has_asked_ = true;

@@ -87,15 +87,15 @@ int run(const Arguments& arguments) {
 std::optional<int> run_inspection(int argc, char** argv) {
   if (argc < 2 || (std::strcmp(argv[1], "dump") != 0 && std::strcmp(argv[1], "verify") != 0)) return std::nullopt;
   Arguments arguments{.is_dump = std::strcmp(argv[1], "dump") == 0};
-  CLI::App app{arguments.is_dump ? "explains one timeline's files: the control file's fields, each segment"
-                                 : "reads all WAL and reports the first bad record of each timeline; exit status 1 if there is one",
+  CLI::App app{arguments.is_dump ? "Show the control file and the WAL segments of one timeline"
+                                 : "Read all WAL and report the first invalid record of each timeline. The exit status is 1 if there is one",
                fmt::format("safekeeper {}", argv[1])};
   std::string tenant, timeline;
-  app.add_option("--datadir", arguments.datadir, "the safekeeper's folder; it may be running")->required();
-  app.add_option("--tenant", tenant, "32 hex digits; not needed");
-  auto* which = app.add_option("--timeline", timeline, "32 hex digits");
+  app.add_option("--datadir", arguments.datadir, "Data directory of the safekeeper, which may be running")->required();
+  app.add_option("--tenant", tenant, "Tenant id (32 hex digits), optional");
+  auto* which = app.add_option("--timeline", timeline, "Timeline id (32 hex digits)");
   if (arguments.is_dump) which->required();
-  app.add_flag("--json", arguments.as_json, "as JSON");
+  app.add_flag("--json", arguments.as_json, "Print JSON");
   try {
     app.parse(argc - 1, argv + 1);
   } catch (const CLI::ParseError& error) {

@@ -32,27 +32,27 @@ void field(std::string& out, std::string_view name, const std::string& value, st
 std::string control_text(const ControlFile& control) {
   const AcceptorState& state = control.acceptor;
   std::string out;
-  field(out, "safekeeper_id", std::to_string(control.safekeeper_id), "whose state it is: another safekeeper refuses it");
+  field(out, "safekeeper_id", std::to_string(control.safekeeper_id), "the owner of this state; other safekeepers refuse to load it");
   field(out, "pg_version", std::to_string(control.pg_version), "");
-  field(out, "system_id", std::to_string(control.system_id), "of the PostgreSQL cluster, as in WAL's page headers");
-  field(out, "generation", std::to_string(state.membership.generation), "of the membership; lower ones are refused");
-  field(out, "members", member_list(state.membership.members), "a majority of them makes a commit");
+  field(out, "system_id", std::to_string(control.system_id), "PostgreSQL's system identifier, as in the WAL page headers");
+  field(out, "generation", std::to_string(state.membership.generation), "membership generation; messages of lower generations are refused");
+  field(out, "members", member_list(state.membership.members), "a commit needs a majority of these");
   if (state.membership.is_joint()) {
     field(out, "new_members", member_list(state.membership.new_members),
-          "a change is under way: a majority of these is needed as well");
+          "during this membership change, a commit also needs a majority of these");
   }
   if (!state.membership.previous.empty()) {
     field(out, "previous", member_list(state.membership.previous), "the members before the last change");
   }
-  field(out, "promised_generation", std::to_string(state.promised_generation), "changes of a lower one are refused");
-  if (state.filling) field(out, "filling", "yes", "a newcomer without its WAL yet: neither votes nor counts");
-  field(out, "term", std::to_string(state.term), "highest term promised; proposers of lower ones are refused");
+  field(out, "promised_generation", std::to_string(state.promised_generation), "membership changes of a lower generation are refused");
+  if (state.filling) field(out, "filling", "yes", "a new member that is still fetching WAL; not part of any quorum");
+  field(out, "term", std::to_string(state.term), "highest promised term; proposers of lower terms are refused");
   field(out, "voted_for", to_string(state.voted_for), "the proposer that this term was promised to");
-  field(out, "history", to_string(state.history), "which term wrote from where on");
+  field(out, "history", to_string(state.history), "the LSN at which each term starts");
   field(out, "start_lsn", to_string(state.start_lsn), "the timeline's first position");
-  field(out, "commit_lsn", to_string(state.commit_lsn), "known to be on a majority when this was written");
-  field(out, "flushed_lsn", to_string(control.flushed_lsn), "WAL up to here was synced when this was written");
-  field(out, "verify_lsn", to_string(control.verify_lsn), "a record end: recovery reads from here on");
+  field(out, "commit_lsn", to_string(state.commit_lsn), "WAL up to here was committed when this file was written");
+  field(out, "flushed_lsn", to_string(control.flushed_lsn), "WAL up to here was synced when this file was written");
+  field(out, "verify_lsn", to_string(control.verify_lsn), "the record end at which recovery starts reading");
   field(out, "local_start_lsn", to_string(control.local_start_lsn), "WAL before it is not on this disk");
   field(out, "backup_lsn", lsn_or_dash(control.backup_lsn), "WAL up to here is in the object store");
   field(out, "remote_consistent_lsn", lsn_or_dash(control.remote_consistent_lsn),
@@ -144,7 +144,7 @@ std::string to_verdict(const TimelineReport& report) {
   if (!report.control) return fmt::format("{}: UNREADABLE: {}\n", name, report.refused);
   if (report.control->evicted) return fmt::format("{}: evicted, no WAL on this disk\n", name);
   if (const auto& damage = report.wal.damage) {
-    return fmt::format("{}: BAD at {}, {}: {}; {} good records from {} on before it\n", name, to_string(damage->lsn),
+    return fmt::format("{}: BAD at {}, {}: {}; preceded by {} good records starting at {}\n", name, to_string(damage->lsn),
                        wal_place_name(damage->lsn), damage->what, report.wal.records, to_string(report.wal.first));
   }
   return fmt::format("{}: good, {} records from {} to {} in {} segment{}\n", name, report.wal.records,
@@ -155,7 +155,7 @@ std::string to_verdict(const TimelineReport& report) {
 std::string to_text(const TimelineReport& report) {
   std::string out = fmt::format("timeline {} in '{}'\n\n", to_string(report.id), report.folder.string());
   out += fmt::format("{}  {} bytes, format version {}, checksum {}\n", kControlFileName, report.control_size,
-                     report.control_version, report.control ? "right" : "or content wrong");
+                     report.control_version, report.control ? "ok" : "or content invalid");
   out += report.control ? control_text(*report.control) : fmt::format("  {}\n", report.refused);
   for (const SegmentReport& segment : report.segments) out += "\n" + segment_text(segment);
   if (report.segments.empty()) out += "\nno WAL segments\n";

@@ -59,7 +59,7 @@ class FeedSession {
       if (!message) return false;
       if (message->type == 'c') return true;
       if (message->type == 'X' || message->type == 'f') return fail(ErrorCode::kClosed, "");
-      if (message->type != 'd') return fail(ErrorCode::kCorrupt, "only CopyData belongs into a copy");
+      if (message->type != 'd') return fail(ErrorCode::kCorrupt, "unexpected message type during WAL streaming, expected CopyData");
       reply_timer_.on_reply(Clock::now());
       HELIUM_ASSIGN(const auto status, wire::parse_standby_message(message->payload));
       if (!status) continue;
@@ -113,7 +113,7 @@ class FeedSession {
       case ReplyTimer::Due::kAsk: return send_keepalive(commit_lsn_, true);
       case ReplyTimer::Due::kGiveUp: break;
     }
-    return fail(ErrorCode::kTimeout, "terminating the stream: the client has said nothing for wal_sender_timeout");
+    return fail(ErrorCode::kTimeout, "terminating the WAL stream because the client did not reply within wal_sender_timeout");
   }
 
   Status send_keepalive(Lsn commit_lsn, bool reply_requested = false) {
@@ -156,11 +156,11 @@ Status run_feed(walclient::PgSocket& socket, Timeline& timeline, const FeedOptio
   const Result<bool> ended = FeedSession(socket, timeline, options).run();
   log::info("feed ended", {{"timeline", to_string(timeline.id())},
                            {"reader", options.reader_name},
-                           {"reason", ended ? "the client ended it" : ended.error().message}});
+                           {"reason", ended ? "the client ended the stream" : ended.error().full_text()}});
   wire::MessageWriter end;
   if (!ended) {
     if (ended.error().code != ErrorCode::kClosed || !ended.error().message.empty()) {
-      end.error_response("FATAL", sqlstate(ended.error().code), ended.error().message);
+      end.error_response("FATAL", sqlstate(ended.error().code), ended.error().message, ended.error().hint);
       [[maybe_unused]] const Status sent = socket.send(end.view());
     }
     return fail(ended.error());
@@ -177,7 +177,8 @@ Status run_read(walclient::PgSocket& socket, Timeline& timeline, const wire::Rea
   const Status sent = send_read(socket, timeline, command);
   wire::MessageWriter end;
   if (!sent) {
-    return socket.send(end.error_response("ERROR", sqlstate(sent.error().code), sent.error().message).view());
+    const Error& error = sent.error();
+    return socket.send(end.error_response("ERROR", sqlstate(error.code), error.message, error.hint).view());
   }
   return socket.send(end.begin('c').end().command_complete("READ_WAL").view());
 }

@@ -85,7 +85,7 @@ Result<uint64_t> parse_u64(std::string_view text) {
   uint64_t value = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
   if (text.empty() || error != std::errc() || end != text.data() + text.size()) {
-    return fail(ErrorCode::kInvalid, fmt::format("'{}' is no number", text));
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a number", text));
   }
   return value;
 }
@@ -115,7 +115,7 @@ Result<ControlFile> parse_create(const std::string& body, uint64_t safekeeper_id
   if (object.contains("membership")) {
     HELIUM_ASSIGN(const wire::AcceptRequest order, wire::decode_accept_json(body));
     if (!order.membership.is_joint() || wire::is_in(order.membership.members, safekeeper_id)) {
-      return fail(ErrorCode::kInvalid, "field 'membership' must be a joint one that makes this safekeeper a member");
+      return fail(ErrorCode::kInvalid, "field 'membership' must be a joint membership that adds this safekeeper");
     }
     control.acceptor.membership = order.membership;
     control.acceptor.promised_generation = order.membership.generation;
@@ -126,18 +126,18 @@ Result<ControlFile> parse_create(const std::string& body, uint64_t safekeeper_id
   }
   HELIUM_TRY(fields.status());
   if (!is_supported_pg_version(control.pg_version)) {
-    return fail(ErrorCode::kInvalid, fmt::format("pg_version {} is not supported: {} to {} are", control.pg_version,
+    return fail(ErrorCode::kInvalid, fmt::format("pg_version {} is not supported, only versions {} to {} are", control.pg_version,
                                                  kOldestPgVersion, kNewestPgVersion));
   }
   if (!control.acceptor.start_lsn.is_valid() || control.acceptor.start_lsn.bytes() % 8 != 0) {
-    return fail(ErrorCode::kInvalid, fmt::format("start_lsn {} is no record end",
+    return fail(ErrorCode::kInvalid, fmt::format("start_lsn {} is not the end of a WAL record: it must be a nonzero multiple of 8",
                                                  to_string(control.acceptor.start_lsn)));
   }
   if (!wire::is_member(control.acceptor.membership, safekeeper_id)) {
     return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} is not among the members", safekeeper_id));
   }
   if (!wire::is_valid_membership(control.acceptor.membership)) {
-    return fail(ErrorCode::kInvalid, "field 'members' must name each safekeeper once, by an id from 1 on");
+    return fail(ErrorCode::kInvalid, "field 'members' must list each safekeeper once, with an id of 1 or higher");
   }
   control.acceptor.commit_lsn = control.acceptor.start_lsn;
   control.flushed_lsn = control.acceptor.start_lsn;

@@ -20,8 +20,7 @@ constexpr Timeout kStartupTimeout = std::chrono::seconds(10);
 constexpr Timeout kSendTimeout = std::chrono::seconds(60);  // A client that reads nothing this long is disconnected.
 
 constexpr std::string_view kNoSlotNeeded =
-    "WAL of a branch is kept without slots, for its window of history: leave the slot's name out (primary_slot_name, --slot). "
-    "Temporary slots work.";
+    "A branch keeps its WAL for the retention period without a slot. Omit the slot name (primary_slot_name, --slot), or use a temporary slot.";
 
 // Handles one connection's startup and commands. Streams are handled by sessions.h.
 class Connection {
@@ -39,7 +38,7 @@ class Connection {
         case 'd':  // Leftover data of a finished copy.
         case 'c': break;
         default:
-          return send_error("FATAL", "08P01", "the WAL service speaks the simple query protocol only");
+          return send_error("FATAL", "08P01", "the WAL service supports only the simple query protocol");
       }
     }
   }
@@ -53,7 +52,7 @@ class Connection {
       switch (packet->kind) {
         case wire::StartupKind::kSslRequest:
         case wire::StartupKind::kGssEncRequest: HELIUM_TRY(socket_->send(as_bytes("N"))); continue;
-        case wire::StartupKind::kCancelRequest: return fail(ErrorCode::kClosed, "nothing to cancel");
+        case wire::StartupKind::kCancelRequest: return fail(ErrorCode::kClosed, "cancel requests are not supported");
         case wire::StartupKind::kStartup: break;
       }
       HELIUM_TRY(read_parameters(packet->parameters));
@@ -76,8 +75,8 @@ class Connection {
     HELIUM_ASSIGN(const std::string token, ask_for_token());
     Result<auth::Caller> caller = auth::authenticate(token);
     if (!caller) {
-      log::info("WAL service client refused", {{"error", caller.error()}});
-      return send_error("FATAL", "28P01", caller.error().message);
+      log::info("could not authenticate a WAL service client", {{"error", caller.error()}});
+      return send_error("FATAL", "28P01", caller.error().message, caller.error().hint);
     }
     caller_ = std::move(*caller);
     if (const std::optional<auth::Claims>& claims = caller_.claims) {
@@ -92,7 +91,7 @@ class Connection {
 
   Status require(auth::Action action) {
     const Status allowed = caller_.may(action, id_);
-    return allowed ? Status() : send_error("FATAL", "42501", allowed.error().message);
+    return allowed ? Status() : send_error("FATAL", "42501", allowed.error().message, allowed.error().hint);
   }
 
   // Runs `read`, and closes the connection once a term of a later compute start is promised. That revokes this
@@ -103,7 +102,7 @@ class Connection {
     const uint64_t listener = timeline.listeners().add([&] {
       if (has_ended()) socket_->shutdown();
     });
-    Status done = has_ended() ? send_error("FATAL", "42501", "permission denied: the timeline has a later start") : read();
+    Status done = has_ended() ? send_error("FATAL", "42501", "permission denied: a newer compute has started on this timeline") : read();
     timeline.listeners().remove(listener);
     return done;
   }
@@ -124,8 +123,9 @@ class Connection {
     if (const auto timeout = settings.find("wal_sender_timeout"); timeout != settings.end()) {
       const auto parsed = parse_duration(timeout->second);
       if (!parsed) {
-        return send_error("FATAL", "22023", fmt::format("invalid value for parameter \"wal_sender_timeout\": {}",
-                                                        parsed.error().message));
+        return send_error("FATAL", "22023",
+                          fmt::format("invalid value for parameter \"wal_sender_timeout\": {}", parsed.error().message),
+                          parsed.error().hint);
       }
       sender_timeout_ = *parsed;
     }
@@ -158,9 +158,8 @@ class Connection {
 
   Result<std::shared_ptr<Timeline>> timeline() const {
     if (!id_) {
-      return fail(ErrorCode::kInvalid,
-                  "the connection names no timeline; add options='-c tenant_id=HEX -c timeline_id=HEX' to the "
-                  "connection string");
+      return fail(ErrorCode::kInvalid, "the connection does not specify a timeline",
+                  "Add options='-c tenant_id=HEX -c timeline_id=HEX' to the connection string.");
     }
     return safekeeper_.timeline(*id_);
   }
@@ -170,7 +169,7 @@ class Connection {
     text = text.substr(0, text.find('\0'));
     Result<wire::WalCommand> command = wire::parse_wal_command(text);
     Status done = command ? std::visit([this](const auto& c) { return execute(c); }, *command)
-                          : send_error("ERROR", "42601", command.error().message);
+                          : send_error("ERROR", "42601", command.error().message, command.error().hint);
     HELIUM_TRY(std::move(done));
     wire::MessageWriter out;
     return socket_->send(out.ready_for_query().view());
@@ -215,12 +214,12 @@ class Connection {
     return send_error("ERROR", "58P01",
                       fmt::format("could not open file \"pg_wal/{:08X}.history\": No such file or directory",
                                   command.pg_timeline),
-                      "A Helium branch stays on PostgreSQL's timeline 1 for ever, which has no history.");
+                      "A Helium branch always uses PostgreSQL timeline 1, which has no history file.");
   }
 
   Status execute(const wire::CreateReplicationSlot& command) {
     if (!command.temporary) {
-      return send_error("ERROR", "0A000", "the WAL service has no permanent replication slots", kNoSlotNeeded);
+      return send_error("ERROR", "0A000", "the WAL service does not support permanent replication slots", kNoSlotNeeded);
     }
     const auto found = timeline();
     if (!found) return send_error("ERROR", found.error());
@@ -256,22 +255,20 @@ class Connection {
   }
 
   Status execute(const wire::BaseBackup&) {
-    return send_error("ERROR", "0A000", "the WAL service has WAL, and no data files to back up",
-                      "Run pg_basebackup against an endpoint of the branch; what it makes can follow this server.");
+    return send_error("ERROR", "0A000", "the WAL service cannot take a base backup because it stores no data files",
+                      "Run pg_basebackup against an endpoint of the branch. A standby made from that backup can stream WAL from this server.");
   }
 
   Status execute(const wire::NoCommand& command) {
     return send_error("ERROR", "0A000", fmt::format("cannot execute SQL commands in the WAL service: \"{}\"", command.text),
-                      "It knows IDENTIFY_SYSTEM, SHOW, TIMELINE_HISTORY, START_REPLICATION, CREATE_REPLICATION_SLOT, "
-                      "READ_REPLICATION_SLOT, DROP_REPLICATION_SLOT, START_WAL_PUSH, START_WAL_FEED and READ_WAL.");
+                      "The supported commands are IDENTIFY_SYSTEM, SHOW, TIMELINE_HISTORY, START_REPLICATION, CREATE_REPLICATION_SLOT, READ_REPLICATION_SLOT, DROP_REPLICATION_SLOT, START_WAL_PUSH, START_WAL_FEED and READ_WAL.");
   }
 
   Status execute(const wire::StartReplication& command) {
     if (command.pg_timeline != 1) {
       return send_error("ERROR", "XX000",
                         fmt::format("requested timeline {} is not in this server's history", command.pg_timeline),
-                        "A Helium branch stays on PostgreSQL's timeline 1 for ever: a server that was promoted cannot "
-                        "follow it any more.");
+                        "A Helium branch always uses PostgreSQL timeline 1. A standby that was promoted can no longer stream from it.");
     }
     if (!command.slot.empty() && !slots_.contains(command.slot)) return send_no_such_slot(command.slot);
     return feed(command.start, FeedKind::kReplication);
@@ -289,8 +286,7 @@ class Connection {
     const Lsn first = (*found)->view().start_lsn;
     const Lsn lowest = kind == FeedKind::kFeed ? first : pg::wal_segment_start(pg::wal_segment_number(first));
     if (start < lowest) {
-      return send_error("ERROR", {ErrorCode::kLsnTooOld, fmt::format("requested WAL at {} is not here: timeline {} "
-                                                                     "starts at {}",
+      return send_error("ERROR", {ErrorCode::kLsnTooOld, fmt::format("requested WAL at {} is not available: timeline {} starts at {}",
                                                                      to_string(start), to_string(*id_),
                                                                      to_string(first))});
     }
@@ -311,7 +307,7 @@ class Connection {
     const auto found = timeline();
     if (!found) return send_error("ERROR", found.error());
     if (command.start < (*found)->view().start_lsn || command.start > command.end) {
-      return send_error("ERROR", {ErrorCode::kLsnTooOld, fmt::format("there is no WAL from {} to {}",
+      return send_error("ERROR", {ErrorCode::kLsnTooOld, fmt::format("requested WAL from {} to {} is not available",
                                                                      to_string(command.start),
                                                                      to_string(command.end))});
     }
@@ -326,7 +322,7 @@ class Connection {
   }
 
   Status send_error(std::string_view severity, const Error& error) {
-    return send_error(severity, sqlstate(error.code), error.message);
+    return send_error(severity, sqlstate(error.code), error.message, error.hint);
   }
   // FATAL ends the connection, ERROR only the command.
   Status send_error(std::string_view severity, std::string_view sqlstate, const std::string& message,
@@ -388,7 +384,7 @@ void PgServer::accept_loop() {
     backoff.succeeded("WAL service");
     set_send_timeout(*accepted, kSendTimeout);
     if (connections_.size() >= kConnectionsMax) {
-      log::warn("connection refused", {{"connections", connections_.size()}});
+      log::warn("connection refused: too many connections", {{"connections", connections_.size()}});
       continue;
     }
     const uint64_t number = next_number_++;

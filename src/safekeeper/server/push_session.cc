@@ -54,9 +54,9 @@ class PushSession {
       }
       switch ((*message)->type) {
         case 'd': break;
-        case 'c': return fail(ErrorCode::kClosed, "the proposer is done");
+        case 'c': return fail(ErrorCode::kClosed, "the proposer ended the stream");
         case 'X': return fail(ErrorCode::kClosed, "");
-        default: return refuse({ErrorCode::kCorrupt, "only CopyData belongs into a push"});
+        default: return refuse({ErrorCode::kCorrupt, "unexpected message type during START_WAL_PUSH, expected CopyData"});
       }
       const auto decoded = wire::decode_proposer_message((*message)->payload);
       if (!decoded) return refuse(decoded.error());
@@ -77,7 +77,7 @@ class PushSession {
     return send(*reply);
   }
   Status on(const wire::TellMembership& told) {
-    if (!greeted_) return refuse({ErrorCode::kInvalid, "a membership before the greeting"});
+    if (!greeted_) return refuse({ErrorCode::kInvalid, "received a membership before the greeting"});
     generation_ = 0;  // The generation is about to change, which must not end this session as stale.
     const bool is_believed = owned_.is_all();  // True if authentication is off.
     if (!is_believed) inquiry_.emplace(timeline_, told.membership);
@@ -86,7 +86,7 @@ class PushSession {
     return send(wire::MembershipTold{.term = reply->term, .filling = reply->filling, .membership = reply->membership});
   }
   Status on(const wire::VoteRequest& request) {
-    if (!greeted_) return refuse({ErrorCode::kInvalid, "a vote request before the greeting"});
+    if (!greeted_) return refuse({ErrorCode::kInvalid, "received a vote request before the greeting"});
     generation_ = request.generation;
     const auto reply = timeline_.acceptor().vote(request);
     if (!reply) return refuse(reply.error());
@@ -94,7 +94,7 @@ class PushSession {
     return send(*reply);
   }
   Status on(const wire::Elected& message) {
-    if (!greeted_) return refuse({ErrorCode::kInvalid, "an election before the greeting"});
+    if (!greeted_) return refuse({ErrorCode::kInvalid, "received an election result before the greeting"});
     generation_ = message.generation;
     const auto reply = timeline_.acceptor().elected(message);
     if (!reply) return refuse(reply.error());
@@ -106,7 +106,7 @@ class PushSession {
     return send(*reply);
   }
   Status on(const wire::Append& append) {
-    if (!elected_) return refuse({ErrorCode::kInvalid, "an append before the election"});
+    if (!elected_) return refuse({ErrorCode::kInvalid, "received WAL before an election result"});
     if (const Status written = timeline_.acceptor().append(append); !written) return refuse(written.error());
     const MutexLock lock(mutex_);
     answer_due_ = answer_due_ || append.wants_reply;
@@ -162,22 +162,22 @@ class PushSession {
   Status tell_fenced() {
     const wire::AppendReply now = timeline_.acceptor().flush();
     if (Status sent = send(now); !sent) return sent;
-    return refuse({ErrorCode::kFenced, fmt::format("term {} is over: term {} was promised", term_.load(), now.term)});
+    return refuse({ErrorCode::kFenced, fmt::format("term {} is outdated: this safekeeper has promised term {}", term_.load(), now.term)});
   }
   Status tell_stale() {
     timeline_.acceptor().flush();
-    return refuse({ErrorCode::kUnavailable, fmt::format("membership generation {} is over", generation_.load())});
+    return refuse({ErrorCode::kUnavailable, fmt::format("membership generation {} is outdated", generation_.load())});
   }
   Status refuse(const Error& error) {
-    log::info("push refused", {{"timeline", to_string(timeline_.id())}, {"term", term_.load()}, {"error", error}});
+    log::info("refused a proposer's message", {{"timeline", to_string(timeline_.id())}, {"term", term_.load()}, {"error", error}});
     const TimelineView view = timeline_.view();
     const Status sent = send(wire::Refusal{.generation = view.membership.generation,
                                            .term = view.term,
                                            .code = error.code,
-                                           .text = error.message,
+                                           .text = error.hint.empty() ? error.message : error.message + ". " + error.hint,
                                            .membership = view.membership});
     if (sent) socket_->close_gently();
-    return fail(ErrorCode::kClosed, "refused");
+    return fail(ErrorCode::kClosed, "the proposer's message was refused");
   }
   Status send(const wire::AcceptorMessage& message) {
     const MutexLock lock(send_mutex_);

@@ -33,7 +33,7 @@ bool Compute::is_abandoned() const {
 void Compute::begin_anew() {
   if (core_->fenced_by()) return;
   const walclient::EarlierTerms terms = core_->terms();
-  world_.trace("compute {} begins anew: terms up to {}, won {}", address_, terms.highest, terms.won);
+  world_.trace("compute {} restarts: highest term {}, last won term {}", address_, terms.highest, terms.won);
   ++life_;
   core_.emplace(proposer_id(), terms);
   asked_ = begun_ = wrote_checkpoint_ = false;
@@ -140,7 +140,7 @@ void Compute::check_end() {
   // A later start fences it even without being elected.
   if (term >= world_.terms_of(address_).end && world_.was_given_out(term)) return;
   if (term > last_won_ && world_.truth.knows(term)) return;
-  world_.truth.violated(fmt::format("compute {} ends by term {}, which nobody else won", address_, term));
+  world_.truth.violated(fmt::format("compute {} was fenced by term {}, which no other compute won", address_, term));
 }
 
 void Compute::on(Node& from, const wire::GreetingReply& reply) {
@@ -181,7 +181,7 @@ void Compute::won() {
   begun_ = true;
   last_won_ = core_->term();
   const Vote* vote = world_.vote_of(core_->donor(), core_->term(), proposer_id());
-  world_.trace("compute {} wins term {}: starts at {}, as node {}, history {}", address_, core_->term(),
+  world_.trace("compute {} wins term {}: starts at {}, with the log of node {}, history {}", address_, core_->term(),
                to_string(core_->start_lsn()), core_->donor(), to_string(core_->history()));
   CHECK(vote != nullptr);
   if (core_->start_lsn() - World::start_of(world_) > vote->log.size()) {

@@ -77,7 +77,7 @@ void Node::guarded(Work work) {
 }
 
 void Node::crashed() {
-  world_.trace("node {} lost power in the middle of something", id_);
+  world_.trace("node {} lost power during an operation", id_);
   ++world_.figures.crashes;
   safekeeper_.reset();
   unanswered_.clear();
@@ -121,7 +121,7 @@ void Node::start() {
     if (world_.has_tokens()) environment.term_step = wire::kTermMax;
     auto opened = Safekeeper::open({.id = id_, .datadir = World::kDatadir, .broker = {}, .environment = environment});
     if (!opened && opened.error().code == ErrorCode::kNoSpace) return;  // A later start retries.
-    if (!opened) return world_.truth.violated(fmt::format("node {} does not start: {}", id_, opened.error().message));
+    if (!opened) return world_.truth.violated(fmt::format("node {} could not start: {}", id_, opened.error().message));
     safekeeper_ = std::move(*opened);
     const auto found = safekeeper_->timeline(World::timeline_id());
     check_recovered(found ? Status() : fail(found.error()));
@@ -157,26 +157,26 @@ void Node::check_recovered(const Status& opened) {
     world_.trace("node {} started: {}", id_, opened.error().message);
     const bool may_be_missing = !created_ || may_be_deleted_ || lost_;
     if (opened.error().code == ErrorCode::kNotFound ? may_be_missing : damaged_) return;
-    return world_.truth.violated(fmt::format("node {} refuses, and nothing was damaged: {}", id_, opened.error().message));
+    return world_.truth.violated(fmt::format("node {} could not load an undamaged timeline: {}", id_, opened.error().message));
   }
   const TimelineView view = timeline()->view();
   world_.trace("node {} started: generation {}, term {}, log term {}, flush {}, commit {}, history {}", id_,
                view.membership.generation, view.term, view.log_term, to_string(view.flush_lsn),
                to_string(view.commit_lsn), to_string(view.history));
-  if (deleted_) return world_.truth.violated(fmt::format("node {} has the timeline again that was deleted", id_));
+  if (deleted_) return world_.truth.violated(fmt::format("node {} loaded a timeline that was deleted", id_));
   if (damaged_) return world_.truth.violated(fmt::format("node {} opens a damaged timeline", id_));
   if (planted(Bug::kAmnesia) && lost_) lost_ = false;
   if (!created_ || planted(Bug::kAmnesia)) return;
   if (is_blank_) {
     // The power failed while it was being created as a new member. Its reports from the lost disk no longer bind it, so
     // it must still be filling.
-    if (!view.filling) world_.truth.violated(fmt::format("node {} has lost its disk, and counts without being filled", id_));
+    if (!view.filling) world_.truth.violated(fmt::format("node {} lost its disk, but counts toward the quorum without fetching the WAL", id_));
     return;
   }
   const bool keeps_wal = std::pair(view.log_term, view.flush_lsn) >= std::pair(said_.log_term, said_.flush_lsn) ||
                          (may_cut_to_ && view.flush_lsn >= *may_cut_to_);
   if (view.term < said_.term || view.membership.generation < said_.membership.generation || !keeps_wal) {
-    world_.truth.violated(fmt::format("node {} forgot: it said generation {}, term {}, log term {}, flush {}; now {}, {}, {}, {}",
+    world_.truth.violated(fmt::format("node {} lost durable state: it had reported generation {}, term {}, log term {}, flush {}, and now has {}, {}, {}, {}",
                                       id_, said_.membership.generation, said_.term, said_.log_term, to_string(said_.flush_lsn),
                                       view.membership.generation, view.term, view.log_term, to_string(view.flush_lsn)));
   }
@@ -201,7 +201,7 @@ void Node::check_said() {
   }
   if (view.local_start_lsn > std::max(said_.flush_lsn, view.start_lsn)) {
     ++world_.figures.skips;
-    world_.trace("node {} has skipped: flush {}, history {}", id_, to_string(view.flush_lsn), to_string(view.history));
+    world_.trace("node {} skipped expired WAL: flush {}, history {}", id_, to_string(view.flush_lsn), to_string(view.history));
     world_.truth.holds(fmt::format("node {}", id_), view.log_term, wal(view.flush_lsn));
   }
   world_.truth.has_membership(fmt::format("node {}", id_), view.membership);
@@ -291,7 +291,7 @@ void Node::refuses_what_is_right(const Error& error) {
   // Allowed: a member that skipped expired WAL knows of a commit without having promised its term. A deposed proposer
   // may still offer a log that lacks that commit.
   if (said_.commit_lsn == world_.truth.horizon().lsn && said_.term < world_.truth.newest_term()) return;
-  world_.truth.violated(fmt::format("node {} refuses what is right: {}", id_, error.message));
+  world_.truth.violated(fmt::format("node {} refused a valid message: {}", id_, error.message));
 }
 
 void Node::refuse(int to, const Error& error) {
@@ -335,7 +335,7 @@ struct Node::OfPush {
   }
   Status operator()(const wire::VoteRequest& request) const {
     HELIUM_ASSIGN(const auto answer, timeline.acceptor().vote(request));
-    node.world_.trace("node {} {} term {} to {}: flush {}, history {}", node.id_, answer.granted ? "gives" : "refuses",
+    node.world_.trace("node {} {} term {} to {}: flush {}, history {}", node.id_, answer.granted ? "grants" : "refuses",
                       request.term, from, to_string(answer.flush_lsn), to_string(answer.history));
     if (answer.granted) {
       const uint64_t log_term = log_term_at(answer.history, answer.flush_lsn);
@@ -494,7 +494,7 @@ void Node::on_change(const walclient::MembershipChange::Message& message, const 
       initial.acceptor.changer = create->request.changer;
       initial.acceptor.filling = !planted(Bug::kNewcomerVotesEmpty);
       if (const Status created = safekeeper_->create_timeline(initial); !created) {
-        return world_.trace("node {} is not created: {}", id_, created.error().message);
+        return world_.trace("node {} could not create the timeline: {}", id_, created.error().message);
       }
       created_ = true;
     }
@@ -512,7 +512,7 @@ void Node::on_change(const walclient::MembershipChange::Message& message, const 
       return;
     }
     const auto done = change(**found, message);
-    if (!done) return world_.trace("node {} does not change: {}", id_, done.error().message);
+    if (!done) return world_.trace("node {} could not apply a membership request: {}", id_, done.error().message);
     check_said();
     answer([id = id_, reply = *done](Change& changer) { changer.on_reply(id, reply); });
   });

@@ -42,7 +42,7 @@ void World::begin_plot() {
   for (size_t i = computes_.size() - std::min(computes_.size(), kComputesAlive); i < computes_.size(); ++i) {
     for (const uint64_t id : plot_side_) hold_apart(computes_[i]->address(), static_cast<Address>(id));
   }
-  trace("plot: computes lose {}", fmt::join(plot_side_, ","));
+  trace("scenario: the computes cannot reach nodes {}", fmt::join(plot_side_, ","));
   plot_stage_ = 1;
   plot_until_ = step_ + static_cast<int>(random.between(100, 800));
 }
@@ -77,7 +77,7 @@ void World::continue_plot() {
     for (const uint64_t other : plot_side_) hold_apart(static_cast<Address>(other), static_cast<Address>(id));
   }
   for (const uint64_t id : plot_side_) nodes_.at(id)->start();
-  trace("plot: a new compute without {}", fmt::join(plot_rest_, ","));
+  trace("scenario: a new compute cannot reach nodes {}", fmt::join(plot_rest_, ","));
   plot_stage_ = 2;
   plot_until_ = step_ + static_cast<int>(random.between(60, 250));
 }
@@ -98,7 +98,7 @@ void World::expire_wal() {
   const WalFolder folder(*store, timeline_id());
   CHECK(store->put(folder.segment_key(pg::wal_segment_number(lsn)), segment, PutMode::kIfAbsent).has_value());
   CHECK(folder.put_horizon(truth.horizon()).has_value());
-  store->before = [this](auto, auto) { return faulty() && random.one_in(10) ? fail(ErrorCode::kUnavailable, "away") : Status(); };
+  store->before = [this](auto, auto) { return faulty() && random.one_in(10) ? fail(ErrorCode::kUnavailable, "the object store is unavailable") : Status(); };
   for (const auto& reader : readers_) {
     if (reader->durable() < kept_from) reader->take_index_of(owner);
   }
@@ -114,7 +114,7 @@ void World::leave_one_behind() {
   for (int i = 0; i < 100 && !deposed.runs(); ++i) work_between(deposed, members);
   Node& late = *nodes_.at(1 + random.below(member_count_));
   members.erase(late.id());
-  trace("plot: node {} is left behind", late.id());
+  trace("scenario: node {} misses the next term", late.id());
   new_compute();
   for (int i = 0; i < 300 && !truth.horizon().lsn.is_valid(); ++i) {
     for (const uint64_t id : members) nodes_.at(id)->start();

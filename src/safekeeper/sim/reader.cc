@@ -54,7 +54,7 @@ bool Reader::take(const safekeeper::FeedCursor::Item& item) {
   if (item.history || !history_fits_) {
     const HistoryFit fit = fit_history(history_, position(), announced_, item.commit_lsn);
     if (fit == HistoryFit::kDisagrees || fit == HistoryFit::kForgotten) {
-      world_.truth.violated(fmt::format("{}: the pageserver refuses its history {}, committed up to {}: it has {} up to {}",
+      world_.truth.violated(fmt::format("{}: the pageserver rejects the node's history {}, committed up to {}, because its own history is {} up to {}",
                                         who, to_string(announced_), to_string(item.commit_lsn), to_string(history_),
                                         to_string(position())));
       return false;
@@ -71,13 +71,13 @@ bool Reader::take(const safekeeper::FeedCursor::Item& item) {
     if (!history_fits_ && item.history) ++world_.figures.lagging_histories;
   }
   if (!item.wal.empty() && !history_fits_) {
-    world_.truth.violated(fmt::format("{}: WAL behind a history that does not agree with {}", who, to_string(history_)));
+    world_.truth.violated(fmt::format("{}: received WAL after a history that does not agree with {}", who, to_string(history_)));
     return false;
   }
   if (item.wal.empty()) return true;
   world_.truth.reads(who, item.start, item.wal);
   if (item.start != decoder_.fed_lsn()) {
-    world_.truth.violated(fmt::format("{}: it goes on at {} instead of {}", who, to_string(item.start), to_string(decoder_.fed_lsn())));
+    world_.truth.violated(fmt::format("{}: the stream continues at {} instead of {}", who, to_string(item.start), to_string(decoder_.fed_lsn())));
     return false;
   }
   decoder_.feed(item.wal);
@@ -88,7 +88,7 @@ bool Reader::take(const safekeeper::FeedCursor::Item& item) {
     ++world_.figures.records_read;
   }
   if (item.start + item.wal.size() == item.commit_lsn && position() != item.commit_lsn) {
-    world_.truth.violated(fmt::format("{}: commit_lsn {} is no record end", who, to_string(item.commit_lsn)));
+    world_.truth.violated(fmt::format("{}: commit_lsn {} is not a record end", who, to_string(item.commit_lsn)));
   }
   return true;
 }
@@ -100,7 +100,7 @@ void Reader::take_index_of(const Reader& owner) {
 }
 
 void Reader::forget() {
-  world_.trace("reader {} falls back to {}", address_, to_string(durable_));
+  world_.trace("reader {} crashes and restarts at {}", address_, to_string(durable_));
   disconnect();
   decoder_ = pg::WalStreamDecoder(durable_);
   history_ = durable_history_;

@@ -87,16 +87,16 @@ class Campaign {
 
 int main(int argc, char** argv) {
   using namespace helium;
-  CLI::App app{"Simulates the WAL service under faults: each seed is a schedule"};
+  CLI::App app{"Simulates the WAL service under faults. Each seed determines one schedule of events"};
   sim::Arguments arguments;
-  app.add_option("--seed", arguments.first_seed, "the first seed; by chance if none");
-  app.add_option("--count", arguments.count, "so many schedules");
-  app.add_option("--hours", arguments.hours, "… or for so long");
-  app.add_option("--threads", arguments.threads, "at once")->capture_default_str();
-  app.add_option("--failures", arguments.failures, "file to append failing seeds to")->capture_default_str();
+  app.add_option("--seed", arguments.first_seed, "First seed. The default is a random one");
+  app.add_option("--count", arguments.count, "Number of schedules to run");
+  app.add_option("--hours", arguments.hours, "Hours to run, if --count is not given");
+  app.add_option("--threads", arguments.threads, "Number of schedules to run in parallel")->capture_default_str();
+  app.add_option("--failures", arguments.failures, "File to append failing seeds to")->capture_default_str();
   std::vector<std::string> names;
   for (const sim::Planted& bug : sim::kPlanted) names.emplace_back(bug.name);
-  app.add_option("--bug", arguments.bug, "switch a planted bug on, and run the schedules that aim at it")
+  app.add_option("--bug", arguments.bug, "Enable a planted bug, and run only the schedules that target it")
       ->check(CLI::IsMember(names));
   CLI11_PARSE(app, argc, argv);
   if (arguments.first_seed == 0) arguments.first_seed = std::random_device()() * uint64_t{1'000'000} + 1;

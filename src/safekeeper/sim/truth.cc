@@ -15,7 +15,7 @@ bool Truth::same(const Bytes& a, const Bytes& b, size_t from, size_t to) const {
 
 void Truth::term_begins(uint64_t term, uint64_t parent, Bytes log) {
   if (logs_.contains(term)) return violated(fmt::format("term {} has two winners", term));
-  if (!logs_.contains(parent)) return violated(fmt::format("term {} goes on from term {}, which nobody won", term, parent));
+  if (!logs_.contains(parent)) return violated(fmt::format("term {} continues the log of term {}, which no proposer won", term, parent));
   const Lsn x = start_ + log.size();
   for (const auto& [earlier, known] : logs_) {
     if (earlier < term && !same(log, known.bytes, 0, known.committed)) {
@@ -27,7 +27,7 @@ void Truth::term_begins(uint64_t term, uint64_t parent, Bytes log) {
   for (const Lsn end : logs_.at(parent).ends) {
     if (end <= x) next.ends.insert(end);
   }
-  if (!next.ends.contains(x)) violated(fmt::format("term {} starts at {}, which is no record end", term, to_string(x)));
+  if (!next.ends.contains(x)) violated(fmt::format("term {} starts at {}, which is not a record end", term, to_string(x)));
   next.bytes = std::move(log);
   logs_[term] = std::move(next);
 }
@@ -44,22 +44,22 @@ void Truth::committed(const std::string& who, uint64_t term, Lsn end) {
   // A member that skipped knows that the horizon is committed, but not in which term. holds() checks its log.
   if (end == horizon_.lsn && term == 0) return;
   const auto found = logs_.find(term);
-  if (found == logs_.end()) return violated(fmt::format("{} calls WAL of term {} committed, which nobody won", who, term));
+  if (found == logs_.end()) return violated(fmt::format("{} reports WAL of term {} as committed, but no proposer won that term", who, term));
   Log& log = found->second;
   const size_t size = end - start_;
   if (size <= log.committed) return;
   if (size > log.bytes.size() || !log.ends.contains(end)) {
-    return violated(fmt::format("{} calls {} committed in term {}, which is no record end of it", who, to_string(end), term));
+    return violated(fmt::format("{} reports {} as committed in term {}, but that is not a record end of the term's log", who, to_string(end), term));
   }
   const size_t common = std::min(size, committed_.size());
   if (!same(log.bytes, committed_, log.committed, common)) {
-    return violated(fmt::format("{} calls WAL up to {} committed in term {}: it is not what was committed before", who,
+    return violated(fmt::format("{} reports WAL up to {} as committed in term {}, but it differs from WAL that was committed before", who,
                                 to_string(end), term));
   }
   if (end == horizon_.lsn) return;
   for (const auto& [later, known] : logs_) {
     if (later > term && !same(known.bytes, log.bytes, log.committed, size)) {
-      return violated(fmt::format("{} calls WAL up to {} committed in term {}, and term {} has begun without it", who,
+      return violated(fmt::format("{} reports WAL up to {} as committed in term {}, but term {} began without that WAL", who,
                                   to_string(end), term, later));
     }
   }
@@ -74,12 +74,12 @@ void Truth::committed(const std::string& who, uint64_t term, Lsn end) {
 void Truth::holds(const std::string& who, uint64_t term, ByteView held) {
   if (held.empty()) return;
   const auto found = logs_.find(term);
-  if (found == logs_.end()) return violated(fmt::format("{} holds WAL of term {}, which nobody won", who, term));
+  if (found == logs_.end()) return violated(fmt::format("{} holds WAL of term {}, which no proposer won", who, term));
   const Bytes& log = term == 0 ? committed_ : found->second.bytes;  // Term 0 is WAL before a trimmed history.
   const size_t common = std::min(log.size(), held.size());
   if (held.size() > log.size() || std::memcmp(held.data(), log.data(), common) != 0) {
     const auto at = std::mismatch(held.begin(), held.begin() + static_cast<ptrdiff_t>(common), log.begin()).first;
-    violated(fmt::format("{} says that it holds the log of term {} up to {}: it does not, from {} on", who, term,
+    violated(fmt::format("{} reports that it holds the log of term {} up to {}, but its WAL differs at {}", who, term,
                          to_string(start_ + held.size()), to_string(start_ + static_cast<uint64_t>(at - held.begin()))));
   }
 }
@@ -87,18 +87,18 @@ void Truth::holds(const std::string& who, uint64_t term, ByteView held) {
 void Truth::has_membership(const std::string& who, const wire::Membership& membership) {
   const auto [known, is_new] = memberships_.try_emplace(membership.generation, membership);
   if (!is_new && known->second != membership) {
-    violated(fmt::format("{} has {}, which was {} before", who, wire::to_string(membership), wire::to_string(known->second)));
+    violated(fmt::format("{} has {}, but the same generation was {} before", who, wire::to_string(membership), wire::to_string(known->second)));
   }
 }
 
 void Truth::reads(const std::string& who, Lsn at, ByteView wal) {
   const size_t from = at - start_;
   if (at < start_ || from + wal.size() > committed_.size()) {
-    return violated(fmt::format("{} was given WAL up to {}, nobody called more than {} committed", who,
+    return violated(fmt::format("{} received WAL up to {}, but only WAL up to {} was reported as committed", who,
                                 to_string(at + wal.size()), to_string(committed_end())));
   }
   if (std::memcmp(committed_.data() + from, wal.data(), wal.size()) != 0) {
-    violated(fmt::format("{} was given other WAL at {} than was committed", who, to_string(at)));
+    violated(fmt::format("{} received WAL at {} that differs from the committed WAL", who, to_string(at)));
   }
 }
 

@@ -310,7 +310,7 @@ void World::add_changer(walclient::MembershipChange::Config config) {
   for (const auto& [id, node] : nodes_) config.known.push_back({id, "node", static_cast<uint16_t>(id), 0});
   config.id = ChangerId{{static_cast<uint8_t>(changers_.size() + 1)}};
   const Address address = kFirstChanger + static_cast<Address>(changers_.size());
-  trace("changer {}: {} by {}{}", address, config.remove, config.add.id, config.abort ? ", abort" : "");
+  trace("changer {}: replace node {} with node {}{}", address, config.remove, config.add.id, config.abort ? ", abort" : "");
   changers_.push_back(std::make_unique<Changer>(*this, address, std::move(config)));
   live_changers_.push_back(changers_.back().get());
   ++figures.changes_started;
@@ -569,7 +569,7 @@ void World::prove_following() {
   // If the compute did not commit, there is nothing to fetch.
   if (truth.violation() || !target.is_valid() || newest_compute().core().commit_lsn() < target) return;
   stood_still_ = true;
-  truth.violated(fmt::format("node {} stays behind {} with no compute: flush {}, commit {}, term {}, log term {}", late.id(),
+  truth.violated(fmt::format("node {} did not catch up to {} without a compute: flush {}, commit {}, term {}, log term {}", late.id(),
                              to_string(target), to_string(late.said().flush_lsn), to_string(late.said().commit_lsn),
                              late.said().term, late.said().log_term));
 }
@@ -610,7 +610,7 @@ void World::prove_coming_back() {
     if (target.is_valid() && compute.core().commit_lsn() >= target) return;
   }
   stood_still_ = !truth.violation();
-  truth.violated(fmt::format("compute {} does not get on: node {} voted for one that died", compute.address(), members.front()->id()));
+  truth.violated(fmt::format("compute {} makes no progress after node {} voted for a compute that died", compute.address(), members.front()->id()));
 }
 
 void World::collect_disk_figures() {

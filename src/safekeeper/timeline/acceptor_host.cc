@@ -15,13 +15,13 @@ namespace helium::safekeeper {
 Result<wire::GreetingReply> AcceptorHost::greet(const wire::Greeting& greeting) {
   const TimelineConstants& constants = context_.constants;
   HELIUM_TRY(state_.check_running());
-  if (greeting.timeline != constants.id) return fail(ErrorCode::kInvalid, "the greeting names another timeline");
+  if (greeting.timeline != constants.id) return fail(ErrorCode::kInvalid, "the proposer's greeting names a different timeline than its connection");
   if (greeting.pg_version != constants.pg_version) {
-    return fail(ErrorCode::kInvalid, fmt::format("the compute runs PostgreSQL {}, timeline {} is of version {}",
+    return fail(ErrorCode::kInvalid, fmt::format("the compute runs PostgreSQL {}, but timeline {} requires version {}",
                                                  greeting.pg_version, to_string(constants.id), constants.pg_version));
   }
   if (greeting.system_id != 0 && greeting.system_id != constants.system_id) {
-    return fail(ErrorCode::kInvalid, fmt::format("the compute's system identifier is {}, timeline {} has {}",
+    return fail(ErrorCode::kInvalid, fmt::format("the compute's system identifier is {}, but that of timeline {} is {}",
                                                  greeting.system_id, to_string(constants.id), constants.system_id));
   }
   const AcceptorState state = state_.acceptor_state();
@@ -54,7 +54,7 @@ Result<wire::VoteReply> AcceptorHost::vote(const wire::VoteRequest& request) {
     state_.install(std::move(*decision.persist));
   }
   context_.metrics.count_vote();
-  log::info("vote given", {{"timeline", to_string(context_.id())},
+  log::info("vote granted", {{"timeline", to_string(context_.id())},
                            {"term", request.term},
                            {"flush_lsn", decision.reply.flush_lsn},
                            {"history", to_string(decision.reply.history)}});
@@ -100,7 +100,7 @@ Result<wire::AppendReply> AcceptorHost::truncate_and_adopt(const Acceptor::Elect
   const wire::AppendReply reply = state_.install(decision.persist, to);
   if (to < before.flush_lsn) {
     context_.metrics.count_truncation();
-    log::info("WAL cut off at the fork point", {{"timeline", to_string(context_.id())},
+    log::info("truncated WAL that diverges from the new term", {{"timeline", to_string(context_.id())},
                                                 {"term", decision.persist.term},
                                                 {"fork_lsn", to},
                                                 {"flush_lsn", before.flush_lsn}});
@@ -119,9 +119,9 @@ Status AcceptorHost::append(const wire::Append& append) {
   const Result<bool> skipped = skip_expired();
   if (is_in_same_segment && skipped == false) return written;
   return fail(ErrorCode::kUnavailable,
-              !skipped   ? "cannot skip expired WAL: " + skipped.error().message
-              : *skipped ? fmt::format("expired WAL was skipped: go on at {}", to_string(state_.flush_lsn()))
-                         : written.error().message + ", and no object store of this safekeeper says that it may be skipped");
+              !skipped   ? "could not skip expired WAL: " + skipped.error().message
+              : *skipped ? fmt::format("expired WAL was skipped, and the next append must start at {}", to_string(state_.flush_lsn()))
+                         : written.error().message + ", and this safekeeper cannot confirm that the missing WAL has expired");
 }
 
 Status AcceptorHost::write(const wire::Append& append) {
@@ -209,7 +209,7 @@ Status AcceptorHost::follow(const MemberProgress& donor, const HostPort& peer) {
     // WAL at our LSN may have expired.
     HELIUM_ASSIGN(history, context_.environment.read_peer_history(peer, context_.id(), donor.flush_lsn));
     if (log_term_at(history, donor.flush_lsn) != donor.log_term) {
-      return fail(ErrorCode::kUnavailable, fmt::format("{} does not know yet that log term {} has a beginning that counts",
+      return fail(ErrorCode::kUnavailable, fmt::format("peer {} does not know yet that the start of term {} is committed",
                                                        to_string(peer), donor.log_term));
     }
   }
@@ -220,11 +220,11 @@ Status AcceptorHost::check_uncommitted_read(uint64_t term, Lsn end) const {
   HELIUM_TRY(state_.check_running());
   return state_.with_acceptor([&](const Acceptor& acceptor) -> Status {
     if (term != acceptor.state().term && term != acceptor.log_term()) {
-      return fail(ErrorCode::kFenced, fmt::format("term {} is over: this safekeeper is in term {}, its log in term {}",
+      return fail(ErrorCode::kFenced, fmt::format("term {} is not current: this safekeeper has promised term {}, and its WAL ends in term {}",
                                                   term, acceptor.state().term, acceptor.log_term()));
     }
     if (end > acceptor.flush_lsn()) {
-      return fail(ErrorCode::kLsnInFuture, fmt::format("WAL up to {} is not here: flush_lsn is {}", to_string(end),
+      return fail(ErrorCode::kLsnInFuture, fmt::format("WAL up to {} is not available: this safekeeper has flushed WAL only up to {}", to_string(end),
                                                        to_string(acceptor.flush_lsn())));
     }
     return {};
@@ -269,7 +269,7 @@ Result<wire::MembershipReply> AcceptorHost::accept(const wire::AcceptRequest& re
 Result<wire::MembershipReply> AcceptorHost::fill(const wire::FillRequest& request) {
   auto reply = change_membership([&](const Acceptor& acceptor) { return acceptor.on_fill(request); });
   if (reply && !reply->filling) {
-    log::info("this member counts", {{"timeline", to_string(context_.id())},
+    log::info("this safekeeper has the required WAL and counts toward the quorum", {{"timeline", to_string(context_.id())},
                                      {"generation", reply->membership.generation},
                                      {"term", reply->term},
                                      {"flush_lsn", reply->flush_lsn}});

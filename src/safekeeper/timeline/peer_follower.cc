@@ -32,7 +32,7 @@ bool PeerFollower::round(Timeline& timeline) {
   const std::optional<MemberProgress> donor = timeline.donor(failing);
   const std::optional<HostPort> peer = donor ? address_of_(donor->safekeeper_id) : std::nullopt;
   if (!peer) return false;
-  log::info("this member is behind: it catches up from a peer", {{"timeline", to_string(timeline.id())},
+  log::info("fetching missed WAL from a peer", {{"timeline", to_string(timeline.id())},
                                                                  {"flush_lsn", known.flush_lsn},
                                                                  {"peer", donor->safekeeper_id},
                                                                  {"peer_flush_lsn", donor->flush_lsn}});
@@ -47,7 +47,7 @@ bool PeerFollower::round(Timeline& timeline) {
   failure.retry_at = time_.now() + failure.pause;
   if (failure.error != done.error().message) {
     failure.error = done.error().message;
-    log::info("cannot catch up from a peer now", {{"timeline", to_string(timeline.id())},
+    log::info("could not catch up from a peer, will retry", {{"timeline", to_string(timeline.id())},
                                                   {"peer", donor->safekeeper_id},
                                                   {"error", done.error()},
                                                   {"retry_in_ms", failure.pause.count()}});

@@ -22,7 +22,8 @@ Result<ReplyTimer::Milliseconds> parse_duration(std::string_view text) {
       }
     }
   }
-  return fail(ErrorCode::kInvalid, fmt::format("'{}' is no length of time; valid units are ms, s, min, h and d", text));
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a valid duration", text),
+              "Valid units are ms, s, min, h and d.");
 }
 
 }  // namespace helium::safekeeper

@@ -25,8 +25,7 @@ Result<std::shared_ptr<Timeline>> Timeline::load(const Environment& environment,
   if (!control) return fail(std::move(control).error().context(fmt::format("open timeline '{}'", folder.string())));
   if (control->safekeeper_id != safekeeper_id) {
     return fail(ErrorCode::kInvalid,
-                fmt::format("timeline '{}' belongs to safekeeper {}, this is safekeeper {}: an acceptor never takes "
-                            "another one's place",
+                fmt::format("timeline '{}' belongs to safekeeper {} and cannot be used by safekeeper {}",
                             folder.string(), control->safekeeper_id, safekeeper_id));
   }
   // If the process was killed while skipping expired WAL, the rename of the control file may not be durable yet.
@@ -92,7 +91,7 @@ Status Timeline::stop_unless_later_than(uint64_t generation) {
     const MutexLock write_lock(wal_.write_mutex);  // Excludes a concurrent AcceptorHost::accept().
     if (const uint32_t current = current_generation(); current > generation) {
       return fail(ErrorCode::kFenced,
-                  fmt::format("timeline {} is at generation {}, later than {}", to_string(id()), current, generation));
+                  fmt::format("timeline {} has membership generation {}, which is later than the requested generation {}", to_string(id()), current, generation));
     }
     state_.set_stopping();
   }

@@ -39,7 +39,7 @@ Status TimelineReader::read(Lsn start, MutableByteView bytes) {
 
 Status TimelineReader::read_local(Lsn start, MutableByteView bytes) {
   if (timeline_.wal().is_local(start)) return local_.read(start, bytes);
-  return fail(ErrorCode::kLsnTooOld, "WAL at " + to_string(start) + " has left this safekeeper's disk");
+  return fail(ErrorCode::kLsnTooOld, "WAL at " + to_string(start) + " is no longer on this safekeeper's disk");
 }
 
 Status TimelineReader::read_in_segment(Lsn start, MutableByteView bytes) {
@@ -58,7 +58,7 @@ Status TimelineReader::read_in_segment(Lsn start, MutableByteView bytes) {
 Status TimelineReader::read_from_store(Lsn start, MutableByteView bytes) {
   const WalArchive* archive = timeline_.archive();
   if (archive == nullptr) {
-    return fail(ErrorCode::kLsnTooOld, "this WAL is in the object store, and the safekeeper runs without --object-store");
+    return fail(ErrorCode::kLsnTooOld, "the requested WAL is only in the object store, but the safekeeper runs without --object-store");
   }
   while (!bytes.empty()) {
     if (start < window_start_ || start >= window_start_ + window_.size()) {

@@ -23,7 +23,7 @@ TimelineWal::~TimelineWal() {
   const MutexLock write_lock(write_mutex);
   if (!storage_ || !context_.disk().exists(context_.dir / kControlFileName)) return;  // Already closed, or deleted.
   if (const Status closed = close_locked(); !closed) {
-    log::warn("timeline closed without writing its positions down", {{"error", closed.error()}});
+    log::warn("could not save WAL positions in the control file when closing a timeline", {{"error", closed.error()}});
   }
 }
 
@@ -76,7 +76,7 @@ void TimelineWal::housekeep() {
   if (storage) {
     if (Status prepared = storage->prepare_next_segment(); !prepared) {
       // The writer retries when it reaches that segment, and reports a failure to the proposer.
-      log::warn("cannot prepare the next WAL segment",
+      log::warn("could not prepare the next WAL segment",
                 {{"timeline", to_string(context_.id())}, {"error", prepared.error()}});
     }
   }
@@ -125,7 +125,7 @@ Status TimelineWal::open_locked() {
   }
   std::unique_ptr<WalStorage> storage = std::move(*opened);
   if (storage->record_end() < control.acceptor.commit_lsn) {
-    return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL in '{}': it ends at {}, though {} is committed",
+    return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL in '{}': it ends at {}, but WAL up to {} is committed",
                                                  context_.dir.string(), to_string(storage->record_end()),
                                                  to_string(control.acceptor.commit_lsn)));
   }
@@ -153,7 +153,7 @@ Status TimelineWal::open_locked() {
   if (control.evicted) {
     remove_local_partial_segments();
     context_.metrics.count_restore();
-    log::info("timeline woke up", {{"timeline", to_string(context_.id())}, {"flush_lsn", flush_lsn}});
+    log::info("evicted timeline restored", {{"timeline", to_string(context_.id())}, {"flush_lsn", flush_lsn}});
   }
   return {};
 }
@@ -170,7 +170,7 @@ Status TimelineWal::restore(const ControlFile& control) {
     HELIUM_TRY(WalStorage::create(context_.disk(), context_.dir, flush_lsn, control.system_id,
                                   static_cast<int>(control.pg_version)));
   } else if (pg::wal_segment_offset(flush_lsn) != 0) {
-    return fail(ErrorCode::kCorrupt, fmt::format("timeline {} sleeps at {}, but no partial object holds its last segment",
+    return fail(ErrorCode::kCorrupt, fmt::format("timeline {} was evicted at {}, but its control file names no object with the last WAL segment",
                                                  to_string(context_.id()), to_string(flush_lsn)));
   }
   if (!content.empty()) {
@@ -191,28 +191,28 @@ Status TimelineWal::restore(const ControlFile& control) {
 Result<Bytes> TimelineWal::read_partial_segment(const ControlFile& control) const {
   HELIUM_ASSIGN(const PartialName name, parse_partial_name(control.partial_object));
   if (name.flush_lsn != control.flushed_lsn || name.safekeeper_id != control.safekeeper_id) {
-    return fail(ErrorCode::kCorrupt, fmt::format("partial object '{}' does not fit flush_lsn {}", control.partial_object,
+    return fail(ErrorCode::kCorrupt, fmt::format("partial WAL segment '{}' does not match the control file, whose flush_lsn is {}", control.partial_object,
                                                  to_string(control.flushed_lsn)));
   }
   if (const std::filesystem::path file = context_.dir / control.partial_object; context_.disk().exists(file)) {
     HELIUM_ASSIGN(Bytes content, context_.disk().read_all(file));
     if (!fits(name, content)) {
-      return fail(ErrorCode::kCorrupt, fmt::format("'{}' is not what was written there", file.string()));
+      return fail(ErrorCode::kCorrupt, fmt::format("partial WAL segment '{}' has a wrong size or checksum", file.string()));
     }
     return content;
   }
   if (!context_.archive) {
     return fail(ErrorCode::kUnavailable,
-                fmt::format("the WAL of timeline {} is in an object store: start the safekeeper with the --object-store "
-                            "that it had",
-                            to_string(context_.id())));
+                fmt::format("the WAL of timeline {} is in an object store, but none is configured",
+                            to_string(context_.id())),
+                "Start the safekeeper with the same --object-store as before.");
   }
   Result<Bytes> content = context_.archive->get_partial(control.partial_object);
   if (content) return content;
   Error error = std::move(content).error();
   // The timeline exists, only its WAL is missing.
   if (error.code == ErrorCode::kNotFound) error.code = ErrorCode::kUnavailable;
-  return fail(std::move(error).context(fmt::format("wake timeline {} up", to_string(context_.id()))));
+  return fail(std::move(error).context(fmt::format("restore evicted timeline {}", to_string(context_.id()))));
 }
 
 // Removes the partial segment files that WalEvictor::skip_expired() left. Call it once the control file names none. A

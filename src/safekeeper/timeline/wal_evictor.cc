@@ -32,7 +32,7 @@ Status check_partial_segment(ByteView content, Lsn timeline_start, Lsn end) {
     if (!record) break;
   }
   if (decoder.record_end_lsn() == end) return {};
-  return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL: no valid record at {}, though it was synced up to {}",
+  return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL: no valid record at {}, though WAL was synced up to {}",
                                                to_string(decoder.record_end_lsn()), to_string(end)));
 }
 
@@ -46,7 +46,7 @@ Status WalEvictor::check_in_store(Lsn from, Lsn to) const {
     HELIUM_ASSIGN(const WalHorizon horizon, archive.horizon());
     if (segno >= pg::wal_segment_number(horizon.lsn)) {
       return fail(ErrorCode::kInvalid,
-                  fmt::format("WAL segment {} is not in the object store ({}), though it is said to be: it stays here",
+                  fmt::format("WAL segment {} was reported as uploaded but is not in the object store ({}), so the local copy is not removed",
                               pg::wal_segment_name(1, segno), archive.describe()));
     }
   }
@@ -114,7 +114,7 @@ Status WalEvictor::finish_eviction(const std::string& partial_object) {
   state_.set_residency(Residency::kEvicted);
   wal_.advance_files_epoch();
   context_.metrics.count_eviction();
-  log::info("timeline fell asleep",
+  log::info("idle timeline fell asleep: its WAL was evicted from the local disk",
             {{"timeline", to_string(context_.id())}, {"flush_lsn", flush_lsn}, {"object", partial_object}});
   // Step 3: remove the files.
   HELIUM_TRY(wal_.remove_segments([](uint64_t) { return true; }));
@@ -195,7 +195,7 @@ Status WalEvictor::mark_evicted_at(const WalHorizon& horizon, ByteView partial_s
     next.local_start_lsn = next.backup_lsn = horizon.kept_from_lsn();
   }));
   wal_.advance_files_epoch();
-  log::info("WAL that this member lacks has expired: it goes on behind it",
+  log::info("skipped missing WAL that has expired",
             {{"timeline", to_string(context_.id())}, {"flush_lsn", state_.flush_lsn()}, {"horizon_lsn", horizon.lsn}});
   state_.on_skipped(skipped, horizon.kept_from_lsn());
   return {};

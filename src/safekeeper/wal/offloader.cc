@@ -56,7 +56,7 @@ bool Offloader::offload(Timeline& timeline, const RetentionInputs& known, const 
   if (const Status done = offload_segments(timeline, known, *state.check, more); !done) {
     if (done.error().code != ErrorCode::kCanceled) {
       metrics_.count_offload_error();
-      failed(timeline, "cannot offload WAL", done.error(), state);
+      failed(timeline, "could not offload WAL", done.error(), state);
     }
     return false;
   }
@@ -83,13 +83,13 @@ Status Offloader::offload_segments(Timeline& timeline, const RetentionInputs& kn
   for (int i = 0; i < kSegmentsPerRound; ++i) {
     const auto segno = segment_to_offload(known.start_lsn, backup, known.commit_lsn);
     if (!segno) return {};
-    if (timeline.stopping()) return fail(ErrorCode::kCanceled, "stopping");
+    if (timeline.stopping()) return fail(ErrorCode::kCanceled, "the timeline is stopping");
     const Lsn start = pg::wal_segment_start(*segno);
     if (start < pg::wal_segment_start(pg::wal_segment_number(known.local_start_lsn))) {
       // The segment was already removed locally, so it was uploaded. Recover backup_lsn from the object store.
       HELIUM_ASSIGN(backup, archive.end_of_segments(start));
       if (backup == start) {
-        return fail(ErrorCode::kCorrupt, fmt::format("WAL segment {} is neither here nor in the object store ({})",
+        return fail(ErrorCode::kCorrupt, fmt::format("WAL segment {} is neither on the local disk nor in the object store ({})",
                                                      pg::wal_segment_name(1, *segno), archive.describe()));
       }
       timeline.note_backup(backup);
@@ -122,7 +122,7 @@ void Offloader::trim(Timeline& timeline, const RetentionInputs& known, State& st
                           .keep_bytes = options_.keep_bytes});
   if (to <= known.local_start_lsn) return;
   const Status done = timeline.evictor().trim(to);
-  if (!done && done.error().code != ErrorCode::kCanceled) failed(timeline, "cannot trim WAL", done.error(), state);
+  if (!done && done.error().code != ErrorCode::kCanceled) failed(timeline, "could not trim WAL", done.error(), state);
 }
 
 void Offloader::sleep_if_idle(Timeline& timeline, const RetentionInputs& known, State& state) {
@@ -137,7 +137,7 @@ void Offloader::sleep_if_idle(Timeline& timeline, const RetentionInputs& known, 
                                          .flush_lsn = known.flush_lsn});
   if (action == IdleAction::kNone) return;
   const Status done = action == IdleAction::kEvict ? timeline.evictor().evict() : timeline.wal().unload();
-  if (!done && done.error().code != ErrorCode::kCanceled) failed(timeline, "cannot put a timeline to sleep", done.error(), state);
+  if (!done && done.error().code != ErrorCode::kCanceled) failed(timeline, "could not unload or evict an idle timeline", done.error(), state);
 }
 
 void Offloader::failed(const Timeline& timeline, const char* what, const Error& error, State& state) {

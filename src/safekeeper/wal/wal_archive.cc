@@ -41,7 +41,7 @@ std::string to_string(const PartialName& name) {
 }
 
 Result<PartialName> parse_partial_name(std::string_view text) {
-  const auto wrong = [&] { return fail(ErrorCode::kCorrupt, fmt::format("'{}' is no name of a partial segment", text)); };
+  const auto wrong = [&] { return fail(ErrorCode::kCorrupt, fmt::format("'{}' is not a valid name of a partial WAL segment", text)); };
   if (!text.ends_with(kPartialSuffix)) return wrong();
   const auto parts = split(text.substr(0, text.size() - kPartialSuffix.size()), '_');
   if (parts.size() != 6 || !parts[5].starts_with("sk")) return wrong();
@@ -78,9 +78,10 @@ Status WalArchive::put_segment(uint64_t segno, ByteView segment, const std::stri
   if (std::ranges::equal(there, segment)) return {};
   const auto differs = std::ranges::mismatch(there, segment);
   return fail(ErrorCode::kCorrupt,
-              fmt::format("object '{}' in {} has other bytes than this safekeeper's committed WAL, from offset {} on ({} "
-                          "bytes there): compare both with pg_waldump, and move the wrong one away",
-                          key, store_->describe(), differs.in1 - there.begin(), there.size()));
+              fmt::format("object '{}' in {} differs from this safekeeper's committed WAL at offset {} (the object has "
+                          "{} bytes)",
+                          key, store_->describe(), differs.in1 - there.begin(), there.size()),
+              "Compare both copies with pg_waldump, and move the wrong one away.");
 }
 
 Result<bool> WalArchive::has_segment(uint64_t segno) const {
@@ -97,7 +98,7 @@ Status WalArchive::read(Lsn start, MutableByteView bytes) const {
     if (Status got = store_->get_range(folder_.segment_key(pg::wal_segment_number(start)), offset, part); !got) {
       Error error = std::move(got).error();
       if (error.code == ErrorCode::kNotFound) error = explain_missing(start, std::move(error));
-      return fail(std::move(error).context(fmt::format("read WAL at {} from the store", helium::to_string(start))));
+      return fail(std::move(error).context(fmt::format("read WAL at {} from the object store", helium::to_string(start))));
     }
     start = start + part.size();
     bytes = bytes.subspan(part.size());
@@ -108,9 +109,10 @@ Status WalArchive::read(Lsn start, MutableByteView bytes) const {
 Error WalArchive::explain_missing(Lsn at, Error error) const {
   const Lsn kept_from = horizon().value_or(WalHorizon()).kept_from_lsn();
   if (at >= kept_from) return {ErrorCode::kLsnTooOld, std::move(error.message)};
-  return {ErrorCode::kLsnTooOld, fmt::format("WAL before {} has expired with the window of history: a standby that needs it must be "
-                                             "made anew, from a base backup",
-                                             helium::to_string(kept_from))};
+  return {.code = ErrorCode::kLsnTooOld,
+          .message = fmt::format("WAL before {} has expired because it is older than the retention period",
+                                 helium::to_string(kept_from)),
+          .hint = "Recreate a standby that needs this WAL from a new base backup."};
 }
 
 Result<Lsn> WalArchive::end_of_segments(Lsn from) const {
@@ -133,7 +135,7 @@ Result<Bytes> WalArchive::get_partial(std::string_view text) const {
   HELIUM_ASSIGN(const PartialName name, parse_partial_name(text));
   HELIUM_ASSIGN(Bytes content, store_->get(folder_.prefix() + std::string(text)));
   if (!fits(name, content)) {
-    return fail(ErrorCode::kCorrupt, fmt::format("object '{}{}' in {} is not what was put there: {} bytes, CRC {:08X}",
+    return fail(ErrorCode::kCorrupt, fmt::format("object '{}{}' in {} does not match the size and checksum in its name: it has {} bytes and CRC {:08X}",
                                                  folder_.prefix(), text, store_->describe(), content.size(), crc32c(content)));
   }
   return content;
@@ -178,7 +180,7 @@ Status SegmentCheck::check(uint64_t segno, ByteView segment) {
     const auto record = state_->decoder.next();
     if (!record) {
       Error error{ErrorCode::kCorrupt,
-                  fmt::format("WAL segment {} is damaged behind {}: {}", pg::wal_segment_name(kArchivePgTimeline, segno),
+                  fmt::format("WAL segment {} is damaged after {}: {}", pg::wal_segment_name(kArchivePgTimeline, segno),
                               helium::to_string(state_->decoder.record_end_lsn()), record.error().message)};
       state_.reset();
       return fail(std::move(error));

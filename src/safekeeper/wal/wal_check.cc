@@ -93,7 +93,7 @@ class Checker {
     std::array<std::byte, pg::kWalLongPageHeader> header;
     if (!read_or_note(start, header)) return false;
     if (start >= wal_.synced && std::ranges::all_of(header, [](std::byte b) { return b == std::byte{0}; })) {
-      on_end("the segment holds zeros only");
+      on_end("the segment contains only zeros");
       return false;
     }
     const auto info = pg::read_segment_info(header);
@@ -101,11 +101,11 @@ class Checker {
     if (!info) {
       what = info.error().message;
     } else if (info->start_lsn != start) {
-      what = fmt::format("its header says that it begins at {}", to_string(info->start_lsn));
+      what = fmt::format("wrong start position {}", to_string(info->start_lsn));
     } else if (info->pg_version != wal_.pg_version) {
-      what = fmt::format("its header is of PostgreSQL {}, the timeline of {}", info->pg_version, wal_.pg_version);
+      what = fmt::format("written by PostgreSQL {}, but the timeline has version {}", info->pg_version, wal_.pg_version);
     } else if (info->system_identifier != wal_.system_id) {
-      what = fmt::format("its header names system identifier {}, the timeline has {}", info->system_identifier,
+      what = fmt::format("system identifier is {}, but the timeline has {}", info->system_identifier,
                          wal_.system_id);
     }
     if (what.empty()) return true;

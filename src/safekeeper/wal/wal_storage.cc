@@ -94,7 +94,7 @@ Result<std::unique_ptr<WalStorage>> WalStorage::open(std::shared_ptr<Disk> disk,
 Status WalStorage::recover(const Recovery& recovery) {
   verify_lsn_ = recovery.verify_lsn;
   Bytes chunk(kChunk);
-  std::string stopped_by = "the file ends";
+  std::string stopped_by = "end of file";
   for (bool more = true; more;) {
     const Lsn at = decoder_.fed_lsn();
     const auto file = disk_->open_file(segment_path(folder_, pg::wal_segment_number(at)), Disk::Access::kRead);
@@ -232,7 +232,7 @@ Status WalStorage::parse(ByteView bytes) {
     const auto record = decoder_.next();
     if (!record) {
       drop_tail();
-      return fail(ErrorCode::kCorrupt, fmt::format("what the proposer sent is no WAL: {}", record.error().message));
+      return fail(ErrorCode::kCorrupt, fmt::format("the proposer sent invalid WAL: {}", record.error().message));
     }
     if (!*record) return {};
     const Lsn end = (*record)->end_lsn;

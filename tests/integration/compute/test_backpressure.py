@@ -43,7 +43,7 @@ def wait_until_held(endpoint, lag):
 
 
 def test_writers_wait_for_the_object_store_but_not_for_a_dead_pageserver_nor_at_a_stop(cluster, writing):
-    cluster.expect_log("does not have this pageserver's ownership claim", "layer upload failed", "cannot offload WAL")
+    cluster.expect_log("does not have this pageserver's ownership claim", "layer upload failed", "could not offload WAL")
     claims, away = cluster.repo / "object_store" / "claims", cluster.repo / "away"
     main = limited_endpoint(cluster, "uploaded=1MB:2MB")
     for bad in ("uploaded", "applied=off", "received=2MB:1MB"):

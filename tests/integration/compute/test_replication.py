@@ -357,4 +357,4 @@ def test_slots_that_do_not_exist_are_said_to_be_unnecessary(cluster, folder):
     assert "archive" in receiver.stderr and "does not exist" in receiver.stderr
     with Receiver(cluster, folder / "received", "--slot", "archive", "--create-slot") as receiver:
         assert receiver.process.wait(30) != 0
-    assert "without slots" in receiver.stderr, receiver.stderr
+    assert "without a slot" in receiver.stderr, receiver.stderr

@@ -190,7 +190,7 @@ def test_a_damaged_layer_file_is_told_and_confined(make_cluster):
 
 
 def test_a_damaged_wal_segment_at_one_safekeeper_loses_nothing(cluster):
-    cluster.expect_log("timeline refused")
+    cluster.expect_log("could not load timeline")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT i, md5(i::text) AS x FROM generate_series(1, 20000) i")
     endpoint.stop("immediate")

@@ -19,7 +19,7 @@ WHEN = pytest.mark.parametrize("when", ["before", "after"])
 
 @pytest.fixture(scope="module", autouse=True)
 def allow_logs_of_killed_daemons(api):
-    api.cluster.expect_log("cannot recover a timeline now")
+    api.cluster.expect_log("could not recover a timeline, will retry")
 
 
 @pytest.fixture

@@ -19,8 +19,7 @@ TAKE_OVER = [
 
 # The disk of a safekeeper is full.
 SAFEKEEPER_DISK_FULL = [
-    "cannot prepare the next WAL segment",
-    "cannot write positions down",
-    "timeline closed without writing its positions down",
+    "could not prepare the next WAL segment",
+    "could not save WAL positions in the control file",
     "No space left on device",
 ]

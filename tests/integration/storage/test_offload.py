@@ -160,12 +160,12 @@ def test_an_idle_branch_leaves_memory_and_disk_and_wakes_by_itself(make_cluster,
         endpoint.start()
         assert endpoint.value("SELECT count(*) FROM t") == rows
         assert sum(cluster.safekeeper(n)["residency"] == "open" for n in SAFEKEEPERS) >= 2
-    cluster.expect_log("cannot put a timeline to sleep")  # a safekeeper that is killed during eviction may log this
+    cluster.expect_log("could not unload or evict an idle timeline")  # a safekeeper that is killed during eviction may log this
 
 
 def test_a_store_that_is_away_stops_nothing_and_catches_up_later(make_cluster):
     cluster = make_cluster(init_options=["--keep-wal-mb", "0"])
-    cluster.expect_log("cannot offload WAL", "cannot trim WAL", "WAL stays here until the object store is back", "layer upload failed")
+    cluster.expect_log("could not offload WAL", "could not trim WAL", "keeping WAL on the local disk", "layer upload failed")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (x text)")
     store, away = cluster.repo / "object_store", cluster.repo / "object_store.away"
@@ -176,7 +176,7 @@ def test_a_store_that_is_away_stops_nothing_and_catches_up_later(make_cluster):
     cluster.start_daemon("sk1")
     write(endpoint, 60)
     first = parse_lsn(cluster.initdb_lsn) // SEGMENT_SIZE
-    wait_until(lambda: any("cannot offload WAL" in log.read_text(errors="replace") for log in cluster.log_files()), 30,
+    wait_until(lambda: any("could not offload WAL" in log.read_text(errors="replace") for log in cluster.log_files()), 30,
                "a warning")
     assert store.is_file()
     assert all(pid_alive(pid) for pid in pids)

@@ -43,7 +43,7 @@ def wait_until_trimmed(cluster, *safekeepers):
 
 
 def skips(cluster, number):
-    return (cluster.repo / "safekeepers" / f"sk{number}" / "safekeeper.log").read_text().count("it goes on behind it")
+    return (cluster.repo / "safekeepers" / f"sk{number}" / "safekeeper.log").read_text().count("skipped missing WAL that has expired")
 
 
 @pytest.mark.parametrize("fed_by", ["the proposer", pytest.param("a peer", marks=pytest.mark.long)])
@@ -61,7 +61,7 @@ def test_members_that_lack_expired_wal_go_on_behind_it(make_cluster, folder, fed
     end = main.lsn()
     main.stop()
     wait_until_trimmed(cluster, 1, 2)
-    with pytest.raises(AssertionError, match="has expired .* from a base backup"):
+    with pytest.raises(AssertionError, match="(?s)has expired .* from a new base backup"):
         receive_all(cluster, folder, end)
     cluster.lose_pageserver_disk()
 
