@@ -1,12 +1,12 @@
-/* Changers (docs/protocols/membership.md): which generations can be in force, small enough to be searched completely.
- * Safekeepers 0 to 3, of which 0, 1, 2 are the members at first. Changers put 3 in the place of 2 or of 1, make half a
- * change a fact, undo it, compete, and die at any moment: each generation number up to GENERATIONS is one run of a changer.
- * What WAL has to do with it: membership_wal.pml, which takes for granted what is shown here.
+/* Models which membership generations can be in force (docs/protocols/membership.md), small enough for an exhaustive
+ * search. There are safekeepers 0 to 3, and 0, 1 and 2 are the first members. Changers replace 2 or 1 with 3, complete
+ * or undo an unfinished change, compete, and die at any moment. Each generation up to GENERATIONS is one run of a
+ * changer. membership_wal.pml adds WAL, and assumes the property that is checked here.
  *
- * What anybody said stays true, so it is counted when it is said, and a changer may learn of it then or never.
+ * A response stays true, so it is counted when it is sent. A changer receives it at that moment or never.
  *
- * Checked: at no moment do the acceptors that are in one generation make a quorum of it, and those in another one make a
- * quorum of that. -DBUG_... breaks one rule; the search must find that (test_models.py). */
+ * The search checks that two generations never have a quorum at the same time.
+ * -DBUG_... breaks one rule; the search must find that (test_models.py). */
 
 #ifndef GENERATIONS
 #define GENERATIONS 5
@@ -42,21 +42,21 @@
 
 byte in[4];                          /* the generation that is in force at an acceptor; 0: it has no timeline */
 byte promised[4];                    /* to the changer of this number */
-byte what[GENERATIONS + 1];          /* as proposed by its changer */
+byte config[GENERATIONS + 1];          /* as proposed by its changer */
 byte prepared[GENERATIONS + 1];      /* who promised it */
-byte seen[GENERATIONS + 1];          /* the highest generation that they told of */
+byte seen[GENERATIONS + 1];          /* the highest generation in those promises */
 byte accepted[GENERATIONS + 1];      /* who accepted it */
 
-#define IN_FORCE(g) QUORUM(what[g], accepted[g])
-#define CREATED(n) (!IS_JOINT(what[n]) || ((accepted[n] >> NEWCOMER) & 1))
+#define IN_FORCE(g) QUORUM(config[g], accepted[g])
+#define CREATED(n) (!IS_JOINT(config[n]) || ((accepted[n] >> NEWCOMER) & 1))
 #ifdef BUG_CHANGER_SKIPS_PREPARE
 #define PREPARED(h, n) true
 #else
-#ifdef BUG_PREVIOUS_NOT_ASKED
-#define PREPARED(h, n) QUORUM(what[h], prepared[n])
+#ifdef BUG_PREVIOUS_NOT_PREPARED
+#define PREPARED(h, n) QUORUM(config[h], prepared[n])
 #else
-#define PREPARED(h, n) (QUORUM(what[h], prepared[n]) && \
-                        (!HAS_PREVIOUS(what[h]) || IN_FORCE(h) || MAJORITY(PREVIOUS(what[h]), prepared[n])))
+#define PREPARED(h, n) (QUORUM(config[h], prepared[n]) && \
+                        (!HAS_PREVIOUS(config[h]) || IN_FORCE(h) || MAJORITY(PREVIOUS(config[h]), prepared[n])))
 #endif
 #endif
 #ifdef BUG_BUILT_ON_A_MINORITY
@@ -69,22 +69,22 @@ byte accepted[GENERATIONS + 1];      /* who accepted it */
 inline check() {
   quorums = 0;
   for (g : 1 .. GENERATIONS) {
-    here = (in[0] == g -> 1 : 0) + (in[1] == g -> 2 : 0) + (in[2] == g -> 4 : 0) + (in[3] == g -> 8 : 0);
+    in_generation = (in[0] == g -> 1 : 0) + (in[1] == g -> 2 : 0) + (in[2] == g -> 4 : 0) + (in[3] == g -> 8 : 0);
     if
-    :: QUORUM(what[g], here) -> quorums++
+    :: QUORUM(config[g], in_generation) -> quorums++
     :: else
     fi
   }
   assert(quorums <= 1);
-  g = 0; here = 0; quorums = 0
+  g = 0; in_generation = 0; quorums = 0
 }
 
 active proctype changers() {
-  byte a, g, h, n, here, quorums;
+  byte a, g, h, n, in_generation, quorums;
   d_step {
     for (a : 0 .. 2) { in[a] = 1; promised[a] = 1 }
     a = 0;
-    what[1] = FIRST; accepted[1] = M_FIRST
+    config[1] = FIRST; accepted[1] = M_FIRST
   }
   do
   :: atomic {
@@ -96,7 +96,7 @@ active proctype changers() {
        od;
        if :: a = 0 :: a = 1 :: a = 2 :: a = 3 fi;
        if
-       :: what[n] == NOTHING && in[a] != 0 && promised[a] < n && in[a] < n ->
+       :: config[n] == NOTHING && in[a] != 0 && promised[a] < n && in[a] < n ->
             d_step {
               promised[a] = n;
               prepared[n] = prepared[n] | (1 << a);
@@ -105,8 +105,8 @@ active proctype changers() {
               :: else
               fi
             }
-       :: what[n] == NOTHING && a == 0 ->
-            /* The highest generation that the changer knows of: told with a promise, or heard of otherwise. */
+       :: config[n] == NOTHING && a == 0 ->
+            /* The highest generation that the changer knows of: from a promise or from another response. */
             h = (seen[n] > 0 -> seen[n] : 1);
             do
             :: h < n - 1 -> h++
@@ -116,22 +116,22 @@ active proctype changers() {
             if
             :: h != 0 && PREPARED(h, n) ->
                  if
-                 :: h > 1 -> what[n] = what[h] /* made a fact first */
-                 :: MAY_BUILD_ON(h) && (what[h] == FIRST || what[h] == UNDONE_A || what[h] == UNDONE_B) ->
-                      if :: what[n] = JOINT_A :: what[n] = JOINT_B fi
-                 :: MAY_BUILD_ON(h) && IS_JOINT(what[h]) -> what[n] = what[h] + 1
-                 :: MAY_BUILD_ON(h) && IS_JOINT(what[h]) -> what[n] = what[h] + 2
+                 :: h > 1 -> config[n] = config[h] /* first bring it into force */
+                 :: MAY_BUILD_ON(h) && (config[h] == FIRST || config[h] == UNDONE_A || config[h] == UNDONE_B) ->
+                      if :: config[n] = JOINT_A :: config[n] = JOINT_B fi
+                 :: MAY_BUILD_ON(h) && IS_JOINT(config[h]) -> config[n] = config[h] + 1
+                 :: MAY_BUILD_ON(h) && IS_JOINT(config[h]) -> config[n] = config[h] + 2
                  :: else
                  fi
             :: else
             fi;
             if
-            :: what[n] != NOTHING -> prepared[n] = 0; seen[n] = 0 /* not needed any more */
+            :: config[n] != NOTHING -> prepared[n] = 0; seen[n] = 0 /* not needed any more */
             :: else
             fi;
             h = 0
-       /* The newcomer is created by a joint one, before anybody else hears of it. */
-       :: what[n] != NOTHING && in[a] < n && promised[a] <= n && (in[a] != 0 || (a == NEWCOMER && IS_JOINT(what[n]))) &&
+       /* The new member is created with a joint membership, before any other member accepts that. */
+       :: config[n] != NOTHING && in[a] < n && promised[a] <= n && (in[a] != 0 || (a == NEWCOMER && IS_JOINT(config[n]))) &&
           (a == NEWCOMER || CREATED(n)) ->
             d_step {
               in[a] = n; promised[a] = n;

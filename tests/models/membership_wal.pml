@@ -4,8 +4,8 @@
  *
  * WAL is one record long; an acceptor's log is its end (0 or 1), who owns the record, and who owns the end. Everything
  * written is synced: power cuts are wal_commit.pml's. Term 1 is elected when it begins, and its start committed; PROPOSERS
- * more come, in any generation. What anybody said stays true, so it is counted when it is said, and whoever needs it may
- * learn of it then or never.
+ * more come, in any generation. A report stays true, so it is counted when it is sent. Its receiver gets it at that
+ * moment or never.
  *
  * Checked: a term has one winner; what is committed in a term, by its proposer or by the members among themselves, is in
  * the log of every later one, and is never different.
@@ -48,32 +48,32 @@ typedef Acceptor {
 
 typedef Proposer {
   byte term;        /* 0: not yet */
-  byte generation;  /* in which votes are asked for */
+  byte generation;  /* in which votes are requested */
   byte votes;
   byte log_term;    /* the most advanced voter's, or WINNER */
-  bit start;        /* X; while asking: that voter's flush_lsn */
+  bit start;        /* X; during the election: that voter's flush_lsn */
   byte owner;       /* of the record before X; if there is none: who will write it */
   bit begun;        /* the start is committed: it may write */
 };
 
-typedef Said { byte reached[GENERATIONS + 1] };
+typedef Reports { byte reached[GENERATIONS + 1] };
 
 Acceptor acceptor[4];
 Proposer proposer[PROPOSERS + 1]; /* 0: of term 1 */
-byte what[GENERATIONS + 1];
+byte config[GENERATIONS + 1];
 byte accepted[GENERATIONS + 1];
 byte last;                 /* the highest generation that was proposed */
-/* Of the joint one, if that is the last: the old members that the threshold counts, what they ask for, who holds it. */
-byte heard, wanted_term, wanted_log_term, ready;
-bit wanted_flush;
-Said said[TERMS + 1];      /* term, generation: who said, as one that counts, that it has the record of this log */
-byte adopted[TERMS + 1];   /* who said, in the generation of the votes, that it is in this log */
-byte truth;                /* whose record is committed; 0: none */
-byte truth_term;           /* the lowest term in which it is */
+/* While the last generation is joint: the old members that responded, the threshold, and the members that meet it. */
+byte responded, threshold_term, threshold_log_term, ready;
+bit threshold_flush;
+Reports reported[TERMS + 1];      /* term, generation: the counting members that reported the record of this log */
+byte adopted[TERMS + 1];   /* who reported adopting this log in the generation of the votes */
+byte committed;                /* whose record is committed; 0: none */
+byte committed_term;           /* the lowest term in which it is */
 
 #define LOG_TERM(a) (acceptor[a].flush -> acceptor[a].end_owner : acceptor[a].owner)
 #define WON(p) (proposer[p].log_term == WINNER)
-#ifdef BUG_COUNTS_BEHIND_A_PROMISE
+#ifdef BUG_COUNTS_AFTER_A_PROMISE
 #define COUNTS(a, log_term, g) true
 #else
 #define COUNTS(a, log_term, g) (acceptor[a].term == log_term)
@@ -84,23 +84,23 @@ byte truth_term;           /* the lowest term in which it is */
 #define IN_ITS_GENERATION(p, g) (proposer[p].generation == g)
 #endif
 #ifdef BUG_OLD_GENERATION_ACCEPTED
-#define ANSWERS(g, asked) ((g) >= (asked))
+#define RESPONDS(g, requested) ((g) >= (requested))
 #else
-#define ANSWERS(g, asked) ((g) == (asked))
+#define RESPONDS(g, requested) ((g) == (requested))
 #endif
 
-/* What acceptor a says of itself now, and what follows from that. */
-inline say(a) {
+/* Acceptor a reports its position, which may commit the record or the start of a term. */
+inline report(a) {
   z = LOG_TERM(a); g = acceptor[a].generation;
   if
-  :: !acceptor[a].filling && IS_MEMBER(what[g], a) ->
+  :: !acceptor[a].filling && IS_MEMBER(config[g], a) ->
        for (k : 0 .. PROPOSERS) {
          if
          /* Rule 2; a term whose start is not committed dies with its generation. */
          :: WON(k) && !proposer[k].begun && proposer[k].term == z && acceptor[a].term == z && IN_ITS_GENERATION(k, g) ->
               adopted[z] = adopted[z] | (1 << a);
               if
-              :: QUORUM(what[g], adopted[z]) -> proposer[k].begun = 1; adopted[z] = 0
+              :: QUORUM(config[g], adopted[z]) -> proposer[k].begun = 1; adopted[z] = 0
               :: else
               fi
          :: else
@@ -108,16 +108,16 @@ inline say(a) {
        }
        k = 0;
        if
-       :: acceptor[a].flush == 1 && COUNTS(a, z, g) && said[z].reached[g] != WINNER ->
-            said[z].reached[g] = said[z].reached[g] | (1 << a);
+       :: acceptor[a].flush == 1 && COUNTS(a, z, g) && reported[z].reached[g] != WINNER ->
+            reported[z].reached[g] = reported[z].reached[g] | (1 << a);
             if
-            :: QUORUM(what[g], said[z].reached[g]) ->
-                 said[z].reached[g] = WINNER; /* who else says so changes nothing */
-                 assert(truth == 0 || truth == acceptor[a].owner);
-                 truth_term = (truth == 0 || z < truth_term -> z : truth_term);
-                 truth = acceptor[a].owner;
+            :: QUORUM(config[g], reported[z].reached[g]) ->
+                 reported[z].reached[g] = WINNER; /* further reports change nothing */
+                 assert(committed == 0 || committed == acceptor[a].owner);
+                 committed_term = (committed == 0 || z < committed_term -> z : committed_term);
+                 committed = acceptor[a].owner;
                  for (k : 0 .. PROPOSERS) {
-                   assert(!(WON(k) && proposer[k].term > z) || (proposer[k].start == 1 && proposer[k].owner == truth))
+                   assert(!(WON(k) && proposer[k].term > z) || (proposer[k].start == 1 && proposer[k].owner == committed))
                  }
                  k = 0
             :: else
@@ -154,11 +154,11 @@ inline vote(p, a) {
   z = 0;
   proposer[p].votes = proposer[p].votes | (1 << a);
   if
-  :: QUORUM(what[proposer[p].generation], proposer[p].votes) ->
+  :: QUORUM(config[proposer[p].generation], proposer[p].votes) ->
        for (k : 0 .. PROPOSERS) { assert(!WON(k) || proposer[k].term != proposer[p].term) }
        k = 0;
-       /* Committed in an earlier term, whoever wrote it. (In a later one: that one's winner was looked at then.) */
-       assert(truth == 0 || truth_term >= proposer[p].term || (proposer[p].start == 1 && proposer[p].owner == truth));
+       /* Committed in an earlier term, whoever wrote it. (In a later one: its winner was checked then.) */
+       assert(committed == 0 || committed_term >= proposer[p].term || (proposer[p].start == 1 && proposer[p].owner == committed));
        proposer[p].log_term = WINNER;
        proposer[p].votes = 0
   :: else
@@ -170,7 +170,7 @@ inline accept(a, n) {
   acceptor[a].generation = n;
   accepted[n] = accepted[n] | (1 << a);
   if
-  :: a == NEWCOMER && what[n] == JOINT ->
+  :: a == NEWCOMER && config[n] == JOINT ->
 #ifdef BUG_NEWCOMER_COUNTS_EMPTY
        acceptor[a].filling = 0
 #else
@@ -178,10 +178,10 @@ inline accept(a, n) {
 #endif
   :: else
   fi;
-  say(a)
+  report(a)
 }
 
-#define HOLDS(a) (LOG_TERM(a) > wanted_log_term || (LOG_TERM(a) == wanted_log_term && acceptor[a].flush >= wanted_flush))
+#define HOLDS(a) (LOG_TERM(a) > threshold_log_term || (LOG_TERM(a) == threshold_log_term && acceptor[a].flush >= threshold_flush))
 #ifdef BUG_NEWCOMER_COUNTS_EMPTY
 #define FILLED true
 #else
@@ -190,7 +190,7 @@ inline accept(a, n) {
 #ifdef BUG_BUILT_ON_A_MINORITY
 #define IN_FORCE(g) true
 #else
-#define IN_FORCE(g) QUORUM(what[g], accepted[g])
+#define IN_FORCE(g) QUORUM(config[g], accepted[g])
 #endif
 
 active proctype world() {
@@ -201,7 +201,7 @@ active proctype world() {
       acceptor[a].term = 1; acceptor[a].owner = 1; acceptor[a].end_owner = 1
     }
     a = 0;
-    what[1] = OLD; accepted[1] = M_OLD; last = 1;
+    config[1] = OLD; accepted[1] = M_OLD; last = 1;
     proposer[0].term = 1; proposer[0].generation = 1; proposer[0].log_term = WINNER; proposer[0].owner = 1;
     proposer[0].begun = 1
   }
@@ -227,22 +227,22 @@ active proctype world() {
             :: break
             od
        :: p > 0 && n > 0 && proposer[p].term != 0 && !WON(p) && acceptor[a].term < proposer[p].term &&
-          !acceptor[a].filling && ANSWERS(n, proposer[p].generation) && IS_MEMBER(what[n], a) ->
+          !acceptor[a].filling && RESPONDS(n, proposer[p].generation) && IS_MEMBER(config[n], a) ->
             d_step { vote(p, a) }
        /* -- logs */
-       :: n > 0 && IS_MEMBER(what[n], a) && WON(p) && acceptor[a].term <= proposer[p].term &&
+       :: n > 0 && IS_MEMBER(config[n], a) && WON(p) && acceptor[a].term <= proposer[p].term &&
           acceptor[a].end_owner != proposer[p].term ->
             d_step {
               acceptor[a].term = proposer[p].term;
               x = proposer[p].owner; y = proposer[p].term;
               adopt(a);
-              say(a)
+              report(a)
             }
-       :: n > 0 && IS_MEMBER(what[n], a) && WON(p) && acceptor[a].end_owner == proposer[p].term && acceptor[a].flush == 0 &&
+       :: n > 0 && IS_MEMBER(config[n], a) && WON(p) && acceptor[a].end_owner == proposer[p].term && acceptor[a].flush == 0 &&
           (acceptor[a].term == proposer[p].term || acceptor[a].filling) && (proposer[p].start == 1 || proposer[p].begun) ->
-            d_step { acceptor[a].flush = 1; say(a) }
+            d_step { acceptor[a].flush = 1; report(a) }
        /* From another one, within its log term (rule 7). */
-       :: n > 0 && IS_MEMBER(what[n], a) && p == 0 ->
+       :: n > 0 && IS_MEMBER(config[n], a) && p == 0 ->
             if :: b = 0 :: b = 1 :: b = 2 :: b = 3 fi;
             if
             :: b != a && acceptor[b].flush == 1 && LOG_TERM(b) >= LOG_TERM(a) &&
@@ -258,7 +258,7 @@ active proctype world() {
                    fi;
                    adopt(a);
                    acceptor[a].flush = 1;
-                   say(a)
+                   report(a)
                  }
             :: else
             fi;
@@ -266,55 +266,55 @@ active proctype world() {
        /* -- the change */
        :: p == 0 && a == 0 && last < GENERATIONS && IN_FORCE(last) ->
             if
-            :: what[last] == OLD -> what[last + 1] = JOINT
-            :: what[last] == JOINT && FILLED -> what[last + 1] = NEW
+            :: config[last] == OLD -> config[last + 1] = JOINT
+            :: config[last] == JOINT && FILLED -> config[last + 1] = NEW
 #ifdef UNDO
-            :: what[last] == JOINT -> what[last + 1] = OLD
+            :: config[last] == JOINT -> config[last + 1] = OLD
 #endif
             :: else
             fi;
             if
-            :: what[last + 1] != NOTHING ->
+            :: config[last + 1] != NOTHING ->
                  last++;
-                 heard = 0; wanted_term = 0; wanted_log_term = 0; wanted_flush = 0; ready = 0
+                 responded = 0; threshold_term = 0; threshold_log_term = 0; threshold_flush = 0; ready = 0
             :: else
             fi
-       :: p == 0 && n < last && (n > 0 || (a == NEWCOMER && what[last] == JOINT)) &&
-          (a == NEWCOMER || what[last] != JOINT || ((accepted[last] >> NEWCOMER) & 1)) ->
+       :: p == 0 && n < last && (n > 0 || (a == NEWCOMER && config[last] == JOINT)) &&
+          (a == NEWCOMER || config[last] != JOINT || ((accepted[last] >> NEWCOMER) & 1)) ->
             d_step { accept(a, last) }
-       /* The threshold: what any majority of the old members says of itself, once it has accepted the joint one. */
-       :: p == 0 && what[last] == JOINT && QUORUM(JOINT, accepted[last]) && n == last && a != NEWCOMER &&
-          !((heard >> a) & 1) && !MAJORITY(M_OLD, heard) ->
+       /* The threshold: the positions that a majority of the old members reports after accepting the joint membership. */
+       :: p == 0 && config[last] == JOINT && QUORUM(JOINT, accepted[last]) && n == last && a != NEWCOMER &&
+          !((responded >> a) & 1) && !MAJORITY(M_OLD, responded) ->
             d_step {
               z = LOG_TERM(a);
               if
-              :: heard == 0 || z > wanted_log_term -> wanted_log_term = z; wanted_flush = acceptor[a].flush
+              :: responded == 0 || z > threshold_log_term -> threshold_log_term = z; threshold_flush = acceptor[a].flush
               :: else ->
                    if
-                   :: z == wanted_log_term && acceptor[a].flush > wanted_flush -> wanted_flush = acceptor[a].flush
+                   :: z == threshold_log_term && acceptor[a].flush > threshold_flush -> threshold_flush = acceptor[a].flush
                    :: else
                    fi
               fi;
               z = 0;
 #ifndef BUG_THRESHOLD_WITHOUT_TERM
               if
-              :: acceptor[a].term > wanted_term -> wanted_term = acceptor[a].term
+              :: acceptor[a].term > threshold_term -> threshold_term = acceptor[a].term
               :: else
               fi;
 #endif
-              heard = heard | (1 << a)
+              responded = responded | (1 << a)
             }
        /* Filled: it counts, and promises the threshold's term to nobody. */
-       :: p == 0 && what[last] == JOINT && MAJORITY(M_OLD, heard) && n == last && HOLDS(a) && ((M_NEW >> a) & 1) &&
+       :: p == 0 && config[last] == JOINT && MAJORITY(M_OLD, responded) && n == last && HOLDS(a) && ((M_NEW >> a) & 1) &&
           !((ready >> a) & 1) ->
             d_step {
               acceptor[a].filling = 0;
               if
-              :: acceptor[a].term < wanted_term -> acceptor[a].term = wanted_term
+              :: acceptor[a].term < threshold_term -> acceptor[a].term = threshold_term
               :: else
               fi;
               ready = ready | (1 << a);
-              say(a)
+              report(a)
             }
        :: else
        fi;

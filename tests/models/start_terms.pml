@@ -26,8 +26,8 @@
 byte term[3];     /* promised */
 byte log_term[3]; /* whose appends are taken */
 byte counter;     /* the control plane's */
-byte given;       /* the highest start that has a token */
-byte holder;      /* the latest start to which a majority ever promised */
+byte issued;       /* the highest start that has a token */
+byte current_start;      /* the latest start to which a majority ever promised */
 
 active proctype world() {
   byte s, t, a;
@@ -35,13 +35,13 @@ active proctype world() {
   :: atomic {
        select(a : 0 .. 2);
        if
-       :: given < STARTS -> /* a launch; all but `a` answer */
+       :: issued < STARTS -> /* a launch; all but `a` respond */
 #ifndef BUG_START_NOT_ABOVE_STORAGE
             counter = MAX(counter, START_OF(MAX(term[(a + 1) % 3], term[(a + 2) % 3])));
 #endif
             counter++;
-            assert(counter > holder);
-            given = MAX(given, counter)
+            assert(counter > current_start);
+            issued = MAX(issued, counter)
        :: counter = 0
        :: /* `a` is replaced: the newcomer counts when it has the term of a majority (rule 8) */
             log_term[a] = MAX(log_term[(a + 1) % 3], log_term[(a + 2) % 3]);
@@ -50,19 +50,19 @@ active proctype world() {
 #else
             term[a] = MAX(term[(a + 1) % 3], term[(a + 2) % 3])
 #endif
-       :: given > 0 ->
-            select(s : 1 .. given);
+       :: issued > 0 ->
+            select(s : 1 .. issued);
             select(t : 2 .. 2 * STARTS + 1);
             if
             :: t > term[a] && (OWNS(s, t) || BUG_VOTE_OF_ANY_START) -> term[a] = t /* VoteRequest */
             :: t >= term[a] && (OWNS(s, t) || BUG_ELECTED_OF_ANY_START) -> term[a] = t; log_term[a] = t /* Elected */
-            :: TAKES(a, t) && TAKES((a + 1) % 3, t) && (OWNS(s, t) || BUG_APPEND_OF_ANY_START) -> assert(s >= holder) /* Append, at a majority */
+            :: TAKES(a, t) && TAKES((a + 1) % 3, t) && (OWNS(s, t) || BUG_APPEND_OF_ANY_START) -> assert(s >= current_start) /* Append, at a majority */
             :: true
             fi
        fi;
-       assert(START_OF(term[a]) <= given);
+       assert(START_OF(term[a]) <= issued);
        do
-       :: MAJORITY_HAS(2 * (holder + 1)) -> holder++
+       :: MAJORITY_HAS(2 * (current_start + 1)) -> current_start++
        :: else -> break
        od;
        s = 0; t = 0; a = 0

@@ -2,12 +2,12 @@
  * proposer for each of TERMS terms, logs of LENGTH records, POWER_CUTS power failures in all, at any moment.
  *
  * A record is modelled by the term whose proposer wrote it: records of different terms look alike to an acceptor (equal
- * bytes, a valid chain), the checker tells them apart. Messages: a fact that was said stays true ("term T's log up to F
- * was durable there"), so an answer that arrives late is one that was taken in late; what a proposer or member knows is
- * the last answer that it took in, and it may never take in another. Power: of what was not synced each record
- * survives or not, by itself; recovery reads up to the first gap.
+ * bytes, a valid chain), the checker tells them apart. A response stays true ("term T's log up to F was durable
+ * there"), so a delayed response is modelled as one that is received late. A proposer or member knows the last response
+ * that it received, and may never receive another. In a power failure each unsynced record survives or not,
+ * independently. Recovery reads up to the first gap.
  *
- * Checked: what anybody ever calls committed is never different, and stands in the log of every later term that begins.
+ * The search checks that WAL reported as committed never changes, and is in the log of every later term.
  * -DBUG_... breaks one rule; the search must find that (test_models.py). */
 
 #ifndef TERMS
@@ -37,15 +37,15 @@ typedef Acceptor {
   byte synced;
 #endif
 #ifdef PEERS
-  byte said_term, said_flush; /* what the others heard of it last, by the broker */
+  byte reported_term, reported_flush; /* its last report to the others, through the broker */
 #endif
 };
 
 typedef Proposer {
-  byte votes;              /* bit per member; all of them while asking */
+  byte votes;              /* bit per member; used only during the election */
   bool won;
   byte best_term;          /* the most advanced voter's log term */
-  byte start;              /* X; while asking: the most advanced voter's flush_lsn */
+  byte start;              /* X; during the election: the most advanced voter's flush_lsn */
   byte history[TERMS + 1];
   byte log[LENGTH];        /* as that voter had it, then its own */
   byte held[MEMBERS];      /* what a member acknowledged of this term's log */
@@ -54,9 +54,9 @@ typedef Proposer {
 
 Acceptor acceptor[MEMBERS];
 Proposer proposer[TERMS + 1]; /* of term 1.. */
-byte truth[LENGTH];           /* what was called committed */
-byte truth_term[LENGTH];      /* … and the lowest term in which it was */
-byte truth_end;
+byte committed[LENGTH];           /* the records that were reported as committed */
+byte committed_term[LENGTH];      /* … and the lowest term in which it was */
+byte committed_end;
 byte power_cuts;
 
 /* The last term of a history that starts at or before x: the term that owns x. */
@@ -71,13 +71,13 @@ byte power_cuts;
   k = 0
 
 /* records[0, upto) are called committed in TERM: all later terms that have begun contain them. */
-#define CALL_COMMITTED(RECORDS, UPTO, TERM) \
+#define REPORT_COMMITTED(RECORDS, UPTO, TERM) \
   for (k : 0 .. LENGTH - 1) { \
     if \
-    :: k < UPTO && k < truth_end -> \
-         assert(RECORDS[k] == truth[k]); \
-         truth_term[k] = (TERM < truth_term[k] -> TERM : truth_term[k]) \
-    :: k < UPTO && k >= truth_end -> assert(RECORDS[k] != 0); truth[k] = RECORDS[k]; truth_term[k] = TERM \
+    :: k < UPTO && k < committed_end -> \
+         assert(RECORDS[k] == committed[k]); \
+         committed_term[k] = (TERM < committed_term[k] -> TERM : committed_term[k]) \
+    :: k < UPTO && k >= committed_end -> assert(RECORDS[k] != 0); committed[k] = RECORDS[k]; committed_term[k] = TERM \
     :: else \
     fi; \
     for (w : 1 .. TERMS) { \
@@ -86,7 +86,7 @@ byte power_cuts;
     w = 0 \
   } \
   if \
-  :: UPTO > truth_end -> truth_end = UPTO \
+  :: UPTO > committed_end -> committed_end = UPTO \
   :: else \
   fi; \
   k = 0
@@ -98,7 +98,7 @@ inline flush(a) {
 #endif
 }
 
-/* A vote: everything accepted is synced, the promise is durable, the answer tells how far the log goes. */
+/* A vote: everything accepted is synced, the promise is durable, the response reports the end of the log. */
 inline vote(t, a) {
 #ifndef BUG_VOTE_BEFORE_FLUSH
   flush(a);
@@ -137,7 +137,7 @@ inline win(t) {
     :: k >= proposer[t].start -> proposer[t].log[k] = t /* what it will write */
     :: else
     fi;
-    assert(!(k < truth_end && truth_term[k] < t && proposer[t].log[k] != truth[k]))
+    assert(!(k < committed_end && committed_term[k] < t && proposer[t].log[k] != committed[k]))
   }
   k = 0;
   /* Not needed any more. */
@@ -162,7 +162,7 @@ inline fork(t, a) {
   x = 0; y = 0
 }
 
-inline zero_behind(a, from) {
+inline zero_after(a, from) {
   for (k : 0 .. LENGTH - 1) {
     if
     :: k >= from -> acceptor[a].disk[k] = 0
@@ -177,7 +177,7 @@ inline zero_behind(a, from) {
 /* Elected, its first half: the tail that this term does not share is zeroed and synced. */
 inline truncate(t, a) {
   fork(t, a);
-  zero_behind(a, z);
+  zero_after(a, z);
   z = 0
 }
 /* Its second half: the history is durable, and the term with it. */
@@ -190,7 +190,7 @@ inline adopt(t, a) {
   k = 0
 }
 
-/* The power goes and comes back. */
+/* Recovery after a power failure. */
 inline recover(a) {
   acceptor[a].term = acceptor[a].saved_term;
   acceptor[a].commit = 0;
@@ -262,7 +262,7 @@ active proctype world() {
               adopt(t, a)
             }
        :: acceptor[a].must_cut && t == 1 ->
-            d_step { zero_behind(a, acceptor[a].cut); acceptor[a].must_cut = false; acceptor[a].cut = 0 }
+            d_step { zero_after(a, acceptor[a].cut); acceptor[a].must_cut = false; acceptor[a].cut = 0 }
 #else
        :: proposer[t].won && acceptor[a].term <= t && !ADOPTED(t, a) ->
             d_step { truncate(t, a) };
@@ -297,12 +297,12 @@ active proctype world() {
               fi;
               x = k; y = 0; z = 0; k = 0;
               if
-              :: x > proposer[t].commit -> proposer[t].commit = x; CALL_COMMITTED(proposer[t].log, x, t)
+              :: x > proposer[t].commit -> proposer[t].commit = x; REPORT_COMMITTED(proposer[t].log, x, t)
               :: else
               fi;
               x = 0
             }
-       /* -- commit_lsn at acceptors: told by a proposer, or counted among themselves */
+       /* -- commit_lsn at acceptors: received from a proposer, or computed from the reports of peers */
        :: proposer[t].won && proposer[t].commit > acceptor[a].commit ->
             d_step {
               OWNER(acceptor[a].history, acceptor[a].flushed, x);
@@ -314,7 +314,7 @@ active proctype world() {
 #endif
                    y = (proposer[t].commit < acceptor[a].flushed -> proposer[t].commit : acceptor[a].flushed);
                    if
-                   :: y > acceptor[a].commit -> acceptor[a].commit = y; CALL_COMMITTED(acceptor[a].disk, y, x)
+                   :: y > acceptor[a].commit -> acceptor[a].commit = y; REPORT_COMMITTED(acceptor[a].disk, y, x)
                    :: else
                    fi
 #ifndef BUG_COMMIT_OF_ANY_TERM
@@ -328,14 +328,14 @@ active proctype world() {
             d_step {
               OWNER(acceptor[a].history, acceptor[a].flushed, x);
               if
-              :: PROMISED_NO_MORE_THAN(a, x) -> acceptor[a].said_term = x; acceptor[a].said_flush = acceptor[a].flushed
+              :: PROMISED_NO_MORE_THAN(a, x) -> acceptor[a].reported_term = x; acceptor[a].reported_flush = acceptor[a].flushed
               :: else
               fi;
               x = 0
             }
        :: t == 2 && acceptor[a].flushed > acceptor[a].commit ->
             d_step {
-              OWNER(acceptor[a].history, acceptor[a].flushed, x); /* one log term, behind its start (rule 7) */
+              OWNER(acceptor[a].history, acceptor[a].flushed, x); /* one log term, after its start (rule 7) */
               if
               :: PROMISED_NO_MORE_THAN(a, x)
               :: else -> x = 0
@@ -343,8 +343,8 @@ active proctype world() {
               z = 0;
               for (b : 0 .. MEMBERS - 1) {
                 if
-                :: b != a && acceptor[b].said_term == x && x > 0 ->
-                     y = (acceptor[b].said_flush < acceptor[a].flushed -> acceptor[b].said_flush : acceptor[a].flushed);
+                :: b != a && acceptor[b].reported_term == x && x > 0 ->
+                     y = (acceptor[b].reported_flush < acceptor[a].flushed -> acceptor[b].reported_flush : acceptor[a].flushed);
                      if
                      :: y > z -> z = y
                      :: else
@@ -355,13 +355,13 @@ active proctype world() {
               b = 0;
               if
               :: x > 0 && z >= acceptor[a].history[x] && z > acceptor[a].commit ->
-                   acceptor[a].commit = z; CALL_COMMITTED(acceptor[a].disk, z, x)
+                   acceptor[a].commit = z; REPORT_COMMITTED(acceptor[a].disk, z, x)
               :: else
               fi;
               x = 0; y = 0; z = 0
             }
 #endif
-       /* -- the power goes: what was not synced survives or not, record by record */
+       /* -- a power failure: what was not synced survives or not, record by record */
        :: t == 1 && power_cuts < POWER_CUTS ->
             power_cuts++;
             x = SYNCED(a);
