@@ -42,7 +42,7 @@ class Safekeeper {
     std::filesystem::path datadir;
     std::optional<HostPort> broker;  // Without a broker, commit_lsn comes only from proposers.
     Environment environment = {};  // If it has an object store, WAL is offloaded and trimmed.
-    uint64_t keep_wal_bytes = 1024ull * 1024 * 1024;
+    uint64_t keep_wal_bytes = 1024ull * 1024 * 1024;  // Maximum uploaded WAL that stays local for lagging readers.
     Age evict_idle_after{15 * 60 * 1000};
   };
   // Loads all timelines. Returns kInvalid if the directory belongs to another safekeeper, or kIo.
@@ -51,10 +51,12 @@ class Safekeeper {
   // Starts the background threads. With a broker, it subscribes and publishes this safekeeper under the given
   // addresses.
   void start(const HostPort& wal_address, const HostPort& http_address);
+  // Stops all timelines and joins the background threads.
   void stop();
 
   // Creates a timeline. Succeeds if it already exists with the same parameters.
   Status create_timeline(const ControlFile& initial);
+  // Writes a tombstone and removes the files. Succeeds if the timeline was already deleted.
   Status delete_timeline(const TenantTimelineId& id);
   // Deletes the timeline because this safekeeper is not a member in `generation`. Returns kFenced if it has accepted a
   // later generation.

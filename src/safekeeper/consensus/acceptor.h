@@ -61,7 +61,7 @@ class Acceptor {
   Lsn written_lsn() const { return written_lsn_; }  // End of the last complete written record.
   Lsn commit_lsn() const { return state_.commit_lsn; }
   uint64_t log_term() const { return log_term_at(state_.history, flush_lsn_); }
-  wire::AppendReply progress() const;
+  wire::AppendReply progress() const;  // The acknowledgement of all synced WAL.
   // Returns the history entries that start at or before commit_lsn. A WAL feed sends these to its reader.
   TermHistory committed_history() const { return cut_history(state_.history, state_.commit_lsn); }
 
@@ -127,6 +127,8 @@ class Acceptor {
   //   (remote_consistent_lsn).
   std::optional<AcceptorState> forget_history(std::span<const MemberProgress> peers, Lsn remote_consistent_lsn) const;
 
+  // Adopts a state that the host has made durable. commit_lsn never decreases. The second form also moves the end of
+  // WAL back to `truncated_to`.
   void install(AcceptorState persisted);
   void install(AcceptorState persisted, Lsn truncated_to);
 
@@ -145,6 +147,7 @@ class Acceptor {
   // continues as if the WAL had been appended, with flush_lsn and commit_lsn at `lsn`.
   bool may_skip_to(Lsn lsn, uint64_t witness_term) const;
 
+  // Records that complete records up to record_end are written, but not necessarily synced.
   void on_written(Lsn record_end);
   // Records that WAL up to record_end is synced. on_written() must have reported it before the sync began.
   void on_flushed(Lsn record_end);

@@ -51,6 +51,7 @@ struct Inspection {
   // Called periodically with the number of finished segments and the total number.
   std::function<void(size_t done, size_t all)> progress;
 };
+// Reads and verifies one timeline. Errors and damage are part of the report.
 TimelineReport inspect_timeline(const std::filesystem::path& datadir, const TenantTimelineId& id,
                                 const Inspection& inspection);
 
@@ -58,7 +59,7 @@ TimelineReport inspect_timeline(const std::filesystem::path& datadir, const Tena
 std::string to_text(const TimelineReport& report);          // The full report, with each field explained.
 std::string to_json(const TimelineReport& report);          // The full report as JSON.
 std::string to_verdict(const TimelineReport& report);       // One line: "good", or the first bad record.
-std::string verdicts_json(const std::vector<TimelineReport>& reports);
+std::string verdicts_json(const std::vector<TimelineReport>& reports);  // The verdicts as a JSON array.
 
 // Runs `safekeeper dump …` or `safekeeper verify …`. Returns nullopt if the arguments name neither command. Otherwise
 // returns the exit status: 0 if good, 1 if damaged or not found, 2 for wrong usage.

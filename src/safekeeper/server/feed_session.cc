@@ -1,3 +1,5 @@
+// Sends WAL to pageservers, standbys and peers.
+
 #include <fmt/format.h>
 #include <poll.h>
 #include <sys/eventfd.h>
@@ -129,7 +131,7 @@ class FeedSession {
   ReplyTimer reply_timer_;
   const Fd wakeup_;
   std::atomic<bool> wants_news_ = false;
-  Clock::time_point gather_until_;
+  Clock::time_point gather_until_;  // Until then, new WAL is collected so that it is sent in one message.
   uint64_t listener_ = 0;
   FeedCursor cursor_;
   ReaderStatus told_;

@@ -1,3 +1,6 @@
+// Receives WAL from a proposer and acknowledges it. An acknowledgement is sent only after AcceptorHost::flush() has
+// synced the WAL.
+
 #include <fmt/format.h>
 
 #include <thread>

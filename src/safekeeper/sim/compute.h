@@ -36,6 +36,7 @@ class Compute {
   // term.
   void begin_anew();
 
+  // Sends the node the message that it needs next.
   void talk_to(Node& node);
   void receive(Node& from, const Bytes& message);
   // Writes one record. A size of 0 picks a random length.

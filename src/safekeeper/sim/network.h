@@ -44,9 +44,9 @@ class Network {
 
   bool connected(Address from, Address to) const { return !cut_.contains({from, to}) && !held_.contains({from, to}); }
   void cut(Address from, Address to) { cut_.insert({from, to}); }
-  void heal() { cut_.clear(); }
+  void heal() { cut_.clear(); }  // Restores the links that cut() broke.
   void hold(Address from, Address to) { held_.insert({from, to}); }  // A cut that survives heal().
-  void release() { held_.clear(); }
+  void release() { held_.clear(); }  // Restores the links that hold() broke.
   void forget() { messages_.clear(); }
   void be_quiet() { quiet_ = true; }  // Stops all faults.
 

@@ -1,4 +1,4 @@
-// A plot is a scripted sequence of faults that random schedules rarely produce. The seed still chooses the nodes and
+// A scenario is a scripted sequence of faults that random schedules rarely produce. The seed still chooses the nodes and
 // timing.
 
 #include <algorithm>
@@ -14,7 +14,7 @@ void World::hold_apart(Address one, Address other) {
   network.hold(other, one);
 }
 
-// Starts a plot that partitions a joint membership. While the change proceeds, the running computes reach only members
+// Starts a scenario that partitions a joint membership. While the change proceeds, the running computes reach only members
 // that cannot decide alone. Then a new compute reaches only the other members. This catches code that ignores one of
 // the two member lists, or counts a member too early.
 void World::begin_plot() {

@@ -348,7 +348,7 @@ void World::drop_changer(Changer* changer) {
 
 void World::fault() {
   if (is_calm_) {
-    // Most faults come from the plots.
+    // Most faults come from the scenarios.
     if (random.one_in(6)) new_compute();
     if (random.one_in(8)) any_live_compute().begin_anew();
     if (random.one_in(8)) hurt_a_node();

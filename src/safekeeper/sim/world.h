@@ -64,6 +64,7 @@ Profile profile_of(uint64_t seed);
 // computes forge messages.
 inline constexpr uint64_t kSeedsWithTokens = 1'000'000;
 
+// Runs the schedule of `seed` with `steps` events, and with `bug` enabled.
 Outcome run(uint64_t seed, Bug bug = Bug::kNone, int steps = kSteps);
 
 // A granted vote, with the voter's log for the checkers.
@@ -91,14 +92,17 @@ class World {
   Changer* changer(Address address);
   safekeeper::ControlFile initial_control(uint64_t node) const;
   bool has_tokens() const { return has_tokens_; }
+  // Returns the terms that the compute's token allows it to use.
   wire::TermRange terms_of(Address compute) const;
+  // Returns true if some compute's token covers `term`.
   bool was_given_out(uint64_t term) const { return term < terms_of(computes_.back()->address()).end; }
   bool faulty() const { return !quiet_; }
   bool is_slow(uint64_t node) const { return !quiet_ && slow_node_ == node; }
+  // May schedule a crash among the next operations of a disk that is about to truncate WAL.
   void aim_at_truncation(SimDisk& disk);
   void note_vote(uint64_t node, const wire::VoteRequest& request, uint64_t log_term, Bytes log);
   Lsn durable_at_readers() const;  // The lowest durable position, as if they were one pageserver.
-  const Vote* vote_of(uint64_t node, uint64_t term, const ProposerId& proposer) const;
+  const Vote* vote_of(uint64_t node, uint64_t term, const ProposerId& proposer) const;  // Null if there is none.
 
   template <typename... Args>
   void trace(fmt::format_string<Args...> format, Args&&... args) {
@@ -163,12 +167,12 @@ class World {
   size_t member_count_ = 3;
   uint64_t cut_one_in_ = 0;
   bool has_damage_ = false, has_full_disks_ = false, has_changes_ = false, has_kills_ = false;
-  bool is_calm_ = false;  // Few faults apart from the plots.
+  bool is_calm_ = false;  // Few faults apart from the scenarios.
   uint64_t send_bytes_max = 0;
   uint64_t slow_node_ = 0;
-  int plot_stage_ = 0, plot_until_ = 0;  // Stage 0: no plot. 1: during a change. 2: after it.
-  Address plot_compute_ = 0;
-  std::set<uint64_t> plot_side_, plot_rest_;
+  int plot_stage_ = 0, plot_until_ = 0;  // Stage 0: no scenario. 1: during a change. 2: after it.
+  Address plot_compute_ = 0;             // The compute that ran when the scenario began.
+  std::set<uint64_t> plot_side_, plot_rest_;  // The members that only the new compute, or only the old ones, reach.
   std::map<uint64_t, std::unique_ptr<Node>> nodes_;
   std::deque<std::unique_ptr<Compute>> computes_;  // Only the last kComputesAlive are running.
   std::deque<std::unique_ptr<Changer>> changers_;

@@ -16,8 +16,11 @@ namespace helium::safekeeper {
 
 class NewsPace {
  public:
-  static constexpr uint64_t kRoundsTold = 4;  // Enough rounds to cover a compute start or a membership change.
+  // Number of consecutive rounds in which a changing timeline is published at once. That is enough to cover a compute
+  // start or a membership change.
+  static constexpr uint64_t kRoundsTold = 4;
 
+  // Takes the timelines that changed since the last round, and returns those to publish now.
   std::set<TenantTimelineId> round(const std::set<TenantTimelineId>& changed) {
     std::set<TenantTimelineId> due;
     std::erase_if(rounds_in_a_row_, [&](const auto& each) {

@@ -31,6 +31,7 @@ class PeerFollower {
 
   // Blocks while WAL is being fetched. Returns true if it fetched any.
   bool round(Timeline& timeline);
+  // Drops the state of a deleted timeline.
   void forget(const TenantTimelineId& id) { states_.erase(id); }
 
  private:

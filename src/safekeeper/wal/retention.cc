@@ -31,8 +31,8 @@ std::optional<uint64_t> segment_to_offload(Lsn start_lsn, Lsn backup_lsn, Lsn co
   return segno;
 }
 
-Lsn presumed_commit_lsn(Lsn told, Age news_age, Lsn own_then, Lsn own_now) {
-  return news_age <= kNewsAreFresh && own_now > own_then ? told + (own_now - own_then) : told;
+Lsn presumed_commit_lsn(Lsn reported, Age report_age, Lsn own_at_report, Lsn own_now) {
+  return report_age <= kNewsAreFresh && own_now > own_at_report ? reported + (own_now - own_at_report) : reported;
 }
 
 bool should_offload(uint64_t self, std::span<const UploaderCandidate> members, const TimelineId& timeline,

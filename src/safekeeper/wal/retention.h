@@ -35,12 +35,12 @@ std::optional<uint64_t> segment_to_offload(Lsn start_lsn, Lsn backup_lsn, Lsn co
 // Returns the position where uploads begin, which is the start of the segment that contains start_lsn.
 Lsn backup_start(Lsn start_lsn);
 
-// presumed_commit_lsn() estimates a peer's current commit_lsn. The peer reported `told` `news_age` ago, when ours was
-// `own_then`, and is assumed to have advanced as much as we did. Reports come only once per second, so without this
+// presumed_commit_lsn() estimates a peer's current commit_lsn. The peer reported `reported` `report_age` ago, when ours
+// was `own_at_report`, and is assumed to have advanced as much as we did. Reports come only once per second, so without this
 // every member would consider the others lagging during a bulk load. A report older than kNewsAreFresh is not
 // extrapolated, because that peer has left the timeline or cannot open it.
 inline constexpr Age kNewsAreFresh{3000};
-Lsn presumed_commit_lsn(Lsn told, Age news_age, Lsn own_then, Lsn own_now);
+Lsn presumed_commit_lsn(Lsn reported, Age report_age, Lsn own_at_report, Lsn own_now);
 
 // What this member knows about one member, which may be itself.
 struct UploaderCandidate {
@@ -95,6 +95,7 @@ struct Idleness {
   Lsn backup_lsn;
   Lsn flush_lsn;
 };
+// Decides whether a timeline is unloaded or evicted now.
 IdleAction idle_action(const Idleness& idleness);
 
 }  // namespace helium::safekeeper

@@ -60,6 +60,7 @@ class WalArchive {
   // Removes this safekeeper's partial segments except the one named `keep`, which may be empty.
   Status remove_partials(uint64_t safekeeper_id, std::string_view keep);
 
+  // Returns the key prefix and the store's name, for messages.
   std::string describe() const;
 
  private:

@@ -53,6 +53,7 @@ class WalStorage {
     bool is_exact = false;  // No complete record follows flushed_lsn, so nothing is read.
     int pg_version = 0;     // WAL of another major version is refused. 0 accepts the first version seen.
   };
+  // Finds the end of the last complete record, and syncs all WAL up to it.
   static Result<std::unique_ptr<WalStorage>> open(std::shared_ptr<Disk> disk, const std::filesystem::path& folder,
                                                   const Recovery& recovery);
 
@@ -151,6 +152,7 @@ class WalReader {
   std::optional<uint64_t> segment_number_;
 };
 
+// Returns the path of a segment file in a timeline's directory.
 std::filesystem::path segment_path(const std::filesystem::path& folder, uint64_t segno);
 // Returns the start of the segment that contains `lsn`.
 Lsn segment_begin(Lsn lsn);
