@@ -110,7 +110,7 @@ TEST_F(Starting, AMissingControlFileIsNamedAndTheWalStays) {
     EXPECT_EQ(all_files(), before);
     ControlFile other = control_;
     other.id.timeline = random_id<TimelineId>();
-    EXPECT_TRUE(safekeeper->create_timeline(other)) << "others go on";
+    EXPECT_TRUE(safekeeper->create_timeline(other)) << "other timelines keep working";
   }
   fs::rename(away, control);
   auto safekeeper = *open();

@@ -114,7 +114,7 @@ TEST(AcceptorRule5, AppendsOfAnEarlierTermAreRefusedAfterAVote) {
   EXPECT_EQ(acceptor.on_append(append(3, Lsn(1100)), Lsn(1100)).error().code, ErrorCode::kFenced);
   EXPECT_EQ(acceptor.on_append(append(4, Lsn(1100)), Lsn(1100)).error().code, ErrorCode::kInvalid) << "no history yet";
   EXPECT_EQ(acceptor.on_elected(elected(3, {{3, kBase}})).error().code, ErrorCode::kFenced);
-  EXPECT_EQ(acceptor.progress().term, 4u) << "every answer carries the current term";
+  EXPECT_EQ(acceptor.progress().term, 4u) << "every reply carries the current term";
 }
 
 TEST(AcceptorAppend, WhatIsThereAlreadyIsSkippedAndAGapIsRefused) {
@@ -133,8 +133,8 @@ TEST(AcceptorRule6, CommitCountsOnlyInItsOwnLogTerm) {
   lagging.on_written(Lsn(2000));
   lagging.on_flushed(Lsn(2000));
   EXPECT_TRUE(lagging.on_commit(5, Lsn(2100)));
-  EXPECT_EQ(lagging.commit_lsn(), Lsn(2000)) << "no further than what is here";
-  EXPECT_FALSE(lagging.on_commit(5, Lsn(1900))) << "and it never falls";
+  EXPECT_EQ(lagging.commit_lsn(), Lsn(2000)) << "commit_lsn is capped at flush_lsn";
+  EXPECT_FALSE(lagging.on_commit(5, Lsn(1900))) << "commit_lsn never decreases";
 }
 
 MemberProgress told(uint64_t id, uint64_t log_term, Lsn flush, Lsn commit = kBase, uint32_t generation = 1) {
@@ -227,7 +227,7 @@ TEST(AcceptorMembership, AGenerationIsPromisedOnceAndLowerOnesAreRefused) {
   EXPECT_FALSE(promises(acceptor, 4, kRival));
   EXPECT_FALSE(promises(acceptor, 3, kRival));
   EXPECT_FALSE(accepts(acceptor, {3, list({1, 2, 3}), list({1, 2, 5}), {}}, kRival));
-  EXPECT_FALSE(accepts(acceptor, kJoint, kRival)) << "this number is promised to another one";
+  EXPECT_FALSE(accepts(acceptor, kJoint, kRival)) << "this generation is promised to another changer";
   EXPECT_TRUE(accepts(acceptor, kJoint));
   EXPECT_TRUE(accepts(acceptor, kJoint)) << "asked again";
   EXPECT_TRUE(promises(acceptor, 6, kRival));
@@ -290,7 +290,7 @@ TEST(AcceptorRule8, ANewcomerNeitherVotesNorCountsBeforeItHoldsWhatItMust) {
       << "of another change";
   apply(newcomer, newcomer.on_fill(wanted));
   EXPECT_FALSE(newcomer.progress().filling);
-  EXPECT_EQ(newcomer.state().term, 6u) << "terms up to there were promised by those that it stands for";
+  EXPECT_EQ(newcomer.state().term, 6u) << "the old members had promised terms up to this one";
   EXPECT_FALSE(newcomer.on_vote_request({.generation = 4, .term = 6, .proposer = kA})->reply.granted);
   EXPECT_TRUE(newcomer.on_vote_request({.generation = 4, .term = 7, .proposer = kA})->reply.granted);
 }
@@ -328,7 +328,7 @@ TEST(AcceptorRule8, ANewcomerTakesTheLogThatThereIsWhateverTermItAdopted) {
   EXPECT_EQ(newcomer.on_catch_up(4, 4, {{4, kBase}}).error().code, ErrorCode::kInvalid) << "its log term never falls";
   EXPECT_EQ(newcomer.on_catch_up(3, 5, {{5, kBase}}).error().code, ErrorCode::kUnavailable);
   dead.term = 5;
-  EXPECT_EQ(newcomer.on_elected(dead).error().code, ErrorCode::kFenced) << "a proposer of an earlier term is over";
+  EXPECT_EQ(newcomer.on_elected(dead).error().code, ErrorCode::kFenced) << "a proposer of an earlier term is fenced";
 
   // Once it is filled, it behaves like any other acceptor.
   apply(newcomer, newcomer.on_fill({.generation = 4, .term = 5, .log_term = 5, .flush_lsn = Lsn(1600)}));
@@ -405,7 +405,7 @@ TEST_F(AcceptorForgets, WhatAllMembersAndThePageserverAreBehind) {
   EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn(1650)), 1u);
   EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn(1600)), 2u) << "no WAL of term 6 is at the pageserver";
   EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn(1300)), 3u);
-  EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn()), 4u) << "nothing was heard of the pageserver";
+  EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn()), 4u) << "the pageserver has reported nothing";
 }
 
 TEST_F(AcceptorForgets, NothingWhileAMemberMayNeedIt) {

@@ -141,7 +141,7 @@ class World {
       before = &now;
     }
     for (const auto& [generation, contents] : accepted_) {
-      EXPECT_EQ(contents.size(), 1u) << "generation " << generation << " was two things";
+      EXPECT_EQ(contents.size(), 1u) << "generation " << generation << " had two different memberships";
     }
   }
   const wire::Membership& newest() const { return in_force_.rbegin()->second; }
@@ -231,7 +231,7 @@ TEST(MembershipChange, WaitsWithoutAMajorityAndGoesOnLater) {
   world.down = {2};
   MembershipChange change(replace(1, 3, 4));
   EXPECT_EQ(world.run(change), State::kPreparing);
-  EXPECT_FALSE(world.has(4)) << "nobody is created before the number is promised";
+  EXPECT_FALSE(world.has(4)) << "no member is created before the generation is promised";
   world.down = {};
   EXPECT_EQ(world.run(change), State::kDone) << change.waits_for();
 }
@@ -395,7 +395,7 @@ TEST(MembershipChange, AMemberThatLostItsDiskCountsForNothing) {
   world.lose_disk(2);
   world.down = {3};
   MembershipChange change(replace(1, 3, 4));
-  EXPECT_EQ(world.run(change), State::kPreparing) << "1 alone is no majority, and 2 has no memory";
+  EXPECT_EQ(world.run(change), State::kPreparing) << "1 alone is not a majority, and 2 has lost its state";
   EXPECT_FALSE(world.has(2));
   world.down = {};
   MembershipChange instead(replace(2, 2, 4));

@@ -27,7 +27,7 @@ class PlantedBugs : public testing::TestWithParam<Planted> {
 };
 
 TEST_P(PlantedBugs, AreFound) {
-  if (kSanitized) GTEST_SKIP() << "as well without a sanitizer";
+  if (kSanitized) GTEST_SKIP() << "a sanitizer adds nothing to this test";
   throw_on_failed_check();
   log::set_level(static_cast<log::Level>(static_cast<int>(log::Level::kError) + 1));
   // Try the seed that found the bug last time. Schedules change with the code, so search all of them if that fails.

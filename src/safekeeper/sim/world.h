@@ -145,7 +145,7 @@ class World {
   void drop_changer(Changer* changer);
   Changer* live_changer();  // A random running changer, or null.
   void fall_apart();
-  // -- plots.cc
+  // -- scenarios.cc
   void hold_apart(Address one, Address other);
   void begin_plot();
   void continue_plot();

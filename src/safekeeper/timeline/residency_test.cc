@@ -106,7 +106,7 @@ class Box {
     const uint64_t term = promised_term + 1;
     HELIUM_ASSIGN(const wire::VoteReply vote, timeline->acceptor().vote({.generation = 1, .term = term, .proposer = proposer_}));
     promised_term = term;
-    EXPECT_EQ(vote.flush_lsn, acknowledged) << "it answers with all that it promised, and nothing else";
+    EXPECT_EQ(vote.flush_lsn, acknowledged) << "the vote reports exactly the acknowledged WAL";
     history = vote.history;
     history.push_back({term, vote.flush_lsn});
     HELIUM_ASSIGN(const wire::AppendReply adopted,
@@ -383,7 +383,7 @@ TEST(TimelineResidency, DamageUnderACleanCloseIsFoundAtTheFirstUse) {
   }
   const wire::VoteRequest request{.generation = 1, .term = 50, .proposer = random_id<ProposerId>()};
   EXPECT_EQ(box.timeline->acceptor().vote(request).error().code, ErrorCode::kCorrupt);
-  EXPECT_FALSE(box.timeline->recovered()) << "nobody hears of it any more";
+  EXPECT_FALSE(box.timeline->recovered()) << "the timeline is no longer published";
 }
 
 // Goal: a member whose files have vanished refuses the timeline instead of starting it from scratch.

@@ -133,7 +133,7 @@ TEST(Retention, WalThatSomebodyReadsStaysForAWhile) {
   wal.wanted_from = {seg(2)};
   EXPECT_EQ(trim_to(wal), seg(5)) << "at most keep_bytes";
   wal.local_start_lsn = seg(8);
-  EXPECT_EQ(trim_to(wal), seg(8)) << "what is gone stays gone";
+  EXPECT_EQ(trim_to(wal), seg(8)) << "never below local_start_lsn";
 }
 
 TEST(Retention, AnIdleTimelineLeavesMemoryAndWithAStoreTheDisk) {
@@ -154,7 +154,7 @@ TEST(Retention, AnIdleTimelineLeavesMemoryAndWithAStoreTheDisk) {
   EXPECT_EQ(changed([](Idleness& i) { i.backup_lsn = Lsn(), i.flush_lsn = seg(1, 90); }), IdleAction::kEvict)
       << "in its first segment";
   EXPECT_EQ(changed([](Idleness& i) { i.has_store = i.is_open = false; }), IdleAction::kNone);
-  EXPECT_EQ(changed([](Idleness& i) { i.is_open = false; }), IdleAction::kEvict) << "asleep in memory, not on disk";
+  EXPECT_EQ(changed([](Idleness& i) { i.is_open = false; }), IdleAction::kEvict) << "unloaded, but not evicted";
 }
 
 }  // namespace

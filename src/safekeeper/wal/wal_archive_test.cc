@@ -67,7 +67,7 @@ TEST_F(Archive, KnowsHowFarItReachesWithoutAGap) {
   EXPECT_EQ(end(2), Lsn(4 * kArchiveSegment));
   EXPECT_EQ(end(255), Lsn(258 * kArchiveSegment));
   ASSERT_TRUE(store_->put(key("000000010000000000000004"), as_bytes("short"), PutMode::kReplace));
-  EXPECT_EQ(end(2), Lsn(4 * kArchiveSegment)) << "half a segment is none";
+  EXPECT_EQ(end(2), Lsn(4 * kArchiveSegment)) << "an incomplete segment does not count";
   EXPECT_FALSE(*archive_.has_segment(4));
   EXPECT_TRUE(*archive_.has_segment(5));
   EXPECT_FALSE(*archive_.has_segment(6));

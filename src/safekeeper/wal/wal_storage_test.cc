@@ -346,7 +346,7 @@ TEST(WalStorage, WalLeavesRoomForControlFiles) {
   WalMaker maker(kStart);
   ASSERT_TRUE(storage->write(maker.record(500)));
   disk->free = pg::kWalSegmentSize - 1;
-  ASSERT_TRUE(storage->write(maker.record(500))) << "there is room for it already";
+  ASSERT_TRUE(storage->write(maker.record(500))) << "its space is already allocated";
   storage->sync();
   const Lsn before = maker.end();
   const Bytes record = maker.record(200'000);
@@ -354,7 +354,7 @@ TEST(WalStorage, WalLeavesRoomForControlFiles) {
   ASSERT_FALSE(refused.has_value());
   EXPECT_EQ(refused.error().code, ErrorCode::kNoSpace) << refused.error().message;
   EXPECT_EQ(storage->end_of_bytes(), before);
-  EXPECT_TRUE(storage->truncate(before)) << "a vote needs no room for WAL";
+  EXPECT_TRUE(storage->truncate(before)) << "a vote allocates no space for WAL";
   disk->free = pg::kWalSegmentSize;
   ASSERT_TRUE(storage->write(record));
   storage->sync();
@@ -444,7 +444,7 @@ TEST(WalStorage, TheNextSegmentIsPreparedOnceHalfOfOneIsWritten) {
   EXPECT_TRUE(storage->wants_next_segment());
   EXPECT_FALSE(storage->wants_next_segment()) << "asked once";
   ASSERT_TRUE(storage->prepare_next_segment());
-  EXPECT_GE(bytes_on_disk(folder.path()), pg::kWalSegmentSize + (9u << 20)) << "there is room for all of it";
+  EXPECT_GE(bytes_on_disk(folder.path()), pg::kWalSegmentSize + (9u << 20)) << "all of its space is allocated";
 }
 
 }  // namespace
