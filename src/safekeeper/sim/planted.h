@@ -45,7 +45,7 @@ inline constexpr Planted kPlanted[] = {
     {Bug::kControlNotSynced, "ControlNotSynced", Profile::kGeneral, 3},
     {Bug::kFolderNotSynced, "FolderNotSynced", Profile::kGeneral, 1},
     {Bug::kFlushedStays, "FlushedStays", Profile::kDisks, 263},
-    {Bug::kRecoveryNotSynced, "RecoveryNotSynced", Profile::kDisks, 375},
+    {Bug::kRecoveryNotSynced, "RecoveryNotSynced", Profile::kDisks, 703},
     {Bug::kDamageIsATear, "DamageIsATear", Profile::kGeneral, 193},
 };
 
