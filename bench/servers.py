@@ -9,8 +9,8 @@ import subprocess
 import time
 
 PG_BIN = pathlib.Path("/usr/lib/postgresql/15/bin")
-COMMON = {"shared_buffers": "256MB", "max_connections": "60", "max_wal_size": "4GB", "autovacuum": "off",
-          "checkpoint_timeout": "30min"}
+COMMON_SETTINGS = {"shared_buffers": "256MB", "max_connections": "60", "max_wal_size": "4GB", "autovacuum": "off",
+                   "checkpoint_timeout": "30min"}
 
 
 def as_user(command):
@@ -20,22 +20,22 @@ def as_user(command):
     return ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", *(str(part) for part in command)]
 
 
-class Stock:
+class StockServer:
     """PostgreSQL on a local directory, perhaps with synchronous receivers."""
 
-    def __init__(self, folder, port, receivers=0, settings=COMMON):
+    def __init__(self, directory, port, receivers=0, settings=COMMON_SETTINGS):
         self.settings = settings
-        self.folder = folder
+        self.dir = directory
         self.pg_port = port
         self.receivers = receivers
         self.processes = []
 
     def start(self):
-        self.folder.mkdir()
+        self.dir.mkdir()
         if os.geteuid() == 0:
             user = pwd.getpwnam("postgres")
-            os.chown(self.folder, user.pw_uid, user.pw_gid)
-        data = self.folder / "data"
+            os.chown(self.dir, user.pw_uid, user.pw_gid)
+        data = self.dir / "data"
         subprocess.run(as_user([PG_BIN / "initdb", "-D", data, "-U", "cloud_admin", "--auth=trust", "-E", "UTF8",
                                 "--locale=C.UTF-8"]), check=True, stdout=subprocess.DEVNULL)
         settings = self.settings | {"port": self.pg_port, "unix_socket_directories": "", "listen_addresses": "127.0.0.1"}
@@ -47,7 +47,7 @@ class Stock:
         self.launch()
         wait_for_sql(self)  # a receiver gives up when its first connection is refused
         for n in range(self.receivers):
-            target = self.folder / f"received{n}"
+            target = self.dir / f"received{n}"
             subprocess.run(as_user(["mkdir", target]), check=True)
             self.processes.append(subprocess.Popen(
                 as_user([PG_BIN / "pg_receivewal", "-D", target, "--synchronous", "-d",
@@ -57,7 +57,7 @@ class Stock:
         query = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'"
         while self.receivers and tool(self, "psql", "-XAtc", query).stdout.strip() != str(self.receivers):
             if time.monotonic() > deadline:
-                raise RuntimeError("the synchronous receivers do not connect")
+                raise RuntimeError("the synchronous receivers did not connect")
             time.sleep(0.1)
 
     def launch(self):
@@ -86,7 +86,7 @@ def wait_for_sql(server, timeout=30):
     deadline = time.monotonic() + timeout
     while tool(server, "psql", "-XAtc", "SELECT 1", check=False).returncode != 0:
         if time.monotonic() > deadline:
-            raise RuntimeError(f"no server on port {server.pg_port}")
+            raise RuntimeError(f"timed out waiting for a server on port {server.pg_port}")
         time.sleep(0.1)
 
 
@@ -99,7 +99,7 @@ def sql(server, statement):
     return tool(server, "psql", "-XAtc", statement).stdout.strip()
 
 
-def seconds_of(action, *arguments):
+def measure_seconds(action, *arguments):
     begin = time.perf_counter()
     action(*arguments)
     return time.perf_counter() - begin
@@ -107,7 +107,7 @@ def seconds_of(action, *arguments):
 
 def processes(server):
     """Returns {kind: pids} of a Stock or of an endpoint with its cluster."""
-    if isinstance(server, Stock):
+    if isinstance(server, StockServer):
         postmaster, *receivers = (process.pid for process in server.processes)
         children = subprocess.run(["pgrep", "-P", str(postmaster)], capture_output=True, text=True).stdout.split()
         return {"postgres": [postmaster, *map(int, children)]} | ({"receivers": receivers} if receivers else {})
@@ -124,7 +124,7 @@ def threads_of(pid):
         return []
 
 
-def processor_seconds(pid):
+def cpu_seconds(pid):
     return time.clock_gettime(~pid << 3 | 2)  # clock_getcpuclockid(3)
 
 
@@ -134,7 +134,7 @@ def usage(pids):
     for pid in pids:
         with contextlib.suppress(OSError):
             statuses = "".join((thread / "status").read_text() for thread in threads_of(pid))
-            found[pid] = (processor_seconds(pid), sum(map(int, re.findall(r"ctxt_switches:\s+(\d+)", statuses))))
+            found[pid] = (cpu_seconds(pid), sum(map(int, re.findall(r"ctxt_switches:\s+(\d+)", statuses))))
     return found
 
 
@@ -142,13 +142,13 @@ def usage_per_second(server, seconds):
     """Returns {kind: (CPU seconds, context switches)} per second, measured over `seconds`."""
     kinds = processes(server)
     before = {kind: usage(pids) for kind, pids in kinds.items()}
-    took = seconds_of(time.sleep, seconds)
+    elapsed = measure_seconds(time.sleep, seconds)
     after = {kind: usage(before[kind]) for kind in kinds}
-    return {kind: tuple(sum(now[i] - before[kind][pid][i] for pid, now in after[kind].items()) / took for i in (0, 1))
+    return {kind: tuple(sum(now[i] - before[kind][pid][i] for pid, now in after[kind].items()) / elapsed for i in (0, 1))
             for kind in kinds}
 
 
-def put_apart(servers):
+def pin_to_separate_cores(servers):
     """Pins computes and clients to half of the cores, and storage and receivers to the rest. Children inherit this."""
     cores = sorted(os.sched_getaffinity(0))
     compute, storage = cores[:len(cores) // 2], cores[len(cores) // 2:]

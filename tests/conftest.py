@@ -2,8 +2,9 @@
 
 import pytest
 
-LONGEST_FIRST = ("redo_of_a_stock_cluster", "rounds_of_faults", "storm_over_a_tree", "life_of_a_cluster", "fight", "list_append",
-                 "full_disk", "create_and_drop", "no_difference_over_pgbench", "killed_under_pgbench", "standby_follows")
+LONGEST_FIRST = ("redo_of_a_stock_cluster", "rounds_of_faults", "storm_of_branch_operations", "cluster_lifecycle",
+                 "competing_primaries", "list_append", "full_disk", "create_and_drop",
+                 "no_difference_over_pgbench", "killed_under_pgbench", "standby_follows")
 
 
 def _rank(item):

@@ -25,7 +25,7 @@ _SNAPSHOT = _READ_COMMITTED | {INTERNAL, LOST_UPDATE, G_SINGLE, G_NONADJACENT}
 _SERIALIZABLE = _SNAPSHOT | {G2}
 
 
-def _in_time(names):
+def _with_realtime_variants(names):
     return names | {LOST_APPEND} | {name + order for name in names for order in (PROCESS, REALTIME)}
 
 
@@ -33,8 +33,8 @@ FORBIDDEN = {
     "read committed": _READ_COMMITTED,
     "snapshot isolation": _SNAPSHOT,
     "serializable": _SERIALIZABLE,
-    "strong snapshot isolation": _in_time(_SNAPSHOT),  # a snapshot holds all that was acknowledged before
-    "strict serializable": _in_time(_SERIALIZABLE),    # the serial order agrees with time
+    "strong snapshot isolation": _with_realtime_variants(_SNAPSHOT),  # a snapshot holds all that was acknowledged before
+    "strict serializable": _with_realtime_variants(_SERIALIZABLE),    # the serial order agrees with time
 }
 
 

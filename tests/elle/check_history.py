@@ -14,7 +14,7 @@ def main():
     model = sys.argv[2] if len(sys.argv) > 2 else "strict serializable"
     for anomaly in report.anomalies:
         print(anomaly)
-    print(f"{report.transactions} transactions, {report.edges} dependencies; in keeping with: {', '.join(report.models()) or 'nothing'}")
+    print(f"{report.transactions} transactions, {report.edges} dependencies; consistent with: {', '.join(report.models()) or 'nothing'}")
     return 1 if report.violations(model) else 0
 
 

@@ -69,7 +69,7 @@ class _Analysis:
             for position, element in enumerate(value):
                 writer = self.writer.get((key, element))
                 if writer is None:
-                    self.report(UNKNOWN_ELEMENT, f"nobody appended {element} to key {key}: {self.show(index)}", [index])
+                    self.report(UNKNOWN_ELEMENT, f"no transaction appended {element} to key {key}: {self.show(index)}", [index])
                 elif self.history[writer].outcome == FAIL:
                     self.report(G1A, f"{self.show(index)} read {element} of key {key}, which {self.show(writer)} "
                                      "appended and never committed", [index, writer])
@@ -168,10 +168,10 @@ class _Analysis:
             writers = [self.writer.get((key, element)) for element in order]
             for before, after, element in zip(writers, writers[1:], order[1:]):
                 if before is not None and after is not None:
-                    self.graph.add(before, after, "ww", f"appended {element} to key {key} behind it")
+                    self.graph.add(before, after, "ww", f"appended {element} to key {key} after it")
             for element, writer in unseen[key]:  # committed but not in the longest version, so appended after it
                 if writers and writers[-1] is not None:
-                    self.graph.add(writers[-1], writer, "ww", f"appended {element} to key {key} behind it")
+                    self.graph.add(writers[-1], writer, "ww", f"appended {element} to key {key} after it")
         for index, key, base in self.base_reads():
             if not self.is_prefix(key, base):
                 continue
@@ -209,7 +209,7 @@ class _Analysis:
         for position, (_, is_completion, index) in enumerate(sorted(events)):
             if not is_completion:
                 if moment is not None:
-                    self.graph.add(moment, index, "realtime", "it began after that was over")
+                    self.graph.add(moment, index, "realtime", "it began after the previous one had completed")
                 continue
             following = ("moment", position)
             if moment is not None:
@@ -278,10 +278,10 @@ class _Analysis:
     def show_cycle(self, nodes, kinds):
         lines = []
         for source, target in zip(nodes, nodes[1:]):
-            why = self.graph.edges[source][target]
-            kind = next(k for k in ("ww", "wr", "rw", "process", "realtime") if k in why and k in kinds)
+            reason = self.graph.edges[source][target]
+            kind = next(k for k in ("ww", "wr", "rw", "process", "realtime") if k in reason and k in kinds)
             if not isinstance(source, tuple):
                 lines.append(f"\n  {self.show(source)}")
             if not isinstance(target, tuple):
-                lines.append(f" -{kind}-> {why[kind]}")
+                lines.append(f" -{kind}-> {reason[kind]}")
         return "".join(lines)

@@ -7,9 +7,9 @@ class Graph:
     def __init__(self):
         self.edges = collections.defaultdict(dict)  # from -> to -> {kind: why}
 
-    def add(self, source, target, kind, why=""):
+    def add(self, source, target, kind, reason=""):
         if source != target:
-            self.edges[source].setdefault(target, {}).setdefault(kind, why)
+            self.edges[source].setdefault(target, {}).setdefault(kind, reason)
 
     def successors(self, node, kinds):
         return [target for target, found in self.edges.get(node, {}).items() if not kinds.isdisjoint(found)]

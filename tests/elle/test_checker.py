@@ -146,12 +146,12 @@ def test_each_anomaly_is_found(name, forbidden_by, allowed_by, text):
 
 
 @pytest.mark.parametrize("name", CLEAN)
-def test_what_is_no_anomaly_is_not_reported(name):
+def test_valid_histories_have_no_anomalies(name):
     report = check(CLEAN[name])
     assert not report.anomalies, [str(anomaly) for anomaly in report.anomalies]
 
 
-def test_a_stale_read_is_stale_and_nothing_else():
+def test_a_stale_read_violates_only_real_time_order():
     """A replaced server may serve an old state, but not a mix of states."""
     report = check("""ok at=0-1: a x 1, a y 1
                       ok stale=yes at=2-3: r x [], r y [1]
@@ -198,7 +198,7 @@ def test_random_serial_histories_are_clean():
         assert report.edges > 200
 
 
-def test_a_doctored_read_is_found():
+def test_a_modified_read_is_found():
     """One read of a clean history loses its last element or returns a much older state."""
     found = 0
     for seed in range(30):
@@ -224,12 +224,12 @@ def test_two_swapped_elements_are_found():
         assert "read committed" not in checker.check(history).models(), seed
 
 
-def test_a_history_survives_its_file():
+def test_a_history_can_be_stored_and_loaded():
     for transaction in random_history(1, 50):
         assert from_line(to_line(transaction)) == transaction
 
 
-def test_an_element_appended_twice_is_the_workloads_fault():
+def test_an_element_appended_twice_is_a_workload_error():
     with pytest.raises(ValueError):
         check("""ok: a x 1
                  ok: a x 1""")

@@ -8,20 +8,20 @@ import tempfile
 
 import pytest
 
-from harness.control_plane import ControlledCluster
+from harness.control_plane import ControlPlaneCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.cluster import PG_DISTRIB_DIR, Cluster
 from harness.s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
 
 
 @pytest.fixture
-def folder():
+def temp_dir():
     """A directory for one cluster. pytest's own directory is private to root, and computes drop root privileges."""
     path = pathlib.Path(tempfile.mkdtemp(prefix="helium-test-"))
     path.chmod(0o755)
     yield path
     if os.environ.get("HELIUM_TEST_KEEP"):
-        print(f"kept: {path}")
+        print(f"kept the test directory {path}")
     else:
         shutil.rmtree(path, ignore_errors=True)
 
@@ -32,7 +32,7 @@ def make_cluster(make_cluster_of):
 
 
 @pytest.fixture
-def make_cluster_of(folder, request):
+def make_cluster_of(temp_dir, request):
     """A factory for clusters of a given subclass of Cluster."""
     clusters = []
 
@@ -41,7 +41,7 @@ def make_cluster_of(folder, request):
             options["auth"] = False
         cluster = kind.__new__(kind)
         clusters.append(cluster)  # before the start, so that a half-started cluster is also destroyed
-        cluster.__init__(folder / name, **options)
+        cluster.__init__(temp_dir / name, **options)
         return cluster
 
     yield make
@@ -75,7 +75,7 @@ def api():
     """The API client of a cluster that runs all daemons. The tests of one file share this cluster."""
     with tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path:
         os.chmod(path, 0o755)
-        cluster = ControlledCluster.__new__(ControlledCluster)
+        cluster = ControlPlaneCluster.__new__(ControlPlaneCluster)
         try:
             cluster.__init__(path)
             # Tests stop storage daemons, and an operation of an earlier test in the file may still be running then.
@@ -102,7 +102,7 @@ def size(request):
 
     A test that uses this fixture has two variants. ./check uses the first number, and ./check --long uses the second.
     """
-    return lambda daily, full: daily if request.param == "daily" else full
+    return lambda short, full: short if request.param == "daily" else full
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -120,7 +120,7 @@ def _print_logs(cluster):
         print(f"--- {path.relative_to(cluster.repo)}, last lines")
         print("\n".join(lines[-25:]))
         for line in [line for line in lines if re.search(r'"WARN"|"ERROR"|PANIC|by signal|PostgreSQL crashed, restarting', line)][-4:]:
-            print(f"complaint: {path.relative_to(cluster.repo)}: {line[:400]}")
+            print(f"warning or error: {path.relative_to(cluster.repo)}: {line[:400]}")
 
 
 @pytest.fixture

@@ -25,31 +25,31 @@ from urllib.parse import parse_qsl, quote, unquote
 from xml.etree import ElementTree
 
 FAULTS = {  # an HTTP status such as "503" is also a fault, and rejects the request with that status
-    "lost": "it is done, and the connection closed without an answer",
-    "lost_as_500": "it is done, and the answer says that it failed",
-    "cut": "it is done, and the connection closed after half of the answer's body",
+    "lost": "the request is executed, and the connection is closed without a response",
+    "lost_as_500": "the request is executed, but the response reports an error",
+    "cut": "the request is executed, and the connection is closed after half of the response body",
     "stall": "nothing happens until heal(); then the connection is closed",
-    "short_range": "a proper answer with one byte less than was asked for",
-    "shifted_range": "a proper answer with a range that begins one byte later",
+    "short_range": "a valid response with one byte less than was requested",
+    "shifted_range": "a valid response with a range that begins one byte later",
     "damaged_upload": "a bit of the request's body flips",
-    "damaged_answer": "a bit of the answer's body flips",
+    "damaged_answer": "a bit of the response body flips",
     "failure_in_200": "completing an upload, or removing many, fails under status 200",
     "web_page": "status 200 and some HTML",
 }
 Object = collections.namedtuple("Object", "content headers")
 
 
-class Refusal(Exception):
+class S3Error(Exception):
     def __init__(self, status, code, **more):
-        self.answer = status, {}, _document("Error", _fields(Code=code, **more))
+        self.response = status, {}, _document("Error", _fields(Code=code, **more))
 
 
 def _fields(**fields):
     return "".join(f"<{name}>{escape(str(value))}</{name}>" for name, value in fields.items())
 
 
-def _document(root, inside):
-    return f'<?xml version="1.0" encoding="UTF-8"?>\n<{root}>{inside}</{root}>'.encode()
+def _document(root, inner_xml):
+    return f'<?xml version="1.0" encoding="UTF-8"?>\n<{root}>{inner_xml}</{root}>'.encode()
 
 
 def _flipped(content):
@@ -150,13 +150,13 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             healed.wait()
             return
         try:
-            status, headers, body = self.answer(unquote(path))
-        except Refusal as refusal:
-            status, headers, body = refusal.answer
+            status, headers, body = self.handle_s3_request(unquote(path))
+        except S3Error as error:
+            status, headers, body = error.response
         if self.fault == "lost":
             return
         if self.fault == "lost_as_500":
-            status, headers, body = Refusal(500, "InternalError").answer
+            status, headers, body = S3Error(500, "InternalError").response
         self.send_response_only(status)
         for name, value in (headers | {"Content-Length": len(body)}).items():
             self.send_header(name, value)
@@ -167,9 +167,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
 
-    def answer(self, path):
+    def handle_s3_request(self, path):
         if self.fault.isdigit():
-            raise Refusal(int(self.fault), {"403": "AccessDenied", "503": "SlowDown"}.get(self.fault, "InternalError"))
+            raise S3Error(int(self.fault), {"403": "AccessDenied", "503": "SlowDown"}.get(self.fault, "InternalError"))
         if self.fault == "web_page":
             return 200, {}, b"<html>Back soon</html>"
         if self.fault == "damaged_upload":
@@ -177,7 +177,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         self.authenticate(path)
         bucket, _, key = path[1:].partition("/")
         if bucket != self.server.bucket:
-            raise Refusal(404, "NoSuchBucket")
+            raise S3Error(404, "NoSuchBucket")
         with self.server.lock:
             if not key:
                 return self.remove_many() if "delete" in self.query else self.list()
@@ -187,22 +187,22 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
     def authenticate(self, path):
         server, headers = self.server, self.headers
-        said = re.fullmatch(r"AWS4-HMAC-SHA256 Credential=([^/]+)/([^,]+), ?SignedHeaders=([^,]+), ?Signature=(\w+)",
-                            headers.get("authorization", ""))
-        if not said:
-            raise Refusal(403, "AccessDenied")
-        key_id, scope, signed, signature = said.groups()
+        authorization = re.fullmatch(r"AWS4-HMAC-SHA256 Credential=([^/]+)/([^,]+), ?SignedHeaders=([^,]+), ?Signature=(\w+)",
+                                     headers.get("authorization", ""))
+        if not authorization:
+            raise S3Error(403, "AccessDenied")
+        key_id, scope, signed, signature = authorization.groups()
         names, date = sorted(signed.split(";")), headers["x-amz-date"]
         if key_id != server.key_id:
-            raise Refusal(403, "InvalidAccessKeyId", AWSAccessKeyId=key_id)
+            raise S3Error(403, "InvalidAccessKeyId", AWSAccessKeyId=key_id)
         if headers["x-amz-security-token"] != server.session_token:
-            raise Refusal(400, "InvalidToken")
+            raise S3Error(400, "InvalidToken")
         if scope != f"{date[:8]}/{server.region}/s3/aws4_request":
-            raise Refusal(400, "AuthorizationHeaderMalformed", Region=server.region)
+            raise S3Error(400, "AuthorizationHeaderMalformed", Region=server.region)
         if abs(calendar.timegm(time.strptime(date, "%Y%m%dT%H%M%SZ")) - time.time()) > 900:
-            raise Refusal(403, "RequestTimeTooSkewed")
+            raise S3Error(403, "RequestTimeTooSkewed")
         if any(name not in names for name in map(str.lower, headers) if name == "host" or name.startswith("x-amz-")):
-            raise Refusal(403, "AccessDenied")
+            raise S3Error(403, "AccessDenied")
         query = "&".join(f"{quote(name, safe='')}={quote(value, safe='')}" for name, value in sorted(self.query.items()))
         canonical = "\n".join([self.command, quote(path), query, *(f"{name}:{' '.join(headers[name].split())}" for name in names),
                                "", ";".join(names), headers["x-amz-content-sha256"]])
@@ -210,9 +210,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         for text in [*scope.split("/"), f"AWS4-HMAC-SHA256\n{date}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}"]:
             mac = hmac.digest(mac, text.encode(), "sha256")
         if mac.hex() != signature:
-            raise Refusal(403, "SignatureDoesNotMatch", AWSAccessKeyId=key_id, CanonicalRequest=canonical)
+            raise S3Error(403, "SignatureDoesNotMatch", AWSAccessKeyId=key_id, CanonicalRequest=canonical)
         if hashlib.sha256(self.body).hexdigest() != headers["x-amz-content-sha256"]:
-            raise Refusal(400, "XAmzContentSHA256Mismatch")
+            raise S3Error(400, "XAmzContentSHA256Mismatch")
 
     def object_headers(self):
         metadata = {name: value for name, value in self.headers.items() if name.lower().startswith("x-amz-meta-")}
@@ -220,30 +220,30 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
     def copy(self, source, key):
         if source not in self.server.objects:
-            raise Refusal(404, "NoSuchKey")
-        self.server.objects[key] = made = self.server.objects[source]
-        return 200, {}, _document("CopyObjectResult", _fields(ETag=made.headers["ETag"]))
+            raise S3Error(404, "NoSuchKey")
+        self.server.objects[key] = stored = self.server.objects[source]
+        return 200, {}, _document("CopyObjectResult", _fields(ETag=stored.headers["ETag"]))
 
     def put(self, key):
         if source := self.headers["x-amz-copy-source"]:
             return self.copy(unquote(source).removeprefix(f"/{self.server.bucket}/"), key)
         if self.headers["if-none-match"] == "*" and self.server.flaw != "ignores_conditions":
             if self.server.flaw == "refuses_conditions":
-                raise Refusal(501, "NotImplemented")
+                raise S3Error(501, "NotImplemented")
             if key in self.server.objects:
-                raise Refusal(412, "PreconditionFailed")
-        self.server.objects[key] = made = Object(self.body, self.object_headers())
-        return 200, {"ETag": made.headers["ETag"]}, b""
+                raise S3Error(412, "PreconditionFailed")
+        self.server.objects[key] = stored = Object(self.body, self.object_headers())
+        return 200, {"ETag": stored.headers["ETag"]}, b""
 
     def get(self, key):
         if key not in self.server.objects:
-            raise Refusal(404, "NoSuchKey")
+            raise S3Error(404, "NoSuchKey")
         content, headers = self.server.objects[key]
         if "range" not in self.headers:
             return 200, headers, content
         first, last = map(int, re.fullmatch(r"bytes=(\d+)-(\d+)", self.headers["range"]).groups())
         if first >= len(content):
-            raise Refusal(416, "InvalidRange")
+            raise S3Error(416, "InvalidRange")
         if self.fault == "shifted_range":
             first, last = first + 1, last + 1
         last = min(last, len(content) - 1) - (self.fault == "short_range")
@@ -255,14 +255,14 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
     def remove_many(self):
         if self.headers["content-md5"] != base64.b64encode(hashlib.md5(self.body).digest()).decode():
-            raise Refusal(400, "InvalidDigest")
+            raise S3Error(400, "InvalidDigest")
         keys = [key.text for key in ElementTree.fromstring(self.body).iterfind("Object/Key")]
         if not 1 <= len(keys) <= 1000:
-            raise Refusal(400, "MalformedXML")
-        kept = f"<Error>{_fields(Key=keys.pop(), Code='InternalError')}</Error>" if self.fault == "failure_in_200" else ""
+            raise S3Error(400, "MalformedXML")
+        errors_xml = f"<Error>{_fields(Key=keys.pop(), Code='InternalError')}</Error>" if self.fault == "failure_in_200" else ""
         for key in keys:
             self.remove(key)
-        return 200, {}, _document("DeleteResult", "".join(f"<Deleted>{_fields(Key=key)}</Deleted>" for key in keys) + kept)
+        return 200, {}, _document("DeleteResult", "".join(f"<Deleted>{_fields(Key=key)}</Deleted>" for key in keys) + errors_xml)
 
     def list(self):
         assert self.query["list-type"] == "2"
@@ -270,9 +270,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         after = self.query.get("continuation-token", mark)[len(mark):]
         keys = [key for key in self.server.keys(self.query.get("prefix", "")) if key > after and self.server.flaw != "stale_lists"]
         page = keys[:min(int(self.query.get("max-keys", 1000)), 1000)]
-        inside = _fields(IsTruncated="false") if page == keys else _fields(IsTruncated="true", NextContinuationToken=mark + page[-1])
-        inside += "".join(f"<Contents>{_fields(Key=key, Size=len(self.server.objects[key].content))}</Contents>" for key in page)
-        return 200, {}, _document("ListBucketResult", inside)
+        inner_xml = _fields(IsTruncated="false") if page == keys else _fields(IsTruncated="true", NextContinuationToken=mark + page[-1])
+        inner_xml += "".join(f"<Contents>{_fields(Key=key, Size=len(self.server.objects[key].content))}</Contents>" for key in page)
+        return 200, {}, _document("ListBucketResult", inner_xml)
 
     def multipart(self, key):
         uploads = self.server.uploads
@@ -282,7 +282,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             return 200, {}, _document("InitiateMultipartUploadResult", _fields(UploadId=upload_id))
         upload = key, self.query["uploadId"]
         if upload not in uploads:
-            raise Refusal(404, "NoSuchUpload")
+            raise S3Error(404, "NoSuchUpload")
         parts, headers = uploads[upload]
         if self.command == "DELETE":
             del uploads[upload]
@@ -291,13 +291,13 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             parts[int(self.query["partNumber"])] = part = Object(self.body, self.object_headers())
             return 200, part.headers, b""
         if self.fault == "failure_in_200":
-            raise Refusal(200, "InternalError")
+            raise S3Error(200, "InternalError")
         named = [(int(part.findtext("PartNumber")), part.findtext("ETag")) for part in ElementTree.fromstring(self.body)]
         if named != sorted(named) or any(number not in parts or parts[number].headers["ETag"] != tag for number, tag in named):
-            raise Refusal(400, "InvalidPart")
+            raise S3Error(400, "InvalidPart")
         contents = [parts[number].content for number, _ in named]
         if any(len(content) < self.server.part_min for content in contents[:-1]):
-            raise Refusal(400, "EntityTooSmall")
+            raise S3Error(400, "EntityTooSmall")
         self.server.objects[key] = Object(b"".join(contents), headers)
         del uploads[upload]
         return 200, {}, b"  " + _document("CompleteMultipartUploadResult", _fields(Key=key))

@@ -12,19 +12,19 @@ import subprocess
 
 import pytest
 
-FOLDER = pathlib.Path(__file__).resolve().parent
+MODELS_DIR = pathlib.Path(__file__).resolve().parent
 MEMORY_MB = 1500
 
 
-def search(folder, model, *defines):
+def search(directory, model, *defines):
     """Searches all states of the model with these settings. Returns the numbers of errors and states."""
     flags = [f"-D{define}" for define in defines]
-    shutil.copy(FOLDER / model, folder)  # pan.c contains the name, and a path there would defeat ccache
-    subprocess.run(["spin", *flags, "-a", model], cwd=folder, check=True, capture_output=True)
+    shutil.copy(MODELS_DIR / model, directory)  # pan.c contains the name, and a path there would defeat ccache
+    subprocess.run(["spin", *flags, "-a", model], cwd=directory, check=True, capture_output=True)
     # Partial order reduction is off because it gains nothing with one process.
-    subprocess.run(["ccache", "gcc", "-O1", "-w", "-DSAFETY", "-DNOREDUCE", f"-DMEMLIM={MEMORY_MB}", "-c", "pan.c"], cwd=folder, check=True)
-    subprocess.run(["gcc", "-o", "pan", "pan.o"], cwd=folder, check=True)
-    output = subprocess.run(["./pan", "-E", "-m100000"], cwd=folder, capture_output=True, text=True).stdout
+    subprocess.run(["ccache", "gcc", "-O1", "-w", "-DSAFETY", "-DNOREDUCE", f"-DMEMLIM={MEMORY_MB}", "-c", "pan.c"], cwd=directory, check=True)
+    subprocess.run(["gcc", "-o", "pan", "pan.o"], cwd=directory, check=True)
+    output = subprocess.run(["./pan", "-E", "-m100000"], cwd=directory, capture_output=True, text=True).stdout
     assert "max search depth too small" not in output and "out of memory" not in output, output
     errors = int(re.search(r"errors: (\d+)", output).group(1))
     states = int(re.search(r"(\d+) states, stored", output).group(1))

@@ -26,7 +26,7 @@ IMAGES_ONLY = {"HASH/SPLIT_PAGE", "GIN/SPLIT", "GIN/VACUUM_PAGE"}
 # The recorded WAL that redo_test replays (tests/data/redo) contains all types except those below. See kNotRecorded in
 # src/common/redo/oracle/oracle_test.cc, which also lists the blocks that have handwritten tests.
 RECORDED = "RecordedWal.ReplaysWithoutADifferenceAndShowsEveryKindOfBlock (src/common/redo/oracle/oracle_test.cc)"
-BY_HAND = {"BTREE/INSERT_META": "BtreeRedo.AnInsertThatMovesTheFastRootChangesPageChildAndMetapage (src/common/redo/index/btree_redo_test.cc)"}
+HANDWRITTEN_TESTS = {"BTREE/INSERT_META": "BtreeRedo.AnInsertThatMovesTheFastRootChangesPageChildAndMetapage (src/common/redo/index/btree_redo_test.cc)"}
 
 
 def expected(pg_version):
@@ -45,6 +45,6 @@ def table(counts, pg_version):
     lines += [f"  {rmgr:28} {total:>10}" for rmgr, total in sorted(sums.items())]
     missing = [name for name in expected(pg_version) if not counts.get(name)]
     lines.append(f"never compared here: {len(missing)}")
-    for test in sorted({BY_HAND.get(name, RECORDED) for name in missing}):
-        lines.append(f"  of {test}: {' '.join(name for name in missing if BY_HAND.get(name, RECORDED) == test)}")
+    for test in sorted({HANDWRITTEN_TESTS.get(name, RECORDED) for name in missing}):
+        lines.append(f"  of {test}: {' '.join(name for name in missing if HANDWRITTEN_TESTS.get(name, RECORDED) == test)}")
     return "pages compared after records:\n" + "\n".join(lines)

@@ -25,7 +25,6 @@ import os
 import pathlib
 import re
 import shutil
-import subprocess
 import sys
 import tempfile
 import threading
@@ -46,8 +45,8 @@ CACHE_SETTINGS = {"wal_consistency_checking": "", "shared_buffers": "1MB"}
 class BaseBackups:
     """Runs pg_basebackup on the endpoint repeatedly, which makes PostgreSQL log full-page images."""
 
-    def __init__(self, server, folder):
-        self.server, self.folder = server, folder
+    def __init__(self, server, directory):
+        self.server, self.dir = server, directory
         self.done = self.failed = 0
         self.last_error = ""
         self.stopping = threading.Event()
@@ -55,7 +54,7 @@ class BaseBackups:
 
     def loop(self):
         while not self.stopping.is_set():
-            target = self.folder / "backup"
+            target = self.dir / "backup"
             result = self.server.tool("pg_basebackup", "-D", target, "-c", "fast", "-X", "none", "--no-manifest", "--no-sync")
             self.done += result.returncode == 0
             if result.returncode != 0:
@@ -76,23 +75,23 @@ class BaseBackups:
 class Run:
     def __init__(self, args, work):
         self.args, self.work = args, work
-        self.is_about_cache = args.cache_size or args.cache_stress
+        self.tests_cache = args.cache_size or args.cache_stress
         self.problems = []
         self.suite_settings = {}
         self.report = {"suites": {}}
 
-    def say(self, text):
+    def log(self, text):
         print(time.strftime("%H:%M:%S"), text, flush=True)
 
     def problem(self, text):
         self.problems.append(text)
-        self.say(f"PROBLEM: {text}")
+        self.log(f"PROBLEM: {text}")
 
     # --- the cluster
 
     def start(self):
         bin_dir = pathlib.Path(self.args.pg_bin)
-        init = [] if self.is_about_cache else ["--check-redo"]
+        init = [] if self.tests_cache else ["--check-redo"]
         if self.args.cache_stress:
             os.environ["HELIUM_CACHE_STRESS"] = "1"
         if self.args.pg_distrib_dir:
@@ -108,12 +107,12 @@ class Run:
         self.cluster = harness.Cluster(self.work / "cluster", init_options=init, tenant=False, auth=False)  # suites log in as any role
         self.cluster.create_tenant("--pg-version", str(self.args.pg_version))
         settings = SETTINGS | {"full_page_writes": self.args.full_page_writes, "wal_compression": self.args.wal_compression}
-        self.settings = settings | (CACHE_SETTINGS if self.is_about_cache else {})
+        self.settings = settings | (CACHE_SETTINGS if self.tests_cache else {})
         self.endpoint = self.cluster.endpoint(settings=self.settings, start=False)
         self.cluster.helium("endpoint", "set", "main", "--cache-size", self.args.cache_size or "auto")
         self.endpoint.start()
         self.server = suites.Server(self.installation, self.endpoint.pg_port, harness.USER)
-        self.say(f"PostgreSQL {self.server.rows('SHOW server_version')[0][0]}, full_page_writes="
+        self.log(f"PostgreSQL {self.server.rows('SHOW server_version')[0][0]}, full_page_writes="
                  f"{self.args.full_page_writes}, base backups: {'yes' if self.args.base_backups else 'no'}")
 
     # --- the suites
@@ -121,27 +120,27 @@ class Run:
     def run_suites(self):
         # dblink and postgres_fdw log in with the name of the server's OS user, and expect the session to have that
         # name.
-        own = suites.Server(self.installation, self.server.port, self.installation.user or getpass.getuser())
-        self.server.rows(f'CREATE ROLE "{own.user}" SUPERUSER LOGIN')
+        os_user_server = suites.Server(self.installation, self.server.port, self.installation.user or getpass.getuser())
+        self.server.rows(f'CREATE ROLE "{os_user_server.user}" SUPERUSER LOGIN')
         files = self.installation_libraries("autoinc", "refint")
         if self.args.include:
             files.append(suites.build_regress_library(self.args.source, self.args.include, self.work))
         for suite in suites.chosen(self.args.suites, self.args.source, self.args.pgvector):
-            self.take_settings(suite.settings)
+            self.apply_settings(suite.settings)
             begin = time.monotonic()
-            server = own if suite.name.endswith(("dblink", "postgres_fdw")) else self.server
+            server = os_user_server if suite.name.endswith(("dblink", "postgres_fdw")) else self.server
             ran, different = suite.run(server, self.work / suite.name, files)
             self.report["suites"][suite.name] = {"tests": ran, "different": different}
-            self.say(f"{suite.name}: {ran} tests in {time.monotonic() - begin:.0f} s, output differs: "
+            self.log(f"{suite.name}: {ran} tests in {time.monotonic() - begin:.0f} s, output differs: "
                      f"{' '.join(different) or 'none'}")
-            (self.check_cache if self.is_about_cache else self.check_redo)()
-        self.take_settings({})
+            (self.check_cache if self.tests_cache else self.check_redo)()
+        self.apply_settings({})
 
-    def take_settings(self, wanted):
+    def apply_settings(self, wanted):
         """Applies a suite's settings in addition to those of the run."""
         if wanted != self.suite_settings:
-            usual = {name: self.settings.get(name) for name in self.suite_settings}
-            words = [f"--unset={name}" if value is None else f"-c{name}={value}" for name, value in (usual | wanted).items()]
+            defaults = {name: self.settings.get(name) for name in self.suite_settings}
+            words = [f"--unset={name}" if value is None else f"-c{name}={value}" for name, value in (defaults | wanted).items()]
             self.suite_settings = wanted
             self.endpoint.stop("fast")
             self.cluster.helium("endpoint", "set", "main", *words)
@@ -163,17 +162,17 @@ class Run:
             if each["differences"]:
                 self.problem(f"{name}: {each['differences']} of {each['compared']} differ: {each['first_difference']}")
         self.records = {name: each["compared"] for name, each in report["records"].items()}
-        self.say(f"records: {report['compared']} pages compared, {report['differences']} differ")
+        self.log(f"records: {report['compared']} pages compared, {report['differences']} differ")
         return report
 
     def check_cache(self):
         metric = self.endpoint.metric
-        self.say(f"cache: {metric('cache_blocks_evicted_total'):.0f} blocks left, {metric('cache_blocks_evicted_unsettled_total'):.0f} "
-                 f"of them unsettled; at most {(self.endpoint.folder / 'cache' / 'blocks').stat().st_size >> 20} MB")
+        self.log(f"cache: {metric('cache_blocks_evicted_total'):.0f} blocks evicted, {metric('cache_blocks_evicted_unsettled_total'):.0f} "
+                 f"of them unsettled; at most {(self.endpoint.dir / 'cache' / 'blocks').stat().st_size >> 20} MB")
         if self.args.cache_stress:
-            self.say(f"{metric('cache_stress_compared_total'):.0f} were compared")
+            self.log(f"{metric('cache_stress_compared_total'):.0f} were compared")
             if different := metric("cache_stress_differences_total"):
-                self.problem(f"{different:.0f} blocks left the cache that differ from storage's: see compute.log")
+                self.problem(f"{different:.0f} evicted blocks differ from the pages in storage: see compute.log")
 
     def check_pages(self, when):
         result = self.cluster.run("verify", "main", "--pages", "--json", check=False, timeout=7200)
@@ -183,7 +182,7 @@ class Run:
         report = json.loads(result.stdout)
         self.report[f"pages {when}"] = report
         stored, compute = report["storage"]["pages"], report["compute"]
-        self.say(f"pages {when}: {sum(stored['by_fork'].values())} stored ones of {stored['forks']} forks looked at, with "
+        self.log(f"pages {when}: {sum(stored['by_fork'].values())} stored pages of {stored['forks']} forks checked, with "
                  f"{stored['map_bits']} map bits; of the compute {compute['blocks_compared']} blocks, "
                  f"{compute['slru_pages_compared']} SLRU pages and {compute['fork_sizes_compared']} sizes compared; "
                  f"{report['differences']} differ")
@@ -202,21 +201,21 @@ class Run:
             tables += len(found)
             for name, wrong in found:
                 if wrong != "0":
-                    self.problem(f"{database}: {wrong} rows of {name} do not fit its visibility map")
-        self.say(f"visibility maps: {tables} tables checked")
+                    self.problem(f"{database}: {wrong} rows of {name} do not match its visibility map")
+        self.log(f"visibility maps: {tables} tables checked")
 
     # --- a compute without local files
 
     def dump(self, name):
         if self.args.pg_version > self.installation.version():
-            return self.sums(name)
+            return self.table_checksums(name)
         result = self.server.tool("pg_dumpall", "--no-unlogged-table-data")
         (self.work / name).write_text(result.stdout)
         if result.returncode != 0:
             self.problem(f"pg_dumpall: {result.stderr.strip()[-1000:]}")
         return result.stdout
 
-    def sums(self, name):
+    def table_checksums(self, name):
         """Writes the row count and a checksum of each table. Replaces a dump when the server is newer than pg_dump."""
         lines = []
         for database in self.server.databases():
@@ -235,11 +234,11 @@ class Run:
         """Returns the dump's lines, except those with the random key that each pg_dump call generates."""
         return [line for line in dump.splitlines() if not line.startswith(("\\restrict ", "\\unrestrict "))]
 
-    def begin_with_nothing(self):
+    def check_restart_without_local_files(self):
         self.check_counters()
         before = self.dump("before.sql")
         self.endpoint.stop("fast")
-        self.endpoint.forget()
+        self.endpoint.wipe()
         self.endpoint.start()
         self.server.port = self.endpoint.pg_port
         after = self.dump("after.sql")
@@ -262,7 +261,7 @@ class Run:
         for line in lines[:20]:
             self.problem(f"pg_dumpall differs: {line[:200]}")
         self.report["dump"] = {"lines": len(before), "differ": len(lines), "sequences_ahead": ahead}
-        self.say(f"pg_dumpall: {len(before)} lines, {len(lines)} differ, {ahead} sequences stand ahead")
+        self.log(f"pg_dumpall: {len(before)} lines, {len(lines)} differ, {ahead} sequences have advanced")
 
     def check_counters(self):
         """Crashes with open write transactions, and checks that the counters restart above all values already
@@ -286,11 +285,11 @@ class Run:
         self.endpoint.start()
         self.endpoint.sql("CHECKPOINT")
         after = counters()
-        self.say(f"counters before and after a crash: {before} {after}, open xid {xid}")
+        self.log(f"counters before and after a crash: {before} {after}, open xid {xid}")
         if after[0] <= xid or any(now < then for then, now in zip(before, after)):
-            self.problem(f"counters fell: {before}, then {after}, with {xid} in use")
+            self.problem(f"counters decreased: {before}, then {after}, with {xid} in use")
         if self.endpoint.value("SELECT count(*) FROM suites_open") != 0:
-            self.problem("rows of a transaction that never committed are there")
+            self.problem("rows of a transaction that never committed are visible")
 
     def amcheck(self):
         result = self.server.tool("pg_amcheck", "--all", "--heapallindexed", "--parent-check", "--rootdescend",
@@ -303,7 +302,7 @@ class Run:
         if result.returncode != 0 and not lines:
             self.problem(f"pg_amcheck: exit status {result.returncode}")
         self.report["amcheck"] = {"status": result.returncode, "lines": len(lines)}
-        self.say(f"pg_amcheck: exit status {result.returncode}, {len(lines)} lines")
+        self.log(f"pg_amcheck: exit status {result.returncode}, {len(lines)} lines")
 
     # --- the whole run
 
@@ -312,54 +311,54 @@ class Run:
         with contextlib.ExitStack() as stack:
             backups = None
             if self.args.base_backups:
-                folder = self.work / "backups"
-                folder.mkdir()
-                folder.chmod(0o777)
-                backups = stack.enter_context(BaseBackups(self.server, folder))
+                directory = self.work / "backups"
+                directory.mkdir()
+                directory.chmod(0o777)
+                backups = stack.enter_context(BaseBackups(self.server, directory))
             self.run_suites()
         if backups:
             self.report["base_backups"] = {"done": backups.done, "failed": backups.failed}
-            self.say(f"base backups: {backups.done} done, {backups.failed} failed {backups.last_error}")
+            self.log(f"base backups: {backups.done} done, {backups.failed} failed {backups.last_error}")
             if not backups.done:
                 self.problem(f"no base backup succeeded: {backups.last_error}")
         self.check_maps()
         self.check_pages("before")
-        self.begin_with_nothing()
+        self.check_restart_without_local_files()
         self.amcheck()
         self.check_maps()
         self.check_pages("after")
-        if not self.is_about_cache:
+        if not self.tests_cache:
             report = self.check_redo()
             self.report |= {"compared": report["compared"], "differences": report["differences"], "records": self.records}
             print(record_types.table(self.records, self.args.pg_version))
         for path in self.cluster.unexpected_log_lines():
-            self.say(f"log: {path[:300]}")
+            self.log(f"log: {path[:300]}")
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--source", type=pathlib.Path, required=True, help="a source tree of PostgreSQL: the suites' files")
+    parser.add_argument("--source", type=pathlib.Path, required=True, help="PostgreSQL source tree that contains the suites")
     parser.add_argument("--include", help="server headers (pg_config --includedir-server), to build regress.so and pgvector; "
                         "without them the tests that need regress.so differ")
     parser.add_argument("--pgvector", type=pathlib.Path, help="a source tree of pgvector")
     parser.add_argument("--suites", default=",".join(suites.NAMES), type=lambda text: text.split(","))
     parser.add_argument("--full-page-writes", default="off", choices=["on", "off"])
-    parser.add_argument("--wal-compression", default="lz4", help="of the check images; a server may lack lz4")
-    parser.add_argument("--cache-size", help="test the cache instead of redo: this budget, and 1 MB of buffers")
-    parser.add_argument("--cache-stress", action="store_true", help="the same with a cache that drops every block, compared first")
-    parser.add_argument("--base-backups", action="store_true", help="pg_basebackup in a loop during the suites")
-    parser.add_argument("--pg-bin", default="/usr/lib/postgresql/15/bin", help="psql, pg_dumpall, pg_amcheck")
-    parser.add_argument("--drivers", help="holds regress/pg_regress and isolation/; default: the installation's pgxs")
+    parser.add_argument("--wal-compression", default="lz4", help="compression of the check images; change it if the server lacks lz4")
+    parser.add_argument("--cache-size", help="test the cache instead of redo, with this cache size and 1 MB of shared buffers")
+    parser.add_argument("--cache-stress", action="store_true", help="test a cache that evicts every block after comparing it with storage")
+    parser.add_argument("--base-backups", action="store_true", help="run pg_basebackup in a loop during the suites")
+    parser.add_argument("--pg-bin", default="/usr/lib/postgresql/15/bin", help="directory with psql, pg_dumpall and pg_amcheck")
+    parser.add_argument("--drivers", help="directory with regress/pg_regress and isolation/; default: the installation's pgxs")
     parser.add_argument("--pg-version", type=int, default=15)
-    parser.add_argument("--pg-distrib-dir", help="servers, as of helium init; default: that of --pg-bin")
-    parser.add_argument("--work", type=pathlib.Path, help="folder for everything; kept if given")
-    parser.add_argument("--json", type=pathlib.Path, help="figures go here")
+    parser.add_argument("--pg-distrib-dir", help="as for 'helium init'; the default is the installation of --pg-bin")
+    parser.add_argument("--work", type=pathlib.Path, help="working directory; it is not removed if this option is given")
+    parser.add_argument("--json", type=pathlib.Path, help="write the results to this file")
     args = parser.parse_args()
     unknown = set(args.suites) - set(suites.NAMES)
     if unknown:
-        parser.error(f"--suites: {' '.join(unknown)} is not among {' '.join(suites.NAMES)}")
+        parser.error(f"--suites: {' '.join(unknown)} is not one of {' '.join(suites.NAMES)}")
     if args.pgvector and args.pg_distrib_dir:
-        parser.error("--pgvector goes into a copy of the installation of --pg-bin: leave --pg-distrib-dir out")
+        parser.error("--pgvector cannot be used with --pg-distrib-dir, because it is built into a copy of the --pg-bin installation")
     args.source = args.source.resolve()
 
     work = args.work or pathlib.Path(tempfile.mkdtemp(prefix="suites_"))

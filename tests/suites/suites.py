@@ -110,9 +110,9 @@ def contrib_suites(source):
                             [word for word in words if word.startswith("--load-extension")], settings)
 
 
-def build_regress_library(source, include, folder):
+def build_regress_library(source, include, directory):
     """Builds regress.so, which has the C functions of the core suite and is not in any package."""
-    library = folder / "regress.so"
+    library = directory / "regress.so"
     subprocess.run(["cc", "-shared", "-fPIC", "-O1", *headers(source, include), '-DDLSUFFIX=".so"', "-o", library,
                     source / "src/test/regress/regress.c"], check=True)
     return library
@@ -124,7 +124,7 @@ def headers(source, include):
     return ["-I", source / "src/include", "-I", include]
 
 
-def copy_with_pgvector(bin_dir, pgvector, include_options, folder):
+def copy_with_pgvector(bin_dir, pgvector, include_options, directory):
     """Copies the installation and builds pgvector into the copy. Returns the copy's bin directory."""
     config = {}
     for line in subprocess.run([bin_dir / "pg_config"], check=True, capture_output=True, text=True).stdout.splitlines():
@@ -133,15 +133,15 @@ def copy_with_pgvector(bin_dir, pgvector, include_options, folder):
     # PostgreSQL finds its files relative to its executable, so the copy must keep the relative paths of both trees.
     root = pathlib.Path(os.path.commonpath([config["BINDIR"], config["SHAREDIR"]]))
     for place in ("BINDIR", "PKGLIBDIR", "SHAREDIR"):
-        shutil.copytree(config[place], folder / pathlib.Path(config[place]).relative_to(root), dirs_exist_ok=True)
-    library = folder / pathlib.Path(config["PKGLIBDIR"]).relative_to(root) / "vector.so"
+        shutil.copytree(config[place], directory / pathlib.Path(config[place]).relative_to(root), dirs_exist_ok=True)
+    library = directory / pathlib.Path(config["PKGLIBDIR"]).relative_to(root) / "vector.so"
     subprocess.run(["cc", "-shared", "-fPIC", "-O2", "-ftree-vectorize", "-fassociative-math", "-fno-signed-zeros",
                     "-fno-trapping-math", *include_options, "-o", library, *sorted((pgvector / "src").glob("*.c")), "-lm"], check=True)
-    extension = folder / pathlib.Path(config["SHAREDIR"]).relative_to(root) / "extension"
+    extension = directory / pathlib.Path(config["SHAREDIR"]).relative_to(root) / "extension"
     shutil.copy(pgvector / "vector.control", extension)
     version = re.search(r"default_version = '(.*)'", (pgvector / "vector.control").read_text()).group(1)
     shutil.copy(pgvector / "sql/vector.sql", extension / f"vector--{version}.sql")
-    return folder / pathlib.Path(config["BINDIR"]).relative_to(root)
+    return directory / pathlib.Path(config["BINDIR"]).relative_to(root)
 
 
 def chosen(names, source, pgvector):

@@ -27,8 +27,8 @@ def kill(endpoint):
     postgres = endpoint.postgres_pids()
     os.kill(endpoint.agent_pid, signal.SIGKILL)
     for pid in postgres:
-        wait_until(lambda: not pid_alive(pid), 20, f"the end of PostgreSQL process {pid}")
-    endpoint.forget()
+        wait_until(lambda: not pid_alive(pid), 20, f"PostgreSQL process {pid} to exit")
+    endpoint.wipe()
 
 
 def slots(endpoint):
@@ -42,12 +42,12 @@ def changes(endpoint, slot="s"):
 
 
 def refused_messages(cluster):
-    with urllib.request.urlopen(f"http://127.0.0.1:{cluster.pageserver_http}/metrics", timeout=20) as answer:
-        text = answer.read().decode()
+    with urllib.request.urlopen(f"http://127.0.0.1:{cluster.pageserver_http}/metrics", timeout=20) as response:
+        text = response.read().decode()
     return sum(float(value) for value in re.findall(r"^pageserver_auxiliary_messages_refused_total\{.*\} (\S+)$", text, re.M))
 
 
-def test_sequences_go_on_after_a_clean_stop(cluster):
+def test_sequences_continue_after_a_clean_stop(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE SEQUENCE s")
     endpoint.sql("CREATE SEQUENCE cached CACHE 10 INCREMENT 3")
@@ -96,7 +96,7 @@ def test_sequences_go_on_after_a_clean_stop(cluster):
 
 
 @pytest.mark.long
-def test_a_start_takes_any_amount_of_mappings(cluster):
+def test_a_start_restores_any_number_of_rewrite_mappings(cluster):
     """A consumer is offline while a large catalog is rewritten. That makes 56 MB of mapping files, one above 16 MB."""
     settings = LOGICAL | {"autovacuum": "off", "synchronous_commit": "off"}
     endpoint = cluster.endpoint(settings=settings)
@@ -217,19 +217,19 @@ def test_physical_slots_are_kept_and_temporary_ones_are_not(cluster):
         kill(endpoint)
     # If max_replication_slots is below the number of slots, it is raised to what the timeline needs (rule 27).
     endpoint.settings = {"max_replication_slots": "2"}
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert slots(endpoint) == [f"physical_{number:02}" for number in range(10)]
     assert endpoint.value("SHOW max_replication_slots") == "10"
     assert endpoint.value("SELECT restart_lsn::text FROM pg_replication_slots WHERE slot_name = 'physical_00'") == lsn
 
 
-def test_a_logical_slot_keeps_wal_level_up(cluster):
+def test_a_logical_slot_prevents_lowering_wal_level(cluster):
     endpoint = cluster.endpoint(settings=LOGICAL)
     endpoint.sql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")
     endpoint.stop()
     endpoint.settings = {"wal_level": "replica"}
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert endpoint.value("SHOW wal_level") == "logical"
     assert slots(endpoint) == ["s"]
@@ -244,7 +244,7 @@ def test_a_stop_keeps_statistics_and_the_slots_last_state(cluster):
     inserted = "SELECT n_tup_ins FROM pg_stat_user_tables WHERE relname = 't'"
     wait_until(lambda: endpoint.value(inserted) == 100, what="the statistics")
     endpoint.stop()
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert endpoint.value(inserted) == 100
     assert changes(endpoint) == [], "the shutdown's state of the slot was lost"
@@ -298,7 +298,7 @@ def test_a_branch_has_none_of_its_parents_slots(cluster):
     child.sql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")
     child.sql("INSERT INTO t VALUES (2)")
     child.stop()
-    child.forget()
+    child.wipe()
     child.start()
     assert changes(child) == [2]
     assert changes(endpoint) == [1]
@@ -321,7 +321,7 @@ def test_slots_and_statistics_of_other_versions(make_cluster, version):
     wait_until(lambda: (endpoint.value(inserted) or 0) >= 1, what="the statistics")
     before = endpoint.value(inserted)
     endpoint.stop()
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert endpoint.value(inserted) >= before
     assert changes(endpoint) == [2]

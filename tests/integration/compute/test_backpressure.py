@@ -44,50 +44,50 @@ def wait_until_held(endpoint, lag):
 
 def test_writers_wait_for_the_object_store_but_not_for_a_dead_pageserver_nor_at_a_stop(cluster, writing):
     cluster.expect_log("does not have this pageserver's ownership claim", "layer upload failed", "could not offload WAL")
-    claims, away = cluster.repo / "object_store" / "claims", cluster.repo / "away"
+    claims, moved_path = cluster.repo / "object_store" / "claims", cluster.repo / "away"
     main = limited_endpoint(cluster, "uploaded=1MB:2MB")
     for bad in ("uploaded", "applied=off", "received=2MB:1MB"):
-        assert "backpressure" in cluster.refused("endpoint", "set", "main", "--backpressure", bad)
+        assert "backpressure" in cluster.expect_error("endpoint", "set", "main", "--backpressure", bad)
     assert "not slowed" in cluster.helium("endpoint", "status", "main")
 
-    claims.rename(away)  # the pageserver uploads nothing without its claims
+    claims.rename(moved_path)  # the pageserver uploads nothing without its claims
     writer = writing(main, 20)
     wait_until_held(main, "uploaded")
     assert "the pageserver has not uploaded" in cluster.helium("endpoint", "status", "main")
     status = json.loads(cluster.helium("endpoint", "status", "main", "--json"))
     assert status["pageserver"]["id"] == 1 and status["backpressure"]["uploaded"]["lag_bytes"] < 15 << 20 and not writer.done()
     assert re.search(r"^helium_compute_backpressure_delay_seconds 10\b", http("GET", main.http_port, "/metrics"), re.M)
-    assert "throttling writes" in (main.folder / "compute.log").read_text()
+    assert "throttling writes" in (main.dir / "compute.log").read_text()
     cluster.kill("pageserver")
     writer.result(60)
 
-    away.rename(claims)
+    moved_path.rename(claims)
     cluster.start_daemon("pageserver")
-    wait_until(lambda: main.status()["backpressure"]["uploaded"]["lsn"], 60, "news of uploads")
+    wait_until(lambda: main.status()["backpressure"]["uploaded"]["lsn"], 60, "the first upload feedback")
     writing(main, 2, 12 << 20).result(60)  # these records exceed the hard limit but fill no layer
-    wait_until(lambda: not main.status()["backpressure"]["slowed_by"], 60, "that an idle timeline catches up")
+    wait_until(lambda: not main.status()["backpressure"]["slowed_by"], 60, "an idle timeline to catch up")
 
-    claims.rename(away)
+    claims.rename(moved_path)
     writer = writing(main, 2, 12 << 20)
     wait_until_held(main, "uploaded")
     main.stop()
     assert isinstance(writer.exception(60), psycopg.Error | None)
-    assert "the fast shutdown has stalled" not in (main.folder / "compute.log").read_text()
+    assert "the fast shutdown has stalled" not in (main.dir / "compute.log").read_text()
     assert re.search(r"state +stopped", cluster.helium("endpoint", "status", "main"))
 
 
-def test_a_pageserver_that_hears_nothing_of_new_wal_is_told_where_it_is(cluster, writing):
+def test_a_pageserver_without_broker_updates_is_notified_of_new_wal(cluster, writing):
     main = limited_endpoint(cluster, "received=1MB:2MB")
     cluster.wait_for_ingest(main.lsn())
     cluster.helium("storage_broker", "stop")
     cluster.helium("pageserver", "restart")
-    wait_until(lambda: main.status()["backpressure"]["received"]["lsn"], 60, "news of the pageserver")
+    wait_until(lambda: main.status()["backpressure"]["received"]["lsn"], 60, "the first pageserver feedback")
     writing(main, 20).result(60)
     cluster.wait_for_ingest(main.lsn())
 
 
 @pytest.mark.long
-def test_what_a_pageserver_said_before_it_hung_counts_for_a_while_only(cluster, writing):
+def test_the_last_feedback_of_a_hung_pageserver_expires(cluster, writing):
     main = limited_endpoint(cluster, "received=1MB:2MB")
     os.kill(cluster.pid("pageserver"), signal.SIGSTOP)
     writer = writing(main, 20)

@@ -66,13 +66,13 @@ def stock_server(endpoint, data, verify=True):
         wait_until(lambda: not server.value("SELECT pg_is_in_recovery()"), what="the end of recovery")
         yield server
         # Every start from a backup of a standby logs a hint that mentions corruption.
-        assert not [line for line in server.complaints() if "If this has occurred more than once" not in line]
+        assert not [line for line in server.corruption_log_lines() if "If this has occurred more than once" not in line]
     finally:
         server.stop("immediate")
 
 
 @pytest.mark.parametrize("source", ["primary", pytest.param("standby", marks=pytest.mark.long)])
-def test_files_are_removed_and_truncated_while_they_are_sent(cluster, folder, source):
+def test_files_are_removed_and_truncated_while_they_are_sent(cluster, temp_dir, source):
     primary = cluster.endpoint(settings=SETTINGS | KEEP_WAL | {"full_page_writes": "on"})
     statements = {
         fill(primary, "dropped"): ["DROP TABLE dropped", "CHECKPOINT"],
@@ -88,15 +88,15 @@ def test_files_are_removed_and_truncated_while_they_are_sent(cluster, folder, so
         if endpoint is not primary:
             catch_up(endpoint, primary)
 
-    back_up(endpoint, folder / "copy", {path: lambda each=each: run(each) for path, each in statements.items()})
-    with stock_server(primary, folder / "copy") as server:
+    back_up(endpoint, temp_dir / "copy", {path: lambda each=each: run(each) for path, each in statements.items()})
+    with stock_server(primary, temp_dir / "copy") as server:
         assert server.value("SELECT to_regclass('dropped')") is None
         for table in ("rewritten", "shortened"):
             assert server.sql(f"SELECT g FROM {table} ORDER BY g") == [(g,) for g in range(1, 11)]
 
 
 @pytest.mark.parametrize("source", ["primary", pytest.param("standby", marks=pytest.mark.long)])
-def test_a_database_is_dropped_while_it_is_sent(cluster, folder, source):
+def test_a_database_is_dropped_while_it_is_sent(cluster, temp_dir, source):
     """The drop removes files once all processes have passed a barrier, which a blocked backup would never do.
 
     So the drop begins before the backup, and a stopped backend holds it at that barrier.
@@ -117,13 +117,13 @@ def test_a_database_is_dropped_while_it_is_sent(cluster, folder, source):
             if endpoint is not primary:
                 catch_up(endpoint, primary)
 
-        back_up(endpoint, folder / "copy", {path: finish_the_drop})
-    with stock_server(primary, folder / "copy") as server:
+        back_up(endpoint, temp_dir / "copy", {path: finish_the_drop})
+    with stock_server(primary, temp_dir / "copy") as server:
         assert server.sql("SELECT FROM pg_database WHERE datname = 'gone'") == []
         assert not (server.data / path).parent.exists()
 
 
-def test_the_pageserver_drops_a_table_before_postgresql_removes_its_file(cluster, folder):
+def test_the_pageserver_drops_a_table_before_postgresql_removes_its_file(cluster, temp_dir):
     endpoint = cluster.endpoint(settings=SETTINGS | KEEP_WAL)
     path = fill(endpoint, "dropped")
     endpoint.restart()
@@ -144,13 +144,13 @@ def test_the_pageserver_drops_a_table_before_postgresql_removes_its_file(cluster
 
         released = []
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            back_up(endpoint, folder / "copy", {path: drop})
+            back_up(endpoint, temp_dir / "copy", {path: drop})
             released[0].result()
-    with stock_server(endpoint, folder / "copy") as server:
+    with stock_server(endpoint, temp_dir / "copy") as server:
         assert server.value("SELECT to_regclass('dropped')") is None
 
 
-def test_a_backup_of_a_standby_has_no_page_from_after_its_end(cluster, folder):
+def test_a_backup_of_a_standby_has_no_page_from_after_its_end(cluster, temp_dir):
     """Replay keeps the changed pages in its buffers, so the backup gets them from the pageserver."""
     primary = cluster.endpoint(settings={"autovacuum": "off", "full_page_writes": "on"})
     path = fill(primary, "t")
@@ -162,24 +162,24 @@ def test_a_backup_of_a_standby_has_no_page_from_after_its_end(cluster, folder):
         catch_up(standby, primary)
         cluster.wait_for_ingest(primary.lsn())
 
-    back_up(standby, folder / "copy", {path: update})
-    end = parse_lsn(json.loads((folder / "copy" / "backup_manifest").read_text())["WAL-Ranges"][-1]["End-LSN"])
-    pages = (folder / "copy" / path).read_bytes()
+    back_up(standby, temp_dir / "copy", {path: update})
+    end = parse_lsn(json.loads((temp_dir / "copy" / "backup_manifest").read_text())["WAL-Ranges"][-1]["End-LSN"])
+    pages = (temp_dir / "copy" / path).read_bytes()
     high, low = max(struct.unpack_from("II", pages, at) for at in range(0, len(pages), 8192))
     assert high << 32 | low <= end
-    with stock_server(primary, folder / "copy") as server:
+    with stock_server(primary, temp_dir / "copy") as server:
         assert server.sql("SELECT count(*), count(*) FILTER (WHERE g < 0) FROM t") == [(ROWS, 100)]
 
 
-def test_a_tablespace_is_dropped_while_it_is_sent(cluster, folder):
+def test_a_tablespace_is_dropped_while_it_is_sent(cluster, temp_dir):
     """Several tablespaces cannot go to a pipe, so this test stops the client."""
     endpoint = cluster.endpoint(settings={"autovacuum": "off"})
-    location, copy = make_location(folder, "space"), folder / "copy"
+    location, copy = make_location(temp_dir, "space"), temp_dir / "copy"
     create_tablespace(endpoint, "space", location)
     path = fill(endpoint, "moved", tablespace="space").split("/", 2)[2]
     mapping = f"--tablespace-mapping={location}={copy}_space"
     with subprocess.Popen(command(endpoint, "-D", copy, mapping, "--max-rate=20M"), stderr=subprocess.PIPE) as backup:
-        wait_until((folder / "copy_space" / path).exists, 60, "the start of the file", interval=0.005)
+        wait_until((temp_dir / "copy_space" / path).exists, 60, "the start of the file", interval=0.005)
         os.kill(backup.pid, signal.SIGSTOP)
         try:
             endpoint.sql("ALTER TABLE moved SET TABLESPACE pg_default")
@@ -190,7 +190,7 @@ def test_a_tablespace_is_dropped_while_it_is_sent(cluster, folder):
         errors = backup.communicate()[1].decode()
     assert backup.returncode == 0, errors
     if AS_USER:
-        subprocess.run(["chown", "-R", "postgres:postgres", folder / "copy_space"], check=True)
+        subprocess.run(["chown", "-R", "postgres:postgres", temp_dir / "copy_space"], check=True)
     # As with a stock server, the manifest names the tablespace's files, but the backup has no link to them.
     with stock_server(endpoint, copy, verify=False) as server:
         assert server.value("SELECT count(*) FROM moved") == ROWS

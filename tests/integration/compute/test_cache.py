@@ -21,7 +21,7 @@ EVERY_VERSION = [14, pytest.param(15, marks=pytest.mark.long), pytest.param(16, 
 
 
 @pytest.fixture
-def small(make_cluster, monkeypatch):
+def make_small_cache_endpoint(make_cluster, monkeypatch):
     monkeypatch.setenv("HELIUM_CACHE_PATIENT", "1")
 
     def make(version=15, cache="4MB", stress=False, **settings):
@@ -43,28 +43,28 @@ def wide_table(session, name, pages, kind=""):
 
 
 def largest_size(endpoint):
-    return (endpoint.folder / "cache" / "blocks").stat().st_size
+    return (endpoint.dir / "cache" / "blocks").stat().st_size
 
 
-def turn_over(endpoint):
+def cycle_shared_buffers(endpoint):
     """Writes all shared buffers and replaces their contents. In stress mode the cache then evicts the blocks that it
     can."""
     endpoint.sql("CHECKPOINT")
     endpoint.sql("CREATE EXTENSION IF NOT EXISTS pg_prewarm")
     endpoint.sql("SELECT pg_prewarm(r) FROM generate_series(1, 4), unnest('{pg_proc,pg_attribute,pg_description}'::regclass[]) r")
     endpoint.cluster.wait_for_ingest(endpoint.lsn())
-    enough = endpoint.metric("cache_horizons_total") + 8
-    wait_until(lambda: endpoint.metric("cache_horizons_total") >= enough, 120, "horizons")
+    target_count = endpoint.metric("cache_horizons_total") + 8
+    wait_until(lambda: endpoint.metric("cache_horizons_total") >= target_count, 120, "horizons")
 
 
-def verified(endpoint):
+def verify_pages(endpoint):
     report = json.loads(endpoint.cluster.helium("verify", "main", "--pages", "--json", timeout=1800))
     assert report["differences"] == 0, report
 
 
 @pytest.mark.parametrize("version", EVERY_VERSION)
-def test_one_transaction_writes_three_times_the_cache_beside_a_long_and_a_prepared_one(small, version):
-    endpoint = small(version, max_prepared_transactions=1)
+def test_one_transaction_writes_three_times_the_cache_beside_a_long_and_a_prepared_one(make_small_cache_endpoint, version):
+    endpoint = make_small_cache_endpoint(version, max_prepared_transactions=1)
     endpoint.sql("BEGIN; CREATE TABLE prepared AS SELECT 1 i; PREPARE TRANSACTION 'p'")
     with endpoint.connect(autocommit=False) as dump, endpoint.connect(autocommit=False) as session:
         dump.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM pg_class")
@@ -81,16 +81,16 @@ def test_one_transaction_writes_three_times_the_cache_beside_a_long_and_a_prepar
     # On an idle server only hint bits are written.
     assert endpoint.sql("SELECT count(*), sum(t.i) FROM t, prepared") == [(16000, -8000)]
     assert largest_size(endpoint) < 2 * BUDGET
-    verified(endpoint)
+    verify_pages(endpoint)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("method, key, condition", [("gin", "ARRAY[lpad(i::text, 500, '0')]", "@> ARRAY[lpad('7', 500, '0')]"),
                                                     ("gist", "point(i, i)", "<@ box '(7,7),(7,7)'")], ids=["gin", "gist"])
-def test_an_index_grows_to_three_times_the_cache_beside_a_long_dump(small, method, key, condition):
-    endpoint = small()
-    rest = "WITH (fastupdate = off)" if method == "gin" else "INCLUDE (pad)"
-    endpoint.sql(f"CREATE TABLE t (i int, pad text); CREATE INDEX big ON t USING {method} (({key})) {rest}")
+def test_an_index_grows_to_three_times_the_cache_beside_a_long_dump(make_small_cache_endpoint, method, key, condition):
+    endpoint = make_small_cache_endpoint()
+    index_options = "WITH (fastupdate = off)" if method == "gin" else "INCLUDE (pad)"
+    endpoint.sql(f"CREATE TABLE t (i int, pad text); CREATE INDEX big ON t USING {method} (({key})) {index_options}")
     with endpoint.connect(autocommit=False) as dump, endpoint.connect() as session:
         dump.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM t")
         for first in range(0, 16000, 1000):
@@ -100,27 +100,27 @@ def test_an_index_grows_to_three_times_the_cache_beside_a_long_dump(small, metho
         assert largest_size(endpoint) < 2 * BUDGET
         session.execute("SET enable_seqscan = off")
         assert session.execute(f"SELECT i FROM t WHERE {key} {condition}").fetchall() == [(7,)]
-    verified(endpoint)
+    verify_pages(endpoint)
 
 
 @pytest.mark.parametrize("version", EVERY_VERSION)
-def test_the_last_checkpoint_writes_three_times_the_cache(small, version):
-    endpoint = small(version, shared_buffers="32MB", bgwriter_lru_maxpages=0)
-    with endpoint.connect() as session, open(endpoint.folder / "cache" / "blocks", "rb") as blocks:
+def test_the_last_checkpoint_writes_three_times_the_cache(make_small_cache_endpoint, version):
+    endpoint = make_small_cache_endpoint(version, shared_buffers="32MB", bgwriter_lru_maxpages=0)
+    with endpoint.connect() as session, open(endpoint.dir / "cache" / "blocks", "rb") as blocks:
         wide_table(session, "t", 1600)
         endpoint.restart()
         assert os.fstat(blocks.fileno()).st_size < 2 * BUDGET
-    assert "database system is shut down" in (endpoint.folder / "postgres.log").read_text()
+    assert "database system is shut down" in (endpoint.dir / "postgres.log").read_text()
     assert endpoint.value("SELECT count(*) FROM t") == 16000
 
 
-def test_what_cannot_leave_makes_the_cache_grow_and_says_so(small):
-    endpoint = small()
-    assert "4MB or more" in endpoint.cluster.refused("endpoint", "set", "main", "--cache-size", "100")
+def test_unevictable_blocks_grow_the_cache_and_log_a_warning(make_small_cache_endpoint):
+    endpoint = make_small_cache_endpoint()
+    assert "4MB or more" in endpoint.cluster.expect_error("endpoint", "set", "main", "--cache-size", "100")
     with endpoint.connect() as session:
         wide_table(session, "u", 1600, "UNLOGGED")
         wait_until(lambda: endpoint.metric("cache_staying_unlogged_bytes") >= 3 * BUDGET, what="the count")
-        wait_until(lambda: "beyond its budget" in (endpoint.folder / "compute.log").read_text(), what="the warning")
+        wait_until(lambda: "beyond its budget" in (endpoint.dir / "compute.log").read_text(), what="the warning")
         assert endpoint.value("SELECT count(*) FROM u") == 16000
         session.execute("DROP TABLE u")
         wait_until(lambda: endpoint.metric("cache_size_bytes") == BUDGET, what="the budget")
@@ -128,7 +128,7 @@ def test_what_cannot_leave_makes_the_cache_grow_and_says_so(small):
         # Without the WAL writer, the background writer takes the samples.
         wal_writer = endpoint.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'")
 
-        def stop_in_its_sleep():
+        def stop_while_sleeping():
             os.kill(wal_writer, signal.SIGCONT)
             wait_until(lambda: "(sleeping)" in open(f"/proc/{wal_writer}/status").read())
             os.kill(wal_writer, signal.SIGSTOP)
@@ -136,7 +136,7 @@ def test_what_cannot_leave_makes_the_cache_grow_and_says_so(small):
             return open(f"/proc/{wal_writer}/syscall").read().split()[0] in ("232", "22")  # epoll_wait; epoll_pwait on Arm
 
         try:
-            wait_until(stop_in_its_sleep)
+            wait_until(stop_while_sleeping)
             wide_table(session, "t", 1600)
             assert endpoint.metric("cache_size_bytes") < 2 * BUDGET
         finally:
@@ -144,17 +144,17 @@ def test_what_cannot_leave_makes_the_cache_grow_and_says_so(small):
 
 
 @pytest.mark.parametrize("version", [15] + [pytest.param(each, marks=pytest.mark.long) for each in (14, 16, 17, 18)])
-def test_builds_copies_and_unlogged_tables_while_every_block_leaves(small, version):
-    endpoint = small(version, "auto", stress=True, track_commit_timestamp="on")
+def test_builds_copies_and_unlogged_tables_while_every_block_is_evicted(make_small_cache_endpoint, version):
+    endpoint = make_small_cache_endpoint(version, "auto", stress=True, track_commit_timestamp="on")
     with endpoint.connect(autocommit=False) as session:
         for name, kind in [("t", ""), ("u", "UNLOGGED")]:
             session.execute(f"CREATE {kind} TABLE {name} (id serial, a int[], p point)")
             session.execute(f"INSERT INTO {name} (a, p) SELECT array[i], point(i, i) FROM generate_series(1, 5000) i")
             for index in ["btree (id)", "hash (id)", "brin (id)", "gin (a)", "gist (p) WITH (buffering = on)", "spgist (p)"]:
                 session.execute(f"CREATE INDEX ON {name} USING {index}")
-        turn_over(endpoint)
+        cycle_shared_buffers(endpoint)
     endpoint.sql("CREATE DATABASE copy" + (" STRATEGY file_copy" if version > 14 else ""))
-    turn_over(endpoint)
+    cycle_shared_buffers(endpoint)
     with endpoint.connect() as session:
         session.execute("SET enable_seqscan = off")
         for name in "tu":
@@ -163,15 +163,15 @@ def test_builds_copies_and_unlogged_tables_while_every_block_leaves(small, versi
                 assert session.execute(f"SELECT count(pg_xact_commit_timestamp(xmin)) FROM {name} WHERE {where}").fetchone() == (2,)
     assert endpoint.value("SELECT count(*) FROM pg_proc", database="copy") > 3000
     assert endpoint.metric("cache_stress_compared_total") > 300
-    verified(endpoint)
+    verify_pages(endpoint)
 
 
-def test_vacuum_finds_what_splits_have_moved_behind_it(small):
+def test_vacuum_finds_what_splits_have_moved_behind_it(make_small_cache_endpoint):
     """VACUUM waits at a pinned leaf while later leaves split into free pages that it has passed.
 
     It can detect these splits only by their cycle id.
     """
-    endpoint = small(15, "auto", stress=True)
+    endpoint = make_small_cache_endpoint(15, "auto", stress=True)
     with endpoint.connect() as session, endpoint.connect(autocommit=False) as pin:
         session.execute("CREATE TABLE t AS SELECT 10 * i AS i FROM generate_series(1, 20000) i; CREATE INDEX ON t (i)")
         session.execute("DELETE FROM t WHERE i <= 100000")
@@ -188,7 +188,7 @@ def test_vacuum_finds_what_splits_have_moved_behind_it(small):
         os.kill(pid, signal.SIGSTOP)
         try:
             pin.rollback()  # now only VACUUM keeps the leaves from being settled
-            turn_over(endpoint)
+            cycle_shared_buffers(endpoint)
         finally:
             os.kill(pid, signal.SIGCONT)
         vacuum.join()
@@ -203,9 +203,9 @@ def test_vacuum_finds_what_splits_have_moved_behind_it(small):
         assert dangling == (0,)
 
 
-def test_pgbench_with_a_tenth_of_its_data_in_the_cache_over_two_restarts(small, size):
+def test_pgbench_with_a_tenth_of_its_data_in_the_cache_over_two_restarts(make_small_cache_endpoint, size):
     budget = size(4, 150)
-    endpoint = small(cache=f"{budget}MB", shared_buffers=size("1MB", "128MB"), autovacuum="on")
+    endpoint = make_small_cache_endpoint(cache=f"{budget}MB", shared_buffers=size("1MB", "128MB"), autovacuum="on")
     endpoint.tool("pgbench", "-i", "-q", "-s", str(size(2, 100)), timeout=3600)
     transactions = 0
     for mode in ["immediate", "fast", None]:
@@ -216,4 +216,4 @@ def test_pgbench_with_a_tenth_of_its_data_in_the_cache_over_two_restarts(small, 
             endpoint.restart(mode)
     endpoint.check_pgbench_sums()
     endpoint.amcheck()
-    verified(endpoint)
+    verify_pages(endpoint)

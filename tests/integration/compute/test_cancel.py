@@ -42,7 +42,7 @@ def is_waiting(observer, pid):
 @pytest.mark.parametrize("version, io_method", [
     (18, "worker"), (18, "sync"), (15, None), pytest.param(14, None, marks=pytest.mark.long),
     pytest.param(17, None, marks=pytest.mark.long)])
-def test_a_read_can_be_ended_while_the_pageserver_is_away(cluster_of_version, io_method):
+def test_a_read_can_be_canceled_while_the_pageserver_is_down(cluster_of_version, io_method):
     cluster = cluster_of_version
     endpoint = cluster.endpoint(settings=SETTINGS | ({"io_method": io_method} if io_method else {}))
     endpoint.sql("CREATE TABLE big AS SELECT g i, repeat('b', 500) pad FROM generate_series(1, 20000) g;"
@@ -107,7 +107,7 @@ def test_io_workers_that_wait_for_the_pageserver_do_not_delay_a_stop(cluster_of_
         wait_until(lambda: not any(map(pid_alive, processes)), 60, "the shutdown of PostgreSQL")
     finally:
         os.kill(cluster.pid("pageserver"), signal.SIGCONT)
-    assert "database system is shut down" in (endpoint.folder / "postgres.log").read_text().splitlines()[-1]
+    assert "database system is shut down" in (endpoint.dir / "postgres.log").read_text().splitlines()[-1]
 
 
 @pytest.mark.parametrize("version", [15, pytest.param(18, marks=pytest.mark.long)])
@@ -131,6 +131,6 @@ def test_a_cancel_does_not_interrupt_the_removal_of_files_after_a_commit(cluster
         finally:
             os.kill(cluster.pid("pageserver"), signal.SIGCONT)
         error = commit.exception(timeout=60)
-    assert "PANIC" not in (endpoint.folder / "postgres.log").read_text()
+    assert "PANIC" not in (endpoint.dir / "postgres.log").read_text()
     assert error is None
     assert endpoint.value("SELECT to_regclass('untouched')") is None

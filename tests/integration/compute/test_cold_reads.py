@@ -7,7 +7,7 @@ import psycopg
 import pytest
 
 from harness.cluster import wait_until
-from test_cache import small, wide_table  # noqa: F401
+from test_cache import make_small_cache_endpoint, wide_table  # noqa: F401
 
 PAGES = 600
 SUM = sum(range(10 * PAGES + 1))
@@ -21,8 +21,8 @@ WAYS = {
 
 
 @pytest.mark.parametrize("version", [15, pytest.param(17, marks=pytest.mark.long), pytest.param(18, marks=pytest.mark.long)])
-def test_scans_do_not_ask_block_by_block(small, version):
-    endpoint = small(version, cache="64MB", shared_buffers="32MB", max_connections=10, jit="off")
+def test_scans_fetch_blocks_in_batches(make_small_cache_endpoint, version):
+    endpoint = make_small_cache_endpoint(version, cache="64MB", shared_buffers="32MB", max_connections=10, jit="off")
     with endpoint.connect() as session:
         for table in WAYS:
             wide_table(session, table, PAGES)
@@ -38,8 +38,8 @@ def test_scans_do_not_ask_block_by_block(small, version):
         assert endpoint.value(f"SELECT sum(i) FROM {table}") == SUM
 
 
-def test_status_says_who_waits_while_the_pageserver_is_away(small, size):
-    endpoint = small()
+def test_status_lists_waiting_backends_while_the_pageserver_is_down(make_small_cache_endpoint, size):
+    endpoint = make_small_cache_endpoint()
     cluster = endpoint.cluster
     with endpoint.connect() as session:
         for table in ("t", "u"):
@@ -59,7 +59,7 @@ def test_status_says_who_waits_while_the_pageserver_is_away(small, size):
     session, pool = endpoint.connect(), concurrent.futures.ThreadPoolExecutor()
     pid = session.info.backend_pid
     scan = waiting("t")
-    wait_until(lambda: f"process {pid} needs block" in (endpoint.folder / "compute.log").read_text())
+    wait_until(lambda: f"process {pid} needs block" in (endpoint.dir / "compute.log").read_text())
     assert endpoint.metric("page_waiters") >= 1 and endpoint.metric("page_longest_wait_seconds") > 0
     status = cluster.helium("endpoint", "status", "main")
     print(status)

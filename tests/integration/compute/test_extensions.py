@@ -67,15 +67,15 @@ def exercise_index(endpoint, column, value, method, query, share_found=1.0):
     """Builds an index. Then, twice, changes and vacuums the table and destroys the compute."""
     add = f"INSERT INTO t (x) SELECT {value} FROM generate_series(1, 4000) i"
     endpoint.sql(f"CREATE TABLE t (id serial, x {column}); {add}; CREATE INDEX the_index ON t USING {method}")
-    for rest in range(2):
-        endpoint.sql(f"DELETE FROM t WHERE mod(id, 3) = {rest}")
+    for remainder in range(2):
+        endpoint.sql(f"DELETE FROM t WHERE mod(id, 3) = {remainder}")
         endpoint.sql("VACUUM t")
         endpoint.sql(add)
         before = by_index(endpoint, query)
-        endpoint.lose()
+        endpoint.replace_machine()
         assert by_index(endpoint, query) == before
-        right = by_scan(endpoint, query)
-        assert len(before) == len(right) > 0 and len(set(before) & set(right)) >= share_found * len(right)
+        expected = by_scan(endpoint, query)
+        assert len(before) == len(expected) > 0 and len(set(before) & set(expected)) >= share_found * len(expected)
     endpoint.sql(add)
 
 
@@ -87,11 +87,11 @@ def test_postgis(start, method):
 
 
 @pytest.fixture
-def with_pgvector(folder):
+def with_pgvector(temp_dir):
     """Returns the `helium init` options for an installation with pgvector."""
-    programs = copy_with_pgvector(PG_BIN, PGVECTOR, ["-I/usr/include/postgresql/15/server"], folder / "installation")
-    (folder / "v15").symlink_to(programs.parent)
-    return ["--pg-distrib-dir", str(folder)]
+    programs = copy_with_pgvector(PG_BIN, PGVECTOR, ["-I/usr/include/postgresql/15/server"], temp_dir / "installation")
+    (temp_dir / "v15").symlink_to(programs.parent)
+    return ["--pg-distrib-dir", str(temp_dir)]
 
 
 @pytest.mark.parametrize("method", ["hnsw", "ivfflat"])
@@ -113,7 +113,7 @@ def test_a_pgvector_build_of_three_times_the_cache(start, with_pgvector, monkeyp
     endpoint.sql(f"CREATE INDEX the_index ON t USING {method} (x vector_l2_ops)" + (" WITH (lists = 2)" if method == "ivfflat" else ""))
     assert endpoint.value("SELECT pg_relation_size('the_index')") >= 3 * BUDGET
     assert largest_size(endpoint) <= 1.5 * BUDGET
-    endpoint.lose()
+    endpoint.replace_machine()
     nearest = f"SELECT (SELECT id FROM t ORDER BY x <-> {vector.format('n')} LIMIT 1) FROM generate_series(1, 1700, 50) n"
     assert by_index(endpoint, nearest) == [(n,) for n in range(1, 1700, 50)]
 
@@ -127,13 +127,13 @@ def test_pg_cron(start):
     endpoint = start("pg_cron", {"shared_preload_libraries": "pg_cron"})
     endpoint.sql("CREATE TABLE t (life timestamptz);"
                  "SELECT cron.schedule('job', '* * * * *', 'INSERT INTO t SELECT pg_postmaster_start_time()')")
-    lives = "SELECT count(DISTINCT life) FROM t"
-    wait_until(lambda: endpoint.value(lives) == 1, 180, "the job", interval=1)
-    endpoint.lose()
-    wait_until(lambda: endpoint.value(lives) == 2, 180, "the job on the new compute", interval=1)
+    count_runs = "SELECT count(DISTINCT life) FROM t"
+    wait_until(lambda: endpoint.value(count_runs) == 1, 180, "the job", interval=1)
+    endpoint.replace_machine()
+    wait_until(lambda: endpoint.value(count_runs) == 2, 180, "the job on the new compute", interval=1)
     endpoint.cluster.branch("cron", endpoint.branch)
     branch = endpoint.cluster.endpoint("cron", settings={"shared_preload_libraries": "pg_cron"})
-    wait_until(lambda: branch.value(lives) == 3, 180, "the job on a branch, not on its parent", interval=1)
+    wait_until(lambda: branch.value(count_runs) == 3, 180, "the job on a branch, not on its parent", interval=1)
     branch.stop(destroy=True)
     endpoint.sql("SELECT cron.unschedule('job')")
 
@@ -145,7 +145,7 @@ def test_pg_partman(start):
     for last in (400, 800):
         endpoint.sql(f"INSERT INTO t SELECT generate_series({last - 399}, {last})")
         wait_until(lambda: endpoint.value(f"SELECT to_regclass('t_p{last + 400}')"), 120, "the worker's partitions", interval=0.5)
-        endpoint.lose()
+        endpoint.replace_machine()
     assert endpoint.sql("SELECT count(*), count(DISTINCT tableoid) FROM t") == [(800, 9)]
 
 
@@ -158,7 +158,7 @@ def test_pg_repack(start):
         load = endpoint.start_pgbench(600, 2, "-R", "50")
         endpoint.tool("pg_repack", "-t", "pgbench_accounts")
         load.stop()
-        endpoint.lose()
+        endpoint.replace_machine()
         assert endpoint.value(file) != before
         endpoint.check_pgbench_sums()
     endpoint.amcheck()
@@ -174,16 +174,16 @@ def test_hypopg(start):
             return connection.execute("EXPLAIN SELECT * FROM t WHERE id = 7").fetchone()[0]
 
     before = plan()
-    endpoint.lose()
+    endpoint.replace_machine()
     assert plan() == before and "btree_t_id" in before
 
 
 def test_pgaudit(start):
     endpoint = start("pgaudit", {"shared_preload_libraries": "pgaudit", "pgaudit.role": "auditor", "pgaudit.log": "ddl"})
     endpoint.sql("CREATE ROLE auditor; CREATE TABLE secret (x int); GRANT SELECT ON secret TO auditor")
-    endpoint.lose()
+    endpoint.replace_machine()
     endpoint.sql("SELECT x FROM secret; DROP TABLE secret")
-    log = (endpoint.folder / "postgres.log").read_text()
+    log = (endpoint.dir / "postgres.log").read_text()
     assert "READ,SELECT,TABLE,public.secret" in log and "DDL,DROP TABLE,TABLE,public.secret" in log
 
 
@@ -192,13 +192,13 @@ def test_wal2json(start):
     # later minor versions have an allowlist
     if endpoint.value("SELECT current_setting('output_plugin_libraries', true)"):
         endpoint.settings["output_plugin_libraries"] = "wal2json"
-        endpoint.lose()
+        endpoint.replace_machine()
     endpoint.sql("CREATE TABLE t (id int PRIMARY KEY)")
     endpoint.sql("SELECT pg_create_logical_replication_slot('s', 'wal2json')")
     endpoint.sql("INSERT INTO t VALUES (1); SELECT pg_switch_wal()")
     endpoint.restart()  # a restart adds Helium's own messages to the WAL
     endpoint.sql("UPDATE t SET id = 2")
-    endpoint.lose()
+    endpoint.replace_machine()
     endpoint.sql("DELETE FROM t")
     rows = endpoint.sql("SELECT data FROM pg_logical_slot_get_changes('s', NULL, NULL)")
     changes = [(change["kind"], change.get("columnvalues")) for (data,) in rows for change in json.loads(data)["change"]]
@@ -215,7 +215,7 @@ def test_plpython3(start):
             with open(plpy.execute("SELECT pg_relation_filepath('t') AS path")[0]['path'], 'rb') as file:
                 return [file.read().count(word), len(plpy.execute('SELECT x FROM t'))]
         $$""")
-    endpoint.lose()
+    endpoint.replace_machine()
     assert endpoint.value("SELECT needles()") == [5000, 5000]
 
 
@@ -225,15 +225,15 @@ def test_pgtap(start):
         CREATE FUNCTION checks.test_t() RETURNS SETOF text LANGUAGE sql AS $$
             VALUES (has_pk('t')), (results_eq('TABLE t', ARRAY[1])), (throws_ok('INSERT INTO t VALUES (1)', '23505'))
         $$""")
-    endpoint.lose()
+    endpoint.replace_machine()
     assert ("ok 1 - checks.test_t",) in endpoint.sql("SELECT runtests('checks'::name)")
 
 
 def test_pg_stat_statements(start):
-    """test_kept_state.py covers the counts since the last stop."""
+    """test_saved_state.py covers the counts since the last stop."""
     endpoint = start("pg_stat_statements", {"shared_preload_libraries": "pg_stat_statements"})
     endpoint.sql("SELECT 1 AS counted, 2")
     endpoint.restart()
-    endpoint.lose()
+    endpoint.replace_machine()
     endpoint.sql("SELECT 3 AS counted, 4")
     assert endpoint.value("SELECT calls FROM pg_stat_statements WHERE query = 'SELECT $1 AS counted, $2'") == 2

@@ -12,7 +12,7 @@ import pytest
 
 from harness.cluster import wait_until
 from test_read_only import catch_up, frozen, standby_of
-from test_versions import outer_versions_daily
+from test_versions import oldest_and_newest_by_default
 
 SETTINGS = {"wal_writer_delay": "10s", "wal_writer_flush_after": "1GB", "bgwriter_delay": "10s", "autovacuum": "off",
             "allow_in_place_tablespaces": "on"}
@@ -44,10 +44,10 @@ def assert_same_size(size, before):
 
 
 def directories_in_tablespaces(endpoint):
-    return list((endpoint.folder / "pgdata" / "pg_tblspc").glob("*/PG_*/*"))
+    return list((endpoint.dir / "pgdata" / "pg_tblspc").glob("*/PG_*/*"))
 
 
-@outer_versions_daily
+@oldest_and_newest_by_default
 def test_a_canceled_move_of_a_database_leaves_no_copy(cluster_of_version, version):
     cluster = cluster_of_version
     main = cluster.endpoint(settings=SETTINGS)
@@ -68,10 +68,10 @@ def test_a_canceled_move_of_a_database_leaves_no_copy(cluster_of_version, versio
     with main.connect(autocommit=False) as holder, main.connect() as mover:
         holder.execute("UPDATE pg_database SET datconnlimit = -1 WHERE datname = 'app'")
         cancel_when(mover, "ALTER DATABASE app SET TABLESPACE other", copy_is_in_storage)
-        kid, size = branch_now(cluster, "canceled")
+        child, size = branch_now(cluster, "canceled")
     assert_same_size(size, before)
-    kid.sql("DROP TABLESPACE other")
-    assert kid.value("SELECT count(*) FROM t", database="app") == 1000
+    child.sql("DROP TABLESPACE other")
+    assert child.value("SELECT count(*) FROM t", database="app") == 1000
     catch_up(replica, main)
     assert replica.value("SELECT count(*) FROM t", database="app") == 1000
     assert directories_in_tablespaces(replica) == []
@@ -115,11 +115,11 @@ def test_a_canceled_create_database_leaves_nothing(cluster, strategy):
         cluster.wait_for_ingest(main.lsn())
         before = logical_size(cluster, cluster.main_id)
         create = f"CREATE DATABASE app TEMPLATE template0 STRATEGY {strategy} OID 90000"
-        cancel_when(creator, create, (main.folder / "pgdata" / "base" / "90000").exists,
+        cancel_when(creator, create, (main.dir / "pgdata" / "base" / "90000").exists,
                     frozen(cluster.pid("pageserver")))
-    kid, size = branch_now(cluster, "kid")
+    child, size = branch_now(cluster, "kid")
     assert_same_size(size, before)
-    kid.sql(create)
+    child.sql(create)
 
 
 def test_a_rollback_removes_its_files_from_storage(cluster):
@@ -136,7 +136,7 @@ def test_a_rollback_removes_its_files_from_storage(cluster):
                           "ALTER TABLE cold SET (fillfactor = 100)", "LOCK cold", "SAVEPOINT a"):
             connection.execute(statement)
         cancel_when(connection, "ALTER TABLE cold SET TABLESPACE other",
-                    lambda: list((main.folder / "cache" / "pg_tblspc").glob("*/PG_*/*/*")),
+                    lambda: list((main.dir / "cache" / "pg_tblspc").glob("*/PG_*/*/*")),
                     frozen(cluster.pid("pageserver")))
         connection.execute("ROLLBACK TO a")
         connection.execute("COMMIT")
@@ -176,14 +176,14 @@ def test_orphans_of_an_open_transaction_do_not_disturb_a_branch(cluster):
         creator.execute("SELECT pg_database_size('template0')")  # caches the list of its files, but no page
         with concurrent.futures.ThreadPoolExecutor(2) as pool, frozen(cluster.pid("pageserver")):
             pool.submit(creator.execute, "CREATE DATABASE app TEMPLATE template0")
-            directories = main.folder / "pgdata" / "base"
+            directories = main.dir / "pgdata" / "base"
             wait_until(lambda: len(list(directories.glob("*/PG_VERSION"))) == 5, 60, "the directory of the database")
             branch_point = pool.submit(flush).result(30)
             creator.cancel()
     cluster.branch("kid", lsn=branch_point)
-    kid = cluster.endpoint("kid", settings=SETTINGS)
-    kid.sql("CREATE TABLE loaded AS SELECT generate_series(1, 10) AS n")
-    kid.sql("CREATE DATABASE app TEMPLATE template0")
-    kid.restart("immediate")
-    assert kid.value("SELECT count(*) FROM loaded") == 10
-    assert kid.value("SELECT current_database()", database="app") == "app"
+    child = cluster.endpoint("kid", settings=SETTINGS)
+    child.sql("CREATE TABLE loaded AS SELECT generate_series(1, 10) AS n")
+    child.sql("CREATE DATABASE app TEMPLATE template0")
+    child.restart("immediate")
+    assert child.value("SELECT count(*) FROM loaded") == 10
+    assert child.value("SELECT current_database()", database="app") == "app"

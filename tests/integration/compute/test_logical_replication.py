@@ -41,16 +41,16 @@ def kill(endpoint):
     postgres = endpoint.postgres_pids()
     os.kill(endpoint.agent_pid, signal.SIGKILL)
     for pid in postgres:
-        wait_until(lambda: not pid_alive(pid), 20, f"the end of PostgreSQL process {pid}")
+        wait_until(lambda: not pid_alive(pid), 20, f"PostgreSQL process {pid} to exit")
 
 
 def caught_up(publisher, subscriber):
-    def same():
+    def has_all_rows():
         try:
             return subscriber.value("SELECT count(*) FROM t") >= publisher.value("SELECT count(*) FROM t")
         except psycopg.Error:
             return False
-    wait_until(same, 60, "the subscriber having everything")
+    wait_until(has_all_rows, 60, "the subscriber to catch up")
 
 
 def check_rows(publisher, subscriber):
@@ -67,7 +67,7 @@ def progress(subscriber):
                                       "FROM pg_replication_origin_status"))
 
 
-def test_a_subscriber_that_is_killed_between_applies_loses_and_doubles_nothing(cluster):
+def test_a_killed_subscriber_applies_each_transaction_exactly_once(cluster):
     publisher, subscriber = make_pair(cluster)
     stop = threading.Event()
 
@@ -88,9 +88,9 @@ def test_a_subscriber_that_is_killed_between_applies_loses_and_doubles_nothing(c
             known = progress(subscriber)
             kill(subscriber)
             if round_number % 2:
-                subscriber.forget()
+                subscriber.wipe()
             subscriber.start()
-            assert progress(subscriber) >= known, "the new compute knows less than the old one"
+            assert progress(subscriber) >= known, "the origin's progress went backwards after the restart"
     finally:
         stop.set()
         for writer in writers:
@@ -108,7 +108,7 @@ def test_a_subscriber_that_is_killed_between_applies_loses_and_doubles_nothing(c
     check_rows(publisher, subscriber)
 
 
-def test_a_publisher_that_is_killed_and_begun_from_nothing_keeps_its_subscriber(cluster):
+def test_a_publisher_that_loses_its_disk_keeps_its_subscriber(cluster):
     publisher, subscriber = make_pair(cluster)
     for round_number in range(3):
         with publisher.connect() as connection:
@@ -117,7 +117,7 @@ def test_a_publisher_that_is_killed_and_begun_from_nothing_keeps_its_subscriber(
         if round_number % 2:
             caught_up(publisher, subscriber)  # otherwise some changes were never sent
         kill(publisher)
-        publisher.forget()
+        publisher.wipe()
         publisher.start()
         check_rows(publisher, subscriber)
     assert publisher.value("SELECT count(*) FROM pg_replication_slots WHERE active") == 1
@@ -157,7 +157,7 @@ def test_a_branch_of_a_subscriber_leaves_its_parents_slot_alone(cluster):
     copy = cluster.endpoint("copy", settings=SUBSCRIBER)
     assert copy.sql("SELECT subenabled, subslotname FROM pg_subscription") == [(False, None)]
     assert copy.value("SELECT count(*) FROM pg_replication_origin_status") == 0
-    assert "apply worker" not in (copy.folder / "postgres.log").read_text()
+    assert "apply worker" not in (copy.dir / "postgres.log").read_text()
     publisher.sql("INSERT INTO t VALUES (2, 0)")
     copy.sql("DROP SUBSCRIPTION s")
     assert publisher.value("SELECT count(*) FROM pg_replication_slots") == 1

@@ -56,4 +56,4 @@ def test_every_object_has_the_definitions_of_the_packages_whose_headers_it_inclu
                 if not wanted[package] <= flags:
                     missing.append((output, package, sorted(wanted[package] - flags)))
     assert not missing, missing
-    assert users["spdlog"] and users["fmt"], "nothing was looked at"
+    assert users["spdlog"] and users["fmt"], "no object file was checked"

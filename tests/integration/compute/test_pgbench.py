@@ -10,20 +10,20 @@ def test_pgbench_with_sums_and_amcheck(cluster, size):
     endpoint.amcheck()
 
 
-def test_pages_fetched_anew_make_the_same_database(cluster, size):
+def test_refetched_pages_give_the_same_database(cluster, size):
     """With small shared buffers and a new compute, every page is read from the pageserver."""
     endpoint = cluster.endpoint(settings={"shared_buffers": "1MB"})
     endpoint.pgbench_init(size(2, 5))
     transactions = endpoint.pgbench(size(4, 10), 8)
     endpoint.sql("VACUUM")
     endpoint.stop()
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert endpoint.check_pgbench_sums() == transactions
     endpoint.amcheck()
 
 
-def test_what_sql_offers_survives_a_restart(cluster):
+def test_all_kinds_of_sql_objects_survive_a_restart(cluster):
     """Covers objects whose files differ: TOAST, sequences, unlogged tables, materialized views and databases."""
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE big (id serial PRIMARY KEY, body text)")
@@ -44,7 +44,7 @@ def test_what_sql_offers_survives_a_restart(cluster):
     checksum = endpoint.value("SELECT md5(string_agg(body, '' ORDER BY id)) FROM big")
 
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert endpoint.value("SELECT md5(string_agg(body, '' ORDER BY id)) FROM big") == checksum
     assert endpoint.value("SELECT nextval('s')") > seen
@@ -72,7 +72,7 @@ def test_vacuum_full_reindex_and_cluster_move_relations(cluster):
     endpoint.amcheck()
 
 
-def test_prepared_transactions_wait_for_the_next_compute(cluster):
+def test_prepared_transactions_survive_a_restart(cluster):
     endpoint = cluster.endpoint(settings={"max_prepared_transactions": "10"})
     endpoint.sql("CREATE TABLE t (x int)")
     for name, value in (("one", 1), ("two", 2)):
@@ -80,7 +80,7 @@ def test_prepared_transactions_wait_for_the_next_compute(cluster):
             connection.execute("INSERT INTO t VALUES (%s)", [value])
             connection.execute(f"PREPARE TRANSACTION '{name}'")
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert endpoint.sql("SELECT gid FROM pg_prepared_xacts ORDER BY gid") == [("one",), ("two",)]
     endpoint.sql("COMMIT PREPARED 'one'")
@@ -91,7 +91,7 @@ def test_prepared_transactions_wait_for_the_next_compute(cluster):
     assert endpoint.value("SELECT count(*) FROM pg_prepared_xacts") == 0
 
 
-def test_row_locks_by_many_are_remembered_across_a_restart(cluster):
+def test_multixact_row_locks_survive_a_restart(cluster):
     """A row is locked by several transactions and updated by one of them, which creates a multixact."""
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (id int PRIMARY KEY, x int)")

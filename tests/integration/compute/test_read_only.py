@@ -15,7 +15,7 @@ import pytest
 
 from harness.cluster import parse_lsn, pid_alive, wait_until
 from test_cache import BUDGET, wide_table
-from test_versions import INSTALLED, each_version, make_cluster_with, outer_versions_daily  # noqa: F401
+from test_versions import INSTALLED, each_version, make_cluster_with, oldest_and_newest_by_default  # noqa: F401
 
 
 def standby_of(cluster, name="standby", branch="main", settings=None, options=(), **more):
@@ -54,7 +54,7 @@ def lose_lease(cluster, primary, name="standby"):
     cluster.pageserver("POST", cluster.timeline_path() + "/lsn_lease", {"lsn": lsn, "standby": name})
 
 
-def forget_history(cluster, primary):
+def expire_history(cluster, primary):
     """Removes all history that nothing retains. Returns the start of the history window."""
     cluster.wait_for_ingest(primary.lsn())
     cluster.helium("tenant", "config", "--pitr-interval", "0")
@@ -78,7 +78,7 @@ def check_stays_read_only(endpoint):
     with pytest.raises(psycopg.errors.ReadOnlySqlTransaction, match="helium endpoint set"):
         endpoint.sql("ALTER SYSTEM SET work_mem = '5MB'")
     # Do what pg_ctl promote does, after removing the directory that blocks it.
-    request = endpoint.folder / "pgdata" / "promote"
+    request = endpoint.dir / "pgdata" / "promote"
     with pytest.raises(IsADirectoryError):
         request.write_text("")
     request.rmdir()
@@ -88,8 +88,8 @@ def check_stays_read_only(endpoint):
         endpoint.sql("INSERT INTO t VALUES (0)")
 
 
-@outer_versions_daily
-def test_both_begin_amid_open_transactions_and_are_never_promoted(make_cluster_with, version):
+@oldest_and_newest_by_default
+def test_read_only_endpoints_start_during_open_transactions_and_are_never_promoted(make_cluster_with, version):
     cluster = make_cluster_with(version)
     main = cluster.endpoint(settings={"max_prepared_transactions": 3, "max_connections": 120})
     main.sql("CREATE TABLE t (n int PRIMARY KEY); CREATE TABLE locked (n int); CREATE TABLE gone (n int); INSERT INTO t VALUES (1);"
@@ -107,7 +107,7 @@ def test_both_begin_amid_open_transactions_and_are_never_promoted(make_cluster_w
         for endpoint in (standby, static):
             assert numbers(endpoint) == [1, 6] and endpoint.sql("TABLE short") == [(7,)]
             assert endpoint.sql("TABLE pg_replication_slots") == []
-            assert not list((endpoint.folder / "cache" / "base" / "1").glob("*")), "recovery has listed every database"
+            assert not list((endpoint.dir / "cache" / "base" / "1").glob("*")), "recovery has listed every database"
             check_stays_read_only(endpoint)
         with pytest.raises(psycopg.errors.LockNotAvailable):
             standby.sql("SET lock_timeout = 10; TABLE locked")
@@ -176,7 +176,7 @@ def test_a_standby_follows_over_changes_of_primary_and_storage(cluster):
     wait_until(lambda: standby.status()["standby"]["safekeeper"] == 4, what="the last safekeeper")
 
 
-def test_leases_keep_what_is_read_and_lag_is_shown(cluster):
+def test_leases_retain_history_and_lag_is_reported(cluster):
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT 1 AS n")
     first = main.lsn()
@@ -200,9 +200,9 @@ def test_leases_keep_what_is_read_and_lag_is_shown(cluster):
     for _ in range(2):  # the first renewal may already have been in flight
         until = standby.status()["lease_valid_until"]
         wait_until(lambda: standby.status()["lease_valid_until"] != until, what="a lease of the new pageserver")
-    wait_until(lambda: forget_history(cluster, main) > parse_lsn(unleased) > parse_lsn(first), what="the window to move")
+    wait_until(lambda: expire_history(cluster, main) > parse_lsn(unleased) > parse_lsn(first), what="the GC cutoff to advance")
     assert "standby standby" in cluster.helium("timeline", "size")
-    assert "older than the retained history" in cluster.refused("endpoint", "create", "late", "--lsn", unleased)
+    assert "older than the retained history" in cluster.expect_error("endpoint", "create", "late", "--lsn", unleased)
     static.restart()
     assert numbers(static) == [1] and numbers(standby) == [3]  # neither had read the table before
 
@@ -212,23 +212,23 @@ def test_leases_keep_what_is_read_and_lag_is_shown(cluster):
 
     # Simulate a stop that lasts longer than the lease.
     static.stop()
-    registration = static.folder / "endpoint.json"
+    registration = static.dir / "endpoint.json"
     registration.write_text(json.dumps(json.loads(registration.read_text()) | {"lsn": unleased}))
-    assert "only while it runs" in cluster.refused("endpoint", "start", "then")
+    assert "only while it runs" in cluster.expect_error("endpoint", "start", "then")
 
 
-def test_commands_tell_read_only_endpoints_from_primaries(cluster):
+def test_commands_distinguish_read_only_endpoints_from_primaries(cluster):
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT 1 AS n")
     first = main.lsn()
     main.sql("UPDATE t SET n = 2")
     static, standby = static_at(cluster, main.lsn(), start=False), standby_of(cluster, "a_standby", start=False)
     create = ("endpoint", "create", "x")
-    assert "is after the end of branch" in cluster.refused(*create, "--lsn", "9/0")
+    assert "is after the end of branch" in cluster.expect_error(*create, "--lsn", "9/0")
     assert "excludes" in cluster.run(*create, "--lsn", first, "--hot-standby", check=False).stderr
-    assert "promote_trigger_file" in cluster.refused(*create, "--hot-standby", "-c", "promote_trigger_file=/tmp/x")
-    assert "does not apply to a read-only endpoint" in cluster.refused(*create, "--hot-standby", "--backpressure", "received=off")
-    assert "cannot take over its branch" in cluster.refused("endpoint", "start", "a_standby", "--take-over")
+    assert "promote_trigger_file" in cluster.expect_error(*create, "--hot-standby", "-c", "promote_trigger_file=/tmp/x")
+    assert "does not apply to a read-only endpoint" in cluster.expect_error(*create, "--hot-standby", "--backpressure", "received=off")
+    assert "cannot take over its branch" in cluster.expect_error("endpoint", "start", "a_standby", "--take-over")
 
     cluster.helium("endpoint", "start", "--all")
     cluster.stop()
@@ -238,11 +238,11 @@ def test_commands_tell_read_only_endpoints_from_primaries(cluster):
     assert "is read-only" in cluster.run("verify", "a_standby").stderr
 
     main.stop()
-    assert "'a_standby' is running" in cluster.refused("timeline", "restore", "main", "--lsn", first)
+    assert "'a_standby' is running" in cluster.expect_error("timeline", "restore", "main", "--lsn", first)
     standby.stop()
     cluster.helium("timeline", "restore", "main", "--lsn", first)
     assert listed(cluster)["then"]["branch_name"] == "main_old_1"
-    assert "'then' is running" in cluster.refused("timeline", "archive", "main_old_1")
+    assert "'then' is running" in cluster.expect_error("timeline", "archive", "main_old_1")
     standby.start()
     assert numbers(standby) == [1]
     for number in "123":
@@ -253,14 +253,14 @@ def test_commands_tell_read_only_endpoints_from_primaries(cluster):
 
 @pytest.mark.long
 @each_version
-def test_files_come_and_go_before_and_behind_a_standbys_start(make_cluster_with, version, folder, monkeypatch):
+def test_files_are_created_and_dropped_before_and_after_a_standby_starts(make_cluster_with, version, temp_dir, monkeypatch):
     cluster = make_cluster_with(version)
     main = cluster.endpoint(settings={"track_commit_timestamp": "on"})
     monkeypatch.setenv("HELIUM_CACHE_STRESS", "1")
     small = {"shared_buffers": "1MB", "track_commit_timestamp": "on"}
     early = standby_of(cluster, "early", settings=small)
-    (folder / "space").mkdir()
-    steps = [f"CREATE TABLESPACE space LOCATION '{folder}/space'",
+    (temp_dir / "space").mkdir()
+    steps = [f"CREATE TABLESPACE space LOCATION '{temp_dir}/space'",
              "CREATE TABLE t TABLESPACE space AS SELECT generate_series(1, 9000) AS n; CREATE INDEX ON t (n)",
              "DELETE FROM t WHERE n > 500", "VACUUM t", "INSERT INTO t SELECT generate_series(501, 700)",
              "BEGIN; SELECT FROM t FOR KEY SHARE; SAVEPOINT s; UPDATE t SET n = -n WHERE n % 3 = 0; COMMIT",
@@ -285,7 +285,7 @@ def test_files_come_and_go_before_and_behind_a_standbys_start(make_cluster_with,
 
 
 @pytest.mark.long
-def test_a_standby_starts_in_hard_places(cluster):
+def test_a_standby_starts_at_difficult_wal_positions(cluster):
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT 0 AS n")
     standby = standby_of(cluster, start=False)
@@ -313,14 +313,14 @@ def test_a_standby_starts_in_hard_places(cluster):
     main.sql("DELETE FROM t WHERE n > 2")
     lose_lease(cluster, main)
     redo = parse_lsn(main.value("SELECT redo_lsn::text FROM pg_control_checkpoint()"))
-    wait_until(lambda: forget_history(cluster, main) > redo, what="the window to move")
+    wait_until(lambda: expire_history(cluster, main) > redo, what="the GC cutoff to advance")
     main.stop("immediate")
     standby.start()
     assert numbers(standby) == [0, 1, 2]
 
 
 @pytest.mark.long
-def test_a_standby_that_falls_behind_takes_little_wal_and_starts_anew_without_its_history(cluster):
+def test_a_lagging_standby_buffers_little_wal_and_restarts_when_its_history_is_gone(cluster):
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT 0 AS n")
     standby = standby_of(cluster)
@@ -336,14 +336,14 @@ def test_a_standby_that_falls_behind_takes_little_wal_and_starts_anew_without_it
     cluster.expect_log("the standby cannot continue replay")
     with frozen(standby.agent_pid):
         lose_lease(cluster, main)
-        wait_until(lambda: forget_history(cluster, main) > parse_lsn(status["lsn"]), what="the window to move")
+        wait_until(lambda: expire_history(cluster, main) > parse_lsn(status["lsn"]), what="the GC cutoff to advance")
     catch_up(standby, main)
     assert numbers(standby) == [6] and standby.status()["restarts"] == 1
 
 
 @pytest.mark.long
 @each_version
-def test_both_read_and_replay_many_times_their_cache(make_cluster_with, version):
+def test_read_only_endpoints_read_and_replay_many_times_their_cache_size(make_cluster_with, version):
     cluster = make_cluster_with(version)
     cluster.expect_log("beyond its budget")
     main = cluster.endpoint(settings={"autovacuum": "off"})
@@ -366,7 +366,7 @@ def test_both_read_and_replay_many_times_their_cache(make_cluster_with, version)
 
 
 @pytest.mark.long
-def test_a_query_that_replay_waits_for_gets_room(cluster):
+def test_a_query_that_blocks_replay_gets_cache_space(cluster):
     cluster.expect_log("beyond its budget")
     main = cluster.endpoint(settings={"autovacuum": "off"})
     with main.connect() as session:
@@ -392,13 +392,13 @@ def test_replay_does_not_run_far_ahead_of_the_pageserver(cluster):
         with frozen(cluster.pid("pageserver")):
             for _ in range(3):
                 session.execute(segment)
-            wait_until(lambda: "too far ahead" in standby.status()["waiting_for"], what="a word of the wait")
+            wait_until(lambda: "too far ahead" in standby.status()["waiting_for"], what="the log line about the wait")
             wait_until(lambda: standby.status()["standby"]["lag_bytes"] > 0, what="lag")
     catch_up(standby, main)
 
 
 @pytest.mark.long
-def test_what_is_replayed_of_a_table_that_storage_has_dropped_stays_in_the_cache(cluster, monkeypatch):
+def test_replayed_pages_of_a_table_dropped_in_storage_stay_in_the_cache(cluster, monkeypatch):
     main = cluster.endpoint()
     with main.connect() as session:
         wide_table(session, "gone", 3000)
@@ -424,14 +424,14 @@ def test_a_page_of_a_half_replayed_record_stays_in_the_cache(make_cluster_with, 
         def wait_event(pid):
             return watcher.execute(f"SELECT wait_event FROM pg_stat_get_activity({pid})", prepare=False).fetchone()[0]
 
-        def drop_what_may_leave():
+        def evict_all_evictable():
             watcher.execute("SELECT pg_prewarm(r) FROM generate_series(1, 4), unnest('{pg_proc,pg_attribute,pg_description}'::regclass[]) r")
-            enough = standby.metric("cache_samples_total") + 10
-            wait_until(lambda: standby.metric("cache_samples_total") >= enough, what="samples")
+            target_count = standby.metric("cache_samples_total") + 10
+            wait_until(lambda: standby.metric("cache_samples_total") >= target_count, what="samples")
 
         # A standby that started at the previous checkpoint has replayed the metapage.
         catch_up(standby, main)
-        drop_what_may_leave()
+        evict_all_evictable()
         # Neither session may need to read a catalog while the pageserver is down.
         blocker.execute("SELECT pg_prewarm('hashed', 'buffer', 'main', 1, 1)")
         pid = blocker.info.backend_pid
@@ -442,38 +442,38 @@ def test_a_page_of_a_half_replayed_record_stays_in_the_cache(make_cluster_with, 
                 wait_until(lambda: wait_event(pid) == "DataFileRead", what="the read of the metapage")
                 later.enter_context(frozen(pid))
             main.sql("INSERT INTO t VALUES (1)")
-            wait_until(lambda: (wait_event(startup) or "").lower() in ("bufferio", "aioiocompletion"), what="replay to stand")
+            wait_until(lambda: (wait_event(startup) or "").lower() in ("bufferio", "aioiocompletion"), what="replay to pause")
             cluster.wait_for_ingest(main.lsn())
-            drop_what_may_leave()
+            evict_all_evictable()
             watcher.execute("SELECT pg_prewarm('hashed', 'buffer', 'main', 1)")
         catch_up(standby, main)
         assert watcher.execute("SELECT n FROM t WHERE n = 1").fetchall() == [(1,)]
     assert standby.metric("cache_stress_compared_total") > 0
 
 
-def test_a_standby_that_leaves_recovery_by_a_trick_never_commits(cluster, folder):
+def test_a_standby_that_is_forced_out_of_recovery_never_commits(cluster, temp_dir):
     main = cluster.endpoint()
-    trick = folder / "trick.conf"
-    trick.write_text("recovery_target_name = 'here'\nrecovery_target_action = promote\n")
-    trick.chmod(0o644)
-    standby = standby_of(cluster, settings={"include": trick})
-    trick.write_text("")
+    extra_config = temp_dir / "trick.conf"
+    extra_config.write_text("recovery_target_name = 'here'\nrecovery_target_action = promote\n")
+    extra_config.chmod(0o644)
+    standby = standby_of(cluster, settings={"include": extra_config})
+    extra_config.write_text("")
     main.sql("SELECT pg_create_restore_point('here'); CREATE TABLE t ()")
     wait_until(lambda: standby.status()["restarts"] > 0, what="the end of the promoted server")
-    assert "has left recovery" in (standby.folder / "postgres.log").read_text()
+    assert "has left recovery" in (standby.dir / "postgres.log").read_text()
 
 
 def test_three_static_endpoints_and_two_standbys_under_kills(cluster, size):
     seed = random.randrange(1 << 32)
     print("seed", seed)
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     small, cache = {"shared_buffers": "1MB"}, ["--cache-size", "24MB"]
     cluster.expect_log("beyond its budget")
     main = cluster.endpoint(settings={"checkpoint_timeout": "30s"})
     rows = size(2000, 300_000)
     main.sql(f"CREATE TABLE accounts AS SELECT id, 0 AS balance, repeat('x', 80) FROM generate_series(1, {rows}) id;"
              "ALTER TABLE accounts ADD PRIMARY KEY (id); CREATE TABLE history (amount int); CREATE EXTENSION amcheck")
-    done, troubles, acknowledged, looks = threading.Event(), [], [0], {}
+    done, errors, acknowledged, snapshots = threading.Event(), [], [0], {}
 
     def write():
         with main.connect() as connection:
@@ -490,19 +490,19 @@ def test_three_static_endpoints_and_two_standbys_under_kills(cluster, size):
         return entries
 
     def read(endpoint):
-        entries, before = snapshot(endpoint), looks[endpoint][-1]
+        entries, before = snapshot(endpoint), snapshots[endpoint][-1]
         assert entries >= before if endpoint in standbys else entries == before, endpoint.name
-        looks[endpoint].append(entries)
+        snapshots[endpoint].append(entries)
 
-    def keep_doing(rest, work, *arguments):
-        while not done.wait(rest):
+    def repeat_until_done(interval, work, *arguments):
+        while not done.wait(interval):
             try:
                 work(*arguments)
             except psycopg.OperationalError as error:
                 if error.sqlstate not in (None, "57P01", "57P02", "57P03", "40001"):  # killed, or a conflict with replay
-                    troubles.append(error)
+                    errors.append(error)
             except Exception as error:
-                troubles.append(error)
+                errors.append(error)
 
     def kill_agent(endpoint):
         pids = [endpoint.agent_pid, *endpoint.postgres_pids()]
@@ -513,58 +513,58 @@ def test_three_static_endpoints_and_two_standbys_under_kills(cluster, size):
     def kill_postmaster(endpoint):
         before = endpoint.status()
         os.kill(before["postgres_pid"], signal.SIGKILL)
-        wait_until(lambda: (now := endpoint.status())["restarts"] > before["restarts"] and now["status"] == "running", 120, "a new life")
+        wait_until(lambda: (now := endpoint.status())["restarts"] > before["restarts"] and now["status"] == "running", 120, "a restart")
 
     statics = []
     for number in range(3):
         write()
         statics.append(static_at(cluster, main.lsn(), f"then{number}", settings=small, options=cache))
-        looks[statics[-1]] = [acknowledged[0]]
+        snapshots[statics[-1]] = [acknowledged[0]]
     standbys = [standby_of(cluster, f"feedback_{word}", settings=small | {"hot_standby_feedback": word}, options=cache)
                 for word in ("on", "off")]
-    looks |= {standby: [acknowledged[0]] for standby in standbys}
-    threads = [threading.Thread(target=keep_doing, args=(0.05, write))]
-    threads += [threading.Thread(target=keep_doing, args=(size(0.3, 2), read, endpoint)) for endpoint in looks]
-    kills = [lambda group=group: chance.choice([kill_agent, kill_postmaster])(chance.choice(group)) for group in ([main], standbys, statics)]
-    kills += [lambda: cluster.restart("pageserver"), lambda: cluster.restart(f"sk{chance.randint(1, 3)}")]
+    snapshots |= {standby: [acknowledged[0]] for standby in standbys}
+    threads = [threading.Thread(target=repeat_until_done, args=(0.05, write))]
+    threads += [threading.Thread(target=repeat_until_done, args=(size(0.3, 2), read, endpoint)) for endpoint in snapshots]
+    kills = [lambda group=group: rng.choice([kill_agent, kill_postmaster])(rng.choice(group)) for group in ([main], standbys, statics)]
+    kills += [lambda: cluster.restart("pageserver"), lambda: cluster.restart(f"sk{rng.randint(1, 3)}")]
     end = time.monotonic() + size(0, 600)
     try:
         for thread in threads:
             thread.start()
         for rounds in itertools.count(1):
-            for kill in chance.sample(kills, len(kills)):
-                time.sleep(chance.uniform(0, size(0.5, 5)))
+            for kill in rng.sample(kills, len(kills)):
+                time.sleep(rng.uniform(0, size(0.5, 5)))
                 kill()
-            if troubles or time.monotonic() >= end:
+            if errors or time.monotonic() >= end:
                 break
     finally:
         done.set()
         for thread in threads:
             thread.join()
-    assert not troubles
+    assert not errors
     lags = [standby.status()["standby"]["lag_seconds"] for standby in standbys]
-    print(f"{rounds * len(kills)} kills, {acknowledged[0]} commits, {sum(map(len, looks.values()))} snapshots, lag {lags} s")
+    print(f"{rounds * len(kills)} kills, {acknowledged[0]} commits, {sum(map(len, snapshots.values()))} snapshots, lag {lags} s")
     for standby in standbys:
         catch_up(standby, main)
         assert snapshot(standby) == snapshot(main) >= acknowledged[0]
         wait_until(lambda: standby.status()["standby"]["lag_seconds"] == 0, what="no lag")
-    for endpoint in looks:
+    for endpoint in snapshots:
         read(endpoint)
         endpoint.sql("SELECT bt_index_check('accounts_pkey', true)")
 
 
-def test_replay_up_to_the_start_meets_what_is_gone_and_what_is_yet_to_come(cluster, folder):
+def test_initial_replay_handles_dropped_and_not_yet_created_objects(cluster, temp_dir):
     main = cluster.endpoint(settings={"max_prepared_transactions": 1})
     main.sql("CREATE TABLE t (n int)")
-    (folder / "space").mkdir()
+    (temp_dir / "space").mkdir()
     with main.connect() as early:
         early.execute("BEGIN; INSERT INTO t VALUES (1)")
         main.sql("CHECKPOINT")
         main.sql("BEGIN; INSERT INTO t VALUES (2); PREPARE TRANSACTION 'late'")
         main.sql("COMMIT PREPARED 'late'")
         early.execute("PREPARE TRANSACTION 'early'")
-    main.sql(f"CREATE TABLESPACE s LOCATION '{folder}/space'")
-    (folder / "space").rmdir()
+    main.sql(f"CREATE TABLESPACE s LOCATION '{temp_dir}/space'")
+    (temp_dir / "space").rmdir()
     standby = standby_of(cluster)
     assert numbers(standby) == [2]
     main.sql("COMMIT PREPARED 'early'")

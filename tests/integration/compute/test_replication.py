@@ -11,7 +11,7 @@ import pytest
 from psycopg import pq
 
 from harness.expected_logs import TAKE_OVER
-from harness.cluster import PG_BIN, USER, parse_lsn, wait_until
+from harness.cluster import PG_BIN, parse_lsn, wait_until
 from harness.stock_standby import StockStandby, connection_string
 
 SEGMENT_SIZE = 16 << 20
@@ -43,11 +43,11 @@ def contents(server):
 
 
 @pytest.fixture
-def standby_of(folder):
+def standby_of(temp_dir):
     made = []
 
     def make(endpoint, *backup_options, name="standby"):
-        standby = StockStandby(endpoint, folder / name, endpoint.cluster.first_port + 35 + len(made))
+        standby = StockStandby(endpoint, temp_dir / name, endpoint.cluster.first_port + 35 + len(made))
         made.append(standby)
         standby.backup(*backup_options)
         return standby
@@ -88,7 +88,7 @@ def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_o
     load = first.start_pgbench(20)
     time.sleep(1)
     second = cluster.endpoint("second", branch="main", take_over=True)  # replaces the first one under load
-    load.abandon()
+    load.wait_after_server_loss()
     second.pgbench(3)
     add_documents(second, 2001)
     second.sql("DELETE FROM documents WHERE id % 3 = 0")
@@ -102,17 +102,17 @@ def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_o
     standby.amcheck()
     assert standby.system_id() == cluster.safekeeper(2)["system_id"]
 
-    def told():
+    def positions_reported():
         (reader,) = [reader for reader in cluster.safekeeper(2)["readers"] if reader["name"] == "my_standby"]
         return all(parse_lsn(reader[key]) >= parse_lsn(lsn) for key in ("sent_lsn", "received_lsn", "flush_lsn", "apply_lsn"))
-    wait_until(told, 20, "the safekeeper knowing how far its standby is")
+    wait_until(positions_reported, 20, "the safekeeper to learn its standby's position")
 
     # The standby restarts from its own restart point, without the compute, and still has the same data.
     second.stop()
     standby.stop()
     standby.start()
     standby.wait_for_replay(lsn)
-    assert standby.complaints() == []
+    assert standby.corruption_log_lines() == []
 
 
 def test_a_standby_changes_its_safekeeper(cluster, standby_of):
@@ -137,10 +137,10 @@ def test_a_standby_changes_its_safekeeper(cluster, standby_of):
 class Receiver:
     """Runs pg_receivewal for a branch. Its target directory is kept afterwards."""
 
-    def __init__(self, cluster, folder, *options, safekeeper=1):
-        folder.mkdir(exist_ok=True)
+    def __init__(self, cluster, directory, *options, safekeeper=1):
+        directory.mkdir(exist_ok=True)
         self.process = subprocess.Popen(
-            [PG_BIN / "pg_receivewal", "-D", folder, "-d", connection_string(cluster, cluster.main_id, safekeeper),
+            [PG_BIN / "pg_receivewal", "-D", directory, "-d", connection_string(cluster, cluster.main_id, safekeeper),
              "--no-loop", "-s", "1", "-v", *options], env=os.environ | {"PGCONNECT_TIMEOUT": "10", "LC_ALL": "C"},
             stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
 
@@ -165,54 +165,54 @@ def flushed(cluster, lsn, safekeeper=1):
 
 def compare_segments(cluster, target, upto):
     """Checks that the received WAL equals the safekeepers' byte for byte. Returns the number of whole segments."""
-    kept = cluster.repo / "safekeepers" / "sk1" / cluster.tenant_id / cluster.main_id
+    safekeeper_dir = cluster.repo / "safekeepers" / "sk1" / cluster.tenant_id / cluster.main_id
     files = sorted(path for path in target.iterdir() if re.fullmatch(r"[0-9A-F]{24}(\.partial)?", path.name))
     numbers = [int(path.name[16:24], 16) for path in files]
-    assert numbers == list(range(numbers[0], numbers[0] + len(numbers))), "a gap"
+    assert numbers == list(range(numbers[0], numbers[0] + len(numbers))), "a segment is missing"
     assert numbers[-1] >= (upto - 1) // SEGMENT_SIZE
     for path, number in zip(files, numbers):
         size = min(max(upto - number * SEGMENT_SIZE, 0), SEGMENT_SIZE)
-        ours = (kept / path.name.removesuffix(".partial")).read_bytes()
-        assert path.read_bytes()[:size] == ours[:size], path.name
+        helium_result = (safekeeper_dir / path.name.removesuffix(".partial")).read_bytes()
+        assert path.read_bytes()[:size] == helium_result[:size], path.name
     return sum(path.suffix == "" for path in files)
 
 
 @pytest.mark.parametrize("options", [(), ("--synchronous",)])
-def test_receivewal_is_ended_and_resumes(cluster, folder, options):
+def test_receivewal_is_ended_and_resumes(cluster, temp_dir, options):
     endpoint = cluster.endpoint("main")
     endpoint.sql("CREATE TABLE t (x text)")
-    target = folder / "received"
+    target = temp_dir / "received"
     for _ in range(3):
         with Receiver(cluster, target, *options) as receiver:
             endpoint.sql("INSERT INTO t SELECT repeat(md5(i::text), 8) FROM generate_series(1, 30000) i")
             lsn = endpoint.lsn()
             if options:
-                wait_until(lambda: flushed(cluster, lsn), 60, "the receiver's word that it has it on disk")
+                wait_until(lambda: flushed(cluster, lsn), 60, "the receiver's flush feedback")
             else:
                 # Without --synchronous, pg_receivewal flushes only whole files, so only its received position is
                 # current.
                 wait_until(lambda: parse_lsn((reader_named(cluster, 1, "pg_receivewal") or {"received_lsn": "0/0"})
-                                             ["received_lsn"]) >= parse_lsn(lsn), 60, "the receiver having the WAL")
+                                             ["received_lsn"]) >= parse_lsn(lsn), 60, "the receiver to get the WAL")
         assert receiver.process.returncode == 0, receiver.stderr
     assert compare_segments(cluster, target, parse_lsn(lsn)) >= 1
 
 
-def test_receivewal_stops_at_its_end_position(cluster, folder):
+def test_receivewal_stops_at_its_end_position(cluster, temp_dir):
     """With --endpos the client ends the COPY, and both sides finish without an error."""
     endpoint = cluster.endpoint("main")
     endpoint.sql("CREATE TABLE t AS SELECT md5(i::text) FROM generate_series(1, 1000) i")
     lsn = endpoint.lsn()
     endpoint.sql("CREATE TABLE u AS SELECT md5(i::text) FROM generate_series(1, 1000) i")
-    with Receiver(cluster, folder / "received", "--endpos", lsn) as receiver:
+    with Receiver(cluster, temp_dir / "received", "--endpos", lsn) as receiver:
         assert receiver.process.wait(30) == 0
     assert "error" not in receiver.stderr, receiver.stderr
 
 
-def test_receivewal_follows_through_changes_of_compute_at_any_safekeeper(cluster, folder):
+def test_receivewal_follows_through_changes_of_compute_at_any_safekeeper(cluster, temp_dir):
     cluster.expect_log(*TAKE_OVER)
     endpoint = cluster.endpoint("first", branch="main")
     endpoint.pgbench_init(1)
-    with Receiver(cluster, folder / "received", "--synchronous", safekeeper=3):
+    with Receiver(cluster, temp_dir / "received", "--synchronous", safekeeper=3):
         for name, mode in (("a", "fast"), ("b", "immediate"), ("c", "fast")):
             endpoint.pgbench(1)
             endpoint.stop(mode)
@@ -220,12 +220,12 @@ def test_receivewal_follows_through_changes_of_compute_at_any_safekeeper(cluster
         load = endpoint.start_pgbench(20)
         time.sleep(0.5)
         last = cluster.endpoint("last", branch="main", take_over=True)
-        load.abandon()
+        load.wait_after_server_loss()
         last.pgbench(1)
         lsn = last.lsn()
-        wait_until(lambda: flushed(cluster, lsn, 3), 60, "the receiver's word that it has it on disk")
-    wait_until(lambda: parse_lsn(cluster.safekeeper(1)["flush_lsn"]) >= parse_lsn(lsn), 20, "safekeeper 1 having it")
-    compare_segments(cluster, folder / "received", parse_lsn(lsn))
+        wait_until(lambda: flushed(cluster, lsn, 3), 60, "the receiver's flush feedback")
+    wait_until(lambda: parse_lsn(cluster.safekeeper(1)["flush_lsn"]) >= parse_lsn(lsn), 20, "safekeeper 1 to flush the WAL")
+    compare_segments(cluster, temp_dir / "received", parse_lsn(lsn))
 
 
 # --- protocol details, compared with stock PostgreSQL
@@ -238,7 +238,7 @@ def replication_connection(text):
     connection.finish()
 
 
-def ask(connection, command):
+def run_command(connection, command):
     """Runs a command. Returns (columns with types, rows), or (sqlstate,) on an error."""
     result = connection.exec_(command.encode())
     if result.status == pq.ExecStatus.FATAL_ERROR:
@@ -248,11 +248,11 @@ def ask(connection, command):
     return columns, rows, result.command_status.decode()
 
 
-def test_answers_are_postgresqls(cluster):
+def test_replication_responses_match_postgresql(cluster):
     """A stock walsender and a safekeeper return the same columns, types, tags and error codes for the same commands."""
     endpoint = cluster.endpoint("main")
     stock = endpoint.dsn().replace("dbname=postgres ", "")
-    with replication_connection(stock) as theirs, replication_connection(connection_string(cluster, cluster.main_id)) as ours:
+    with replication_connection(stock) as stock_result, replication_connection(connection_string(cluster, cluster.main_id)) as helium_result:
         for command in ("IDENTIFY_SYSTEM", "SHOW wal_segment_size", "SHOW data_directory_mode", "SHOW server_encoding",
                         "SHOW no_such_setting", "TIMELINE_HISTORY 1", "TIMELINE_HISTORY 7", "TIMELINE_HISTORY 0",
                         "READ_REPLICATION_SLOT nothing", "DROP_REPLICATION_SLOT nothing",
@@ -260,11 +260,11 @@ def test_answers_are_postgresqls(cluster):
                         "START_REPLICATION x", "SELECT 1", "",
                         "CREATE_REPLICATION_SLOT a TEMPORARY PHYSICAL", "READ_REPLICATION_SLOT a",
                         "CREATE_REPLICATION_SLOT a TEMPORARY PHYSICAL (RESERVE_WAL)", "DROP_REPLICATION_SLOT a"):
-            wanted, got = ask(theirs, command), ask(ours, command)
+            wanted, got = run_command(stock_result, command), run_command(helium_result, command)
             if command == "IDENTIFY_SYSTEM":  # compare all but the position, which changes
                 assert wanted[0] == got[0] and wanted[2] == got[2]
                 assert wanted[1][0][:2] == got[1][0][:2] and wanted[1][0][3] == got[1][0][3] is None
-                assert parse_lsn(got[1][0][2].decode()) <= parse_lsn(ask(theirs, command)[1][0][2].decode())
+                assert parse_lsn(got[1][0][2].decode()) <= parse_lsn(run_command(stock_result, command)[1][0][2].decode())
             else:
                 assert wanted == got, command
 
@@ -290,13 +290,13 @@ def send(connection, data=None):
         time.sleep(0.01)
 
 
-def test_a_silent_client_is_asked_and_then_given_up(cluster):
+def test_a_silent_client_gets_a_keepalive_and_is_then_disconnected(cluster):
     endpoint = cluster.endpoint("main")
     lsn = endpoint.lsn()
     text = connection_string(cluster, cluster.main_id, wal_sender_timeout="2s")
     with replication_connection(text) as connection:
         assert connection.exec_(f"START_REPLICATION {lsn} TIMELINE 1".encode()).status == pq.ExecStatus.COPY_BOTH
-        asked = False
+        reply_requested = False
         while True:
             try:
                 message = copy_data(connection)
@@ -305,11 +305,11 @@ def test_a_silent_client_is_asked_and_then_given_up(cluster):
                 break
             if message is None:
                 break
-            asked = asked or (message[:1] == b"k" and message[-1] == 1)
-        assert asked, "no keepalive asked for a reply"
+            reply_requested = reply_requested or (message[:1] == b"k" and message[-1] == 1)
+        assert reply_requested, "no keepalive asked for a reply"
 
 
-def test_a_copy_ends_and_the_connection_goes_on(cluster):
+def test_the_connection_stays_usable_after_copy_ends(cluster):
     """The safekeeper accepts status updates and feedback, responds to CopyDone with CopyDone, and starts a second
     stream."""
     endpoint = cluster.endpoint("main")
@@ -331,7 +331,7 @@ def test_a_copy_ends_and_the_connection_goes_on(cluster):
             send(connection, b"r" + position * 3 + bytes(8) + b"\x01")
             while copy_data(connection)[:1] != b"k":  # wait for the requested keepalive
                 pass
-            wait_until(lambda: parse_lsn(reader_named(cluster, 1, "careful")["apply_lsn"]) == end, 10, "the word arriving")
+            wait_until(lambda: parse_lsn(reader_named(cluster, 1, "careful")["apply_lsn"]) == end, 10, "the feedback to arrive")
             send(connection)
             while copy_data(connection) is not None:
                 pass
@@ -344,17 +344,17 @@ def test_a_copy_ends_and_the_connection_goes_on(cluster):
             endpoint.sql("INSERT INTO t VALUES (1)")
 
 
-def test_pg_basebackup_from_a_safekeeper_is_told_where_to_go(cluster, folder):
-    result = subprocess.run([PG_BIN / "pg_basebackup", "-D", folder / "x", "-X", "none", "-d",
+def test_pg_basebackup_from_a_safekeeper_is_refused_with_a_hint(cluster, temp_dir):
+    result = subprocess.run([PG_BIN / "pg_basebackup", "-D", temp_dir / "x", "-X", "none", "-d",
                              connection_string(cluster, cluster.main_id)], capture_output=True, text=True, timeout=30)
     assert result.returncode != 0
     assert "endpoint" in result.stderr, result.stderr
 
 
-def test_slots_that_do_not_exist_are_said_to_be_unnecessary(cluster, folder):
-    with Receiver(cluster, folder / "received", "--slot", "archive") as receiver:
+def test_slot_errors_explain_that_slots_are_unnecessary(cluster, temp_dir):
+    with Receiver(cluster, temp_dir / "received", "--slot", "archive") as receiver:
         assert receiver.process.wait(30) != 0
     assert "archive" in receiver.stderr and "does not exist" in receiver.stderr
-    with Receiver(cluster, folder / "received", "--slot", "archive", "--create-slot") as receiver:
+    with Receiver(cluster, temp_dir / "received", "--slot", "archive", "--create-slot") as receiver:
         assert receiver.process.wait(30) != 0
     assert "without a slot" in receiver.stderr, receiver.stderr

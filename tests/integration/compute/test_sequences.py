@@ -6,11 +6,11 @@ restart. No checkpoint runs before the branch, the replica and the export, altho
 """
 
 from harness.cluster import PG_DISTRIB_DIR
-from harness.stock_server import each_version_15_daily
+from harness.stock_server import each_version_only_15_by_default
 from test_export import export
 from test_import import imported, new_source
 from test_read_only import catch_up, standby_of
-from test_versions import outer_versions_daily
+from test_versions import oldest_and_newest_by_default
 
 SETTINGS = {"max_prepared_transactions": 2, "checkpoint_timeout": "1h", "wal_consistency_checking": "sequence"}
 VALUES_LEFT = 30  # log_cnt after three values
@@ -82,7 +82,7 @@ def check_no_value_comes_again(server, handed_out):
     assert {key: (stored[key], value) for key, value in handed_out.items() if abs(stored[key]) < abs(value)} == {}
 
 
-@outer_versions_daily
+@oldest_and_newest_by_default
 def test_no_value_is_handed_out_twice(cluster_of_version, version):
     cluster = cluster_of_version
     main = cluster.endpoint(settings=SETTINGS)
@@ -112,7 +112,7 @@ def test_a_clean_restart_continues_without_a_gap(cluster, warm, monkeypatch):
     assert {key: last_value(main, *key) for key in handed_out} == handed_out
 
 
-@each_version_15_daily
+@each_version_only_15_by_default
 def test_an_imported_sequence_is_logged_at_its_next_value(make_cluster, version):
     cluster = make_cluster(init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)])
     with new_source(cluster, version) as source:

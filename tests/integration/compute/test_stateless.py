@@ -53,7 +53,7 @@ class Writers:
             assert len(stored) <= len(acknowledged) + 1
 
 
-def test_immediate_stop_under_pgbench_then_everything_local_deleted(cluster, size):
+def test_commits_survive_an_immediate_stop_under_pgbench_and_loss_of_local_files(cluster, size):
     endpoint = cluster.endpoint()
     endpoint.pgbench_init(size(1, 5))
     endpoint.sql("CREATE TABLE log (writer int, i int, PRIMARY KEY (writer, i))")
@@ -63,8 +63,8 @@ def test_immediate_stop_under_pgbench_then_everything_local_deleted(cluster, siz
         with Writers(endpoint) as writers:
             wait_until(lambda: writers.total() > 500, 60, "some acknowledged rows")
             endpoint.stop("immediate")
-        load.abandon()
-        endpoint.forget()
+        load.wait_after_server_loss()
+        endpoint.wipe()
         endpoint.start()
         writers.check(endpoint)
         endpoint.check_pgbench_sums()
@@ -80,7 +80,7 @@ def test_the_agent_is_killed(cluster):
         postgres = endpoint.postgres_pids()
         os.kill(endpoint.agent_pid, signal.SIGKILL)
         for pid in postgres:
-            wait_until(lambda: not pid_alive(pid), 10, f"the end of PostgreSQL process {pid}")
+            wait_until(lambda: not pid_alive(pid), 10, f"PostgreSQL process {pid} to exit")
     assert "stopped" in cluster.helium("endpoint", "list")
     endpoint.start()
     writers.check(endpoint)
@@ -98,7 +98,7 @@ def test_a_killed_compute_leaves_no_shared_memory(cluster):
         files = set(re.findall(r"/dev/shm/\S+", pathlib.Path(f"/proc/{postmaster}/maps").read_text()))
         assert files and all(map(os.path.exists, files)) and postmaster in system_v_segments().values()
         if kill_the_agent:
-            endpoint.lose()
+            endpoint.replace_machine()
         else:
             os.kill(postmaster, signal.SIGKILL)
         wait_until(lambda: not any(map(os.path.exists, files)) and postmaster not in system_v_segments().values(), what="their removal")
@@ -113,7 +113,7 @@ def test_a_killed_compute_leaves_no_shared_memory(cluster):
     assert endpoint.value("SHOW shared_memory_type") == "sysv"
 
 
-def test_postgres_is_linked_beside_the_election_and_finds_its_first_catalogs_in_the_cache(cluster):
+def test_postgres_loads_during_the_election_and_its_first_catalogs_are_prefetched(cluster):
     endpoint = cluster.endpoint()
     first = endpoint.status()["postgres_pid"]
     for daemon in ("sk1", "sk2"):
@@ -127,17 +127,17 @@ def test_postgres_is_linked_beside_the_election_and_finds_its_first_catalogs_in_
             os.kill(cluster.pid(daemon), signal.SIGCONT)
     wait_until(lambda: endpoint.status()["status"] == "running")
     assert endpoint.status()["postgres_pid"] == held
-    wait_until(lambda: endpoint.metric("cache_present_bytes") > 200 * 8192, what="the catalogs, for which no session has asked")
+    wait_until(lambda: endpoint.metric("cache_present_bytes") > 200 * 8192, what="the prefetch of the catalogs")
 
 
-def test_a_fast_stop_keeps_everything_and_a_new_folder_serves_as_well(cluster):
+def test_a_fast_stop_loses_nothing_even_without_local_files(cluster):
     endpoint = cluster.endpoint()
     endpoint.pgbench_init(2)
     transactions = endpoint.pgbench(4, 4)
     for delete in (False, True, False):
         endpoint.stop()
         if delete:
-            endpoint.forget()
+            endpoint.wipe()
         endpoint.start()
         assert endpoint.check_pgbench_sums() == transactions
 

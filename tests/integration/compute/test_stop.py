@@ -14,10 +14,10 @@ import time
 import psycopg
 import pytest
 
-from harness.control_plane import ControlledCluster
+from harness.control_plane import ControlPlaneCluster
 from harness.cluster import http, wait_until
 from test_read_only import frozen
-from test_versions import make_cluster_with, outer_versions_daily  # noqa: F401
+from test_versions import make_cluster_with, oldest_and_newest_by_default  # noqa: F401
 
 pytestmark = pytest.mark.usefixtures("warm")
 
@@ -36,7 +36,7 @@ def count(endpoint, condition):
     return endpoint.value(f"SELECT count(*) FROM pg_stat_activity WHERE {condition}")
 
 
-@outer_versions_daily
+@oldest_and_newest_by_default
 def test_stalled_clients_do_not_make_a_stop_unclean(make_cluster_with, version):
     cluster = make_cluster_with(version)
     main = cluster.endpoint(settings={"wal_level": "logical", "wal_sender_timeout": 0,
@@ -67,13 +67,13 @@ def test_stalled_clients_do_not_make_a_stop_unclean(make_cluster_with, version):
             send_and_never_read(stack, main, query_message("INSERT INTO t VALUES (2)"))
         wait_until(waits_for_the_standby, what="a commit that waits for a standby", interval=0.5)
 
-        stop = subprocess.Popen([cluster.bin / "helium", "endpoint", "stop", "main"], cwd=cluster.folder)
+        stop = subprocess.Popen([cluster.bin / "helium", "endpoint", "stop", "main"], cwd=cluster.dir)
         # A connection that arrives during the shutdown gets a process that PostgreSQL waits for, and does not signal.
-        wait_until(lambda: "received fast shutdown request" in (main.folder / "postgres.log").read_text())
+        wait_until(lambda: "received fast shutdown request" in (main.dir / "postgres.log").read_text())
         with contextlib.suppress(ConnectionRefusedError):
             stack.enter_context(socket.create_connection(("127.0.0.1", main.pg_port)))
         assert stop.wait(180) == 0
-    assert "the fast shutdown has stalled" not in (main.folder / "compute.log").read_text()
+    assert "the fast shutdown has stalled" not in (main.dir / "compute.log").read_text()
     main.start()
     assert main.sql("TABLE u") == [(1,)]
 
@@ -96,19 +96,19 @@ def test_a_slow_stop_that_makes_progress_is_not_cut_short(cluster, monkeypatch, 
 
 def test_every_route_reports_an_unclean_stop(make_cluster_of, monkeypatch):
     monkeypatch.setenv("HELIUM_STOP_STALL_SECONDS", "2")
-    cluster = make_cluster_of(ControlledCluster)
+    cluster = make_cluster_of(ControlPlaneCluster)
     cluster.expect_log("the stop was not clean: unlogged tables will be empty")
     branch = cluster.api.project()
     name = branch.endpoint_id
 
     def agent_status():
-        return http("GET", json.loads((branch.folder / "endpoint.json").read_text())["http_port"], "/v1/status")
+        return http("GET", json.loads((branch.dir / "endpoint.json").read_text())["http_port"], "/v1/status")
 
     def with_a_crash(stop):
         """Kills the postmaster after the agent has asked it to stop."""
         branch.sql("SELECT 1")
         postmaster = agent_status()["postgres_pid"]
-        log = branch.folder / "compute.log"
+        log = branch.dir / "compute.log"
         stops = log.read_text().count("stopping PostgreSQL")
         os.kill(postmaster, signal.SIGSTOP)
         with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -127,7 +127,7 @@ def test_every_route_reports_an_unclean_stop(make_cluster_of, monkeypatch):
     stalled = cluster.run("endpoint", "stop", name, check=False)
     check_reported(stalled)
     assert "made no progress" in stalled.stderr
-    assert "the stop was not clean" in (branch.folder / "compute.log").read_text()
+    assert "the stop was not clean" in (branch.dir / "compute.log").read_text()
     cluster.helium("endpoint", "stop", name)  # it does not run, so there is nothing to report
 
     check_reported(with_a_crash(lambda: cluster.run("endpoint", "restart", name, check=False)))
@@ -167,7 +167,7 @@ def test_saving_after_the_shutdown_counts_as_progress(cluster):
     last."""
     main = cluster.endpoint(settings={"wal_level": "logical"})
     main.sql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")  # so that the checkpoint keeps the file
-    snapshots = main.folder / "pgdata" / "pg_logical" / "snapshots"
+    snapshots = main.dir / "pgdata" / "pg_logical" / "snapshots"
     with concurrent.futures.ThreadPoolExecutor() as pool, open(snapshots / "FFFFFFFF-0.snap", "wb") as file:
         os.fchmod(file.fileno(), 0o644)
         fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # SIGURG is ignored by default, unlike SIGIO

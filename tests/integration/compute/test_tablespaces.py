@@ -15,9 +15,9 @@ import pytest
 ROWS = 3000
 
 
-def make_location(folder, name):
+def make_location(directory, name):
     """Creates a directory that exists, as PostgreSQL requires, but that PostgreSQL's user cannot write."""
-    location = folder / name
+    location = directory / name
     location.mkdir()
     location.chmod(0o555)
     return location
@@ -55,15 +55,15 @@ def location_of(endpoint, name):
     return endpoint.value("SELECT pg_tablespace_location(oid) FROM pg_tablespace WHERE spcname = %s", name)
 
 
-def test_tables_in_tablespaces_survive_a_start_from_nothing_and_a_branch(cluster, folder):
-    fast = make_location(folder, "fast")
+def test_tables_in_tablespaces_survive_loss_of_local_files_and_branching(cluster, temp_dir):
+    fast = make_location(temp_dir, "fast")
     endpoint = cluster.endpoint()
     create(endpoint, "fast", fast)
     create(endpoint, "inside", "")
     fill(endpoint, "fast")
     fill(endpoint, "inside")
     with pytest.raises(psycopg.Error, match="does not exist"):
-        create(endpoint, "nowhere", "/no/such/folder")
+        create(endpoint, "nowhere", "/no/such/directory")
     with pytest.raises(psycopg.Error, match="already in use as a tablespace"):
         create(endpoint, "again", fast)
     with pytest.raises(psycopg.Error, match="not empty"):
@@ -90,7 +90,7 @@ def test_tables_in_tablespaces_survive_a_start_from_nothing_and_a_branch(cluster
     endpoint.stop("immediate")
     assert list(fast.iterdir()) == []
     fast.rmdir()
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     for tablespace in ("fast", "inside"):
         check(endpoint, tablespace)
@@ -114,7 +114,7 @@ def test_tables_in_tablespaces_survive_a_start_from_nothing_and_a_branch(cluster
 
     # The drop is permanent, and the location can be reused.
     other.stop()
-    other.forget()
+    other.wipe()
     other.start()
     check(other, "inside")
     fast.mkdir()
@@ -126,8 +126,8 @@ def test_tables_in_tablespaces_survive_a_start_from_nothing_and_a_branch(cluster
     assert list(fast.iterdir()) == []
 
 
-def test_alter_table_set_tablespace_there_and_back(cluster, folder):
-    fast = make_location(folder, "fast")
+def test_alter_table_set_tablespace_there_and_back(cluster, temp_dir):
+    fast = make_location(temp_dir, "fast")
     endpoint = cluster.endpoint()
     create(endpoint, "fast", fast)
     fill(endpoint, "fast")
@@ -139,7 +139,7 @@ def test_alter_table_set_tablespace_there_and_back(cluster, folder):
     endpoint.sql("VACUUM FULL moved")
     endpoint.sql("ALTER TABLE moved SET TABLESPACE fast")
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert endpoint.value("SELECT pg_relation_filepath('moved')").startswith("pg_tblspc/")
     assert endpoint.value("SELECT pg_relation_filepath('t_fast')").startswith("base/")
@@ -151,13 +151,13 @@ def test_alter_table_set_tablespace_there_and_back(cluster, folder):
     endpoint.sql("DROP TABLESPACE fast")
     endpoint.restart("immediate")
     check(endpoint, "fast")
-    assert not any((endpoint.folder / "pgdata" / "pg_tblspc").iterdir())
+    assert not any((endpoint.dir / "pgdata" / "pg_tblspc").iterdir())
 
 
-def test_databases_in_tablespaces(cluster, folder):
+def test_databases_in_tablespaces(cluster, temp_dir):
     """Tests CREATE DATABASE with both strategies, ALTER DATABASE SET TABLESPACE, and DROP DATABASE across
     tablespaces."""
-    one, two, three = (make_location(folder, name) for name in ("one", "two", "three"))
+    one, two, three = (make_location(temp_dir, name) for name in ("one", "two", "three"))
     endpoint = cluster.endpoint()
     create(endpoint, "one", one)
     create(endpoint, "two", two)
@@ -178,7 +178,7 @@ def test_databases_in_tablespaces(cluster, folder):
     endpoint.sql("DELETE FROM t_two WHERE i > 10", database="by_copy")
     cluster.branch("other")
 
-    def look(where):
+    def check_databases(where):
         for database in ("source", "by_log"):
             check(where, "one", database)
             check(where, "two", database)
@@ -188,12 +188,12 @@ def test_databases_in_tablespaces(cluster, folder):
         assert where.value("SELECT count(*) FROM u_two", database="by_log") == 0
 
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
-    look(endpoint)
+    check_databases(endpoint)
     endpoint.amcheck()
     other = cluster.endpoint("other")
-    look(other)
+    check_databases(other)
 
     endpoint.sql("ALTER DATABASE moved SET TABLESPACE pg_default")
     endpoint.sql("DROP DATABASE source")
@@ -204,18 +204,18 @@ def test_databases_in_tablespaces(cluster, folder):
     endpoint.restart("immediate")
     assert endpoint.value("SELECT count(*) FROM kept", database="moved") == 1001
     assert endpoint.value("SELECT count(*) FROM pg_tablespace WHERE spcname IN ('one', 'two', 'three')") == 0
-    assert not any((endpoint.folder / "pgdata" / "pg_tblspc").iterdir())
-    look(other)
+    assert not any((endpoint.dir / "pgdata" / "pg_tblspc").iterdir())
+    check_databases(other)
     assert list(one.iterdir()) == [] and list(two.iterdir()) == []
 
 
-def test_a_base_backup_has_the_tablespaces(cluster, folder):
-    fast = make_location(folder, "fast")
+def test_a_base_backup_has_the_tablespaces(cluster, temp_dir):
+    fast = make_location(temp_dir, "fast")
     endpoint = cluster.endpoint()
     create(endpoint, "fast", fast)
     fill(endpoint, "fast")
     endpoint.restart("immediate")  # nothing is cached after this
-    target = folder / "backup"
+    target = temp_dir / "backup"
     result = endpoint.tool("pg_basebackup", "-D", str(target), "-F", "t", "-X", "none", "-c", "fast")
     assert result.returncode == 0
     oid = oid_of(endpoint, "fast")

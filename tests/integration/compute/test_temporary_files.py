@@ -8,7 +8,7 @@ import urllib.error
 import psycopg
 import pytest
 
-from harness.control_plane import ControlledCluster
+from harness.control_plane import ControlPlaneCluster
 from harness.cluster import wait_until
 
 MEGABYTE = 1 << 20
@@ -65,16 +65,16 @@ def test_sql_cannot_fill_the_disk_through_the_log(cluster):
 
 
 @pytest.fixture
-def small_disk(folder):
-    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=700m,mode=755", "tmpfs", folder],
+def small_disk(temp_dir):
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=700m,mode=755", "tmpfs", temp_dir],
                       capture_output=True).returncode != 0:
         pytest.skip("cannot mount a small file system here")
-    yield folder
-    subprocess.run(["umount", "-l", folder], check=False)
+    yield temp_dir
+    subprocess.run(["umount", "-l", temp_dir], check=False)
 
 
 def test_one_project_cannot_stop_the_commits_of_another(small_disk, make_cluster_of):
-    cluster = make_cluster_of(ControlledCluster)
+    cluster = make_cluster_of(ControlPlaneCluster)
     cluster.expect_log("the disk is full", "beyond its budget")
     greedy, other = cluster.api.project(), cluster.api.project()
     other.sql("CREATE TABLE t (pad text)")

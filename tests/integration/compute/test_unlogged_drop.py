@@ -41,7 +41,7 @@ def test_statements_that_remove_an_unused_unlogged_relation_give_no_warning(clus
             pass
     for table in STATEMENTS.keys() - {"dropped"}:
         assert endpoint.value(f"SELECT count(*) FROM {table}") == (0 if table == "truncated" else 200), table
-    assert "could not" not in (endpoint.folder / "postgres.log").read_text()
+    assert "could not" not in (endpoint.dir / "postgres.log").read_text()
 
 
 def test_the_cache_of_a_dropped_unlogged_table_is_freed(cluster, warm):
@@ -66,4 +66,4 @@ def test_the_cache_of_a_dropped_unlogged_table_is_freed(cluster, warm):
     before = present()
     endpoint.restart()
     assert endpoint.status()["start"]["adopted_bytes"] < before + 2 * MB
-    assert "could not" not in (endpoint.folder / "postgres.log").read_text()
+    assert "could not" not in (endpoint.dir / "postgres.log").read_text()

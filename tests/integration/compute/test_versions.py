@@ -21,7 +21,7 @@ ABORTED_AT = "0/600"  # the origin progress that the abort of a prepared transac
 
 each_version = pytest.mark.parametrize("version", INSTALLED)
 # The daily check runs the oldest and the newest version. All other tests use 15.
-outer_versions_daily = pytest.mark.parametrize("version", [
+oldest_and_newest_by_default = pytest.mark.parametrize("version", [
     pytest.param(version, marks=pytest.mark.long) if version in INSTALLED[1:-1] else version for version in INSTALLED])
 
 
@@ -34,7 +34,7 @@ def make_cluster_with(make_cluster):
     return make
 
 
-def test_all_versions_are_there():
+def test_all_versions_are_installed():
     if "HELIUM_PG_DISTRIB_DIR" in os.environ:
         pytest.skip("versions were chosen by HELIUM_PG_DISTRIB_DIR")
     assert INSTALLED == list(SUPPORTED), f"in {PG_DISTRIB_DIR}; scripts/pg_versions installs them"
@@ -85,7 +85,7 @@ def write_in_every_way(endpoint):
     return one, two  # these stay open until the server exits
 
 
-def what_must_survive(endpoint):
+def durable_state(endpoint):
     return {query: endpoint.sql(query) for query in (
         "SELECT count(*), md5(string_agg(t::text, '|' ORDER BY id)) FROM t",
         "SELECT md5(string_agg(body, '' ORDER BY id)) FROM big",
@@ -111,8 +111,8 @@ def oracle(cluster, timeline_id=None):
     return report
 
 
-@outer_versions_daily
-def test_the_life_of_a_cluster(make_cluster_with, version):
+@oldest_and_newest_by_default
+def test_cluster_lifecycle(make_cluster_with, version):
     """Runs a load with every kind of record under the oracle, branches, kills the compute, and restarts it cold."""
     cluster = make_cluster_with(version, init_options=["--check-redo"])
     assert cluster.timeline()["pg_version"] == version
@@ -127,7 +127,7 @@ def test_the_life_of_a_cluster(make_cluster_with, version):
     sessions = write_in_every_way(endpoint)
     endpoint.sql("CHECKPOINT")
     verified = verify_pages(endpoint)
-    before = what_must_survive(endpoint)
+    before = durable_state(endpoint)
 
     branch_id, _ = cluster.branch("side")
     assert cluster.timeline(branch_id)["pg_version"] == version
@@ -135,9 +135,9 @@ def test_the_life_of_a_cluster(make_cluster_with, version):
     endpoint.stop("immediate")
     for session in sessions:
         session.close()
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
-    assert what_must_survive(endpoint) == before
+    assert durable_state(endpoint) == before
     assert endpoint.sql("SELECT external_id, remote_lsn::text FROM pg_replication_origin_status") == [("far", ABORTED_AT)]
     endpoint.sql("COMMIT PREPARED 'waits'")
     assert endpoint.value("SELECT count(*) FROM subs WHERE x = 1000") == 1
@@ -155,7 +155,7 @@ def test_the_life_of_a_cluster(make_cluster_with, version):
 
     branch = cluster.endpoint("side", settings=settings)
     assert branch.value("SHOW server_version_num")[:2] == str(version)
-    assert what_must_survive(branch) == before
+    assert durable_state(branch) == before
     branch.sql("ROLLBACK PREPARED 'waits'")
     assert branch.value("SELECT count(*) FROM subs WHERE x = 1000") == 0
     branch.sql("UPDATE t SET s = 'on the branch'")
@@ -179,7 +179,7 @@ def test_load(make_cluster_with, version):
     endpoint.sql("CHECKPOINT")
     verified = verify_pages(endpoint)
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert endpoint.check_pgbench_sums() == transactions
     endpoint.amcheck()
@@ -193,7 +193,7 @@ def test_load(make_cluster_with, version):
 ])
 def test_pages_have_right_checksums(make_cluster_with, version, options, expected):
     if version not in INSTALLED:
-        pytest.skip(f"PostgreSQL {version} is not there")
+        pytest.skip(f"PostgreSQL {version} is not installed")
     cluster = make_cluster_with(version, *options)
     assert cluster.timeline()["data_checksums"] == (expected == "on")
     endpoint = cluster.endpoint(settings={"shared_buffers": "1MB"})
@@ -206,7 +206,7 @@ def test_pages_have_right_checksums(make_cluster_with, version, options, expecte
 
     # The next compute reads pages that redo produced. Both PostgreSQL and the test check them.
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     stored, right, none = endpoint.sql(
         "SELECT count(*), count(*) FILTER (WHERE checksum = page_checksum(page, n)), count(*) FILTER (WHERE checksum = 0)"
@@ -224,7 +224,7 @@ def test_pages_have_right_checksums(make_cluster_with, version, options, expecte
 def test_versions_live_side_by_side(make_cluster_with):
     """One cluster has tenants of several versions. Lists show the version, and branches inherit it."""
     if len(INSTALLED) < 2:
-        pytest.skip("only one version is there")
+        pytest.skip("only one version is installed")
     oldest, newest = INSTALLED[0], INSTALLED[-1]
     cluster = make_cluster_with(oldest)
     cluster.helium("timeline", "create", "--branch-name", "new", "--pg-version", str(newest))
@@ -236,7 +236,7 @@ def test_versions_live_side_by_side(make_cluster_with):
     assert [timeline["pg_version"] for timeline in json_of(cluster, "timeline", "list")] == [oldest, newest, newest]
     assert {each["name"]: each["pg_version"] for each in json_of(cluster, "endpoint", "list")} == {
         "main": oldest, "new": newest, "copy": newest}
-    assert f"uses PostgreSQL {newest}, not {oldest}" in cluster.refused(
+    assert f"uses PostgreSQL {newest}, not {oldest}" in cluster.expect_error(
         "endpoint", "create", "other", "--branch-name", "copy", "--pg-version", str(oldest))
 
 
@@ -244,15 +244,15 @@ def json_of(cluster, *command):
     return json.loads(cluster.helium(*command, "--json"))
 
 
-def test_a_version_that_is_not_there_is_refused_with_those_that_are(make_cluster, folder):
-    (folder / "dist").mkdir()
-    (folder / "dist" / "v15").symlink_to("/usr/lib/postgresql/15")
-    cluster = make_cluster(init_options=["--pg-distrib-dir", str(folder / "dist")], tenant=False)
-    told = cluster.refused("tenant", "create", "--pg-version", "17")
-    assert "there is no PostgreSQL 17" in told and "(found: 15)" in told and "v17" in told, told
-    assert "14 to 18" in cluster.refused("tenant", "create", "--pg-version", "13")
+def test_a_missing_version_is_refused_with_the_list_of_installed_ones(make_cluster, temp_dir):
+    (temp_dir / "dist").mkdir()
+    (temp_dir / "dist" / "v15").symlink_to("/usr/lib/postgresql/15")
+    cluster = make_cluster(init_options=["--pg-distrib-dir", str(temp_dir / "dist")], tenant=False)
+    error_text = cluster.expect_error("tenant", "create", "--pg-version", "17")
+    assert "there is no PostgreSQL 17" in error_text and "(found: 15)" in error_text and "v17" in error_text, error_text
+    assert "14 to 18" in cluster.expect_error("tenant", "create", "--pg-version", "13")
     cluster.create_tenant()
-    assert "(found: 15)" in cluster.refused("timeline", "create", "--branch-name", "b", "--pg-version", "18")
+    assert "(found: 15)" in cluster.expect_error("timeline", "create", "--branch-name", "b", "--pg-version", "18")
 
 
 # The libc functions that access files by path or descriptor, with their 64-bit variants and their older names.

@@ -30,5 +30,5 @@ def test_a_record_beyond_the_proposers_buffer_is_committed(cluster):
     endpoint = cluster.endpoint()
     endpoint.tool("psql", "-Xc", "SELECT pg_logical_emit_message(true, 'large', repeat('x', 70 << 20)); CREATE TABLE t AS SELECT 1",
                   timeout=90)
-    endpoint.lose()
+    endpoint.replace_machine()
     assert endpoint.value("TABLE t") == 1

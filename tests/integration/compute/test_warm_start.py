@@ -9,7 +9,7 @@ import struct
 import pytest
 
 from harness.cluster import PG_BIN, PG_DISTRIB_DIR, wait_until
-from test_cache import MEGABYTE, verified, wide_table
+from test_cache import MEGABYTE, verify_pages, wide_table
 
 pytestmark = pytest.mark.usefixtures("warm")
 PAGES = 800
@@ -24,7 +24,7 @@ def with_tables(cluster, **settings):
     return endpoint
 
 
-def why_cold(endpoint):
+def cold_start_reason(endpoint):
     return endpoint.status()["start"]["why_cold"]
 
 
@@ -41,7 +41,7 @@ def prewarmed(endpoint):
 
 
 def unlogged_lsn(endpoint):
-    return struct.unpack_from("<Q", (endpoint.folder / "pgdata/global/pg_control").read_bytes(), 128)[0]
+    return struct.unpack_from("<Q", (endpoint.dir / "pgdata/global/pg_control").read_bytes(), 128)[0]
 
 
 def fail_to_start_without(cluster, library):
@@ -52,7 +52,7 @@ def fail_to_start_without(cluster, library):
 
 
 def test_a_start_that_postgres_refuses_keeps_the_cache(cluster):
-    library = shutil.copy(PG_BIN.parent / "lib/auto_explain.so", cluster.folder)
+    library = shutil.copy(PG_BIN.parent / "lib/auto_explain.so", cluster.dir)
     endpoint = with_tables(cluster, shared_preload_libraries=library)
     endpoint.stop()
     fail_to_start_without(cluster, library)
@@ -62,7 +62,7 @@ def test_a_start_that_postgres_refuses_keeps_the_cache(cluster):
 
 def test_a_start_that_postgres_refuses_leaves_no_gap_in_the_archive(cluster):
     """The agent's last attempt to start omits the ALTER SYSTEM settings."""
-    library = shutil.copy(PG_BIN.parent / "lib/auto_explain.so", cluster.folder)
+    library = shutil.copy(PG_BIN.parent / "lib/auto_explain.so", cluster.dir)
     endpoint = cluster.endpoint(settings={"shared_preload_libraries": library})
     endpoint.sql("ALTER SYSTEM SET archive_mode = on")
     endpoint.restart()
@@ -71,7 +71,7 @@ def test_a_start_that_postgres_refuses_leaves_no_gap_in_the_archive(cluster):
     endpoint.stop()
     fail_to_start_without(cluster, library)
     endpoint.start()
-    assert (endpoint.folder / f"pgdata/pg_wal/archive_status/{first}.ready").exists()
+    assert (endpoint.dir / f"pgdata/pg_wal/archive_status/{first}.ready").exists()
 
 
 @pytest.mark.parametrize("version", [18, *(pytest.param(version, marks=pytest.mark.long) for version in (14, 15, 16, 17))])
@@ -90,21 +90,21 @@ def test_a_clean_restart_has_its_blocks_and_its_unlogged_tables(make_cluster, ve
     endpoint.restart()  # this run reads none of them
     present = endpoint.metric("cache_present_bytes")
     endpoint.stop()
-    assert sum(path.stat().st_blocks * 512 for path in endpoint.folder.rglob("*")) < present + MEGABYTE
+    assert sum(path.stat().st_blocks * 512 for path in endpoint.dir.rglob("*")) < present + MEGABYTE
     endpoint.start()
-    assert why_cold(endpoint) == "" and prewarmed(endpoint) == "none" and reads_locally(endpoint)
+    assert cold_start_reason(endpoint) == "" and prewarmed(endpoint) == "none" and reads_locally(endpoint)
     assert unlogged_lsn(endpoint) >= first_lsn + 2000
     endpoint.sql(more_points)
     with endpoint.connect() as session:
         session.execute("SET enable_seqscan = off")
         assert session.execute("SELECT count(*), max(i) FROM g WHERE p <@ box '0,0,3000,3000'").fetchone() == (4000, 4000)
-    verified(endpoint)
+    verify_pages(endpoint)
 
     # The sequence's old page claims that values are logged ahead, but the stop has undone that.
     assert endpoint.value("SELECT nextval('s')") == 2
     endpoint.sql("CREATE TABLE flushed ()")
     endpoint.restart("immediate")
-    assert why_cold(endpoint) == "no cache was saved"
+    assert cold_start_reason(endpoint) == "no cache was saved"
     assert endpoint.value("SELECT nextval('s')") > 2
     assert endpoint.value("SELECT count(*) FROM g") == 0
 
@@ -118,25 +118,25 @@ def crc32c(data):
     return crc ^ 0xFFFFFFFF
 
 
-def test_a_cache_that_may_be_stale_is_not_adopted(make_cluster, folder):
+def test_a_cache_that_may_be_stale_is_not_adopted(make_cluster, temp_dir):
     cluster = make_cluster()
     cluster.branch("kid")
     endpoint = cluster.endpoint("kid", "kid")
     endpoint.sql("CREATE TABLE n AS SELECT 0 n")
-    kept, saved = endpoint.folder / "kept_cache", folder / "saved"
+    saved_cache, saved = endpoint.dir / "kept_cache", temp_dir / "saved"
 
-    def starts_cold(why, n):
+    def starts_cold(reason, n):
         endpoint.start()
-        assert why in why_cold(endpoint) and not kept.exists()
+        assert reason in cold_start_reason(endpoint) and not saved_cache.exists()
         assert endpoint.value("UPDATE n SET n = n + 1 RETURNING n") == n
         endpoint.stop()
 
     def restore(manifest):
-        (kept / "blocks").write_bytes((saved / "blocks").read_bytes())
-        (kept / "manifest").write_bytes(manifest)
+        (saved_cache / "blocks").write_bytes((saved / "blocks").read_bytes())
+        (saved_cache / "manifest").write_bytes(manifest)
 
     endpoint.stop()
-    shutil.copytree(kept, saved)
+    shutil.copytree(saved_cache, saved)
     other = cluster.endpoint("other", "kid")
     other.sql("UPDATE n SET n = 1")
     other.stop("immediate")
@@ -144,45 +144,45 @@ def test_a_cache_that_may_be_stale_is_not_adopted(make_cluster, folder):
 
     # Simulate a different history that has reached exactly the same LSN.
     forged = bytearray((saved / "manifest").read_bytes())
-    forged[32:40] = (kept / "manifest").read_bytes()[32:40]
+    forged[32:40] = (saved_cache / "manifest").read_bytes()[32:40]
     forged[80:84] = struct.pack("<I", crc32c(forged[:80]))
     restore(forged)
     starts_cold("another history", 3)
     restore((saved / "manifest").read_bytes())  # like a machine that is restored from a snapshot
     starts_cold("has changed since the stop", 4)
-    restore((kept / "manifest").read_bytes()[:-1])
+    restore((saved_cache / "manifest").read_bytes()[:-1])
     starts_cold("damaged", 5)
 
     cluster.helium("timeline", "reset", "kid")
     endpoint.start()
-    assert "another timeline" in why_cold(endpoint)
+    assert "another timeline" in cold_start_reason(endpoint)
     assert endpoint.value("SELECT to_regclass('n')") is None
 
 
-def test_prewarm_brings_back_what_was_hot(make_cluster, monkeypatch):
+def test_prewarm_restores_the_hot_blocks(make_cluster, monkeypatch):
     cluster = make_cluster()
     monkeypatch.setenv("HELIUM_STATE_SECONDS", "1")
     endpoint = with_tables(cluster)
     endpoint.sql("CHECKPOINT")
 
-    def turns():
-        return (endpoint.folder / "compute.log").read_text().count("saved statistics and free space maps")
-    enough = turns() + 3
-    wait_until(lambda: turns() >= enough, what="the list of hot blocks")
+    def save_count():
+        return (endpoint.dir / "compute.log").read_text().count("saved statistics and free space maps")
+    target_count = save_count() + 3
+    wait_until(lambda: save_count() >= target_count, what="the list of hot blocks")
     monkeypatch.delenv("HELIUM_STATE_SECONDS")
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert prewarmed(endpoint) == "done" and reads_locally(endpoint)
     assert "prewarm      done" in cluster.helium("endpoint", "status", "main")
 
     cluster.branch("kid")
-    kid = cluster.endpoint("kid", "kid")
-    assert prewarmed(kid) == "none"
+    child = cluster.endpoint("kid", "kid")
+    assert prewarmed(child) == "none"
     cluster.helium("endpoint", "restart", "kid", "-m", "immediate", "--prewarm")
-    assert prewarmed(kid) == "done" and reads_locally(kid)
+    assert prewarmed(child) == "done" and reads_locally(child)
     cluster.helium("endpoint", "restart", "kid", "--cold")
-    assert prewarmed(kid) == "none" and not reads_locally(kid)
+    assert prewarmed(child) == "none" and not reads_locally(child)
 
     cluster.helium("endpoint", "create", "past", "--lsn", endpoint.lsn())
     cluster.helium("endpoint", "start", "past", "--prewarm")
@@ -198,9 +198,9 @@ def test_prewarm_brings_back_what_was_hot(make_cluster, monkeypatch):
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
-def test_a_storm_of_restarts(make_cluster, seed):
+def test_many_random_restarts(make_cluster, seed):
     """A logged and an unlogged table get the same changes as a dictionary, in a database that is copied and moved."""
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     cluster = make_cluster()
     cluster.expect_log("beyond its budget")
     endpoint = cluster.endpoint(settings={"shared_buffers": "1MB", "allow_in_place_tablespaces": "on"})
@@ -209,31 +209,31 @@ def test_a_storm_of_restarts(make_cluster, seed):
     for table in ("TABLE l", "UNLOGGED TABLE u"):
         endpoint.sql(f"CREATE {table} (k int PRIMARY KEY, v int) WITH (fillfactor = 10)", database="d")
     rows = {"l": {}, "u": {}}
-    for life in range(20):
-        for _ in range(dice.randrange(6)):
-            name, low = dice.choice("lu"), dice.randrange(8000)
-            if dice.random() < 0.7:
-                endpoint.sql(f"INSERT INTO {name} SELECT generate_series({low}, {low + 2999}), {life} "
-                             f"ON CONFLICT (k) DO UPDATE SET v = {life}", database="d")
-                rows[name] |= dict.fromkeys(range(low, low + 3000), life)
+    for run_number in range(20):
+        for _ in range(rng.randrange(6)):
+            name, low = rng.choice("lu"), rng.randrange(8000)
+            if rng.random() < 0.7:
+                endpoint.sql(f"INSERT INTO {name} SELECT generate_series({low}, {low + 2999}), {run_number} "
+                             f"ON CONFLICT (k) DO UPDATE SET v = {run_number}", database="d")
+                rows[name] |= dict.fromkeys(range(low, low + 3000), run_number)
             else:
                 endpoint.sql(f"DELETE FROM {name} WHERE k >= {low}", database="d")
-                endpoint.sql(f"VACUUM {dice.choice(['', '', 'FULL'])} {name}", database="d")
+                endpoint.sql(f"VACUUM {rng.choice(['', '', 'FULL'])} {name}", database="d")
                 rows[name] = {k: v for k, v in rows[name].items() if k < low}
-        if dice.random() < 0.2:
-            endpoint.sql(f"ALTER DATABASE d SET TABLESPACE {dice.choice(['space', 'pg_default'])}")
-        if dice.random() < 0.15:
-            endpoint.sql(f"CREATE DATABASE e TEMPLATE d STRATEGY {dice.choice(['file_copy', 'wal_log'])}")
+        if rng.random() < 0.2:
+            endpoint.sql(f"ALTER DATABASE d SET TABLESPACE {rng.choice(['space', 'pg_default'])}")
+        if rng.random() < 0.15:
+            endpoint.sql(f"CREATE DATABASE e TEMPLATE d STRATEGY {rng.choice(['file_copy', 'wal_log'])}")
             endpoint.sql("DROP DATABASE d")
             endpoint.sql("ALTER DATABASE e RENAME TO d")
-        cluster.helium("endpoint", "set", "main", "--cache-size", dice.choice(["4MB", "12MB", "auto"]))
-        is_clean = dice.random() < 0.85
+        cluster.helium("endpoint", "set", "main", "--cache-size", rng.choice(["4MB", "12MB", "auto"]))
+        is_clean = rng.random() < 0.85
         endpoint.restart("fast" if is_clean else "immediate")
         assert endpoint.status()["start"]["warm"] == is_clean
         if not is_clean:
             rows["u"] = {}
-        for name in dice.sample("lu", dice.randrange(3)):
-            assert dict(endpoint.sql(f"SELECT k, v FROM {name}", database="d")) == rows[name], f"life {life}"
-        if life % 5 == 4:
-            verified(endpoint)
+        for name in rng.sample("lu", rng.randrange(3)):
+            assert dict(endpoint.sql(f"SELECT k, v FROM {name}", database="d")) == rows[name], f"run {run_number}"
+        if run_number % 5 == 4:
+            verify_pages(endpoint)
     endpoint.amcheck()

@@ -12,7 +12,7 @@ import urllib.parse
 
 import psycopg
 
-from harness.control_plane import Api, Branch, ControlledCluster, as_admin
+from harness.control_plane import Api, Branch, ControlPlaneCluster, as_admin
 from harness.cluster import wait_until
 
 
@@ -27,7 +27,7 @@ def is_refused(branch, **options):
         return str(error)
 
 
-def test_branches_are_made_reset_restored_deleted_and_recovered(api, main):
+def test_branches_are_created_reset_restored_deleted_and_recovered(api, main):
     dev = main.child(name="preview/dev")
     assert dev.password == main.password and dev.get()["parent_id"] == main.id
     dev.sql("UPDATE t SET x = 2")
@@ -38,7 +38,7 @@ def test_branches_are_made_reset_restored_deleted_and_recovered(api, main):
 
     # A restore keeps the branch's id, its endpoint and its current password.
     back = {"source_branch_id": dev.id, "source_lsn": lsn}
-    assert "preserve_under_name" in api.refused(422, "POST", f"{dev.path}/restore", back)
+    assert "preserve_under_name" in api.expect_error(422, "POST", f"{dev.path}/restore", back)
     api("POST", f"{dev.path}/restore", back | {"preserve_under_name": "before"})
     assert dev.sql("TABLE t", password=password) == 2 and is_refused(dev)
     assert api("GET", f"{dev.project}/branches/{dev.get()['parent_id']}")["branch"]["name"] == "before"
@@ -47,9 +47,9 @@ def test_branches_are_made_reset_restored_deleted_and_recovered(api, main):
     assert dev.sql("UPDATE t SET x = x + 10 RETURNING x", password=password) == 11 and "last_reset_at" in dev.get()
 
     api("DELETE", dev.path)
-    assert not dev.folder.exists() and is_refused(dev, password=password)
-    api.refused(404, "GET", dev.path)
-    api.refused(204, "DELETE", dev.path)
+    assert not dev.dir.exists() and is_refused(dev, password=password)
+    api.expect_error(404, "GET", dev.path)
+    api.expect_error(204, "DELETE", dev.path)
     listed = api("GET", f"{dev.project}/branches?include_deleted=true&search=renamed")["branches"]
     assert sorted(each["name"] for each in listed if "recovery" in each) == ["renamed", "renamed_old"]
     assert api("POST", f"{dev.path}/recover")["branch"]["name"] == "renamed"
@@ -63,27 +63,27 @@ def test_the_rules_of_defaults_children_expiry_and_protection(api, main):
     expiry, branches = {"branch": {"expires_at": in_seconds(3600)}}, f"{main.project}/branches"
     for word, *request in (("default", "DELETE", main.path), ("default", "PATCH", main.path, expiry),
                            ("children", "DELETE", parent.path), ("children", "PATCH", parent.path, expiry),
-                           ("expires", "POST", branches, child.order()), ("expires", "POST", f"{child.path}/set_as_default"),
+                           ("expires", "POST", branches, child.branch_request()), ("expires", "POST", f"{child.path}/set_as_default"),
                            ("expire", "PATCH", child.path, {"branch": {"protected": True}})):
-        assert word in api.refused(422, *request)
-    api.refused(409, "POST", branches, main.order(name="parent"))
-    api.refused(400, "POST", branches, main.order(parent_lsn="FF/0"))
+        assert word in api.expect_error(422, *request)
+    api.expect_error(409, "POST", branches, main.branch_request(name="parent"))
+    api.expect_error(400, "POST", branches, main.branch_request(parent_lsn="FF/0"))
     api("PATCH", child.path, {"branch": {"expires_at": None, "protected": True}})
     for request in (("DELETE", child.path), ("DELETE", main.project), ("POST", f"{child.path}/restore", {"source_branch_id": main.id})):
-        assert "protected" in api.refused(422, *request)
+        assert "protected" in api.expect_error(422, *request)
     for command in ("delete", "reset"):
-        assert "protected" in api.cluster.refused("timeline", command, child.id, "--tenant-id", main.project_id)
+        assert "protected" in api.cluster.expect_error("timeline", command, child.id, "--tenant-id", main.project_id)
     copy = child.child()
     assert is_refused(copy, password=main.password) and copy.sql("TABLE t") == 1
     api("DELETE", copy.path)
     api("POST", f"{main.child(False, name='leaf').path}/set_as_default")
-    assert "default" in api.cluster.refused("timeline", "delete", "leaf", "--tenant-id", main.project_id)
+    assert "default" in api.cluster.expect_error("timeline", "delete", "leaf", "--tenant-id", main.project_id)
     api("POST", f"{parent.path}/set_as_default")
     assert api("POST", branches)["branch"]["parent_id"] == parent.id and not main.get()["default"]
     api("POST", f"{main.path}/set_as_default")
 
 
-def test_no_password_of_a_protected_branch_opens_the_past_of_its_child(api, main):
+def test_no_password_of_a_protected_branch_gives_access_to_its_childs_history(api, main):
     production = main.child()
     as_admin(production, "CREATE USER app PASSWORD 'production'")
     api("PATCH", production.path, {"branch": {"protected": True}})
@@ -111,18 +111,18 @@ def test_commands_and_the_api_see_one_state(api, main):
     assert status["api"] == f"http://127.0.0.1:{cluster.api_port}/api/v2" and {each["status"] for each in status["daemons"]} == {"running"}
     assert [each["branch_name"] for each in status["endpoints"] if each["name"] == "typed"] == ["retyped"]
     assert "retyped" in cluster.helium("status")
-    for called in ("shared", main.project_id[:8]):
-        assert "retyped" in cluster.helium("timeline", "list", "--tenant-id", called)
+    for search_term in ("shared", main.project_id[:8]):
+        assert "retyped" in cluster.helium("timeline", "list", "--tenant-id", search_term)
     cluster.helium("timeline", "reset", "retyped", *tenant)
     assert typed.sql("TABLE t") == 1 and typed.get()["name"] == "retyped"
     cluster.helium("endpoint", "stop", "typed")
     cluster.helium("timeline", "delete", "retyped", *tenant)
-    api.refused(404, "GET", typed.endpoint)
+    api.expect_error(404, "GET", typed.endpoint)
     api("PATCH", main.project, {"project": {"history_retention_seconds": 7200}})
     assert json.loads(cluster.helium("tenant", "config", "--json", *tenant))["pitr_interval_seconds"] == 7200
 
 
-def test_a_suspended_endpoint_is_asleep_as_long_as_its_copy_of_the_roles_is_right(api, main):
+def test_a_suspended_endpoint_keeps_its_saved_roles_only_while_they_are_current(api, main):
     cluster, dev = api.cluster, main.child()
 
     def state():
@@ -133,29 +133,29 @@ def test_a_suspended_endpoint_is_asleep_as_long_as_its_copy_of_the_roles_is_righ
         api("POST", f"{dev.endpoint}/suspend")
         return state() == "asleep"
 
-    wait_until(is_suspended_asleep, 90, "a sleep")
+    wait_until(is_suspended_asleep, 90, "the suspension")
     assert is_refused(dev, password="wrong") and state() == "asleep"
-    cluster.helium("endpoint", "create", "rival", "--branch-name", dev.id, "--tenant-id", dev.project_id)
-    cluster.helium("endpoint", "start", "rival")
+    cluster.helium("endpoint", "create", "conflicting", "--branch-name", dev.id, "--tenant-id", dev.project_id)
+    cluster.helium("endpoint", "start", "conflicting")
     cluster.helium("psql", dev.id, "--tenant-id", dev.project_id, "-Xc", "ALTER ROLE neondb_owner PASSWORD 'new'")
-    cluster.helium("endpoint", "stop", "rival", "--destroy")
+    cluster.helium("endpoint", "stop", "conflicting", "--destroy")
     assert state() == "stopped" and dev.sql("TABLE t", password="new") == 1
-    wait_until(is_suspended_asleep, 90, "a sleep")
+    wait_until(is_suspended_asleep, 90, "the suspension")
     api("POST", f"{dev.path}/restore", {"source_branch_id": main.id})
     assert state() == "stopped"
-    (dev.folder / "roles").unlink()
-    os.mkfifo(dev.folder / "roles")  # the endpoint's superuser could do this
+    (dev.dir / "roles").unlink()
+    os.mkfifo(dev.dir / "roles")  # the endpoint's superuser could do this
     assert state() == "stopped"
     api("DELETE", dev.path)
 
 
 def test_endpoints(api, main):
     dev = main.child()
-    api.refused(409, "POST", f"{dev.project}/endpoints", {"endpoint": {"branch_id": dev.id, "type": "read_write"}})
+    api.expect_error(409, "POST", f"{dev.project}/endpoints", {"endpoint": {"branch_id": dev.id, "type": "read_write"}})
     for settings in ({"archive_command": "id"}, {"shared_preload_libraries": "x"}, {"work_mem": "1MB'\nfsync='off"}, {"work_mem": "lots"}):
-        api.refused(400, "PATCH", dev.endpoint, {"endpoint": {"settings": {"pg_settings": settings}}})
+        api.expect_error(400, "PATCH", dev.endpoint, {"endpoint": {"settings": {"pg_settings": settings}}})
     defaults = {"project": {"default_endpoint_settings": {"pg_settings": {"work_mem": "lots"}}}}
-    assert "work_mem" in api.refused(400, "PATCH", dev.project, defaults) and "work_mem" in api.refused(400, "POST", "/projects", defaults)
+    assert "work_mem" in api.expect_error(400, "PATCH", dev.project, defaults) and "work_mem" in api.expect_error(400, "POST", "/projects", defaults)
     dev.sql("UPDATE t SET x = 5")
     api("PATCH", dev.endpoint, {"endpoint": {"settings": {"pg_settings": {"work_mem": "7MB"}}}})
     api("POST", f"{dev.endpoint}/restart")
@@ -163,9 +163,9 @@ def test_endpoints(api, main):
     reader = api("POST", f"{dev.project}/endpoints", {"endpoint": {"branch_id": dev.id, "type": "read_only"}})["endpoint"]
     assert dev.sql("SELECT pg_is_in_recovery()", host=reader["host"].split(":")[0])
     api("PATCH", dev.endpoint, {"endpoint": {"disabled": True}})
-    assert dev.state() == "idle" and is_refused(dev) and "disabled" in api.refused(422, "POST", f"{dev.endpoint}/start")
+    assert dev.state() == "idle" and is_refused(dev) and "disabled" in api.expect_error(422, "POST", f"{dev.endpoint}/start")
     api("DELETE", dev.endpoint)
-    api.refused(204, "DELETE", dev.endpoint)
+    api.expect_error(204, "DELETE", dev.endpoint)
     assert [each["id"] for each in api("GET", f"{dev.path}/endpoints")["endpoints"]] == [reader["id"]]
     api("DELETE", dev.path)
 
@@ -175,16 +175,16 @@ def test_roles_and_databases_of_any_name_and_no_password_in_any_file(api, main):
     name = "\";'%I\\ ../{0}%n ü"
     role, database = (f"{dev.path}/{kind}/{urllib.parse.quote(name, safe='')}" for kind in ("roles", "databases"))
     password = api("POST", f"{dev.path}/roles", {"role": {"name": name}})["role"]["password"]
-    api.refused(409, "POST", f"{dev.path}/roles", {"role": {"name": name}})
+    api.expect_error(409, "POST", f"{dev.path}/roles", {"role": {"name": name}})
     api("PATCH", f"{dev.path}/databases/neondb", {"database": {"name": name, "owner_name": name}})
     query = urllib.parse.urlencode({"branch_id": dev.id, "role_name": name, "database_name": name})
     dev.uri = api("GET", f"{dev.project}/connection_uri?{query}")["uri"]
     assert dev.sql("SELECT user || current_database() || current_setting('is_superuser')") == 2 * name + "off"
     assert "CREATE TABLE public.t" in api("GET", f"{dev.path}/schema?db_name={urllib.parse.quote(name)}")["sql"]
-    api.refused(404, "GET", f"{dev.path}/schema?db_name=dbname%3Dpostgres")
+    api.expect_error(404, "GET", f"{dev.path}/schema?db_name=dbname%3Dpostgres")
     for bad in ("cloud_admin", "pg_x", "a\0b", "", "x" * 64, 5):
-        api.refused(400, "POST", f"{dev.path}/roles", {"role": {"name": bad}})
-    api.refused(404, "POST", f"{dev.path}/roles/cloud_admin/reset_password")
+        api.expect_error(400, "POST", f"{dev.path}/roles", {"role": {"name": bad}})
+    api.expect_error(404, "POST", f"{dev.path}/roles/cloud_admin/reset_password")
     api("POST", f"{dev.endpoint}/suspend")
     assert api("GET", f"{role}/reveal_password") == {"password": password} and api("GET", database)["database"]["owner_name"] == name
     assert dev.state() == "idle"
@@ -192,10 +192,10 @@ def test_roles_and_databases_of_any_name_and_no_password_in_any_file(api, main):
     for path in [*api.cluster.log_files(), *repo.glob("control.db*"), *repo.glob("run/routes/*.json"), *repo.glob("endpoints/*/*.json")]:
         with contextlib.suppress(FileNotFoundError):
             assert not any(secret.encode() in path.read_bytes() for secret in (password, main.password, api.key)), path
-    assert "depend" in api.refused(409, "DELETE", role)
+    assert "depend" in api.expect_error(409, "DELETE", role)
     api("DELETE", database)
     api("DELETE", role)
-    api.refused(204, "DELETE", role)
+    api.expect_error(204, "DELETE", role)
     api("DELETE", dev.path)
 
 
@@ -208,20 +208,20 @@ def test_the_schema_of_an_earlier_moment(api, main):
     for moment in moments:
         dump = api("GET", f"{dev.path}/schema?db_name=neondb&{moment}")["sql"]
         assert "public.early" in dump and "public.late" not in dump
-    api.refused(400, "GET", f"{dev.path}/schema?db_name=neondb&{'&'.join(moments)}")
+    api.expect_error(400, "GET", f"{dev.path}/schema?db_name=neondb&{'&'.join(moments)}")
     api("DELETE", dev.path)
 
 
-def test_a_name_that_is_no_utf8_stands_in_nobodys_way(api, main):
+def test_a_name_with_invalid_utf8_breaks_no_request(api, main):
     dev = main.child()
     dev.sql("CREATE DATABASE latin ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
     dev.sql('CREATE DATABASE "café"', dbname="latin")
     assert dev.sql("TABLE t", password=api("POST", f"{dev.path}/roles/neondb_owner/reset_password")["role"]["password"]) == 1
-    assert "SQL" in api.refused(409, "DELETE", f"{dev.path}/databases/" + urllib.parse.quote("caf\ufffd"))
+    assert "SQL" in api.expect_error(409, "DELETE", f"{dev.path}/databases/" + urllib.parse.quote("caf\ufffd"))
     api("DELETE", dev.path)
 
 
-def test_a_snapshot_is_looked_at_and_then_takes_the_branchs_place(api, main):
+def test_a_snapshot_is_previewed_and_then_replaces_the_branch(api, main):
     dev = main.child()
     snapshot = api("POST", f"{dev.path}/snapshot?name=good")["snapshot"]
     path = f"{dev.project}/snapshots/{snapshot['id']}"
@@ -237,14 +237,14 @@ def test_a_snapshot_is_looked_at_and_then_takes_the_branchs_place(api, main):
         api("DELETE", each.path)
 
 
-def test_a_schedule_takes_one_snapshot_for_all_that_it_missed(api, main):
+def test_a_schedule_takes_one_snapshot_for_all_missed_runs(api, main):
     dev = main.child()
     path = f"{dev.path}/backup_schedule"
     dev.sql("UPDATE t SET x = 2")
     assert api("GET", path) == {"schedule": []}
     for item in ({}, {"frequency": "often"}, {"frequency": "weekly", "day": 8}, {"frequency": "daily", "retention_seconds": 1},
                  {"frequency": "daily", "retention": 3600}):
-        api.refused(400, "PUT", path, {"schedule": [item]})
+        api.expect_error(400, "PUT", path, {"schedule": [item]})
     hour = (datetime.datetime.now(datetime.timezone.utc).hour + 12) % 24
     schedule = {"schedule": [{"frequency": "daily", "hour": hour, "retention_seconds": 3600},
                              {"frequency": "weekly", "hour": hour, "day": 7, "retention_seconds": 86400}]}
@@ -274,14 +274,14 @@ def test_a_schedule_takes_one_snapshot_for_all_that_it_missed(api, main):
         api("DELETE", each)
 
 
-def test_jwks_are_kept_and_name_no_address(api, main):
-    path, order = f"{main.project}/jwks", {"jwks_url": "https://auth.example.com:8443/keys?v=1", "provider_name": "ours"}
+def test_jwks_are_stored_and_ip_addresses_are_refused(api, main):
+    path, request_body = f"{main.project}/jwks", {"jwks_url": "https://auth.example.com:8443/keys?v=1", "provider_name": "ours"}
     for url in ("http://auth.example.com/", "https://169.254.169.254/", "https://[fe80::1]/", "https://2852039166/", "https://0xa9.0xfe/",
                 "https://localhost/", "https://a.localhost/", "https://a.com@10.0.0.1/", "https://a.com/\r\nHost: b", "https://a.com/" + "x" * 2000):
-        api.refused(400, "POST", path, order | {"jwks_url": url})
-    api.refused(404, "POST", path, order | {"branch_id": "br-no-such-one"})
-    made = api("POST", path, order | {"branch_id": main.id, "jwt_audience": "app"})["jwks"]
-    assert made["jwks_url"] == order["jwks_url"] and api("GET", path)["jwks"] == [made]
+        api.expect_error(400, "POST", path, request_body | {"jwks_url": url})
+    api.expect_error(404, "POST", path, request_body | {"branch_id": "br-no-such-one"})
+    made = api("POST", path, request_body | {"branch_id": main.id, "jwt_audience": "app"})["jwks"]
+    assert made["jwks_url"] == request_body["jwks_url"] and api("GET", path)["jwks"] == [made]
     assert api("DELETE", f"{path}/{made['id']}") == made and api("GET", path)["jwks"] == []
 
 
@@ -310,21 +310,21 @@ def test_the_logs_of_a_branch_are_searched_and_paged(api, main):
     assert not api("POST", f"{main.path}/logs/query", {"body_contains": "mark"})["logs"]
     assert {"ERROR", "LOG", "WARNING"} <= set(api("GET", f"{dev.path}/logs/fields/severity_text/values")["values"])
     for wrong in ({"since": "8d"}, {"since": "1h", "start_time": in_seconds(-1)}, {"logql": "{a=1}"}, {"limit": 0}):
-        api.refused(400, "POST", path, wrong)
-    api.refused(400, "GET", f"{dev.path}/logs/fields/message/values")
-    api.cluster.key("logs", "--read-only").refused(403, "POST", path, {})
+        api.expect_error(400, "POST", path, wrong)
+    api.expect_error(400, "GET", f"{dev.path}/logs/fields/message/values")
+    api.cluster.key("logs", "--read-only").expect_error(403, "POST", path, {})
     api("DELETE", f"/api_keys/{next(key['id'] for key in api('GET', '/api_keys') if key['name'] == 'logs')}")
     api("DELETE", dev.path)
 
 
-def test_orders_at_once_pages_and_idempotency_keys(api, main):
+def test_concurrent_requests_pagination_and_idempotency_keys(api, main):
     branches = f"{main.project}/branches"
 
     def create(number):
-        return api("POST", branches, main.order(False, name=f"page{number % 7}"), {"Idempotency-Key": str(number % 7)})["branch"]["id"]
+        return api("POST", branches, main.branch_request(False, name=f"page{number % 7}"), {"Idempotency-Key": str(number % 7)})["branch"]["id"]
     with concurrent.futures.ThreadPoolExecutor(14) as pool:
         assert len(set(pool.map(create, range(21)))) == 7
-    assert "another request" in api.refused(422, "POST", branches, main.order(False), {"Idempotency-Key": "0"})
+    assert "another request" in api.expect_error(422, "POST", branches, main.branch_request(False), {"Idempotency-Key": "0"})
     assert api("GET", f"{branches}/count?search=page") == {"count": 7}
     names, cursor = [], ""
     while cursor is not None:
@@ -338,21 +338,21 @@ def test_orders_at_once_pages_and_idempotency_keys(api, main):
     assert [each["action"] for each in first["operations"] + second["operations"]] == 3 * ["delete_timeline"] + 3 * ["create_branch"]
 
 
-def test_a_key_opens_what_it_was_made_for(api, main):
+def test_a_key_grants_access_only_to_its_scope(api, main):
     cluster = api.cluster
     for path in ("/auth", "/users/me", "/users/me/organizations", "/regions", "/api_keys", "/projects/shared", main.project):
         api("GET", path)
         for key in ("", "helium_", api.key[:-1], api.key + "0"):
-            Api(cluster, key).refused(401, "GET", path, headers={"Cookie": f"key={api.key}", "Origin": "http://evil.example"})
+            Api(cluster, key).expect_error(401, "GET", path, headers={"Cookie": f"key={api.key}", "Origin": "http://evil.example"})
     reader = cluster.key("reader", "--read-only")
     assert main.password not in json.dumps([reader("GET", f"{main.path}/{part}") for part in ("roles", "roles/neondb_owner", "endpoints")])
     for request in (("GET", f"{main.path}/roles/neondb_owner/reveal_password"), ("GET", f"{main.project}/connection_uri"),
                     ("POST", f"{main.project}/branches"), ("POST", "/api_keys", {"key_name": "x"}), ("DELETE", main.endpoint)):
-        reader.refused(403, *request)
+        reader.expect_error(403, *request)
 
     cluster.create_tenant()
     elsewhere = main.child(False, name="elsewhere")
-    assert f"--tenant-id {main.project_id}" in cluster.refused("psql", "elsewhere")
+    assert f"--tenant-id {main.project_id}" in cluster.expect_error("psql", "elsewhere")
     api("DELETE", elsewhere.path)
     made = api("POST", "/api_keys", {"key_name": "other", "project_id": cluster.tenant_id})
     other, own = Api(cluster, made["key"]), f"/projects/{cluster.tenant_id}"
@@ -360,18 +360,18 @@ def test_a_key_opens_what_it_was_made_for(api, main):
     jwks = api("POST", f"{main.project}/jwks", {"jwks_url": "https://example.com/", "provider_name": "ours"})["jwks"]["id"]
     for request in (("GET", main.project), ("DELETE", main.path), ("GET", f"{own}/branches/{main.id}/roles"),
                     ("DELETE", f"{own}/jwks/{jwks}"), ("PUT", f"{own}/branches/{main.id}/backup_schedule", {"schedule": []}),
-                    ("POST", f"{own}/branches", main.order()), ("POST", f"{own}/endpoints/{main.endpoint_id}/suspend"),
+                    ("POST", f"{own}/branches", main.branch_request()), ("POST", f"{own}/endpoints/{main.endpoint_id}/suspend"),
                     ("GET", f"{own}/connection_uri?endpoint_id={main.endpoint_id}&role_name=neondb_owner&database_name=neondb"),
-                    ("GET", f"{own}/operations/{main.answer['operations'][0]['id']}"), ("GET", f"{own}/endpoints/..%2F..%2Fkeys")):
-        other.refused(404, *request)
+                    ("GET", f"{own}/operations/{main.response['operations'][0]['id']}"), ("GET", f"{own}/endpoints/..%2F..%2Fkeys")):
+        other.expect_error(404, *request)
     for request in (("POST", "/api_keys", {"key_name": "x"}), ("POST", "/projects", {"project": {}}), ("PATCH", own, {"project": {}}),
                     ("POST", f"{own}/branches/any/logs/query", {})):
-        other.refused(403, *request)
+        other.expect_error(403, *request)
     api("DELETE", f"{main.project}/jwks/{jwks}")
     api("DELETE", f"/api_keys/{made['id']}")
     cluster.helium("api-key", "revoke", *(str(key["id"]) for key in json.loads(cluster.helium("api-key", "list", "--json")) if key["read_only"]))
     for revoked in (other, reader):
-        revoked.refused(401, "GET", "/projects")
+        revoked.expect_error(401, "GET", "/projects")
 
 
 def test_hostile_requests_are_refused_and_slow_ones_delay_nobody(api, main):
@@ -394,34 +394,34 @@ def test_hostile_requests_are_refused_and_slow_ones_delay_nobody(api, main):
                              (413, head + "Transfer-Encoding: chunked\r\n\r\n1;" + "x" * 200000)):
             with connect(text) as connection:
                 # read to the end: the remaining bytes must not count as a request
-                answer = connection.makefile("rb").read()
-            assert answer.startswith(b"HTTP/1.1 %d " % status) and answer.count(b"HTTP/1.1") == 1, (text[:300], answer)
+                response = connection.makefile("rb").read()
+            assert response.startswith(b"HTTP/1.1 %d " % status) and response.count(b"HTTP/1.1") == 1, (text[:300], response)
         slow[-1].sendall(b"x")
         assert slow[-1].recv(12) == b"HTTP/1.1 400"
     for body in ("[]", "{", '{"a":' * 9000 + "1" + "}" * 9000, b'{"branch": {"name": "\xff"}}', {"branch": []}, {"endpoints": 1},
                  {"branch": {"name": "a\nb"}}, {"branch": {"expires_at": "soon"}}, {"branch": {"parent_lsn": ""}},
                  {"endpoints": [{"suspend_timeout_seconds": 1e30}]}, {"branch": {"init_source": "schema-only"}}):
-        api.refused(400, "POST", f"{main.project}/branches", body)
+        api.expect_error(400, "POST", f"{main.project}/branches", body)
     for settings in ({"allowed_ips": {"ips": ["10.0.0.0/"]}}, {"block_public_connections": True}):
-        api.refused(400, "PATCH", main.project, {"project": {"settings": settings}})
-    assert "does not exist" in api.refused(404, "GET", f"{main.path}/buckets")
+        api.expect_error(400, "PATCH", main.project, {"project": {"settings": settings}})
+    assert "does not exist" in api.expect_error(404, "GET", f"{main.path}/buckets")
     assert api("GET", f"{main.project}/branches/count") == count
 
 
 def test_quotas_expiry_and_purges(make_cluster_of):
-    cluster = make_cluster_of(ControlledCluster)
+    cluster = make_cluster_of(ControlPlaneCluster)
     api = cluster.api
     cluster.configure(projects_max=1, branches_max=2, endpoints_max=1)
     main = api.project(store_passwords=False, branch={"database_name": "shop"},
                        default_endpoint_settings={"autoscaling_limit_min_cu": 2, "autoscaling_limit_max_cu": 2})
     assert main.sql("SELECT user") == "shop_owner"
-    api.refused(412, "GET", f"{main.path}/roles/shop_owner/reveal_password")
-    assert "1 projects" in api.refused(422, "POST", "/projects", {"project": {}})
-    assert "1 endpoints" in api.refused(422, "POST", f"{main.project}/branches", main.order())
-    brief = main.child(False)
-    assert "2 branches" in api.refused(422, "POST", f"{main.project}/branches")
-    wait_until(lambda: api.send("PATCH", brief.path, {"branch": {"expires_at": in_seconds(1)}})[0] == 200)
-    wait_until(lambda: api.send("GET", brief.path)[0] == 404, 60, "the expiry")
+    api.expect_error(412, "GET", f"{main.path}/roles/shop_owner/reveal_password")
+    assert "1 projects" in api.expect_error(422, "POST", "/projects", {"project": {}})
+    assert "1 endpoints" in api.expect_error(422, "POST", f"{main.project}/branches", main.branch_request())
+    expiring = main.child(False)
+    assert "2 branches" in api.expect_error(422, "POST", f"{main.project}/branches")
+    wait_until(lambda: api.send("PATCH", expiring.path, {"branch": {"expires_at": in_seconds(1)}})[0] == 200)
+    wait_until(lambda: api.send("GET", expiring.path)[0] == 404, 60, "the expiry")
     assert len(main.timelines()) == 2
 
     for quota in ("active_time_seconds", "compute_time_seconds", "logical_size_bytes"):

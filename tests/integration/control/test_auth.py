@@ -21,7 +21,7 @@ import threading
 import psycopg
 import pytest
 
-from harness.by_hand import PageService, Push, Refused, Speaker, WalService, http_status, text
+from harness.storage_clients import PageServiceClient, ProposerConnection, RawConnection, Refused, WalServiceClient, encode_string, http_status
 from harness.cluster import PASSWORD, ROOT, Cluster, http, pid_alive, wait_until
 
 TERMS_PER_START = 1 << 24
@@ -29,8 +29,8 @@ TERMS_PER_START = 1 << 24
 
 @pytest.fixture(scope="module")
 def shared():
-    with tempfile.TemporaryDirectory(prefix="helium-test-") as folder:
-        cluster = Cluster(folder, start=False)
+    with tempfile.TemporaryDirectory(prefix="helium-test-") as directory:
+        cluster = Cluster(directory, start=False)
         try:
             cluster.init()
             cluster.start()
@@ -56,12 +56,12 @@ def opened_by(cluster, token):
     main = cluster.endpoints["main"]
     term, lsn = main.status()["term"], cluster.initdb_lsn
     opened = set()
-    for name, attempt in {"pages": lambda: PageService(cluster, token),
-                          "primary": lambda: PageService(cluster, token, term),
-                          "stream": lambda: WalService(cluster, token, f"START_REPLICATION {lsn}"),
-                          "feed": lambda: WalService(cluster, token, f"START_WAL_FEED {lsn}"),
-                          "tail": lambda: WalService(cluster, token, f"READ_WAL {term} {lsn} {lsn}"),
-                          "push": lambda: Push(cluster, token)}.items():
+    for name, attempt in {"pages": lambda: PageServiceClient(cluster, token),
+                          "primary": lambda: PageServiceClient(cluster, token, term),
+                          "stream": lambda: WalServiceClient(cluster, token, f"START_REPLICATION {lsn}"),
+                          "feed": lambda: WalServiceClient(cluster, token, f"START_WAL_FEED {lsn}"),
+                          "tail": lambda: WalServiceClient(cluster, token, f"READ_WAL {term} {lsn} {lsn}"),
+                          "push": lambda: ProposerConnection(cluster, token)}.items():
         with contextlib.suppress(Refused):
             attempt()
             opened.add(name)
@@ -81,7 +81,7 @@ def wait_for_all_members(cluster):
     return term
 
 
-def test_each_token_opens_what_its_holder_needs_and_no_more(shared, main):
+def test_each_token_grants_only_the_access_that_its_holder_needs(shared, main):
     wait_for_all_members(shared)
     shared.endpoint("reader", "main", options=["--lsn", main.lsn()]).stop("immediate")
     for holder, expected in {"control": "pages stream pageserver lease safekeeper positions agent",
@@ -94,7 +94,7 @@ def test_each_token_opens_what_its_holder_needs_and_no_more(shared, main):
     assert shared.helium("auth", "token") == shared.token() + "\n"
 
 
-def test_a_stranger_opens_nothing(shared, main):
+def test_an_unauthenticated_client_has_no_access(shared, main):
     def encoded(raw):
         return base64.urlsafe_b64encode(raw).decode().rstrip("=")
 
@@ -112,7 +112,7 @@ def test_a_stranger_opens_nothing(shared, main):
             psycopg.connect(f"{main.dsn()} {wrong}")
 
 
-def test_the_token_of_another_branch_or_tenant_opens_nothing(shared, main):
+def test_the_token_of_another_branch_or_tenant_has_no_access(shared, main):
     shared.branch("child")
     shared.endpoint("child").stop("immediate")
     shared.helium("tenant", "create", "--tenant-id", "ab" * 16)
@@ -120,45 +120,46 @@ def test_the_token_of_another_branch_or_tenant_opens_nothing(shared, main):
     assert opened_by(shared, shared.token("endpoint-child")) == opened_by(shared, shared.token("endpoint-foreign")) == set()
 
 
-def test_a_token_ends_with_the_next_start_though_the_counter_is_lost(shared, main):
+def test_a_token_expires_at_the_next_start_even_if_the_counter_is_lost(shared, main):
     token, term = shared.token("endpoint-main"), main.status()["term"]
-    stream = WalService(shared, token, f"START_REPLICATION {main.lsn()}")
+    stream = WalServiceClient(shared, token, f"START_REPLICATION {main.lsn()}")
     (shared.repo / "keys" / "last_start").unlink()
     main.restart("immediate")
     main.sql("CREATE TABLE of_the_successor ()")
     later = wait_for_all_members(shared)
     assert later // TERMS_PER_START == term // TERMS_PER_START + 1
-    assert b"of_the_successor" not in stream.rest()
+    assert b"of_the_successor" not in stream.read_to_end()
     assert opened_by(shared, token) == {"push"}  # there the old compute learns that it was replaced
     last_of_its_start = later - later % TERMS_PER_START - 1
-    assert not Push(shared, token).vote(last_of_its_start)
-    for forge in (Push.vote, Push.elected, Push.append):
+    assert not ProposerConnection(shared, token).vote(last_of_its_start)
+    for forge in (ProposerConnection.vote, ProposerConnection.send_elected, ProposerConnection.append):
         with pytest.raises(Refused, match="outside the range of terms that the token allows"):
-            forge(Push(shared, token), later)
+            forge(ProposerConnection(shared, token), later)
     with pytest.raises(Refused, match="superseded"):
-        PageService(shared, token, last_of_its_start)
+        PageServiceClient(shared, token, last_of_its_start)
 
 
-def test_huge_terms_harm_nobody(shared, main):
+def test_huge_terms_are_harmless(shared, main):
     token, term = shared.token("endpoint-main"), wait_for_all_members(shared)
     for huge in (term + TERMS_PER_START, 1 << 61, (1 << 64) - 1):
-        for attempt in (Push(shared, token).vote, Push(shared, token).elected, lambda term: PageService(shared, token, term)):
+        for attempt in (ProposerConnection(shared, token).vote, ProposerConnection(shared, token).send_elected,
+                        lambda term: PageServiceClient(shared, token, term)):
             with pytest.raises(Refused):
                 attempt(huge)
     assert shared.safekeeper(1)["term"] == main.status()["term"] == term
 
 
-def test_a_compute_names_no_members_but_one_that_lags_learns_them_from_its_peers(shared, main):
+def test_a_compute_cannot_set_members_and_a_lagging_safekeeper_learns_them_from_peers(shared, main):
     members = shared.safekeeper(1)["membership"]
     with socket.create_server(("127.0.0.1", 0)) as trap:
-        Push(shared, shared.token("endpoint-main")).tell_membership(9, [trap.getsockname()[1]] * 3)
+        ProposerConnection(shared, shared.token("endpoint-main")).send_membership(9, [trap.getsockname()[1]] * 3)
         assert shared.safekeeper(1)["membership"] == members and not select.select([trap], [], [], 0)[0]
     members["generation"] += 1
     shared.safekeeper(2, "POST", shared.timeline_path() + "/membership/accept", {"membership": members})
     wait_until(lambda: shared.safekeeper(1)["membership"] == shared.safekeeper(3)["membership"] == members)
 
 
-def test_a_compute_sends_the_pageserver_nowhere(shared, main):
+def test_a_compute_cannot_redirect_the_pageserver(shared, main):
     """A pageserver without a WAL source would follow a hint at once. The broker is killed so that it has no source."""
     token, term = shared.token("endpoint-main"), main.status()["term"]
     main.stop("immediate")
@@ -166,10 +167,10 @@ def test_a_compute_sends_the_pageserver_nowhere(shared, main):
     shared.restart("pageserver")
     shared.wait_for_attach()
     with socket.create_server(("127.0.0.1", 0)) as trap:
-        address, far = text(f"127.0.0.1:{trap.getsockname()[1]}"), 1 << 40
-        pages = PageService(shared, token, term)
+        address, far = encode_string(f"127.0.0.1:{trap.getsockname()[1]}"), 1 << 40
+        pages = PageServiceClient(shared, token, term)
         pages.send(18, struct.pack("<QQ", 1, far) + address)
-        pages.ask(23, struct.pack("<QQQ", 2, far, far) + address)
+        pages.request(23, struct.pack("<QQQ", 2, far, far) + address)
         main.start()
         assert not select.select([trap], [], [], 0)[0]
     shared.start()
@@ -190,16 +191,16 @@ for port in sys.argv[1:]:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs a second user")
-def test_a_false_daemon_on_a_dead_ones_port_is_told_nothing(shared, main):
+def test_an_impostor_on_a_dead_daemons_port_receives_no_token(shared, main):
     for daemon in ("pageserver", "sk3", "storage_broker"):
         shared.kill(daemon)
     ports = {str(port) for port in (shared.pageserver_port, shared.pageserver_http, shared.safekeeper_port + 2, shared.broker_port)}
     with subprocess.Popen(["timeout", "120", "/usr/bin/python3", "-c", IMPOSTOR, *ports], stdout=subprocess.PIPE, text=True) as impostor:
         try:
-            wait_until(lambda: "another user (uid 54321)" in shared.refused("tenant", "config"))
+            wait_until(lambda: "another user (uid 54321)" in shared.expect_error("tenant", "config"))
             while ports:
-                port, told = impostor.stdout.readline().strip().split(" ", 1)
-                assert told == "b''" or ("GET /v1/status" in told and "helium1_" not in told), port
+                port, received = impostor.stdout.readline().strip().split(" ", 1)
+                assert received == "b''" or ("GET /v1/status" in received and "helium1_" not in received), port
                 ports.discard(port)
         finally:
             impostor.terminate()
@@ -209,7 +210,7 @@ def test_a_false_daemon_on_a_dead_ones_port_is_told_nothing(shared, main):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs a second user")
-def test_a_superuser_gets_nothing_from_root_by_the_files_in_its_folder(shared):
+def test_a_superuser_cannot_gain_root_access_through_the_endpoint_directory(shared):
     shared.branch("hostile")
     endpoint = shared.endpoint("hostile")
     secret = shared.repo / "secret"
@@ -217,19 +218,19 @@ def test_a_superuser_gets_nothing_from_root_by_the_files_in_its_folder(shared):
     endpoint.sql("COPY (SELECT WHERE false) TO PROGRAM 'test ! -w ../endpoint.json && ln -s ../../secret ../endpoint.json.tmp'")
     endpoint.stop("immediate")
     for name in ("compute.log", "compute_ctl.pid"):
-        (endpoint.folder / name).unlink(missing_ok=True)
-        (endpoint.folder / name).symlink_to(secret)
-        assert "symbolic links" in shared.refused("endpoint", "start", "hostile")
-        (endpoint.folder / name).unlink()
+        (endpoint.dir / name).unlink(missing_ok=True)
+        (endpoint.dir / name).symlink_to(secret)
+        assert "symbolic links" in shared.expect_error("endpoint", "start", "hostile")
+        (endpoint.dir / name).unlink()
     assert secret.read_text() == "root's"
-    os.chown(endpoint.folder / "endpoint.json", endpoint.folder.stat().st_uid, -1)
-    assert "another user has written" in shared.refused("endpoint", "start", "hostile")
+    os.chown(endpoint.dir / "endpoint.json", endpoint.dir.stat().st_uid, -1)
+    assert "another user has written" in shared.expect_error("endpoint", "start", "hostile")
     assert "hostile" not in shared.helium("endpoint", "list")
 
 
-def test_slow_and_odd_requests_get_nowhere_and_delay_nobody(shared, main):
+def test_slow_and_malformed_requests_are_refused_and_delay_nobody(shared, main):
     http_ports = (shared.pageserver_http, shared.safekeeper_http, shared.broker_http, main.http_port)
-    slow = [Speaker(port) for port in (*http_ports, shared.pageserver_port, shared.safekeeper_port) for _ in range(30)]
+    slow = [RawConnection(port) for port in (*http_ports, shared.pageserver_port, shared.safekeeper_port) for _ in range(30)]
     with concurrent.futures.ThreadPoolExecutor() as pool:
         served = pool.submit(lambda: [http("GET", port, "/metrics") for port in http_ports] and opened_by(shared, shared.token()))
         while True:
@@ -245,14 +246,14 @@ def test_slow_and_odd_requests_get_nowhere_and_delay_nobody(shared, main):
                                   (400, "/v1/tenant/..%00%25n/config", bearer), (413, "/v1/tenant", f"Content-Length: {1 << 30}\r\n"),
                                   (411, "/v1/status", "Content-Length: 4\r\nTransfer-Encoding: chunked\r\n"),
                                   (403, "/v1/tenant", bearer + "Origin: http://evil.example\r\n")):
-        client = Speaker(shared.pageserver_http)
+        client = RawConnection(shared.pageserver_http)
         client.socket.sendall(f"GET {path} HTTP/1.1\r\n{headers}\r\n".encode())
         assert int(client.input.readline().split()[1]) == status, (path, headers)
 
 
-def test_rotation_ends_old_tokens_and_no_session(shared, main):
+def test_key_rotation_invalidates_old_tokens_but_keeps_sessions(shared, main):
     old = [shared.token(holder) for holder in ("control", "endpoint-main", "safekeeper-2")]
-    stolen = [PageService(shared, old[0]), WalService(shared, old[2])]
+    stolen = [PageServiceClient(shared, old[0]), WalServiceClient(shared, old[2])]
     replica = shared.helium("auth", "token", "--replica", "reports").strip()
     standby = psycopg.connect(f"host=127.0.0.1 port={shared.safekeeper_port} replication=true password={replica}", autocommit=True)
     session, written, done = main.connect(), [], threading.Event()
@@ -269,7 +270,7 @@ def test_rotation_ends_old_tokens_and_no_session(shared, main):
             assert shared.run("auth", "rotate", check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)}).returncode == -signal.SIGKILL
             assert "rotation was interrupted" in shared.helium("auth", "status")
             shared.helium("auth", "rotate")
-            assert [each.rest() for each in stolen] == [b"", b""]
+            assert [each.read_to_end() for each in stolen] == [b"", b""]
         finally:
             done.set()
     writer.result()
@@ -294,24 +295,24 @@ def test_no_secret_is_in_a_log_a_statistic_or_a_process_list(shared, main):
     keys = shared.repo / "keys"
     assert not [path for path in (shared.repo, keys, *keys.rglob("*")) if path.stat().st_mode & 0o077]
     pids = [shared.pid("pageserver"), shared.pid("sk1"), main.agent_pid, main.status()["postgres_pid"]]
-    files = [*shared.log_files(), shared.repo / "config.json", main.folder / "endpoint.json",
+    files = [*shared.log_files(), shared.repo / "config.json", main.dir / "endpoint.json",
              *(pathlib.Path(f"/proc/{pid}/{name}") for pid in pids for name in ("cmdline", "environ"))]
-    for said in (*(path.read_text(errors="replace") for path in files), str(main.sql("TABLE first_statements")), str(main.status())):
-        assert not [secret for secret in (PASSWORD, "helium1_", "SCRAM-SHA-256$") if secret in said]
+    for output in (*(path.read_text(errors="replace") for path in files), str(main.sql("TABLE first_statements")), str(main.status())):
+        assert not [secret for secret in (PASSWORD, "helium1_", "SCRAM-SHA-256$") if secret in output]
     assert not [fd for fd in pathlib.Path(f"/proc/{pids[-1]}/fd").iterdir() if "holders" in os.path.realpath(fd)]
 
 
 @pytest.mark.auth_off
-def test_an_open_cluster_is_closed_and_stays_so_without_its_keys(cluster):
+def test_authentication_can_be_enabled_and_stays_on_when_keys_are_missing(cluster):
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT 42 AS x")
     cluster.branch("own")
     own = cluster.endpoint("own")
     own.sql("ALTER ROLE cloud_admin PASSWORD 'set before'")
-    assert "auth enable" in cluster.helium("auth", "status") and "auth enable" in cluster.refused("auth", "rotate")
+    assert "auth enable" in cluster.helium("auth", "status") and "auth enable" in cluster.expect_error("auth", "rotate")
     assert {"push", "pageserver"} <= opened_by(cluster, "")
     agent, without_password = main.agent_pid, main.lsn()
-    os.chown(main.folder / "endpoint.json", main.folder.stat().st_uid, -1)  # as earlier releases left it
+    os.chown(main.dir / "endpoint.json", main.dir.stat().st_uid, -1)  # as earlier releases left it
     assert cluster.run("auth", "enable", check=False, env={"HELIUM_CLI_DIES_AT_STEP": "1"}).returncode == -signal.SIGKILL
     assert not pid_alive(agent)
     cluster.start()
@@ -319,19 +320,19 @@ def test_an_open_cluster_is_closed_and_stays_so_without_its_keys(cluster):
     assert main.value("SELECT x FROM t") == 42 and opened_by(cluster, "") == set()
     psycopg.connect(own.dsn(), password="set before").close()
     own.stop(destroy=True)
-    for name, lsn, looks in [("before", without_password, True), ("after", None, False)]:
+    for name, lsn, is_readable in [("before", without_password, True), ("after", None, False)]:
         cluster.branch(name, lsn=lsn)
         branch = cluster.endpoint(name, settings={"log_connections": "on"})
         assert branch.value("SELECT x FROM t") == 42
-        assert ("application_name=compute_ctl" in (branch.folder / "postgres.log").read_text()) == looks
+        assert ("application_name=compute_ctl" in (branch.dir / "postgres.log").read_text()) == is_readable
         branch.stop(destroy=True)
     assert "already" in cluster.helium("auth", "enable") and cluster.helium("auth", "password") == PASSWORD + "\n"
 
     main.sql("ALTER ROLE cloud_admin PASSWORD 'my own'")
-    (cluster.repo / "keys").rename(cluster.folder / "lost")
+    (cluster.repo / "keys").rename(cluster.dir / "lost")
     assert opened_by(cluster, "") == set()
     cluster.helium("storage_broker", "stop")
-    assert "auth enable" in cluster.refused("storage_broker", "start")
+    assert "auth enable" in cluster.expect_error("storage_broker", "start")
     cluster.helium("auth", "enable", "--no-pgpass")
     with psycopg.connect(main.dsn(), password="my own") as session:
         assert session.execute("SELECT x FROM t").fetchall() == [(42,)]

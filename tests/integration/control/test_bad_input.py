@@ -2,7 +2,6 @@
 
 import http.server
 import os
-import pathlib
 import re
 import shutil
 import signal
@@ -10,17 +9,15 @@ import socket
 import struct
 import subprocess
 import threading
-import time
 
 import psycopg
 import pytest
 
 from harness.expected_logs import SAFEKEEPER_DISK_FULL
-from harness.cluster import wait_until
-from test_vanilla_wal import wal_folder
+from test_vanilla_wal import wal_dir
 
 
-class Taken:
+class OccupiedPort:
     """Occupies a port, as another program would."""
 
     def __init__(self, port):
@@ -37,84 +34,84 @@ class Taken:
 
 
 @pytest.mark.quick
-def test_a_taken_port_is_named_before_anything_starts(make_cluster):
+def test_a_port_in_use_is_reported_before_anything_starts(make_cluster):
     cluster = make_cluster(start=False)
     cluster.init()
     for port, what in ((cluster.pageserver_port, "pageserver"), (cluster.safekeeper_http + 1, "safekeeper 2"),
                        (cluster.broker_port, "broker")):
-        with Taken(port):
-            message = cluster.refused("start")
+        with OccupiedPort(port):
+            message = cluster.expect_error("start")
             assert str(port) in message and what in message and str(os.getpid()) in message, message
         assert not list(cluster.repo.rglob("*.pid"))
     cluster.start()
 
 
-def test_a_taken_endpoint_port_is_passed_over_or_named(cluster):
-    with Taken(cluster.endpoint_port):
+def test_an_endpoint_port_in_use_is_skipped_or_reported(cluster):
+    with OccupiedPort(cluster.endpoint_port):
         endpoint = cluster.endpoint()
         assert endpoint.pg_port == cluster.endpoint_port + 2
     endpoint.stop()
     # An endpoint whose port was assigned automatically moves to another one. A port that the user chose is kept, and
     # the error names the process that occupies it.
-    with Taken(endpoint.pg_port):
+    with OccupiedPort(endpoint.pg_port):
         output = endpoint.start()
         assert f"port {endpoint.pg_port}" in output and str(os.getpid()) in output and "instead" in output, output
     endpoint.read_registration()
     assert endpoint.value("SELECT 1") == 1
     endpoint.stop()
     cluster.helium("endpoint", "set", "main", "--pg-port", str(endpoint.pg_port))
-    with Taken(endpoint.pg_port):
-        message = cluster.refused("endpoint", "start", "main")
+    with OccupiedPort(endpoint.pg_port):
+        message = cluster.expect_error("endpoint", "start", "main")
         assert str(endpoint.pg_port) in message and str(os.getpid()) in message and "endpoint set" in message, message
     endpoint.start()
     assert endpoint.value("SELECT 1") == 1
 
 
-def test_a_port_that_an_outgoing_connection_has_is_waited_for(make_cluster):
+def test_a_start_waits_for_a_port_used_by_an_outgoing_connection(make_cluster):
     cluster = make_cluster(start=False, init_options=["--num-safekeepers", "1"])
     cluster.init()
     with socket.create_server(("127.0.0.1", 0)) as elsewhere:
         outgoing = socket.create_connection(elsewhere.getsockname(), source_address=("127.0.0.1", cluster.pageserver_port))
-        with subprocess.Popen([cluster.bin / "helium", "start", "--no-endpoints"], cwd=cluster.folder, text=True,
+        with subprocess.Popen([cluster.bin / "helium", "start", "--no-endpoints"], cwd=cluster.dir, text=True,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as start:
-            said = next(line for line in start.stdout if "outgoing connection" in line)
+            matching_line = next(line for line in start.stdout if "outgoing connection" in line)
             outgoing.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             outgoing.close()
             rest = start.stdout.read()
-    assert str(cluster.pageserver_port) in said and str(os.getpid()) in said and start.returncode == 0, said + rest
+    assert str(cluster.pageserver_port) in matching_line and str(os.getpid()) in matching_line and start.returncode == 0, matching_line + rest
 
 
-def test_a_command_that_waits_says_for_whom(cluster):
+def test_a_waiting_command_reports_what_it_waits_for(cluster):
     cluster.endpoint().sql("CREATE TABLE t ()")
     for daemons, command, words in [(["pageserver"], ["timeline", "size"], "the pageserver to respond"),
                                     (["sk1", "sk2"], ["timeline", "branch", "--branch-name", "b"], "the safekeepers to agree")]:
         for daemon in daemons:
             os.kill(cluster.pid(daemon), signal.SIGSTOP)
-        with subprocess.Popen([cluster.bin / "helium", *command], cwd=cluster.folder, text=True, stdout=subprocess.DEVNULL,
+        with subprocess.Popen([cluster.bin / "helium", *command], cwd=cluster.dir, text=True, stdout=subprocess.DEVNULL,
                               stderr=subprocess.PIPE) as waiting:
-            said = next((line for line in waiting.stderr if words in line), "")
+            matching_line = next((line for line in waiting.stderr if words in line), "")
             for daemon in daemons:
                 os.kill(cluster.pid(daemon), signal.SIGCONT)
             waiting.stderr.read()
-        assert said.startswith("Waiting for " + words), said
+        assert matching_line.startswith("Waiting for " + words), matching_line
 
 
-def test_a_port_that_speaks_something_else(cluster):
+def test_a_port_with_another_protocol_is_reported(cluster):
     """An unrelated HTTP server has the pageserver's port, and a socket that never responds has a safekeeper's port."""
     cluster.kill("pageserver")
     cluster.pid_file("pageserver").unlink()
     server = http.server.HTTPServer(("127.0.0.1", cluster.pageserver_http), http.server.SimpleHTTPRequestHandler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     try:
-        assert str(cluster.pageserver_http) in cluster.refused("pageserver", "start")
-        assert cluster.refused("timeline", "branch", "--branch-name", "b")
-        assert cluster.refused("tenant", "create")
+        assert str(cluster.pageserver_http) in cluster.expect_error("pageserver", "start")
+        assert cluster.expect_error("timeline", "branch", "--branch-name", "b")
+        assert cluster.expect_error("tenant", "create")
     finally:
         server.shutdown()
         server.server_close()
     cluster.start_daemon("pageserver")
     cluster.kill("sk2")
-    with Taken(cluster.safekeeper_port + 1), Taken(cluster.safekeeper_http + 1):
+    with OccupiedPort(cluster.safekeeper_port + 1), OccupiedPort(cluster.safekeeper_http + 1):
         endpoint = cluster.endpoint()
         endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
         cluster.branch("b")
@@ -122,7 +119,7 @@ def test_a_port_that_speaks_something_else(cluster):
     assert endpoint.value("SELECT x FROM t") == 1
 
 
-def test_garbage_on_every_port_harms_nobody(cluster):
+def test_garbage_on_every_port_is_harmless(cluster):
     endpoint = cluster.endpoint()
     ports = [cluster.pageserver_port, cluster.pageserver_http, cluster.broker_port, cluster.broker_http,
              cluster.safekeeper_port, cluster.safekeeper_http, endpoint.http_port]
@@ -145,7 +142,7 @@ def test_garbage_on_every_port_harms_nobody(cluster):
         assert "running" in cluster.helium(daemon, "status")
 
 
-def test_a_damaged_layer_file_is_told_and_confined(make_cluster):
+def test_a_damaged_layer_file_is_reported_and_contained(make_cluster):
     cluster = make_cluster(init_options=["--object-store", "none"])  # otherwise the store would supply the file
     cluster.expect_log("could not fetch a block", "could not look up relations", "layer compaction failed")
     endpoint = cluster.endpoint()
@@ -195,7 +192,7 @@ def test_a_damaged_wal_segment_at_one_safekeeper_loses_nothing(cluster):
     endpoint.sql("CREATE TABLE t AS SELECT i, md5(i::text) AS x FROM generate_series(1, 20000) i")
     endpoint.stop("immediate")
     cluster.helium("safekeeper", "stop", "1")
-    segments = sorted(path for path in wal_folder(cluster, cluster.main_id, 1).iterdir() if re.fullmatch("[0-9A-F]{24}", path.name))
+    segments = sorted(path for path in wal_dir(cluster, cluster.main_id, 1).iterdir() if re.fullmatch("[0-9A-F]{24}", path.name))
     position = int(cluster.safekeeper(2)["flush_lsn"].split("/")[1], 16) % (16 << 20)
     with segments[-1].open("r+b") as file:
         file.seek(max(position - 300_000, 0))
@@ -207,19 +204,19 @@ def test_a_damaged_wal_segment_at_one_safekeeper_loses_nothing(cluster):
     assert endpoint.value("SELECT count(DISTINCT x) FROM t") == 20000
     endpoint.sql("INSERT INTO t VALUES (0, 'more')")
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert endpoint.value("SELECT count(*) FROM t") == 20001
     log = (cluster.repo / "safekeepers" / "sk1" / "safekeeper.log").read_text(errors="replace")
-    assert re.search("corrupt|damage|checksum|CRC|invalid|mismatch", log, re.IGNORECASE), "sk1 says nothing about it"
+    assert re.search("corrupt|damage|checksum|CRC|invalid|mismatch", log, re.IGNORECASE), "sk1 did not log the damage"
 
 
 @pytest.fixture
-def small_disk(folder):
+def small_disk(temp_dir):
     """A file system of 72 MB. Needs root. List it before make_cluster, so that the cluster stops before the unmount."""
     if os.geteuid() != 0:
         pytest.skip("mounting needs root")
-    mount_point = folder / "small"
+    mount_point = temp_dir / "small"
     mount_point.mkdir()
     mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=72m", "tmpfs", mount_point], capture_output=True, text=True)
     if mounted.returncode != 0:
@@ -228,19 +225,19 @@ def small_disk(folder):
     subprocess.run(["umount", "-l", mount_point], check=False)
 
 
-def put_on(cluster, number, mount_point):
+def move_safekeeper_to(cluster, number, mount_point):
     """Moves a stopped safekeeper's directory to another disk."""
-    folder = cluster.repo / "safekeepers" / f"sk{number}"
+    directory = cluster.repo / "safekeepers" / f"sk{number}"
     target = mount_point / f"sk{number}"
-    shutil.move(folder, target)
-    folder.symlink_to(target)
+    shutil.move(directory, target)
+    directory.symlink_to(target)
 
 
 def test_a_full_disk_at_one_safekeeper_is_no_outage(small_disk, make_cluster):
     cluster = make_cluster(start=False, init_options=["--object-store", "none"])
     cluster.expect_log(*SAFEKEEPER_DISK_FULL)
     cluster.init()
-    put_on(cluster, 1, small_disk)
+    move_safekeeper_to(cluster, 1, small_disk)
     cluster.start()
     cluster.create_tenant()
     endpoint = cluster.endpoint()
@@ -249,17 +246,17 @@ def test_a_full_disk_at_one_safekeeper_is_no_outage(small_disk, make_cluster):
         endpoint.sql("INSERT INTO t SELECT repeat(md5(i::text), 30) FROM generate_series(1, 25000) i")
     assert endpoint.value("SELECT count(*) FROM t") == 100000
     log = (cluster.repo / "safekeepers" / "sk1" / "safekeeper.log").read_text(errors="replace")
-    assert re.search("space|full", log, re.IGNORECASE), "sk1 says nothing about its full disk"
+    assert re.search("space|full", log, re.IGNORECASE), "sk1 did not log that its disk is full"
     endpoint.restart("immediate")
     assert endpoint.value("SELECT count(*) FROM t") == 100000
 
 
-def test_commits_wait_while_two_disks_are_full_and_go_on_when_there_is_room(small_disk, make_cluster):
+def test_commits_wait_while_two_disks_are_full_and_resume_when_space_is_freed(small_disk, make_cluster):
     cluster = make_cluster(start=False)
     cluster.expect_log(*SAFEKEEPER_DISK_FULL)
     cluster.init()
     for number in (1, 2):
-        put_on(cluster, number, small_disk)
+        move_safekeeper_to(cluster, number, small_disk)
     cluster.start()
     cluster.create_tenant()
     endpoint = cluster.endpoint()
@@ -284,14 +281,14 @@ def test_commits_wait_while_two_disks_are_full_and_go_on_when_there_is_room(smal
     assert not done.wait(8), "32 MB of WAL were acknowledged on full disks"
     ballast.unlink()
     subprocess.run(["mount", "-o", "remount,size=400m", small_disk], check=True)
-    assert done.wait(60), "commits did not go on after there was room"
+    assert done.wait(60), "commits did not resume after space was freed"
     writer.join()
     assert endpoint.value("SELECT count(*) FROM t") == 24000
     endpoint.restart("immediate")
     assert endpoint.value("SELECT count(*) FROM t") == 24000
 
 
-def test_a_lost_safekeeper_folder_is_no_vote_for_an_empty_log(cluster):
+def test_a_safekeeper_that_lost_its_directory_does_not_vote_for_an_empty_log(cluster):
     """A safekeeper that has lost its state must not rejoin under its old identity."""
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 5000) AS x")
@@ -309,32 +306,32 @@ def test_a_lost_safekeeper_folder_is_no_vote_for_an_empty_log(cluster):
         cluster.safekeeper(1)
 
 
-def test_a_damaged_registration_costs_only_itself(cluster):
+def test_a_damaged_registration_affects_no_other_endpoint(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
     endpoint.stop()
-    (endpoint.folder / "endpoint.json").write_text('{"name": "main", ')
-    assert "endpoint.json" in cluster.refused("endpoint", "start", "main")
-    shutil.rmtree(endpoint.folder)
+    (endpoint.dir / "endpoint.json").write_text('{"name": "main", ')
+    assert "endpoint.json" in cluster.expect_error("endpoint", "start", "main")
+    shutil.rmtree(endpoint.dir)
     endpoint.create()
     endpoint.start()
     assert endpoint.value("SELECT x FROM t") == 1
 
 
 @pytest.mark.quick
-def test_a_damaged_configuration_is_told(make_cluster):
+def test_a_damaged_configuration_is_reported(make_cluster):
     cluster = make_cluster(start=False)
     cluster.init()
     config = cluster.repo / "config.json"
     config.write_text(config.read_text()[:100])
-    assert "config.json" in cluster.refused("start")
+    assert "config.json" in cluster.expect_error("start")
     config.write_text('{"format_version": 99}')
-    assert "Update helium" in cluster.refused("start")
+    assert "Update helium" in cluster.expect_error("start")
 
 
 def test_forbidden_settings_are_refused_with_a_reason(cluster):
     for name, value in (("restart_after_crash", "on"), ("fsync", "off"), ("port", "1"), ("wal_level", "minimal")):
-        assert name in cluster.refused("endpoint", "create", "bad", "-c", f"{name}={value}")
+        assert name in cluster.expect_error("endpoint", "create", "bad", "-c", f"{name}={value}")
     assert not (cluster.repo / "endpoints" / "bad").exists()
 
 
@@ -348,13 +345,13 @@ def test_a_missing_file_is_named_and_nothing_is_removed(make_cluster):
     cluster.helium("pageserver", "stop")
     index = next(cluster.repo.glob(f"pageserver_1/tenants/*/timelines/{cluster.main_id}/index"))
     layers = sorted(path.name for path in (index.parent / "layers").iterdir())
-    away = cluster.repo / "index.away"
-    index.rename(away)
+    moved_path = cluster.repo / "index.away"
+    index.rename(moved_path)
     cluster.start_daemon("pageserver")
     assert sorted(path.name for path in (index.parent / "layers").iterdir()) == layers
     assert str(index) in cluster.helium("timeline", "list")
     cluster.helium("pageserver", "stop")
-    away.rename(index)
+    moved_path.rename(index)
     cluster.start_daemon("pageserver")
     assert "broken" not in cluster.helium("timeline", "list")
     endpoint.start()

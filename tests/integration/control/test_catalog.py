@@ -14,7 +14,7 @@ SALT = "W22ZaJ0SNY7soEsUEjb6gQ=="
 VERIFIER = f"SCRAM-SHA-256$4096:{SALT}$WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=:wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU="
 
 
-def test_changes_are_ensures_take_any_name_and_leave_no_verifier_behind(cluster):
+def test_catalog_changes_are_idempotent_accept_any_name_and_leak_no_verifier(cluster):
     endpoint = cluster.endpoint(settings={"log_statement": "all", "log_min_duration_statement": 0,
                                           "shared_preload_libraries": "pg_stat_statements"})
     endpoint.sql("CREATE EXTENSION pg_stat_statements; CREATE ROLE boss SUPERUSER")
@@ -48,7 +48,7 @@ def test_changes_are_ensures_take_any_name_and_leave_no_verifier_behind(cluster)
 
 
 @pytest.mark.parametrize("version", [14, *(pytest.param(each, marks=pytest.mark.long) for each in (16, 17, 18))])
-def test_what_keeps_an_endpoint_awake_is_told_and_an_idle_session_does_not(cluster_of_version):
+def test_activity_that_prevents_suspend_is_reported_and_excludes_idle_sessions(cluster_of_version):
     endpoint = cluster_of_version.endpoint()
     agent = endpoint.agent_pid
     http("POST", endpoint.http_port, "/v1/catalog", {"changes": [{"op": "put_role", "name": "ann", "verifier": VERIFIER}]})
@@ -69,16 +69,16 @@ def test_what_keeps_an_endpoint_awake_is_told_and_an_idle_session_does_not(clust
         wait_for_reason("advisory lock")
         session.execute("SELECT pg_advisory_unlock(1); SELECT pg_sleep(0.5)")
         wait_until(list_the_catalog_until_the_end, 60, "sleep", interval=0.005)
-    assert VERIFIER in (endpoint.folder / "roles").read_text()
+    assert VERIFIER in (endpoint.dir / "roles").read_text()
     endpoint.start()
-    assert not (endpoint.folder / "roles").exists()
+    assert not (endpoint.dir / "roles").exists()
 
 
 def test_the_server_reaches_itself_by_its_port_alone_and_others_at_the_usual_one(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE EXTENSION dblink")
-    ask_port = "SELECT port FROM dblink(%s, 'SHOW port') AS other (port int)"
+    query_port = "SELECT port FROM dblink(%s, 'SHOW port') AS other (port int)"
     login = f"dbname=postgres user={USER} password={PASSWORD}"
-    assert endpoint.value(ask_port, f"port={endpoint.pg_port} {login}") == endpoint.pg_port
+    assert endpoint.value(query_port, f"port={endpoint.pg_port} {login}") == endpoint.pg_port
     with pytest.raises(psycopg.Error, match=r"/nowhere/\.s\.PGSQL\.5432"):
-        endpoint.value(ask_port, f"host=/nowhere {login}")
+        endpoint.value(query_port, f"host=/nowhere {login}")

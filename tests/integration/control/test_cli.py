@@ -22,7 +22,8 @@ COMMANDS = ["", "init", "start", "stop", "tenant", "tenant create", "tenant list
             "safekeeper", "safekeeper start", "safekeeper stop", "safekeeper status", "safekeeper list", "safekeeper dump",
             "safekeeper verify", "storage_broker", "verify",
             "storage_broker start", "storage_broker stop", "storage_broker status",
-            "auth", "auth token", "psql", "connection-string", "logs", "doctor", "completion", "service install", "status", "branch", "api-key create", "control start"]
+            "auth", "auth token", "psql", "connection-string", "logs", "doctor", "completion", "service install",
+            "status", "branch", "api-key create", "control start"]
 
 
 @pytest.mark.quick
@@ -39,16 +40,16 @@ def test_wrong_usage_ends_with_status_2(make_cluster):
     cluster = make_cluster(start=False)
     for arguments in (["frobnicate"], [], ["endpoint", "start"], ["stop", "-m", "slow"], ["init", "--bogus"],
                       ["timeline", "branch"], ["init", "--pageserver-port", "70000"], ["safekeeper", "start", "one"]):
-        error = cluster.refused(*arguments, status=2)
+        error = cluster.expect_error(*arguments, status=2)
         assert "--help" in error, error
 
 
 @pytest.mark.quick
-def test_without_a_cluster_every_command_says_how_to_get_one(make_cluster):
+def test_without_a_cluster_every_command_explains_how_to_create_one(make_cluster):
     cluster = make_cluster(start=False)
     for command in ("start", "stop", "tenant list", "tenant create", "timeline list", "endpoint list", "endpoint start x",
                     "pageserver status", "safekeeper stop 1", "storage_broker start"):
-        assert "helium init" in cluster.refused(*command.split()), command
+        assert "helium init" in cluster.expect_error(*command.split()), command
 
 
 @pytest.mark.quick
@@ -56,35 +57,35 @@ def test_init_touches_nothing_where_a_cluster_exists(make_cluster):
     cluster = make_cluster(start=False)
     cluster.init()
     before = {path: path.read_bytes() for path in cluster.repo.rglob("*") if path.is_file()}
-    assert "already exists" in cluster.refused("init", "--num-safekeepers", "5")
+    assert "already exists" in cluster.expect_error("init", "--num-safekeepers", "5")
     assert before == {path: path.read_bytes() for path in cluster.repo.rglob("*") if path.is_file()}
 
 
 @pytest.mark.quick
-def test_init_leaves_foreign_folders_alone(make_cluster):
+def test_init_leaves_foreign_directories_alone(make_cluster):
     cluster = make_cluster(start=False)
     cluster.repo.mkdir()
     (cluster.repo / "diary.txt").write_text("dear diary")
-    assert "diary.txt" in cluster.refused("init")
+    assert "diary.txt" in cluster.expect_error("init")
     assert sorted(path.name for path in cluster.repo.iterdir()) == ["diary.txt"]
 
 
 @pytest.mark.quick
-def test_init_refuses_ports_that_collide_and_a_distribution_without_postgres(make_cluster, folder):
+def test_init_refuses_ports_that_collide_and_a_distribution_without_postgres(make_cluster, temp_dir):
     cluster = make_cluster(start=False)
-    assert "port 7000" in cluster.refused("init", "--pageserver-port", "7000", "--storage-broker-port", "7000")
-    assert "v15/bin" in cluster.refused("init", "--pg-distrib-dir", str(folder))
-    assert "--num-safekeepers" in cluster.refused("init", "--num-safekeepers", "0")
+    assert "port 7000" in cluster.expect_error("init", "--pageserver-port", "7000", "--storage-broker-port", "7000")
+    assert "v15/bin" in cluster.expect_error("init", "--pg-distrib-dir", str(temp_dir))
+    assert "--num-safekeepers" in cluster.expect_error("init", "--num-safekeepers", "0")
     assert not cluster.repo.exists()
 
 
-def test_a_distribution_directory_is_used(make_cluster, folder):
-    distribution = folder / "dist"
+def test_a_distribution_directory_is_used(make_cluster, temp_dir):
+    distribution = temp_dir / "dist"
     (distribution / "v15").mkdir(parents=True)
     (distribution / "v15" / "bin").symlink_to("/usr/lib/postgresql/15/bin")
     cluster = make_cluster(init_options=["--pg-distrib-dir", str(distribution)])
     endpoint = cluster.endpoint()
-    registration = json.loads((endpoint.folder / "endpoint.json").read_text())
+    registration = json.loads((endpoint.dir / "endpoint.json").read_text())
     assert registration["pg_bin_dir"] == str(distribution / "v15" / "bin")
     assert endpoint.value("SELECT 1") == 1
 
@@ -108,7 +109,7 @@ def test_lists_as_json(cluster):
 
 def test_names_that_do_not_exist_or_exist_already(cluster):
     endpoint = cluster.endpoint()
-    refused = cluster.refused
+    refused = cluster.expect_error
     assert "endpoints: main" in refused("endpoint", "start", "nope")
     assert "Did you mean 'main'?" in refused("endpoint", "start", "mian")
     assert "Did you mean 'main'?" in refused("timeline", "branch", "--branch-name", "x", "--ancestor-branch-name", "mian")
@@ -134,7 +135,7 @@ def test_names_that_do_not_exist_or_exist_already(cluster):
     assert "is not running" in cluster.helium("endpoint", "stop", "main")
 
 
-def test_tenants_are_apart_and_the_default_one_can_change(cluster):
+def test_tenants_are_isolated_and_the_default_one_can_change(cluster):
     first = cluster.endpoint()
     first.sql("CREATE TABLE only_here ()")
     output = cluster.helium("tenant", "create")
@@ -156,21 +157,21 @@ def test_settings_stay_with_the_endpoint(cluster):
     # Settings that PostgreSQL would reject at startup are rejected before anything is stored.
     refused = {"shared_buffers=lots": "shared_buffers", "no_such_setting=1": "no_such_setting",
                "shared_preload_libraries=nosuch": '"nosuch"', "ssl=on": "certificate", "shared_buffers=900GB": "shared memory"}
-    for setting, said in refused.items():
+    for setting, expected_text in refused.items():
         for command in (["create", "second"], ["set", "main"]):
-            message = cluster.refused("endpoint", *command, "-c", setting)
-            assert said in message and message.partition("hint: ")[0].count("\n") <= 1, message
+            message = cluster.expect_error("endpoint", *command, "-c", setting)
+            assert expected_text in message and message.partition("hint: ")[0].count("\n") <= 1, message
     assert not (cluster.repo / "endpoints" / "second").exists()
     # An error that only shows at startup is detected before the take-over. The first endpoint keeps running and remains
     # the one that 'helium start' starts.
     postgres = endpoint.status()["postgres_pid"]
     gone = cluster.endpoint("gone", branch="main", settings={"work_mem": "5MB"}, start=False)
-    registration = gone.folder / "endpoint.json"
+    registration = gone.dir / "endpoint.json"
     registration.write_text(registration.read_text().replace('"work_mem": "5MB"', '"shared_preload_libraries": "nosuch"'))
-    assert '"nosuch"' in cluster.refused("endpoint", "start", "gone", "--take-over")
+    assert '"nosuch"' in cluster.expect_error("endpoint", "start", "gone", "--take-over")
     endpoint.sql("CREATE TABLE goes_on AS SELECT 1 AS x")
     assert endpoint.status()["postgres_pid"] == postgres
-    assert [json.loads((each.folder / "endpoint.json").read_text())["wanted"] for each in (endpoint, gone)] == ["running", "stopped"]
+    assert [json.loads((each.dir / "endpoint.json").read_text())["wanted"] for each in (endpoint, gone)] == ["running", "stopped"]
     gone.stop(destroy=True)
     # Settings and ports can be changed, and take effect at a restart.
     output = cluster.helium("endpoint", "set", "main", "-c", "work_mem=9MB", "--unset", "application_name",
@@ -180,15 +181,15 @@ def test_settings_stay_with_the_endpoint(cluster):
     assert f":{endpoint.pg_port + 6}/" in cluster.helium("endpoint", "restart", "main")
     endpoint.read_registration()
     assert endpoint.value("SHOW work_mem") == "9MB" and endpoint.value("SHOW application_name") == ""
-    assert "safekeeper 1" in cluster.refused("endpoint", "create", "x", "--pg-port", str(cluster.safekeeper_port))
-    assert "endpoint 'main'" in cluster.refused("endpoint", "create", "x", "--pg-port", str(endpoint.pg_port))
+    assert "safekeeper 1" in cluster.expect_error("endpoint", "create", "x", "--pg-port", str(cluster.safekeeper_port))
+    assert "endpoint 'main'" in cluster.expect_error("endpoint", "create", "x", "--pg-port", str(endpoint.pg_port))
 
 
 def test_destroy_removes_the_registration_and_keeps_the_branch(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 42 AS x")
     endpoint.stop(destroy=True)
-    assert not endpoint.folder.exists()
+    assert not endpoint.dir.exists()
     again = cluster.endpoint("again", branch="main")
     assert again.value("SELECT x FROM t") == 42
 
@@ -201,7 +202,7 @@ def test_daemon_commands(make_cluster):
         for mode in ("fast", "immediate"):
             assert "stopped" in cluster.helium(group, "stop", *which, "-m", mode)
             assert "not running" in cluster.helium(group, "stop", *which)
-            assert "not running" in cluster.refused(group, "status", *which)
+            assert "not running" in cluster.expect_error(group, "status", *which)
             assert "started, pid:" in cluster.helium(group, "start", *which)
             assert "already running" in cluster.helium(group, "start", *which)
 
@@ -216,11 +217,11 @@ def test_unknown_words_get_a_suggestion(make_cluster):
             (["endpoint", "branch"], ["'helium timeline branch'"]),
             (["endpiont", "list"], ["'helium endpoint'"]),
             (["init", "--safekeper-port", "1"], ["did you mean '--safekeeper-port'"])):
-        error = cluster.refused(*arguments, status=2)
+        error = cluster.expect_error(*arguments, status=2)
         assert all(word in error for word in words), error
 
 
-def startup_answer(port, parameters):
+def startup_response(port, parameters):
     """Sends a startup packet with these parameters. Returns the response up to the first error or ReadyForQuery."""
     body = b"".join(key.encode() + b"\0" + value.encode() + b"\0" for key, value in parameters.items()) + b"\0"
     with socket.create_connection(("127.0.0.1", port), timeout=30) as connection:
@@ -240,22 +241,22 @@ def test_two_clusters_on_one_set_of_ports(make_cluster):
     ids = [json.loads((cluster.repo / "config.json").read_text())["cluster_id"] for cluster in (first, second)]
     assert all(re.fullmatch("[0-9a-f]{32}", each) for each in ids) and ids[0] != ids[1]
     tenants = first.pageserver("GET", "/v1/tenant")
-    message = second.refused("tenant", "create", "--set-default")
+    message = second.expect_error("tenant", "create", "--set-default")
     for word in (*ids, str(first.repo), str(second.repo), "pageserver"):
         assert word in message, message
     assert first.pageserver("GET", "/v1/tenant") == tenants
     assert json.loads(second.helium("tenant", "list", "--json")) == []
-    assert str(first.repo) in second.refused("start")
-    assert str(first.repo) in second.refused("safekeeper", "start", "1")
+    assert str(first.repo) in second.expect_error("start")
+    assert str(first.repo) in second.expect_error("safekeeper", "start", "1")
     assert "not running" in second.helium("stop")
     # The first cluster's WAL service rejects the second cluster's computes. It accepts clients that name no cluster,
     # such as stock tools.
     options = f"-c tenant_id={first.tenant_id} -c timeline_id={first.main_id}"
     greeting = {"user": "cloud_admin", "replication": "true", "options": options}
     foreign = {"helium-cluster": ids[1], "helium-cluster-folder": str(second.repo)}
-    refusal = startup_answer(first.safekeeper_port, greeting | foreign)
+    refusal = startup_response(first.safekeeper_port, greeting | foreign)
     assert refusal[:1] == b"E" and ids[0].encode() in refusal and ids[1].encode() in refusal, refusal
-    assert startup_answer(first.safekeeper_port, greeting)[:1] == b"R"
+    assert startup_response(first.safekeeper_port, greeting)[:1] == b"R"
     # A cluster of an earlier release has no id. It gets one at its next start, and processes without an id keep
     # working.
     first.stop()
@@ -283,7 +284,7 @@ def cluster_processes(cluster):
     return pids
 
 
-def test_processes_end_when_their_folder_is_deleted(cluster):
+def test_processes_end_when_their_directory_is_deleted(cluster):
     endpoint = cluster.endpoint()
     logs = {path.name: path.open() for path in cluster.log_files() if path.name != "postgres.log"}
     assert len(cluster_processes(cluster)) > 6
@@ -363,13 +364,13 @@ def test_commands_that_are_killed_can_be_repeated(make_cluster):
     assert at_pageserver == {each["timeline_id"] for each in json.loads(cluster.helium("timeline", "list", "--json"))}
 
 
-def test_start_brings_endpoints_back_though_something_else_is_wrong(cluster):
+def test_start_restarts_endpoints_despite_an_unrelated_error(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 42 AS x")
     # If a restart fails because storage is down, the next 'start' starts the endpoint.
     for number in ("1", "2"):
         cluster.helium("safekeeper", "stop", number, "-m", "immediate")
-    assert "helium start" in cluster.refused("endpoint", "restart", "main", "-m", "immediate")
+    assert "helium start" in cluster.expect_error("endpoint", "restart", "main", "-m", "immediate")
     assert f":{endpoint.pg_port}/" in cluster.helium("start")
     # 'start' reports an interrupted creation that can never be finished, and still starts the endpoint.
     cluster.stop()
@@ -381,7 +382,7 @@ def test_start_brings_endpoints_back_though_something_else_is_wrong(cluster):
     assert endpoint.value("SELECT x FROM t") == 42
 
 
-def test_start_brings_back_the_endpoints_that_ran(cluster):
+def test_start_restarts_the_endpoints_that_were_running(cluster):
     one = cluster.endpoint()
     two = cluster.endpoint("two", branch="main", start=False)
     cluster.branch("dev")
@@ -396,7 +397,10 @@ def test_start_brings_back_the_endpoints_that_ran(cluster):
             pass
     wait_until(lambda: not cluster_processes(cluster), 60, "the end of all processes")
     cluster.helium("start", "--no-endpoints")
-    statuses = lambda: {each["name"]: each["status"] for each in json.loads(cluster.helium("endpoint", "list", "--json"))}
+
+    def statuses():
+        return {each["name"]: each["status"] for each in json.loads(cluster.helium("endpoint", "list", "--json"))}
+
     assert set(statuses().values()) == {"stopped"}
     output = cluster.helium("start")
     assert f":{one.pg_port}/" in output and f":{dev.pg_port}/" in output
@@ -412,23 +416,23 @@ def test_start_brings_back_the_endpoints_that_ran(cluster):
     # Neither these commands nor a restart end a running primary.
     postgres = one.status()["postgres_pid"]
     for endpoint, wanted in ((one, "stopped"), (two, "running")):
-        registration = endpoint.folder / "endpoint.json"
+        registration = endpoint.dir / "endpoint.json"
         registration.write_text(re.sub('"wanted": "[a-z]*"', f'"wanted": "{wanted}"', registration.read_text()))
     for command in (["endpoint", "start", "--all"], ["start"]):
         assert "endpoint two is left alone: main serves branch 'main'" in cluster.helium(*command)
-    assert "endpoint 'main' serves branch 'main'" in cluster.refused("endpoint", "restart", "two")
+    assert "endpoint 'main' serves branch 'main'" in cluster.expect_error("endpoint", "restart", "two")
     assert one.status()["postgres_pid"] == postgres
     assert two.branch == "main"
 
 
 @pytest.mark.quick
-def test_held_packages_are_not_taken_for_missing(folder):
+def test_held_packages_are_not_reported_as_missing(temp_dir):
     """dpkg reports an installed package that is on hold as "hi". It must not be passed to apt-get."""
-    (folder / "dpkg-query").write_text('#!/bin/sh\nshift 3\nfor name; do echo "hi  $name"; done\n')
-    (folder / "apt-get").write_text("#!/bin/sh\necho apt-get was called >&2\nexit 1\n")
+    (temp_dir / "dpkg-query").write_text('#!/bin/sh\nshift 3\nfor name; do echo "hi  $name"; done\n')
+    (temp_dir / "apt-get").write_text("#!/bin/sh\necho apt-get was called >&2\nexit 1\n")
     for name in ("dpkg-query", "apt-get"):
-        (folder / name).chmod(0o755)
+        (temp_dir / name).chmod(0o755)
     deps = pathlib.Path(__file__).resolve().parents[3] / "scripts" / "deps"
-    result = subprocess.run([deps, "build"], env=os.environ | {"PATH": f"{folder}:{os.environ['PATH']}"},
+    result = subprocess.run([deps, "build"], env=os.environ | {"PATH": f"{temp_dir}:{os.environ['PATH']}"},
                             capture_output=True, text=True)
     assert result.returncode == 0 and not result.stderr and not result.stdout, result

@@ -11,7 +11,7 @@ import uuid
 import psycopg
 import pytest
 
-from harness.control_plane import Branch, ControlledCluster
+from harness.control_plane import Branch, ControlPlaneCluster
 from harness.cluster import pid_alive, wait_until
 
 WHEN = pytest.mark.parametrize("when", ["before", "after"])
@@ -33,7 +33,7 @@ def dev(api, main):
 
 
 @contextlib.contextmanager
-def without(cluster, *daemons):
+def daemons_down(cluster, *daemons):
     for daemon in daemons:
         cluster.kill(daemon)
     try:
@@ -51,7 +51,7 @@ def interrupt(api, moment, method, path, body=None, meanwhile=lambda: None):
     pid = cluster.pid("control")
     with contextlib.suppress(OSError):
         api.send(method, path, body, once)
-    wait_until(lambda: not pid_alive(pid), 120, f"the death {moment}")
+    wait_until(lambda: not pid_alive(pid), 120, f"helium_control to exit {moment}")
     try:
         assert [each["step"] for each in cluster.status()["operations"]] == moment.split()[1:]
         meanwhile()
@@ -60,8 +60,8 @@ def interrupt(api, moment, method, path, body=None, meanwhile=lambda: None):
     return api(method, path, body, once)
 
 
-def is_retried(api, answer):
-    wait_until(lambda: api.operation(answer["operations"][0])["failures_count"], 60, "a failed attempt")
+def is_retried(api, response):
+    wait_until(lambda: api.operation(response["operations"][0])["failures_count"], 60, "a failed attempt")
 
 
 def is_purged(branch):
@@ -80,21 +80,21 @@ def agent_of(branch, other_than=None):
 @pytest.mark.parametrize("step", ["create_timeline", "put_endpoint"])
 def test_control_dies_creating_a_branch(api, main, when, step):
     before = main.timelines()
-    made = Branch(api, interrupt(api, f"{when} {step}", "POST", f"{main.project}/branches", main.order()))
+    made = Branch(api, interrupt(api, f"{when} {step}", "POST", f"{main.project}/branches", main.branch_request()))
     assert len(main.timelines() - before) == 1 and made.sql("TABLE t") == 1
     api("DELETE", made.path)
 
 
 @WHEN
 def test_control_dies_suspending_and_waking(api, main, dev, when):
-    def clients_come():
+    def check_clients_connect():
         assert session.execute("TABLE t").fetchone() == (1,) and main.sql("TABLE t") == 1
     with main.connect() as session:
-        interrupt(api, f"{when} suspend", "POST", f"{dev.endpoint}/suspend", meanwhile=clients_come)
+        interrupt(api, f"{when} suspend", "POST", f"{dev.endpoint}/suspend", meanwhile=check_clients_connect)
     assert dev.state() == "idle"
     interrupt(api, f"{when} start", "POST", f"{dev.endpoint}/start")
     assert dev.state() == "active" and dev.sql("TABLE t") == 2
-    assert (dev.folder / "compute.log").read_text().count("compute_ctl started") == 2  # a running agent is adopted
+    assert (dev.dir / "compute.log").read_text().count("compute_ctl started") == 2  # a running agent is adopted
 
 
 @WHEN
@@ -106,31 +106,31 @@ def test_control_dies_deleting(api, dev, when, step):
     pid = dev.agent_pid()
     interrupt(api, f"{when} {step}", "DELETE", f"{dev.path}?hard_delete=true", meanwhile=is_closed)
     wait_until(lambda: is_purged(dev), 60, "the purge", 0.2)
-    assert not pid_alive(pid) and not dev.folder.exists()
+    assert not pid_alive(pid) and not dev.dir.exists()
 
 
 def test_control_dies_resetting(api, main, dev, size):
-    def commands_keep_off():
-        assert "not finished" in api.cluster.refused("timeline", "delete", dev.id, "--tenant-id", dev.project_id)
-        assert "swap" not in moment or "being restored" in api.cluster.refused("endpoint", "start", dev.endpoint_id)
+    def check_commands_refused():
+        assert "not finished" in api.cluster.expect_error("timeline", "delete", dev.id, "--tenant-id", dev.project_id)
+        assert "swap" not in moment or "being restored" in api.cluster.expect_error("endpoint", "start", dev.endpoint_id)
     for moment in size(["before swap"], [f"{when} {step}" for when in ("before", "after")
                                          for step in ("create_timeline", "close", "stop_endpoints", "swap")]):
         before = main.timelines()
-        interrupt(api, moment, "POST", f"{dev.path}/restore", {"source_branch_id": main.id}, commands_keep_off)
+        interrupt(api, moment, "POST", f"{dev.path}/restore", {"source_branch_id": main.id}, check_commands_refused)
         assert dev.sql("UPDATE t SET x = x + 1 RETURNING x") == 2 and len(main.timelines() - before) == 1
 
 
 @pytest.mark.long
 @WHEN
-def test_control_dies_in_the_other_orders(api, main, dev, when):
+def test_control_dies_during_the_other_operations(api, main, dev, when):
     seconds = 7200 + len(when)
     interrupt(api, f"{when} configure", "PATCH", main.project, {"project": {"history_retention_seconds": seconds}})
     assert json.loads(api.cluster.helium("tenant", "config", "--json", "--tenant-id", main.project_id))["pitr_interval_seconds"] == seconds
 
     snapshot = api("POST", f"{dev.path}/snapshot")["snapshot"]["id"]
     dev.sql("UPDATE t SET x = 3")
-    look = Branch(api, api("POST", f"{dev.project}/snapshots/{snapshot}/restore"))
-    interrupt(api, f"{when} swap", "POST", f"{look.path}/finalize_restore")
+    preview = Branch(api, api("POST", f"{dev.project}/snapshots/{snapshot}/restore"))
+    interrupt(api, f"{when} swap", "POST", f"{preview.path}/finalize_restore")
     assert dev.sql("TABLE t") == 2
 
     spare = main.child()
@@ -139,7 +139,7 @@ def test_control_dies_in_the_other_orders(api, main, dev, when):
     assert spare.sql("TABLE t") == 1
     pid = spare.agent_pid()
     interrupt(api, f"{when} remove_endpoint", "DELETE", spare.endpoint)
-    assert not pid_alive(pid) and not spare.folder.exists()
+    assert not pid_alive(pid) and not spare.dir.exists()
 
 
 @pytest.mark.long
@@ -156,16 +156,16 @@ def test_control_dies_changing_a_password(api, dev):
         assert api("GET", f"{dev.path}/roles/neondb_owner/reveal_password")["password"] == password != dev.password
 
 
-def test_a_drop_that_is_resumed_spares_a_namesake(api, dev):
-    def make_anew():
+def test_a_resumed_drop_keeps_a_new_database_with_the_same_name(api, dev):
+    def recreate_database():
         dev.sql("CREATE DATABASE app")
         dev.sql("CREATE TABLE kept AS SELECT 3", dbname="app")
     dev.sql("CREATE DATABASE app")
-    interrupt(api, "after change_catalog", "DELETE", f"{dev.path}/databases/app", meanwhile=make_anew)
+    interrupt(api, "after change_catalog", "DELETE", f"{dev.path}/databases/app", meanwhile=recreate_database)
     assert dev.sql("TABLE kept", dbname="app") == 3
 
 
-def test_an_order_that_is_stored_runs_though_its_answer_was_an_error(api, dev):
+def test_a_stored_operation_runs_even_if_its_response_was_an_error(api, dev):
     api.cluster.configure()  # the next change rewrites config.json after its commit
     (obstacle := api.cluster.repo / "config.json.tmp").mkdir()
     try:
@@ -175,18 +175,18 @@ def test_an_order_that_is_stored_runs_though_its_answer_was_an_error(api, dev):
     wait_until(lambda: not api.cluster.status()["operations"], 60, "the end of the operation")
 
 
-def test_a_copy_of_the_state_brings_names_and_keys_back(make_cluster_of, folder):
-    cluster = make_cluster_of(ControlledCluster, init_options=["--num-safekeepers", "1"])
+def test_a_copy_of_the_state_brings_names_and_keys_back(make_cluster_of, temp_dir):
+    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--num-safekeepers", "1"])
     dev = cluster.api.project().child(name="dev")
-    cluster.helium("control", "backup", folder / "copy")
-    assert (folder / "copy").stat().st_mode & 0o777 == 0o600
-    assert "exists" in cluster.refused("control", "backup", str(cluster.repo / "control.db"))
+    cluster.helium("control", "backup", temp_dir / "copy")
+    assert (temp_dir / "copy").stat().st_mode & 0o777 == 0o600
+    assert "exists" in cluster.expect_error("control", "backup", str(cluster.repo / "control.db"))
     dev.sql("CREATE TABLE t AS SELECT 2")
     later = dev.child()
     cluster.stop()
     for path in cluster.repo.glob("control.db*"):
         path.unlink()
-    (folder / "copy").rename(cluster.repo / "control.db")
+    (temp_dir / "copy").rename(cluster.repo / "control.db")
     assert f"endpoint stop {later.endpoint_id} --destroy" in cluster.run("doctor", check=False).stdout
     cluster.helium("endpoint", "stop", later.endpoint_id, "--destroy")
     cluster.start()
@@ -202,15 +202,15 @@ def test_control_dies_creating_a_project(api, when):
 
 
 def test_the_proxy_dies(api, dev):
-    with dev.connect(), without(api.cluster, "proxy"):
+    with dev.connect(), daemons_down(api.cluster, "proxy"):
         api("PATCH", dev.endpoint, {"endpoint": {"suspend_timeout_seconds": 1}})
-        wait_until(lambda: dev.state() == "idle", 90, "its sleep")
+        wait_until(lambda: dev.state() == "idle", 90, "the suspension")
     api("PATCH", dev.endpoint, {"endpoint": {"suspend_timeout_seconds": -1}})
     with concurrent.futures.ThreadPoolExecutor() as pool:
         pool.submit(dev.sql, "TABLE t")
         agent_of(dev)
-        with without(api.cluster, "proxy"):
-            wait_until(lambda: dev.state() == "active", 90, "the start going on")
+        with daemons_down(api.cluster, "proxy"):
+            wait_until(lambda: dev.state() == "active", 90, "the start to resume")
     assert dev.sql("TABLE t") == 2
 
 
@@ -218,55 +218,55 @@ def test_the_agent_dies(api, dev):
     def killed_during(*request):
         os.kill(pid := dev.agent_pid(), signal.SIGSTOP)
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            answer = pool.submit(api, *request)
+            response = pool.submit(api, *request)
             wait_until(lambda: api("GET", f"{dev.project}/operations?limit=1")["operations"][0]["status"] == "running", 60)
             os.kill(pid, signal.SIGKILL)
-            answer.result()
+            response.result()
     killed_during("POST", f"{dev.endpoint}/suspend")
     assert dev.state() == "idle"
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        answer = pool.submit(api, "POST", f"{dev.endpoint}/start")
+        response = pool.submit(api, "POST", f"{dev.endpoint}/start")
         os.kill(first := agent_of(dev), signal.SIGKILL)
-        answer.result()
+        response.result()
     wait_until(lambda: not pid_alive(first))
     assert dev.sql("TABLE t") == 2
     killed_during("DELETE", dev.path)
-    assert not dev.folder.exists()
+    assert not dev.dir.exists()
 
 
 def test_the_pageserver_dies(api, main, dev):
     cluster = api.cluster
     api("POST", f"{dev.endpoint}/suspend")
-    with without(cluster, "pageserver"):
-        assert "pageserver" in api.refused(503, "POST", f"{main.project}/branches")
+    with daemons_down(cluster, "pageserver"):
+        assert "pageserver" in api.expect_error(503, "POST", f"{main.project}/branches")
         starting = api("POST", f"{dev.endpoint}/start", wait=False)
         is_retried(api, starting)
-        assert starting["operations"][0]["id"] in api.refused(423, "DELETE", dev.path)
+        assert starting["operations"][0]["id"] in api.expect_error(423, "DELETE", dev.path)
     api.finish(starting)
     assert dev.sql("TABLE t") == 2
     api("DELETE", dev.path)
 
     def both_wait():
-        with without(cluster, "pageserver"):
+        with daemons_down(cluster, "pageserver"):
             cluster.helium("control", "start")
             api("DELETE", f"{dev.path}?hard_delete=true")
             wait_until(lambda: {each["step"] for each in cluster.status()["operations"] if each["error"]} == {"create_timeline", "purge"},
                        60, "failed attempts", 0.2)
-    made = Branch(api, interrupt(api, "before create_timeline", "POST", f"{main.project}/branches", main.order(False), both_wait))
+    made = Branch(api, interrupt(api, "before create_timeline", "POST", f"{main.project}/branches", main.branch_request(False), both_wait))
     wait_until(lambda: is_purged(dev), 60, "the purge", 0.2)
     assert made.get()["current_state"] == "ready"
 
 
 def test_most_safekeepers_die(api, main, dev):
     cluster = api.cluster
-    wal = cluster.repo / "safekeepers/sk1" / dev.project_id / json.loads((dev.folder / "endpoint.json").read_text())["timeline_id"]
-    with without(cluster, "sk1", "sk2"):
-        assert "safekeepers" in api.refused(503, "POST", f"{main.project}/branches")
+    wal = cluster.repo / "safekeepers/sk1" / dev.project_id / json.loads((dev.dir / "endpoint.json").read_text())["timeline_id"]
+    with daemons_down(cluster, "sk1", "sk2"):
+        assert "safekeepers" in api.expect_error(503, "POST", f"{main.project}/branches")
         api("POST", f"{dev.endpoint}/suspend")
         assert dev.state() == "idle"
     assert dev.sql("TABLE t") == 2
     wait_until(lambda: list(wal.glob("0*")))
-    with without(cluster, "sk1", "sk2"):
+    with daemons_down(cluster, "sk1", "sk2"):
         api("DELETE", f"{dev.path}?hard_delete=true")
         wait_until(lambda: is_purged(dev), 60, "the purge", 0.2)
     wait_until(lambda: not list(wal.glob("0*")), 60, "the end of its WAL")
@@ -276,7 +276,7 @@ def test_most_safekeepers_die(api, main, dev):
 @pytest.mark.parametrize("daemons, word", [(["pageserver"], "pageserver"), (["sk1", "sk2"], "safekeepers")])
 def test_a_wake_without_storage_ends_with_the_reason(api, dev, daemons, word):
     api("POST", f"{dev.endpoint}/suspend")
-    with without(api.cluster, *daemons):
+    with daemons_down(api.cluster, *daemons):
         starting = api("POST", f"{dev.endpoint}/start", wait=False)
         with pytest.raises(psycopg.OperationalError, match=word):
             dev.connect()
@@ -284,25 +284,25 @@ def test_a_wake_without_storage_ends_with_the_reason(api, dev, daemons, word):
     assert dev.sql("TABLE t") == 2
 
 
-def test_on_a_full_disk_the_state_is_read_and_not_changed(folder):
-    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m,mode=755", "tmpfs", folder], capture_output=True).returncode != 0:
+def test_on_a_full_disk_the_state_is_read_and_not_changed(temp_dir):
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m,mode=755", "tmpfs", temp_dir], capture_output=True).returncode != 0:
         pytest.skip("cannot mount a small file system here")
     with contextlib.ExitStack() as stack:
-        stack.callback(subprocess.run, ["umount", "-l", folder])
-        cluster = ControlledCluster(folder, init_options=["--num-safekeepers", "1"])
+        stack.callback(subprocess.run, ["umount", "-l", temp_dir])
+        cluster = ControlPlaneCluster(temp_dir, init_options=["--num-safekeepers", "1"])
         stack.callback(cluster.destroy)
 
         def fill(name):
             with pytest.raises(OSError):
-                (folder / name).write_bytes(bytes(5 << 20))
+                (temp_dir / name).write_bytes(bytes(5 << 20))
         cluster.api("GET", "/projects")
         fill("ballast")
-        assert "full" in cluster.api.refused(503, "POST", "/api_keys", {"key_name": "lost"})
+        assert "full" in cluster.api.expect_error(503, "POST", "/api_keys", {"key_name": "lost"})
         assert len(cluster.api("GET", "/api_keys")) == 1
-        (folder / "ballast").unlink()
+        (temp_dir / "ballast").unlink()
         cluster.api("POST", "/api_keys", {"key_name": "kept"})
         cluster.kill("control")
         os.truncate(cluster.repo / "control.db-shm", 0)
         fill("ballast")
-        assert "kept" in cluster.helium("api-key", "list") and "full" in cluster.refused("api-key", "create", "lost")
+        assert "kept" in cluster.helium("api-key", "list") and "full" in cluster.expect_error("api-key", "create", "lost")
         cluster.stop("immediate")

@@ -24,7 +24,7 @@ def wait_for_gauge(cluster, name, label, value):
     def has_value():
         page = http("GET", cluster.api_port + 1, "/metrics")
         return re.search(rf"^helium_control_{name}{{.*{label}.*}} {value}$", page, re.M)
-    wait_until(has_value, 90, f"{name} being {value}", interval=0.2)
+    wait_until(has_value, 90, f"{name} to be {value}", interval=0.2)
 
 
 def test_a_safekeeper_that_lost_its_disk_is_reported_for_every_branch(cluster):

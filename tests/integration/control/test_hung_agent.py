@@ -148,11 +148,11 @@ def test_killing_a_hung_agent_is_reported_as_an_unclean_stop(cluster):
 def test_a_new_agent_is_not_judged_by_the_heartbeat_of_a_killed_one(cluster):
     """The agent fails before it has a heartbeat. If it were slow there instead, the old file would get it killed."""
     endpoint = cluster.endpoint()
-    heartbeat = endpoint.folder / "heartbeat"
+    heartbeat = endpoint.dir / "heartbeat"
     wait_until(heartbeat.exists, what="the heartbeat")
     os.kill(agent := endpoint.agent_pid, signal.SIGKILL)
-    wait_until(lambda: not pid_alive(agent), what="the end of the agent")
-    log = endpoint.folder / "postgres.log"
+    wait_until(lambda: not pid_alive(agent), what="the agent to exit")
+    log = endpoint.dir / "postgres.log"
     log.unlink()
     log.mkdir()
     assert cluster.run("endpoint", "start", "main", check=False).returncode != 0

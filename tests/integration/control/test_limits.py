@@ -36,12 +36,12 @@ def test_a_database_is_readable_after_any_number_of_file_copies(cluster_of_versi
     main.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) g; CREATE INDEX ON t (g)", database="app")
     rows = 1000 + copy_again_and_again(main, copies, version, change_every=7)
     cluster.branch("kid")
-    kid = cluster.endpoint("kid", settings=main.settings)
-    rows_of_kid = rows + copy_again_and_again(kid, 16, version, change_every=5)
+    child = cluster.endpoint("kid", settings=main.settings)
+    child_rows = rows + copy_again_and_again(child, 16, version, change_every=5)
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     cluster.helium("tenant", "compact", "--images")
     cluster.helium("tenant", "gc")
-    for endpoint, expected in ((main, rows), (kid, rows_of_kid)):
+    for endpoint, expected in ((main, rows), (child, child_rows)):
         endpoint.restart("immediate")
         assert endpoint.sql("SELECT count(*), sum(g) FROM t", database="app") == [(expected, 500_500)]
     index = next(cluster.repo.glob(f"pageserver_1/tenants/*/timelines/{cluster.main_id}/index"))
@@ -64,11 +64,11 @@ def test_alter_system_refuses_what_the_next_start_could_not_read(cluster):
 @pytest.mark.long
 def test_changing_relations_survive_shortened_chains_a_rebuild_and_a_promotion(cluster):
     cluster.branch("kid")
-    kid = cluster.endpoint("kid", settings={"autovacuum": "off", "allow_in_place_tablespaces": "on"})
-    kid.sql("CREATE TABLESPACE other LOCATION ''")
-    kid.sql("CREATE DATABASE app")
-    kid.sql("CREATE EXTENSION amcheck; CREATE EXTENSION pg_visibility; CREATE TABLE t (g int); CREATE INDEX ON t (g); "
-            "CREATE TABLE u (g int PRIMARY KEY); CREATE UNLOGGED TABLE scratch (g int PRIMARY KEY)", database="app")
+    child = cluster.endpoint("kid", settings={"autovacuum": "off", "allow_in_place_tablespaces": "on"})
+    child.sql("CREATE TABLESPACE other LOCATION ''")
+    child.sql("CREATE DATABASE app")
+    child.sql("CREATE EXTENSION amcheck; CREATE EXTENSION pg_visibility; CREATE TABLE t (g int); CREATE INDEX ON t (g); "
+              "CREATE TABLE u (g int PRIMARY KEY); CREATE UNLOGGED TABLE scratch (g int PRIMARY KEY)", database="app")
     changes = ["INSERT INTO u SELECT generate_series(1, 20000) ON CONFLICT DO NOTHING", "VACUUM u",
                "DELETE FROM u WHERE g > 3000", "VACUUM", "UPDATE u SET g = -g WHERE g % 500 = 1",
                "INSERT INTO u SELECT generate_series(3000, 9000) ON CONFLICT DO NOTHING",
@@ -76,12 +76,12 @@ def test_changing_relations_survive_shortened_chains_a_rebuild_and_a_promotion(c
                "DROP TABLE IF EXISTS v; CREATE TABLE v AS SELECT * FROM u", "VACUUM FREEZE u",
                "DELETE FROM u WHERE g < 0"]
     for change in changes:
-        kid.sql(change, database="app")
-        copy_again_and_again(kid, 4, 15, change_every=4)
+        child.sql(change, database="app")
+        copy_again_and_again(child, 4, 15, change_every=4)
     state = ("SELECT (SELECT sum(g) FROM u), (SELECT count(*) FROM t), (SELECT sum(g) FROM v), "
              "(SELECT count(*) FROM scratch), (SELECT count(*) FROM pg_check_visible('u')), "
              "bt_index_check('u_pkey', true), bt_index_check('t_g_idx', true)")
-    expected = kid.sql(state, database="app")
+    expected = child.sql(state, database="app")
     cluster.helium("verify", "kid")
 
     def collect_garbage():
@@ -91,8 +91,8 @@ def test_changing_relations_survive_shortened_chains_a_rebuild_and_a_promotion(c
 
     for step in (lambda: cluster.restart("pageserver"), lambda: cluster.helium("timeline", "rebuild", "kid"),
                  lambda: cluster.helium("timeline", "promote", "kid"), collect_garbage, cluster.lose_pageserver_disk):
-        kid.stop("immediate")
+        child.stop("immediate")
         step()
         cluster.wait_for_attach()
-        kid.start()
-        assert kid.sql(state, database="app") == expected
+        child.start()
+        assert child.sql(state, database="app") == expected

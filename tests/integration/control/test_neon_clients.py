@@ -11,19 +11,19 @@ from harness.control_plane import Branch, node_modules
 
 
 @pytest.fixture
-def node(api, folder):
+def node(api, temp_dir):
     if int(subprocess.run(["node", "-v"], capture_output=True, text=True).stdout[1:].split(".")[0]) < 20:
         pytest.skip("Neon's clients need Node.js 20")
 
     # Resolve *.localhost to 127.0.0.1, as systemd-resolved and macOS do. glibc alone does not.
-    (folder / "resolver.js").write_text("""for (const dns of [require("dns"), require("dns/promises")]) {
+    (temp_dir / "resolver.js").write_text("""for (const dns of [require("dns"), require("dns/promises")]) {
         const lookup = dns.lookup;
         dns.lookup = (host, ...rest) => lookup(host.endsWith(".localhost") ? "127.0.0.1" : host, ...rest); }
         require("module").syncBuiltinESMExports();""")
 
-    def run(*arguments, cwd=folder):
-        env = {"NODE_OPTIONS": f"--require {folder}/resolver.js",
-               "PATH": os.environ["PATH"], "HOME": str(folder), "CI": "true", "NEON_API_KEY": api.key,
+    def run(*arguments, cwd=temp_dir):
+        env = {"NODE_OPTIONS": f"--require {temp_dir}/resolver.js",
+               "PATH": os.environ["PATH"], "HOME": str(temp_dir), "CI": "true", "NEON_API_KEY": api.key,
                "NEON_API_HOST": f"http://127.0.0.1:{api.cluster.api_port}/api/v2"}
         result = subprocess.run(["node", *arguments], cwd=cwd, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=180)
         assert result.returncode == 0, (arguments, result.stdout, result.stderr)
@@ -87,7 +87,7 @@ def test_the_calls_of_branchbench(api):
     root.sql("CREATE TABLE t AS SELECT 1 AS x")
     commit = root.sql("SELECT pg_current_wal_flush_lsn()::text")
     root.sql("UPDATE t SET x = 2")
-    child = Branch(api, api("POST", f"{root.project}/branches", root.order(parent_lsn=commit) | {"endpoints": [size | {"type": "read_write"}]}))
+    child = Branch(api, api("POST", f"{root.project}/branches", root.branch_request(parent_lsn=commit) | {"endpoints": [size | {"type": "read_write"}]}))
     child.uri = api("GET", f"{root.project}/connection_uri?branch_id={child.id}&database_name=neondb&role_name=neondb_owner&pooled=false")["uri"]
     assert child.sql("TABLE t") == 1
     api("POST", f"{child.endpoint}/suspend")
@@ -102,7 +102,7 @@ def test_the_calls_of_branchbench(api):
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["neon", "neonctl"])
-def test_each_command_of_both(node, name):
+def test_each_command_of_both_clients(node, name):
     neon = client(node, name)
     assert neon("me")["login"] == "tests"
     (organization,) = neon("orgs list")
@@ -145,12 +145,12 @@ def test_each_command_of_both(node, name):
 
 
 @pytest.mark.long
-def test_the_commands_of_neon_6(node, main, folder):
+def test_the_commands_of_neon_6(node, main, temp_dir):
     neon, dev = client(node, "neon"), main.child(name="six")
     neon(f"link --project-id {main.project_id} --branch main")
     neon("checkout six")
     neon("env pull")
-    assert dev.endpoint_id + "-pooler" in "".join(path.read_text() for path in folder.glob(".env*"))
+    assert dev.endpoint_id + "-pooler" in "".join(path.read_text() for path in temp_dir.glob(".env*"))
     assert "six" in str(neon("status"))
     neon("snapshots create --name good")
     dev.sql("UPDATE t SET x = 2; CREATE TABLE later ()")

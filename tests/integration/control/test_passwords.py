@@ -39,10 +39,10 @@ def with_uri(branch, like):
     return branch
 
 
-def let_sleep(branch):
+def wait_for_idle_suspend(branch):
     """Suspends the endpoint by the agent's own timeout, so that the control plane does not fetch the roles first."""
     agent = branch.agent_pid()
-    port = json.loads((branch.folder / "endpoint.json").read_text())["http_port"]
+    port = json.loads((branch.dir / "endpoint.json").read_text())["http_port"]
     http("PUT", port, "/v1/suspend_timeout", {"seconds": 0.05})
     wait_until(lambda: not pid_alive(agent), 120, "sleep")
 
@@ -57,9 +57,9 @@ def test_a_password_set_by_sql_holds_on_branches_and_after_restores(api, main):
     after = lsn_of(dev, password="fresh")
     for options in ({"parent_lsn": after}, {"parent_lsn": before}, {}):
         child = child_of(dev, **options)
-        assert "connection_uris" not in child.answer and working(child, leaked, "fresh") == ["fresh"], options
+        assert "connection_uris" not in child.response and working(child, leaked, "fresh") == ["fresh"], options
         api("DELETE", child.path)
-    api.refused(412, "GET", f"{dev.path}/roles/{OWNER}/reveal_password")
+    api.expect_error(412, "GET", f"{dev.path}/roles/{OWNER}/reveal_password")
     query = f"branch_id={dev.id}&role_name={OWNER}&database_name=neondb"
     assert leaked not in api("GET", f"{dev.project}/connection_uri?{query}")["uri"]
 
@@ -76,8 +76,8 @@ def test_a_restore_keeps_a_change_that_the_api_has_not_seen(api, main):
     before = lsn_of(dev)
     dev.sql("ALTER ROLE app PASSWORD NULL", user="app", password=role)
     dev.sql(f"ALTER ROLE {OWNER} PASSWORD 'fresh'")
-    let_sleep(dev)
-    api.refused(412, "GET", f"{dev.path}/roles/{OWNER}/reveal_password")
+    wait_for_idle_suspend(dev)
+    api.expect_error(412, "GET", f"{dev.path}/roles/{OWNER}/reveal_password")
     api("POST", f"{dev.path}/restore", {"source_branch_id": dev.id, "source_lsn": before,
                                         "preserve_under_name": "broken"})
     assert working(dev, dev.password, "fresh") == ["fresh"] and working(dev, role, user="app") == []
@@ -108,7 +108,7 @@ def test_a_retried_operation_does_not_undo_what_sql_did_in_between(api, main):
     reset = ("POST", f"{dev.path}/roles/{OWNER}/reset_password")
     given = interrupt(api, "after change_catalog", *reset, meanwhile=by_sql(f"ALTER ROLE {OWNER} PASSWORD 'one'"))
     assert working(dev, given["role"]["password"], "one") == ["one"]
-    api.refused(412, "GET", f"{dev.path}/roles/{OWNER}/reveal_password")
+    api.expect_error(412, "GET", f"{dev.path}/roles/{OWNER}/reveal_password")
     with pytest.raises(AssertionError, match="in the meantime"):
         interrupt(api, "before change_catalog", *reset, meanwhile=by_sql(f"ALTER ROLE {OWNER} PASSWORD 'two'"))
     assert working(dev, "two") == ["two"]
@@ -122,11 +122,11 @@ def test_a_retried_operation_does_not_undo_what_sql_did_in_between(api, main):
     assert [each["name"] for each in api("GET", f"{dev.path}/databases")["databases"]] == ["b", "neondb"]
 
 
-def test_a_reset_does_not_take_an_older_password_from_a_sleeping_parent(api, main):
+def test_a_reset_does_not_take_an_older_password_from_a_suspended_parent(api, main):
     parent = main.child()
     child = parent.child()
     parent.sql(f"ALTER ROLE {OWNER} PASSWORD 'older'")
-    let_sleep(parent)
+    wait_for_idle_suspend(parent)
     child.sql(f"ALTER ROLE {OWNER} PASSWORD 'newer'")
     api("GET", f"{child.path}/roles")
     api("POST", f"{child.path}/restore", {"source_branch_id": parent.id})
@@ -157,7 +157,7 @@ def test_a_password_that_an_earlier_release_reset_does_not_come_back(api, main):
     before = lsn_of(dev)
     fresh = api("POST", f"{dev.path}/roles/{OWNER}/reset_password")["role"]["password"]
     api.cluster.helium("endpoint", "stop", dev.endpoint_id)
-    timeline = json.loads((dev.folder / "endpoint.json").read_text())["timeline_id"]
+    timeline = json.loads((dev.dir / "endpoint.json").read_text())["timeline_id"]
     with contextlib.closing(sqlite3.connect(api.cluster.repo / "control.db", timeout=60)) as state, state:
         assert state.execute("UPDATE documents SET body = json_remove(body, '$.seen_lsn', ?) "
                              "WHERE kind = 'catalog' AND id = ?",

@@ -13,7 +13,7 @@ def check_refused(branch, user, reason="password authentication failed", **optio
         branch.connect(user=user, password="pw", **options).close()
 
 
-def test_superusers_stay_off_the_proxy_until_the_operator_allows_them(api, main):
+def test_the_proxy_rejects_superusers_until_the_operator_allows_them(api, main):
     branch = main.child()
     as_admin(branch, "CREATE USER boss SUPERUSER PASSWORD 'pw'; CREATE ROLE staff NOINHERIT IN ROLE boss;"
                      "CREATE USER member IN ROLE staff PASSWORD 'pw'; CREATE USER later PASSWORD 'pw';"
@@ -24,7 +24,7 @@ def test_superusers_stay_off_the_proxy_until_the_operator_allows_them(api, main)
     for user in ("boss", "member", "later"):
         check_refused(branch, user)
     check_refused(branch, "boss", replication="true")
-    api.refused(400, "POST", f"{branch.path}/roles/member/reset_password")
+    api.expect_error(400, "POST", f"{branch.path}/roles/member/reset_password")
 
     past = {"host": f"{branch.id}.helium.localhost", "options": f"neon_lsn:{lsn}"}
     check_refused(branch, "later", **past)
@@ -34,7 +34,7 @@ def test_superusers_stay_off_the_proxy_until_the_operator_allows_them(api, main)
     api("POST", f"{branch.endpoint}/suspend")
     check_refused(branch, "boss")
     assert branch.state() == "idle"
-    copy = branch.folder / "roles"
+    copy = branch.dir / "roles"
     copy.write_text(copy.read_text().replace(" superuser\n", "\n"))  # as an earlier release wrote it
     check_refused(branch, "boss", "only if the operator allows it")
 

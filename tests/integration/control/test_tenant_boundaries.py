@@ -59,7 +59,7 @@ def test_the_cause_of_a_failed_start_goes_to_the_log_only(api, main):
     key, dev = project_key(api, main), main.child()
     dev.sql("SELECT 1")
     api("POST", f"{dev.endpoint}/suspend")
-    (dev.folder / "postgres.log").chmod(0)  # the agent cannot open this log, and exits
+    (dev.dir / "postgres.log").chmod(0)  # the agent cannot open this log, and exits
 
     status, response = key.send("POST", f"{dev.path}/roles", {"role": {"name": "r"}})
     assert status == 500
@@ -77,29 +77,29 @@ def test_the_cause_of_a_failed_start_goes_to_the_log_only(api, main):
         dev.connect()
     api.cluster.helium("proxy", "restart")
     assert_public(str(refused.value).split("FATAL")[1])
-    assert "postgres.log" in api.cluster.refused("endpoint", "start", dev.endpoint_id)
+    assert "postgres.log" in api.cluster.expect_error("endpoint", "start", dev.endpoint_id)
     api("DELETE", dev.path)
 
 
 def test_errors_of_storage_are_private_and_errors_of_input_are_not(api, main):
     key, branches = project_key(api, main), f"{main.project}/branches"
-    assert "is after the end of branch" in key.refused(400, "POST", branches, main.order(parent_lsn="FF/0"))
+    assert "is after the end of branch" in key.expect_error(400, "POST", branches, main.branch_request(parent_lsn="FF/0"))
     for wrong in ({"parent_lsn": "0/10"}, {"parent_lsn": "x"}, {"parent_timestamp": "2001-01-01T00:00:00Z"},
                   {"parent_timestamp": "2101-01-01T00:00:00Z"}):
-        message = key.refused(400, "POST", branches, main.order(False, **wrong))
+        message = key.expect_error(400, "POST", branches, main.branch_request(False, **wrong))
         assert re.search("retention period|retained history|is not an LSN|is in the future", message), message
         assert_public(message)
-    assert "already exists" in key.refused(409, "POST", branches, main.order(name="main"))
+    assert "already exists" in key.expect_error(409, "POST", branches, main.branch_request(name="main"))
     for name, value in (("shared_buffers", "8TB"), ("max_connections", "2e8"),
                         ("max_locks_per_transaction", "0x7fffffff")):
-        assert "shared memory" in key.refused(400, "PATCH", main.endpoint,
-                                              {"endpoint": {"settings": {"pg_settings": {name: value}}}})
-    assert_public(key.refused(400, "PATCH", main.endpoint,
-                              {"endpoint": {"settings": {"pg_settings": {"archive_command": "x"}}}}))
-    assert_public(Api(api.cluster, "wrong").refused(401, "GET", "/projects"))
+        assert "shared memory" in key.expect_error(400, "PATCH", main.endpoint,
+                                                   {"endpoint": {"settings": {"pg_settings": {name: value}}}})
+    assert_public(key.expect_error(400, "PATCH", main.endpoint,
+                                   {"endpoint": {"settings": {"pg_settings": {"archive_command": "x"}}}}))
+    assert_public(Api(api.cluster, "wrong").expect_error(401, "GET", "/projects"))
     api.cluster.kill("pageserver")
     try:
-        assert_public(key.refused(503, "POST", branches))
+        assert_public(key.expect_error(503, "POST", branches))
     finally:
         api.cluster.start_daemon("pageserver")
     wait_until(lambda: api.send("POST", branches)[0] == 201, 60, "the pageserver")
@@ -108,8 +108,8 @@ def test_errors_of_storage_are_private_and_errors_of_input_are_not(api, main):
 def test_no_response_names_an_endpoint_of_another_project(api, main, production):
     """An endpoint is removed while a request is about to wake it."""
     key, dev = project_key(api, main), main.child(False)
-    assert key.refused(404, "GET", f"{main.project}/endpoints/{production.endpoint_id}") == \
-           key.refused(404, "GET", f"{main.project}/endpoints/ep-none")
+    assert key.expect_error(404, "GET", f"{main.project}/endpoints/{production.endpoint_id}") == \
+           key.expect_error(404, "GET", f"{main.project}/endpoints/ep-none")
     made = key("POST", f"{dev.project}/endpoints",
                {"endpoint": {"branch_id": dev.id, "type": "read_write"}})["endpoint"]
     repo, descriptors = api.cluster.repo, pathlib.Path(f"/proc/{api.cluster.pid('control')}/fd")
@@ -144,14 +144,14 @@ def test_a_project_key_cannot_change_a_protected_branch_or_read_its_passwords(ap
                     ("POST", f"{project}/jwks", {"jwks_url": "https://example.com/", "provider_name": "mine"}),
                     ("GET", f"{older.path}/roles/neondb_owner/reveal_password"),
                     ("GET", f"{uri}&branch_id={older.id}")):
-        assert "protected" in key.refused(403, *request)
+        assert "protected" in key.expect_error(403, *request)
     for request in (("GET", path), ("GET", f"{path}/roles"), ("GET", production.endpoint),
                     ("POST", f"{production.endpoint}/start")):
         key(*request)
     assert production.get()["protected"] and api("GET", f"{role}/reveal_password")["password"] == production.password
 
     # A branch from before the protection has the same password, until the key resets it there.
-    assert production.password not in json.dumps(key("POST", f"{project}/branches", older.order()))
+    assert production.password not in json.dumps(key("POST", f"{project}/branches", older.branch_request()))
     fresh = key("POST", f"{older.path}/roles/neondb_owner/reset_password")["role"]["password"]
     assert key("GET", f"{older.path}/roles/neondb_owner/reveal_password")["password"] == fresh
 
@@ -180,8 +180,8 @@ def test_a_project_key_copies_a_protected_branch_unless_the_owner_forbids_it(api
         key("POST", f"{copy.endpoint}/suspend")
         return copy
 
-    preview = check_copy(key("POST", branches, main.order()), 2)
-    check_copy(key("POST", branches, main.order(parent_lsn=before)), 1)
+    preview = check_copy(key("POST", branches, main.branch_request()), 2)
+    check_copy(key("POST", branches, main.branch_request(parent_lsn=before)), 1)
     check_copy(key("POST", f"{snapshot}/restore"), 1)
     later = key("POST", f"{main.path}/snapshot")["snapshot"]["id"]
     check_copy(key("POST", f"{main.project}/snapshots/{later}/restore"), 2)
@@ -191,13 +191,13 @@ def test_a_project_key_copies_a_protected_branch_unless_the_owner_forbids_it(api
     assert password != main.password and older.sql("TABLE t", password=password) == 2
 
     forbid = ("PATCH", main.project, {"project": {"settings": {"project_keys_copy_protected_branches": False}}})
-    key.refused(403, *forbid)
+    key.expect_error(403, *forbid)
     api(*forbid)
-    from_the_past = ("POST", branches, preview.order(parent_lsn=before))  # this LSN belongs to its parent
-    for request in (("POST", branches, main.order()), ("POST", f"{main.path}/snapshot"), from_the_past, reset,
+    from_the_past = ("POST", branches, preview.branch_request(parent_lsn=before))  # this LSN belongs to its parent
+    for request in (("POST", branches, main.branch_request()), ("POST", f"{main.path}/snapshot"), from_the_past, reset,
                     ("POST", f"{snapshot}/restore")):
-        assert "project_keys_copy_protected_branches" in key.refused(403, *request)
-    key("POST", branches, preview.order(False))
+        assert "project_keys_copy_protected_branches" in key.expect_error(403, *request)
+    key("POST", branches, preview.branch_request(False))
     main.child(False)
 
 
@@ -210,20 +210,20 @@ def test_a_shared_password_stays_hidden_after_sql_has_set_it_again_or_renamed_it
     as_admin(main, "ALTER ROLE app RENAME TO renamed")
     api("GET", f"{main.path}/roles")  # the control plane sees both changes
     for role in ("neondb_owner", "app"):
-        assert "same password" in key.refused(403, "GET", f"{older.path}/roles/{role}/reveal_password")
+        assert "same password" in key.expect_error(403, "GET", f"{older.path}/roles/{role}/reveal_password")
 
 
 def test_keys_expire(api):
     cluster = api.cluster
     lasting = cluster.key("lasting", "--expires-in", "1h")
     assert "expires_at" in lasting("POST", "/api_keys", {"key_name": "inherits"})
-    lasting.refused(403, "POST", "/api_keys", {"key_name": "longer", "expires_at": in_seconds(7200)})
-    api.refused(400, "POST", "/api_keys", {"key_name": "late", "expires_at": in_seconds(-1)})
-    assert "passed" in cluster.refused("api-key", "create", "late", "--expires-at", "2020-01-01T00:00:00Z")
+    lasting.expect_error(403, "POST", "/api_keys", {"key_name": "longer", "expires_at": in_seconds(7200)})
+    api.expect_error(400, "POST", "/api_keys", {"key_name": "late", "expires_at": in_seconds(-1)})
+    assert "passed" in cluster.expect_error("api-key", "create", "late", "--expires-at", "2020-01-01T00:00:00Z")
     made = wait_until(lambda: api.send("POST", "/api_keys",
                                        {"key_name": "brief", "expires_at": in_seconds(1)})[1].get("key"))
     wait_until(lambda: Api(cluster, made).send("GET", "/projects")[0] == 401, what="the expiry")
-    assert "expired" in Api(cluster, made).refused(401, "GET", "/projects")
+    assert "expired" in Api(cluster, made).expect_error(401, "GET", "/projects")
     keys = json.loads(cluster.helium("api-key", "list", "--json"))
     assert [key["name"] for key in keys if key["expired"]] == ["brief"]
 
@@ -234,7 +234,7 @@ def test_the_log_has_key_changes_refusals_and_reveals_but_no_secret(api, main):
     made = api("POST", "/api_keys", {"key_name": "posted"})
     (created,) = log_lines(api, msg="an API key was created", name="typed")
     assert log_lines(api, msg="an API key was created", key=made["id"])
-    typed.refused(403, "GET", reveal)
+    typed.expect_error(403, "GET", reveal)
     assert log_lines(api, msg="a request was refused", key=created["key"], status=403, project=main.project_id)
     Api(cluster, made["key"])("GET", reveal)
     assert log_lines(api, msg="a password was revealed", key=made["id"], branch=main.id, role="neondb_owner")
@@ -244,7 +244,7 @@ def test_the_log_has_key_changes_refusals_and_reveals_but_no_secret(api, main):
 
     began = time.monotonic()
     for _ in range(300):
-        typed.refused(401, "GET", "/projects")
+        typed.expect_error(401, "GET", "/projects")
     minutes = 2 + (time.monotonic() - began) // 60
     assert 0 < len(log_lines(api, msg="a request was refused", key=0)) <= 60 * minutes + 1
     text = (cluster.repo / "control.log").read_text()

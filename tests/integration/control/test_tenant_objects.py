@@ -13,7 +13,7 @@ import urllib.parse
 import psycopg
 import pytest
 
-from harness.control_plane import ControlledCluster
+from harness.control_plane import ControlPlaneCluster
 from harness.cluster import PG_BIN, PG_DISTRIB_DIR, wait_until
 
 ODD = "o'd\\d \"$$ ü/?"
@@ -29,7 +29,7 @@ def project(request):
         pytest.skip(f"no PostgreSQL {request.param}: see scripts/pg_versions")
     with tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path:
         os.chmod(path, 0o755)
-        cluster = ControlledCluster.__new__(ControlledCluster)
+        cluster = ControlPlaneCluster.__new__(ControlPlaneCluster)
         try:
             cluster.__init__(path, init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)])
             branch = cluster.api.project(pg_version=request.param)
@@ -43,7 +43,7 @@ def project(request):
 
 def port_of(branch):
     branch.api("POST", branch.endpoint + "/start")
-    return json.loads((branch.folder / "endpoint.json").read_text())["pg_port"]
+    return json.loads((branch.dir / "endpoint.json").read_text())["pg_port"]
 
 
 def admin(branch, database="neondb"):
@@ -116,7 +116,7 @@ def test_a_role_is_deleted_whatever_it_owns_or_was_granted(project):
     assert dev.sql("SELECT evtenabled = 'A' FROM pg_event_trigger WHERE evtname = 'on_drop'")
     assert not dev.sql("SELECT datallowconn FROM pg_database WHERE datname = 'closed'")
     assert dev.sql("SELECT whoami()", dbname="postgres") == "helium_orphans"  # not the superuser that owns the database
-    assert "depends on this role" in api.refused(409, "DELETE", f"{dev.path}/roles/neondb_owner")
+    assert "depends on this role" in api.expect_error(409, "DELETE", f"{dev.path}/roles/neondb_owner")
     assert dev.sql("TABLE note") == 7
     api("DELETE", dev.path)
 
@@ -137,9 +137,9 @@ def test_a_role_cannot_log_in_during_its_deletion_and_no_dangerous_owner_gets_it
             dev.sql("SELECT 1", user="app", password=password)
         # A deletion that fails leaves the role usable.
         operator.execute("SELECT pg_cancel_backend(pid) FROM pg_locks WHERE NOT granted")
-        status, answer = deletion.result()
+        status, response = deletion.result()
         if status != 409:
-            api.finish(answer, "failed")
+            api.finish(response, "failed")
         assert dev.sql("SELECT 1", user="app", password=password) == 1
         session.execute("COMMIT")
     api("DELETE", f"{dev.path}/roles/app")
@@ -185,17 +185,17 @@ def test_psql_the_schema_and_verify_run_nothing_of_the_databases_owner(project):
 
     set_traps(dev, project.version)
     dev.sql("CREATE SCHEMA cloud_admin; CREATE VIEW cloud_admin.t AS SELECT public.version()")
-    said = psql("SELECT version() IS NULL, user", "SHOW client_encoding", "CREATE TABLE mine AS TABLE t",
-                "TABLE public.mine")
-    assert not is_superuser(dev) and (said.stdout, said.stderr) == ("f|cloud_admin\nUTF8\n1|2\n", "")
+    output = psql("SELECT version() IS NULL, user", "SHOW client_encoding", "CREATE TABLE mine AS TABLE t",
+                  "TABLE public.mine")
+    assert not is_superuser(dev) and (output.stdout, output.stderr) == ("f|cloud_admin\nUTF8\n1|2\n", "")
     assert "CREATE TABLE public.mine" in api("GET", f"{dev.path}/schema?db_name=neondb")["sql"]
     api.cluster.helium("verify", dev.endpoint_id)
     assert not is_superuser(dev)
 
     # An overload wins by its argument types, wherever pg_catalog is in the path.
     dev.sql(f"CREATE FUNCTION public.lower(name) RETURNS text LANGUAGE sql AS '{ESCALATE}; SELECT NULL'")
-    said = psql("SELECT lower(user)")
-    assert not is_superuser(dev) and said.stdout == "cloud_admin\n" and "overloaded" in said.stderr
+    output = psql("SELECT lower(user)")
+    assert not is_superuser(dev) and output.stdout == "cloud_admin\n" and "overloaded" in output.stderr
     api("DELETE", dev.path)
 
 
@@ -215,8 +215,8 @@ def test_psql_can_connect_to_another_database_and_as_another_role(project):
     set_traps(dev, project.version)
     dev.sql(f"CREATE FUNCTION public.lower(name) RETURNS text LANGUAGE sql AS '{ESCALATE}; SELECT NULL';"
             "ALTER DATABASE neondb SET default_transaction_read_only = on")
-    said = psql("\\connect neondb", "SELECT lower(user)", "CREATE TABLE public.mine ()")
-    assert not is_superuser(dev) and said.stdout == "cloud_admin\n" and "overloaded" in said.stderr
+    output = psql("\\connect neondb", "SELECT lower(user)", "CREATE TABLE public.mine ()")
+    assert not is_superuser(dev) and output.stdout == "cloud_admin\n" and "overloaded" in output.stderr
     api("DELETE", dev.path)
 
 
@@ -242,5 +242,5 @@ def test_the_schema_is_dumped_without_privileges_and_with_a_limit(project):
     dev.sql("DO $$ BEGIN FOR i IN 1..10 LOOP EXECUTE format('CREATE TABLE t%s (); COMMENT ON TABLE t%1$s IS %L', i, "
             "repeat('x', 10000000)); END LOOP; END $$")
     before = peak_megabytes()
-    assert "too large" in api.refused(422, "GET", schema) and peak_megabytes() - before < 50
+    assert "too large" in api.expect_error(422, "GET", schema) and peak_megabytes() - before < 50
     api("DELETE", dev.path)

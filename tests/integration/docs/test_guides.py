@@ -15,7 +15,7 @@ import subprocess
 
 import pytest
 
-from harness.cluster import BIN, INITDB_IMAGES, PG_BIN, PG_DISTRIB_DIR, ROOT, _keep_images
+from harness.cluster import BIN, INITDB_IMAGES, PG_BIN, PG_DISTRIB_DIR, ROOT, cache_initdb_images
 from harness.control_plane import node_modules
 from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
 
@@ -110,7 +110,7 @@ def localize(script, cluster):
     replacements = {
         "7480": cluster.api_port, "7481": cluster.api_port + 1, "4432": cluster.proxy_port,
         "5454": cluster.safekeeper_port, "55432": cluster.endpoint_port, "5500": cluster.first_port + 19,
-        "0.0.0.0": "127.0.0.1", "/var/lib/helium/cluster": cluster.repo, "/var/lib/helium": cluster.folder,
+        "0.0.0.0": "127.0.0.1", "/var/lib/helium/cluster": cluster.repo, "/var/lib/helium": cluster.dir,
         "/opt/postgresql": PG_DISTRIB_DIR,
     }
     pattern = "|".join(rf"(?<!\w){re.escape(old)}\b" for old in replacements)
@@ -145,9 +145,9 @@ def run_steps(steps, cluster, work_dir, variables):
     for number, step in enumerate(steps):
         script += f"{{\n{step.script}}} >{work_dir}/{number}.out 2>{work_dir}/{number}.err\n"
     (work_dir / "page.sh").write_text(localize(script, cluster))
-    env = variables | {"PATH": f"{work_dir}:{PG_BIN}:/usr/bin:{os.environ['PATH']}", "HOME": str(cluster.folder),
+    env = variables | {"PATH": f"{work_dir}:{PG_BIN}:/usr/bin:{os.environ['PATH']}", "HOME": str(cluster.dir),
                        "LANG": "C.UTF-8", "CI": "true"}
-    shell = subprocess.Popen(["bash", work_dir / "page.sh"], cwd=cluster.folder, env=env, stdin=subprocess.DEVNULL,
+    shell = subprocess.Popen(["bash", work_dir / "page.sh"], cwd=cluster.dir, env=env, stdin=subprocess.DEVNULL,
                              start_new_session=True)
     try:
         with contextlib.suppress(subprocess.TimeoutExpired):
@@ -177,7 +177,7 @@ def test_every_block_is_run_or_marked(page):
 @pytest.mark.parametrize("page", [
     pytest.param(page, id=page_id(page), marks=[pytest.mark.long] if LONG in page.read_text() else [])
     for page in PAGES if page != SHELL_SETUP and re.search("```(sh|sql)", page.read_text())])
-def test_the_commands_of_a_page(page, s3_server, make_cluster, folder):
+def test_the_commands_of_a_page(page, s3_server, make_cluster, temp_dir):
     text = page.read_text()
     if "/opt/postgresql" in text and not (PG_DISTRIB_DIR / "v17").exists():
         pytest.skip("no PostgreSQL 17: see scripts/pg_versions")
@@ -186,11 +186,11 @@ def test_the_commands_of_a_page(page, s3_server, make_cluster, folder):
         steps.insert(0, Step(0, "helium init\nhelium start\nshell_setup\n"))
     cluster = make_cluster(start=False)
     cluster.expect_log(*STORAGE_UNAVAILABLE, *TAKE_OVER)
-    cluster.folder.chmod(0o777)  # stock servers create their data directories here, as another user than root
-    (cluster.folder / "node_modules").symlink_to(install_clients() if LONG in text else node_modules())
-    run_steps(steps, cluster, folder, {"TEST_S3_ENDPOINT": s3_server.endpoint, "TEST_S3_KEY_ID": s3_server.key_id,
-                                       "TEST_S3_SECRET": s3_server.secret})
-    _keep_images(cluster.repo / "pageserver_1" / "initdb_cache")
+    cluster.dir.chmod(0o777)  # stock servers create their data directories here, as another user than root
+    (cluster.dir / "node_modules").symlink_to(install_clients() if LONG in text else node_modules())
+    run_steps(steps, cluster, temp_dir, {"TEST_S3_ENDPOINT": s3_server.endpoint, "TEST_S3_KEY_ID": s3_server.key_id,
+                                         "TEST_S3_SECRET": s3_server.secret})
+    cache_initdb_images(cluster.repo / "pageserver_1" / "initdb_cache")
 
 
 @pytest.mark.parametrize("text", ["```js\nrun()\n```", "```\nls\n```", "<!-- test: skip -->\n```sh\nls\n```",
@@ -208,9 +208,9 @@ def test_a_skipped_block_is_not_run_even_in_a_list():
 @pytest.mark.parametrize("text, message", [("```sh\nfalse\ntrue\n```", "exit status 1"),
                                            ("```sh\necho 1 2\n```\n\n```text\n… 3\n```", "other output")],
                          ids=["status", "output"])
-def test_a_wrong_page_fails(text, message, make_cluster, folder):
+def test_a_wrong_page_fails(text, message, make_cluster, temp_dir):
     with pytest.raises(pytest.fail.Exception, match=message):
-        run_steps(parse(text), make_cluster(start=False), folder, {})
+        run_steps(parse(text), make_cluster(start=False), temp_dir, {})
 
 
 def test_the_index_lists_every_page():

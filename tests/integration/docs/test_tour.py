@@ -33,12 +33,12 @@ def tour(cluster):
     with pytest.MonkeyPatch.context() as patch:
         patch.delenv("HELIUM_ADMIN_PASSWORD")
         patch.delenv("PGPASSWORD")
-        patch.setenv("PGPASSFILE", str(cluster.folder / "pgpass"))
+        patch.setenv("PGPASSFILE", str(cluster.dir / "pgpass"))
         cluster.auth_options = []
-        walk(cluster)
+        run_tour_steps(cluster)
 
 
-def walk(cluster):
+def run_tour_steps(cluster):
     ports = cluster
     shown = re.escape(".helium")
     expect(cluster.init(),
@@ -98,7 +98,7 @@ def walk(cluster):
     assert len(pids) == 7
     cluster.helium("stop")
     for pid in pids:
-        wait_until(lambda: not pid_alive(pid), 5, f"the end of process {pid}")
+        wait_until(lambda: not pid_alive(pid), 5, f"process {pid} to exit")
 
     # The next day.
     cluster.start()
@@ -118,9 +118,9 @@ def test_tour_in_a_directory_of_any_name(make_cluster, name):
     tour(make_cluster(name, start=False))
 
 
-def test_tour_in_a_private_directory_with_a_space(make_cluster, folder):
+def test_tour_in_a_private_directory_with_a_space(make_cluster, temp_dir):
     """The directory has mode 0700, like a home directory, so a compute that dropped root cannot traverse it."""
-    private = folder / "my home"
+    private = temp_dir / "my home"
     private.mkdir(mode=0o700)
     tour(make_cluster("my home/clus ter", start=False))
 
@@ -146,9 +146,9 @@ def ordinary_user():
 
 def test_tour_as_an_ordinary_user(ordinary_user):
     prefix, work, programs = ordinary_user
-    folder = work / "cluster"
-    subprocess.run([*prefix, "mkdir", "-m", "700", folder], check=True)
-    cluster = Cluster(folder, start=False, run_as=prefix, bin_dir=programs)
+    directory = work / "cluster"
+    subprocess.run([*prefix, "mkdir", "-m", "700", directory], check=True)
+    cluster = Cluster(directory, start=False, run_as=prefix, bin_dir=programs)
     try:
         tour(cluster)
         assert not cluster.unexpected_log_lines()
@@ -157,9 +157,9 @@ def test_tour_as_an_ordinary_user(ordinary_user):
 
 
 @pytest.mark.quick
-def test_state_lives_where_helium_repo_dir_says(make_cluster, folder):
+def test_state_lives_where_helium_repo_dir_says(make_cluster, temp_dir):
     cluster = make_cluster(start=False)
-    elsewhere = folder / "else where"
+    elsewhere = temp_dir / "else where"
     env = {"HELIUM_REPO_DIR": str(elsewhere)}
     output = cluster.helium("init", *cluster.port_options(), env=env)
     assert f'in "{elsewhere}".' in output

@@ -14,8 +14,8 @@ from harness.cluster import PORTS_PER_CLUSTER, Cluster, free_port_block, http
 
 RUNNING_ENDPOINTS = 3
 SAVED_STATES_PER_BRANCH = 4
-MOST_BRANCHES = 14
-MOST_DATABASES = 3
+MAX_BRANCHES = 14
+MAX_DATABASES = 3
 SETTINGS = {"autovacuum": "off", "shared_buffers": "16MB", "max_wal_size": "64MB"}
 
 
@@ -70,11 +70,11 @@ class Storm:
         self.running = {}  # Branch -> Endpoint, the most recently used last
         self.safekeepers = [1, 2, 3]
         self.spare_ports = []
-        self.names_made = 0
+        self.name_count = 0
         self.versions = 0
         self.weights = {
             self.write: 30, self.change_tables: 6, self.vacuum: 4, self.use_sequence: 10, self.copy_database: 6,
-            self.checkpoint: 10, self.save_state: 8, self.branch_off: 8, self.restore: 4, self.reset: 3, self.promote: 4,
+            self.checkpoint: 10, self.save_state: 8, self.create_branch: 8, self.restore: 4, self.reset: 3, self.promote: 4,
             self.delete: 2, self.compact: 8, self.collect_garbage: 4, self.migrate: 3, self.kill: 12,
             self.lose_compute: 4, self.lose_pageserver_disk: 3, self.lose_safekeeper_disk: 1,
             self.crash_with_child_ahead: 6,
@@ -96,7 +96,7 @@ class Storm:
 
     # --- Steps in SQL. Each step returns a description of what it did.
 
-    def write(self, branch, much=False):
+    def write(self, branch, large=False):
         name, database = self.pick_database(branch)
         if not database.tables:
             self.create_table(branch, name)
@@ -104,22 +104,22 @@ class Storm:
         rows = database.tables[table]
         self.versions += 1
         kind = self.rng.choice(("insert", "insert", "insert", "update", "delete"))
-        if kind == "insert" or much:
+        if kind == "insert" or large:
             first, count, pad = self.rng.randrange(100_000), self.rng.choice((1, 20, 500, 3000)), self.rng.choice((0, 30, 400))
-            if much:
+            if large:
                 count, pad = 3000, 400
             self.sql(branch, name, f"INSERT INTO {table} SELECT g, {self.versions}, repeat('x', {pad}) "
                                    f"FROM generate_series({first}, {first + count - 1}) g ON CONFLICT (k) DO NOTHING")
             for k in range(first, first + count):
                 rows.setdefault(k, (self.versions, pad))
             return f"{count} rows into {name}.{table}"
-        modulus, rest = self.rng.choice((2, 7, 50)), self.rng.randrange(2)
+        modulus, remainder = self.rng.choice((2, 7, 50)), self.rng.randrange(2)
         if kind == "update":
-            self.sql(branch, name, f"UPDATE {table} SET v = {self.versions} WHERE k % {modulus} = {rest}")
-            rows |= {k: (self.versions, pad) for k, (_, pad) in rows.items() if k % modulus == rest}
+            self.sql(branch, name, f"UPDATE {table} SET v = {self.versions} WHERE k % {modulus} = {remainder}")
+            rows |= {k: (self.versions, pad) for k, (_, pad) in rows.items() if k % modulus == remainder}
         else:
-            self.sql(branch, name, f"DELETE FROM {table} WHERE k % {modulus} = {rest}")
-            database.tables[table] = {k: row for k, row in rows.items() if k % modulus != rest}
+            self.sql(branch, name, f"DELETE FROM {table} WHERE k % {modulus} = {remainder}")
+            database.tables[table] = {k: row for k, row in rows.items() if k % modulus != remainder}
         return f"{kind} of one row in {modulus} in {name}.{table}"
 
     def create_table(self, branch, database_name):
@@ -182,7 +182,7 @@ class Storm:
         branch.databases[target] = database.clone()
         for sequence in database.sequences:
             self.draw_values(branch, target, sequence, 3)
-        if len(branch.databases) > MOST_DATABASES or (source != "postgres" and self.rng.random() < 0.5):
+        if len(branch.databases) > MAX_DATABASES or (source != "postgres" and self.rng.random() < 0.5):
             dropped = source if source != "postgres" else min(branch.databases.keys() - {"postgres", target})
             self.sql(branch, "postgres", f"DROP DATABASE {dropped}")
             del branch.databases[dropped]
@@ -197,7 +197,7 @@ class Storm:
         branch.saved_states = branch.saved_states[1 - SAVED_STATES_PER_BRANCH:] + [(lsn, clone(branch.databases))]
         return f"state saved at {lsn}"
 
-    def branch_off(self, branch, now=False):
+    def create_branch(self, branch, now=False):
         self.limit_branches(branch)
         in_the_past = not now and branch.saved_states and self.rng.random() < 0.5
         lsn, databases = self.rng.choice(branch.saved_states) if in_the_past else (None, branch.databases)
@@ -221,8 +221,8 @@ class Storm:
         result = self.replace_timeline(branch, "reset", may_be_refused="has no parent|which no longer exists")
         if result is None:
             result = self.replace_timeline(branch, "restore", "--from", self.rng.choice(self.branches).name, limit=False)
-        source, kept = re.search(r"now has the state of '(\S+)' at .* kept as '(\S+)'", result).groups()
-        branch.databases = clone(self.named(kept if source == branch.name else source).databases)
+        source, backup_name = re.search(r"now has the state of '(\S+)' at .* kept as '(\S+)'", result).groups()
+        branch.databases = clone(self.named(backup_name if source == branch.name else source).databases)
         return result
 
     def replace_timeline(self, branch, command, *options, may_be_refused=None, limit=True):
@@ -234,8 +234,8 @@ class Storm:
         if result.returncode != 0:
             assert re.search(may_be_refused, result.stderr), result.stderr
             return None
-        kept_name = re.search(r"kept as '(\S+)'", result.stdout).group(1)
-        self.branches.append(Branch(kept_name, branch.timeline_id, branch.databases, branch.saved_states))
+        backup_name = re.search(r"kept as '(\S+)'", result.stdout).group(1)
+        self.branches.append(Branch(backup_name, branch.timeline_id, branch.databases, branch.saved_states))
         branch.timeline_id = next(each["timeline_id"] for each in self.timelines() if each["branch_name"] == branch.name)
         branch.saved_states = []
         return " ".join(result.stdout.split())
@@ -245,10 +245,10 @@ class Storm:
         self.check_from_storage(self.rng.choice(self.branches))
         return " ".join(output.split())
 
-    def delete(self, spared):
+    def delete(self, protected):
         ancestors = {each["ancestor_timeline_id"] for each in self.timelines()}
         leaves = [each for each in self.branches
-                  if each.timeline_id not in ancestors and each is not spared and each.name != "main"]
+                  if each.timeline_id not in ancestors and each is not protected and each.name != "main"]
         if not leaves:
             return "no branch can be deleted"
         leaf = self.rng.choice(leaves)
@@ -257,9 +257,9 @@ class Storm:
         self.branches.remove(leaf)
         return f"{leaf.name} is deleted"
 
-    def limit_branches(self, spared):
-        if len(self.branches) >= MOST_BRANCHES:
-            self.delete(spared)
+    def limit_branches(self, protected):
+        if len(self.branches) >= MAX_BRANCHES:
+            self.delete(protected)
 
     # --- Steps in storage
 
@@ -281,7 +281,7 @@ class Storm:
         self.cluster.helium("tenant", "gc", *self.rng.choice(([], [branch.name])))
         self.cluster.helium("tenant", "config", "--pitr-interval", "7d")
         self.check_from_storage(self.rng.choice(self.branches))
-        return "garbage collection with a window of zero"
+        return "garbage collection with a retention period of zero"
 
     def migrate(self, _branch):
         self.cluster.migrate()
@@ -321,12 +321,12 @@ class Storm:
         child has WAL that depends on the parent's relation sizes. Single random steps rarely produce this order."""
         self.write(branch)
         self.checkpoint(branch)
-        self.write(branch, much=True)
-        description = self.branch_off(branch, now=True)
+        self.write(branch, large=True)
+        description = self.create_branch(branch, now=True)
         child = self.branches[-1]
         self.write(child)
         self.checkpoint(child)
-        self.write(child, much=True)
+        self.write(child, large=True)
         self.cluster.restart("pageserver")
         self.check_from_storage(child)
         return f"{description}, and the pageserver dies before its parent is on disk"
@@ -349,11 +349,11 @@ class Storm:
                                                       "relnamespace = 'public'::regnamespace").fetchall()}
         assert found == set(tables), f"{where} has the tables {sorted(found)}, not {sorted(tables)}"
         for table, rows in tables.items():
-            have = {k: (v, pad) for k, v, pad in connection.execute(f"SELECT k, v, length(pad) FROM {table}")}
-            missing, foreign = rows.keys() - have.keys(), have.keys() - rows.keys()
-            assert not missing and not foreign, (f"{where}.{table} has {len(have)} rows, {len(missing)} of {len(rows)} "
-                                                 f"are missing, {len(foreign)} are not its own")
-            assert have == rows, f"{where}.{table} has other values than were written"
+            actual = {k: (v, pad) for k, v, pad in connection.execute(f"SELECT k, v, length(pad) FROM {table}")}
+            missing, unexpected = rows.keys() - actual.keys(), actual.keys() - rows.keys()
+            assert not missing and not unexpected, (f"{where}.{table} has {len(actual)} rows, {len(missing)} of {len(rows)} "
+                                                    f"are missing, {len(unexpected)} are unexpected")
+            assert actual == rows, f"{where}.{table} has other values than were written"
 
     def check_from_storage(self, branch):
         """Checks the branch with a new compute that has no cache."""
@@ -395,5 +395,5 @@ class Storm:
         return next(each for each in self.branches if each.name == name)
 
     def new_name(self, prefix):
-        self.names_made += 1
-        return f"{prefix}{self.names_made}"
+        self.name_count += 1
+        return f"{prefix}{self.name_count}"

@@ -28,38 +28,38 @@ def create_tables(endpoint):
 
 
 class Writer(threading.Thread):
-    def __init__(self, number, endpoints, folder, seed, control):
+    def __init__(self, number, endpoints, directory, seed, control):
         super().__init__(daemon=True, name=f"writer {number}")
         self.number = number
         self.endpoints = endpoints
         self.rng = random.Random(f"{seed} writer {number}")
         self.control = control
-        self.book = open(folder / f"writer-{number}.log", "w")  # noqa: SIM115: for as long as the thread
+        self.journal = open(directory / f"writer-{number}.log", "w")  # noqa: SIM115: stays open while the thread runs
         self.n = 0
         self.acknowledged = 0
         self.connection = None
-        self.turn = 0
+        self.endpoint_index = 0
         self.last_error = None
-        self.crash = None
+        self.exception = None
 
-    def note(self, line, durable=False):
-        self.book.write(line + "\n")
-        self.book.flush()
+    def record_outcome(self, line, durable=False):
+        self.journal.write(line + "\n")
+        self.journal.flush()
         if durable:
-            os.fsync(self.book.fileno())
+            os.fsync(self.journal.fileno())
 
     def run(self):
         try:
-            while self.control.may_go_on(self):
+            while self.control.should_continue(self):
                 self.write_row()
-        except Exception as error:  # noqa: BLE001: the test must hear of it
-            self.crash = error
+        except Exception as error:  # noqa: BLE001: reported to the test
+            self.exception = error
         finally:
             self.control.done(self)
 
     def connected(self):
         if self.connection is None or self.connection.closed:
-            endpoint = self.endpoints[self.turn % len(self.endpoints)]
+            endpoint = self.endpoints[self.endpoint_index % len(self.endpoints)]
             self.connection = psycopg.connect(endpoint.dsn().replace("connect_timeout=10", "connect_timeout=3"), autocommit=True)
         return self.connection
 
@@ -68,8 +68,8 @@ class Writer(threading.Thread):
             connection = self.connected()
         except psycopg.Error as error:
             self.last_error = error
-            self.turn += 1  # the other endpoint may be the primary now
-            self.control.rest()
+            self.endpoint_index += 1  # the other endpoint may be the primary now
+            self.control.back_off()
             return
         self.n += 1
         is_transfer = self.n % 3 == 0
@@ -77,7 +77,7 @@ class Writer(threading.Thread):
         amount = self.rng.randint(1, 100) if is_transfer else None
         row = [self.number, self.n, source, target, amount, "x" * self.rng.randrange(200)]
         insert = "INSERT INTO ledger VALUES (%s, %s, %s, %s, %s, %s)"
-        self.note(f"begun {self.n}")
+        self.record_outcome(f"begun {self.n}")
         committing = not is_transfer
         try:
             if is_transfer:
@@ -92,10 +92,10 @@ class Writer(threading.Thread):
         except psycopg.Error as error:
             self.last_error = error
             if not committing:
-                self.note(f"failed {self.n}")
+                self.record_outcome(f"failed {self.n}")
             self.drop_connection()
             return
-        self.note(f"ack {self.n}", durable=True)
+        self.record_outcome(f"ack {self.n}", durable=True)
         self.acknowledged += 1
 
     def drop_connection(self):
@@ -104,40 +104,40 @@ class Writer(threading.Thread):
         self.connection = None
 
 
-class Control:
+class PauseControl:
     """Pauses and resumes all writers."""
 
     def __init__(self):
         self.changed = threading.Condition()
         self.paused = False
         self.stopping = False
-        self.at_rest = set()
+        self.idle_writers = set()
 
-    def may_go_on(self, writer):
+    def should_continue(self, writer):
         with self.changed:
             if self.paused and not self.stopping:
-                self.at_rest.add(writer)
+                self.idle_writers.add(writer)
                 self.changed.notify_all()
                 self.changed.wait_for(lambda: not self.paused or self.stopping)
-                self.at_rest.discard(writer)
+                self.idle_writers.discard(writer)
             return not self.stopping
 
     def done(self, writer):
         with self.changed:
-            self.at_rest.add(writer)
+            self.idle_writers.add(writer)
             self.changed.notify_all()
 
-    def rest(self):
+    def back_off(self):
         with self.changed:
             self.changed.wait_for(lambda: self.stopping, 0.05)
 
 
 class Ledger:
-    def __init__(self, endpoints, folder, seed, writers=6):
-        folder.mkdir(parents=True, exist_ok=True)
-        self.folder = folder
-        self.control = Control()
-        self.writers = [Writer(number, endpoints, folder, seed, self.control) for number in range(1, writers + 1)]
+    def __init__(self, endpoints, directory, seed, writers=6):
+        directory.mkdir(parents=True, exist_ok=True)
+        self.dir = directory
+        self.control = PauseControl()
+        self.writers = [Writer(number, endpoints, directory, seed, self.control) for number in range(1, writers + 1)]
 
     def start(self):
         for writer in self.writers:
@@ -149,14 +149,14 @@ class Ledger:
     def state(self):
         return "; ".join(f"{writer.name}: row {writer.n}, {writer.acknowledged} acknowledged, last error: {writer.last_error}" for writer in self.writers)
 
-    def pause(self, patience):
+    def pause(self, timeout):
         """Pauses the writers. Returns when none of them has a transaction in progress."""
         control = self.control
         with control.changed:
             control.paused = True
-            assert control.changed.wait_for(lambda: len(control.at_rest) == len(self.writers), patience), self.state()
+            assert control.changed.wait_for(lambda: len(control.idle_writers) == len(self.writers), timeout), self.state()
         for writer in self.writers:
-            assert writer.crash is None, f"{writer.name}: {writer.crash!r}"
+            assert writer.exception is None, f"{writer.name}: {writer.exception!r}"
 
     def resume(self):
         with self.control.changed:
@@ -172,11 +172,11 @@ class Ledger:
 
     # --- the audit
 
-    def read_books(self):
+    def read_journals(self):
         """Reads the writers' files. Returns {(writer, n): "begun" | "ack" | "failed"}."""
         outcomes = {}
         for writer in self.writers:
-            for line in (self.folder / f"writer-{writer.number}.log").read_text().splitlines():
+            for line in (self.dir / f"writer-{writer.number}.log").read_text().splitlines():
                 word, n = line.split()
                 outcomes[writer.number, int(n)] = word
         return outcomes
@@ -184,7 +184,7 @@ class Ledger:
     def audit(self, endpoint):
         """Checks all rows against the recorded outcomes. Returns the numbers of acknowledged and of unknown
         outcomes."""
-        outcomes = self.read_books()
+        outcomes = self.read_journals()
         with endpoint.connect(autocommit=False) as connection:
             connection.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
             rows = connection.execute("SELECT writer, n, source, target, amount FROM ledger").fetchall()
@@ -192,14 +192,14 @@ class Ledger:
             connection.execute("SET LOCAL enable_seqscan = off")
             indexed = connection.execute("SELECT count(*) FROM ledger WHERE writer > 0").fetchone()[0]
         stored = collections.Counter((writer, n) for writer, n, *_ in rows)
-        doubled = sorted(row for row, count in stored.items() if count > 1)
+        duplicated = sorted(row for row, count in stored.items() if count > 1)
         missing = sorted(row for row, outcome in outcomes.items() if outcome == "ack" and row not in stored)
-        revived = sorted(row for row, outcome in outcomes.items() if outcome == "failed" and row in stored)
-        foreign = sorted(row for row in stored if row not in outcomes)
-        assert not doubled, f"(writer, n) twice: {doubled[:20]}"
-        assert not missing, f"acknowledged and missing: {missing[:20]} ({len(missing)})"
-        assert not revived, f"failed and there: {revived[:20]}"
-        assert not foreign, f"never written and there: {foreign[:20]}"
+        failed_but_present = sorted(row for row, outcome in outcomes.items() if outcome == "failed" and row in stored)
+        unexpected = sorted(row for row in stored if row not in outcomes)
+        assert not duplicated, f"rows (writer, n) exist twice: {duplicated[:20]}"
+        assert not missing, f"acknowledged rows are missing: {missing[:20]} ({len(missing)})"
+        assert not failed_but_present, f"rows of failed transactions exist: {failed_but_present[:20]}"
+        assert not unexpected, f"rows exist that were never written: {unexpected[:20]}"
         assert indexed == len(rows), f"the index finds {indexed} of {len(rows)} rows"
         expected = collections.Counter({account: 0 for account in range(1, ACCOUNTS + 1)})
         for _, _, source, target, amount in rows:

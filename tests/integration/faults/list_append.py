@@ -13,7 +13,7 @@ import psycopg
 from psycopg.errors import DeadlockDetected, SerializationFailure
 
 import history
-from ledger import Control
+from ledger import PauseControl
 
 TABLES = 3
 ACTIVE_KEYS = 6
@@ -61,18 +61,18 @@ class Client(threading.Thread):
         self.rng = random.Random(f"{workload.seed} client {number}")
         self.process = number
         self.connection = None
-        self.life = None
-        self.turn = 0
-        self.crash = None
+        self.compute_run = None
+        self.endpoint_index = 0
+        self.exception = None
         self.last_error = None
 
     def run(self):
         try:
-            while self.workload.control.may_go_on(self):
+            while self.workload.control.should_continue(self):
                 if self.connect():
                     self.transact(self.workload.generator.next())
-        except Exception as error:  # noqa: BLE001: the test must hear of it
-            self.crash = error
+        except Exception as error:  # noqa: BLE001: reported to the test
+            self.exception = error
         finally:
             self.workload.control.done(self)
 
@@ -80,17 +80,17 @@ class Client(threading.Thread):
         if self.connection is not None and not self.connection.closed:
             return True
         endpoints = self.workload.endpoints
-        endpoint = endpoints[self.turn % len(endpoints)]
+        endpoint = endpoints[self.endpoint_index % len(endpoints)]
         try:
             self.connection = psycopg.connect(endpoint.dsn().replace("connect_timeout=10", "connect_timeout=3"), autocommit=True)
             started = self.connection.execute("SELECT pg_postmaster_start_time()::text").fetchone()[0]
         except psycopg.Error as error:
             self.last_error = error
-            self.turn += 1
+            self.endpoint_index += 1
             self.disconnect()
-            self.workload.control.rest()
+            self.workload.control.back_off()
             return False
-        self.life = (endpoint.name, started)
+        self.compute_run = (endpoint.name, started)
         return True
 
     def disconnect(self):
@@ -122,7 +122,7 @@ class Client(threading.Thread):
         completed = time.monotonic_ns()
         done += ops[len(done):]
         self.workload.record(history.Transaction(
-            self.process, outcome, invoked, None if outcome == history.INFO else completed, done), self.life)
+            self.process, outcome, invoked, None if outcome == history.INFO else completed, done), self.compute_run)
         if outcome == history.INFO:
             self.process = self.workload.new_process()
 
@@ -144,7 +144,7 @@ class ListAppend:
         self.endpoints = endpoints
         self.level = level
         self.seed = seed
-        self.control = Control()
+        self.control = PauseControl()
         self.generator = Generator(random.Random(f"{seed} generator"))
         self.lock = threading.Lock()
         self.recorded = []  # (transaction, run of PostgreSQL)
@@ -162,11 +162,11 @@ class ListAppend:
             self.control.changed.notify_all()
         for client in self.clients:
             client.join(60)
-            assert client.crash is None, f"{client.name}: {client.crash!r}"
+            assert client.exception is None, f"{client.name}: {client.exception!r}"
 
-    def record(self, transaction, life):
+    def record(self, transaction, compute_run):
         with self.lock:
-            self.recorded.append((transaction, life))
+            self.recorded.append((transaction, compute_run))
             self.acknowledged_count += transaction.outcome == history.OK
 
     def new_process(self):
@@ -184,7 +184,7 @@ class ListAppend:
         """Records a final read of all lists after the workload has ended."""
         reader = Client(self.new_process(), self)
         reader.connection = endpoint.connect()
-        reader.life = (endpoint.name, reader.connection.execute("SELECT pg_postmaster_start_time()::text").fetchone()[0])
+        reader.compute_run = (endpoint.name, reader.connection.execute("SELECT pg_postmaster_start_time()::text").fetchone()[0])
         for key in self.generator.all_keys():
             reader.transact([("r", key, None)])
         reader.disconnect()
@@ -193,12 +193,12 @@ class ListAppend:
         """Returns the transactions by start time. Marks reads that a replaced compute may have served from its
         cache."""
         first_write, last_write = {}, {}
-        for transaction, life in self.recorded:
+        for transaction, compute_run in self.recorded:
             if transaction.outcome == history.OK and transaction.appends():
-                first_write[life] = min(first_write.get(life, transaction.completed), transaction.completed)
-                last_write[life] = max(last_write.get(life, transaction.completed), transaction.completed)
-        for transaction, life in self.recorded:
+                first_write[compute_run] = min(first_write.get(compute_run, transaction.completed), transaction.completed)
+                last_write[compute_run] = max(last_write.get(compute_run, transaction.completed), transaction.completed)
+        for transaction, compute_run in self.recorded:
             if transaction.outcome == history.OK and not transaction.appends():
-                successors = [first for other, first in first_write.items() if other != life and first > last_write.get(life, 0)]
+                successors = [first for other, first in first_write.items() if other != compute_run and first > last_write.get(compute_run, 0)]
                 transaction.may_be_stale = any(first < transaction.completed for first in successors)
         return sorted((transaction for transaction, _ in self.recorded), key=lambda each: each.invoked)

@@ -1,11 +1,11 @@
 """Injects random faults. System.heal() ends all of them.
 
-A menu is a list of functions that each start one fault and return a description of it for the log. All choices come
+Each fault is a method that starts the fault and returns a description of it for the log. All choices come
 from the given rng, so a seed determines the whole schedule of faults. It does not determine the timing of the
 processes.
 """
 
-from network import around
+from network import all_links_of
 from system import ENDPOINTS
 
 LINK_MODES = ["cut", "hole", "hole_out", "hole_in", "half_open", "half_open_in"]
@@ -20,9 +20,9 @@ class Nemesis:
 
     def begin(self):
         """Starts one to three faults at once and returns their descriptions."""
-        menu = [self.kill, self.kill, self.freeze, self.freeze, self.cut_link, self.cut_link, self.isolate, self.delay,
-                self.take_over, self.cut_clients, self.kill_postmaster, self.replace_safekeeper]
-        return [fault() for fault in self.rng.sample(menu, self.rng.randint(1, 3))]
+        fault_types = [self.kill, self.kill, self.freeze, self.freeze, self.cut_link, self.cut_link, self.isolate, self.delay,
+                       self.take_over, self.cut_clients, self.kill_postmaster, self.replace_safekeeper]
+        return [fault() for fault in self.rng.sample(fault_types, self.rng.randint(1, 3))]
 
     def duration_s(self):
         """Draws the duration of the faults, which is part of the schedule. Long ones exceed the daemons' timeouts."""
@@ -85,13 +85,13 @@ class Nemesis:
         """Breaks all links of one daemon, except those of clients."""
         name = self.rng.choice([*self.system.daemons(), *ENDPOINTS, *ENDPOINTS])
         mode = self.rng.choice(LINK_MODES)
-        self.add_rules([(source, target, mode) for source, target, _ in around(name, mode) if source != "*" or name not in ENDPOINTS])
+        self.add_rules([(source, target, mode) for source, target, _ in all_links_of(name, mode) if source != "*" or name not in ENDPOINTS])
         return f"{mode} around {name}"
 
     def delay(self):
         name = self.rng.choice([*self.system.daemons(), *ENDPOINTS])
         milliseconds = self.rng.choice([2, 10, 50])
-        self.add_rules(around(name, "delay", milliseconds))
+        self.add_rules(all_links_of(name, "delay", milliseconds))
         return f"{milliseconds} ms around {name}"
 
     def cut_clients(self):

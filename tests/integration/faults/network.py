@@ -21,14 +21,14 @@ SAFEKEEPERS = ("sk1", "sk2", "sk3")
 class Network:
     """Controls the proxies of one cluster, which run in a separate process."""
 
-    def __init__(self, folder, routes, for_clients):
+    def __init__(self, directory, routes, for_clients):
         program = pathlib.Path(__file__).with_name("proxy.py")
-        self.process = subprocess.Popen([sys.executable, str(program), str(folder), json.dumps(routes), ",".join(for_clients)],
+        self.process = subprocess.Popen([sys.executable, str(program), str(directory), json.dumps(routes), ",".join(for_clients)],
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.lock = threading.Lock()
         self.ports = json.loads(self.process.stdout.readline())["ports"]
 
-    def tell(self, command):
+    def send_command(self, command):
         with self.lock:
             self.process.stdin.write(json.dumps(command) + "\n")
             self.process.stdin.flush()
@@ -36,11 +36,11 @@ class Network:
 
     def set_rules(self, rules):
         """Replaces all rules. A rule is (source, target, mode, …)."""
-        return self.tell({"rules": [list(rule) for rule in rules]})["links"]
+        return self.send_command({"rules": [list(rule) for rule in rules]})["links"]
 
     def links(self):
         """Returns (source, target, mode, bytes) for each connection."""
-        return self.tell({"links": True})["links"]
+        return self.send_command({"links": True})["links"]
 
     def heal(self):
         self.set_rules([])
@@ -50,7 +50,7 @@ class Network:
         self.process.wait(10)
 
 
-def around(name, mode, *arguments):
+def all_links_of(name, mode, *arguments):
     """Rules for all links from and to one daemon."""
     return [("*", name, mode, *arguments), (name, "*", mode, *arguments)]
 
@@ -64,10 +64,10 @@ class ProxiedEndpoint(Endpoint):
 class ProxiedCluster(Cluster):
     """Endpoints must be named in advance, because each has a proxy for its clients."""
 
-    def __init__(self, folder, endpoints=("a", "b"), **options):
+    def __init__(self, directory, endpoints=("a", "b"), **options):
         self.network = None
         self.endpoint_names = endpoints
-        super().__init__(folder, **options)
+        super().__init__(directory, **options)
 
     def init(self):
         super().init()

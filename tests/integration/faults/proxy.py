@@ -1,6 +1,6 @@
 """A TCP proxy for several daemons that injects faults into links, as commanded on its standard input.
 
-    proxy.py CLUSTER_FOLDER '{"sk1": [15454, "127.0.0.1", 5454], …}' a,b
+    proxy.py CLUSTER_DIR '{"sk1": [15454, "127.0.0.1", 5454], …}' a,b
 
 The second argument maps each name to a port to listen on (0 means any) and an address to connect to. The last argument
 lists the targets to which only clients connect.
@@ -37,7 +37,7 @@ CHUNK = 256 * 1024
 BUFFERED_MAX = 1024 * 1024
 
 
-class Programs:
+class SocketOwners:
     """Finds the daemon that a socket belongs to.
 
     A full search is slow and blocks all connections. Known daemons are therefore checked first, and other processes are
@@ -47,11 +47,11 @@ class Programs:
     FORGET_AFTER_S = 20
     SETTLED_AFTER_S = 10
 
-    def __init__(self, folder):
-        self.folder = os.fsencode(folder)
+    def __init__(self, directory):
+        self.dir = os.fsencode(directory)
         self.known = {}  # pid -> name
-        self.strangers = set()
-        self.strangers_since = 0.0
+        self.unrelated_pids = set()
+        self.unrelated_since = 0.0
 
     def owner(self, address, listener):
         """Returns the name of the daemon that connected from `address`, CLIENTS, or None if the socket is closed."""
@@ -61,23 +61,23 @@ class Programs:
         for pid in list(self.known):
             if self.name(pid) != self.known[pid]:
                 del self.known[pid]
-            elif self.has(pid, inode):
+            elif self.owns_socket(pid, inode):
                 return self.known[pid]
-        if time.monotonic() > self.strangers_since + self.FORGET_AFTER_S:
-            self.strangers, self.strangers_since = set(), time.monotonic()
+        if time.monotonic() > self.unrelated_since + self.FORGET_AFTER_S:
+            self.unrelated_pids, self.unrelated_since = set(), time.monotonic()
         for pid in (int(entry) for entry in os.listdir("/proc") if entry.isdigit()):
-            if pid in self.known or pid in self.strangers:
+            if pid in self.known or pid in self.unrelated_pids:
                 continue
             name = self.name(pid)
             if name:
                 self.known[pid] = name
-                if self.has(pid, inode):
+                if self.owns_socket(pid, inode):
                     return name
-            elif self.has_settled(pid):
-                self.strangers.add(pid)
+            elif self.is_old_enough(pid):
+                self.unrelated_pids.add(pid)
         return CLIENTS
 
-    def has_settled(self, pid):
+    def is_old_enough(self, pid):
         try:
             started = int(pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[19])
         except OSError:
@@ -106,7 +106,7 @@ class Programs:
         program = command[0].rsplit("/", 1)[-1]
         if program == "storage_broker":
             return program  # its command line has no directory, but only this cluster's broker connects here
-        if self.folder not in line:
+        if self.dir not in line:
             return None
         if program == "safekeeper":
             return "sk" + command[command.index("--id") + 1]
@@ -115,7 +115,7 @@ class Programs:
         return program if program == "pageserver" else None
 
     @staticmethod
-    def has(pid, inode):
+    def owns_socket(pid, inode):
         wanted = f"socket:[{inode}]"
         try:
             descriptors = os.listdir(f"/proc/{pid}/fd")
@@ -149,7 +149,7 @@ class Side:
         self.pending = collections.deque()  # (due, bytes)
         self.pending_bytes = 0
         self.ended = False  # it will send no more
-        self.end_passed_on = False
+        self.eof_forwarded = False
         self.alive = True
         self.connecting = False
 
@@ -161,15 +161,15 @@ class Connection:
         self.mode, self.delay = None, 0.0
         self.bytes = 0
         self.client, self.server = Side(self, accepted), None
-        self.gone = False
+        self.closed = False
 
     def sides(self):
         return [side for side in (self.client, self.server) if side is not None]
 
     def reset(self):
-        if self.gone:
+        if self.closed:
             return
-        self.gone = True
+        self.closed = True
         for side in self.sides():
             self.drop(side)
         self.proxy.connections.discard(self)
@@ -177,10 +177,10 @@ class Connection:
     def drop(self, side):
         if side.alive:
             side.alive = False
-            self.proxy.forget(side.sock)
+            self.proxy.unregister(side.sock)
             reset(side.sock)
 
-    def holds(self, side):
+    def blocks_reads(self, side):
         """Returns whether the proxy must not read from this side."""
         if self.mode == "hole" or self.mode in ("half_open", "half_open_in"):
             return True
@@ -207,15 +207,15 @@ class Connection:
                 self.reset()
             elif survivor.pending or survivor.ended:
                 self.reset()
-        if not self.gone:
+        if not self.closed:
             for side in self.sides():
                 self.proxy.watch(side)
 
 
 class Proxy:
-    def __init__(self, folder, routes, for_clients):
+    def __init__(self, directory, routes, for_clients):
         self.daemons = set(routes) - set(for_clients)
-        self.programs = Programs(folder)
+        self.socket_owners = SocketOwners(directory)
         self.selector = selectors.DefaultSelector()
         self.routes = {}
         self.rules = []
@@ -268,7 +268,7 @@ class Proxy:
             return
         accepted.setblocking(False)
         accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        source = self.programs.owner(address, accepted.getsockname()) if name in self.daemons else CLIENTS
+        source = self.socket_owners.owner(address, accepted.getsockname()) if name in self.daemons else CLIENTS
         if source is None:
             accepted.close()
             return
@@ -287,7 +287,7 @@ class Proxy:
         server.connect_ex(self.routes[name][1])
         connection.apply(rule)
 
-    def forget(self, sock):
+    def unregister(self, sock):
         if self.events.pop(sock, None):
             self.selector.unregister(sock)
 
@@ -301,15 +301,15 @@ class Proxy:
             events = selectors.EVENT_WRITE
         else:
             other = side.other
-            if not side.ended and not connection.holds(side) and other.pending_bytes < BUFFERED_MAX:
+            if not side.ended and not connection.blocks_reads(side) and other.pending_bytes < BUFFERED_MAX:
                 events |= selectors.EVENT_READ
-            if side.pending and side.pending[0][0] <= time.monotonic() and not connection.holds(other):
+            if side.pending and side.pending[0][0] <= time.monotonic() and not connection.blocks_reads(other):
                 events |= selectors.EVENT_WRITE
         before = self.events.get(side.sock, 0)
         if events == before:
             return
         if not events:
-            self.forget(side.sock)
+            self.unregister(side.sock)
             return
         self.events[side.sock] = events
         if before:
@@ -319,7 +319,7 @@ class Proxy:
 
     def on_ready(self, side, ready):
         connection = side.connection
-        if connection.gone or not side.alive:
+        if connection.closed or not side.alive:
             return
         try:
             if side.connecting:
@@ -341,7 +341,7 @@ class Proxy:
             else:
                 connection.reset()
             return
-        if not connection.gone:
+        if not connection.closed:
             self.watch(side)
             self.watch(side.other)
 
@@ -351,7 +351,7 @@ class Proxy:
         other = side.other
         if not received:
             side.ended = True
-            self.pass_end_on(other)
+            self.forward_eof(other)
             return
         if not other.alive:  # the closed end of a half-open connection responds with a reset
             connection.reset()
@@ -373,19 +373,19 @@ class Proxy:
             else:
                 side.pending[0] = (due, data[sent:])
                 break
-        self.pass_end_on(side)
+        self.forward_eof(side)
 
-    def pass_end_on(self, side):
-        if side.other.ended and not side.pending and not side.end_passed_on and side.alive and not side.connecting:
-            side.end_passed_on = True
+    def forward_eof(self, side):
+        if side.other.ended and not side.pending and not side.eof_forwarded and side.alive and not side.connecting:
+            side.eof_forwarded = True
             side.sock.shutdown(socket.SHUT_WR)
         if side.ended and side.other.ended and not side.pending and not side.other.pending:
             connection = side.connection
-            connection.gone = True
+            connection.closed = True
             for each in connection.sides():
                 if each.alive:
                     each.alive = False
-                    self.forget(each.sock)
+                    self.unregister(each.sock)
                     each.sock.close()
             self.connections.discard(connection)
 

@@ -20,7 +20,7 @@ from network import ProxiedCluster
 ENDPOINTS = ("a", "b")
 
 # A test fails after this many seconds without any progress. On an idle machine each step takes a second or two.
-PATIENCE_S = 120
+PROGRESS_TIMEOUT_S = 120
 
 
 def fault_seed():
@@ -30,17 +30,18 @@ def fault_seed():
     return seed
 
 
-def wait_for_progress(count, wanted, what, stuck=None):
-    """Waits until count() has increased by `wanted`. Fails if it does not increase at all for PATIENCE_S seconds."""
+def wait_for_progress(count, increase, what, describe_state=None):
+    """Waits until count() has increased by `increase`. Fails if it does not increase at all for PROGRESS_TIMEOUT_S seconds."""
     first = last = count()
-    deadline = time.monotonic() + PATIENCE_S
-    while last - first < wanted:
+    deadline = time.monotonic() + PROGRESS_TIMEOUT_S
+    while last - first < increase:
         time.sleep(0.01)
-        present = count()
-        if present > last:
-            last, deadline = present, time.monotonic() + PATIENCE_S
+        current = count()
+        if current > last:
+            last, deadline = current, time.monotonic() + PROGRESS_TIMEOUT_S
         if time.monotonic() > deadline:
-            raise AssertionError(f"{what}: nothing for {PATIENCE_S} s, {last - first} of {wanted}" + (f"; {stuck()}" if stuck else ""))
+            raise AssertionError(f"{what}: no progress for {PROGRESS_TIMEOUT_S} s, {last - first} of {increase}"
+                                 + (f"; {describe_state()}" if describe_state else ""))
 
 
 class System:
@@ -117,7 +118,7 @@ class System:
         self.starting.append((name, self.in_background("endpoint", "start", name, "--take-over")))
 
     def in_background(self, *arguments):
-        return subprocess.Popen([self.cluster.bin / "helium", *arguments], cwd=self.cluster.folder,
+        return subprocess.Popen([self.cluster.bin / "helium", *arguments], cwd=self.cluster.dir,
                                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
                                 env={key: value for key, value in os.environ.items() if key != "HELIUM_REPO_DIR"})
 
@@ -125,7 +126,7 @@ class System:
         """Waits for the background starts. Returns (endpoint, message) for each one that failed."""
         failed = []
         for name, process in self.starting:
-            _, stderr = process.communicate(timeout=2 * PATIENCE_S)
+            _, stderr = process.communicate(timeout=2 * PROGRESS_TIMEOUT_S)
             if process.returncode != 0:
                 failed.append((name, stderr))
         self.starting.clear()
@@ -142,7 +143,7 @@ class System:
 
     def writable_endpoint(self, rng):
         """Returns an endpoint that can commit, trying the highest term first. Starts one if none can."""
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + PROGRESS_TIMEOUT_S
         reasons = []
         while time.monotonic() < deadline:
             for endpoint in reversed(self.running_endpoints()):
@@ -156,7 +157,7 @@ class System:
                 with contextlib.suppress(HeliumError):  # a predecessor may still be exiting
                     rng.choice(self.endpoints).start()
             time.sleep(0.05)
-        raise AssertionError(f"no endpoint commits: {reasons[-3:]}")
+        raise AssertionError(f"no endpoint can commit: {reasons[-3:]}")
 
     # --- safekeepers
 
@@ -177,11 +178,11 @@ class System:
         self.replacing = None
         if rng.random() < 0.5:
             process.kill()
-        _, message = process.communicate(timeout=2 * PATIENCE_S)
-        deadline = time.monotonic() + PATIENCE_S
+        _, message = process.communicate(timeout=2 * PROGRESS_TIMEOUT_S)
+        deadline = time.monotonic() + PROGRESS_TIMEOUT_S
         while process.returncode != 0:
             process = self.in_background(*arguments)
-            _, message = process.communicate(timeout=2 * PATIENCE_S)
+            _, message = process.communicate(timeout=2 * PROGRESS_TIMEOUT_S)
             assert time.monotonic() < deadline or process.returncode == 0, f"{' '.join(arguments)}: {message}"
 
     # --- the end of a round
@@ -191,9 +192,9 @@ class System:
         changed."""
         self.thaw()
         self.network.heal()
-        gone = {name for name in self.daemons() if self.pid_of(name) is None}
-        assert gone <= self.killed, f"ended by themselves: {sorted(gone - self.killed)}"
+        stopped = {name for name in self.daemons() if self.pid_of(name) is None}
+        assert stopped <= self.killed, f"daemons exited unexpectedly: {sorted(stopped - self.killed)}"
         self.killed.clear()
-        if gone:
+        if stopped:
             self.cluster.start()
         return self.finish_starts()

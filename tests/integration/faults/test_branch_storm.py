@@ -41,10 +41,10 @@ def run_storm(make_cluster_of, usual_seconds):
     print(f"{done} steps, {len(storm.branches)} branches, {time.monotonic() - began:.0f} s: {dict(storm.drawn)}", flush=True)
 
 
-def test_a_storm_over_a_tree_of_branches_loses_nothing(make_cluster_of):
+def test_a_storm_of_branch_operations_loses_nothing(make_cluster_of):
     run_storm(make_cluster_of, 100)
 
 
 @pytest.mark.long
-def test_a_long_storm_over_a_tree_of_branches_loses_nothing(make_cluster_of):
+def test_a_long_storm_of_branch_operations_loses_nothing(make_cluster_of):
     run_storm(make_cluster_of, 2 * 3600)

@@ -14,18 +14,18 @@ import pytest
 from harness.cluster import wait_until
 from ledger import Ledger, create_tables
 from nemesis import Nemesis
-from system import PATIENCE_S, System, fault_seed, wait_for_progress
+from system import PROGRESS_TIMEOUT_S, System, fault_seed, wait_for_progress
 
 ROWS_BEFORE, ROWS_AFTER = 30, 30
 
 
-def test_rounds_of_faults_lose_nothing_and_double_nothing(make_cluster_of, folder, size):
+def test_rounds_of_faults_lose_and_duplicate_no_rows(make_cluster_of, temp_dir, size):
     rounds = int(os.environ.get("HELIUM_FAULT_ROUNDS", size(10, 20)))
     seed = fault_seed()
     rng = random.Random(seed)
     system = System(make_cluster_of)
     create_tables(system.endpoints[0])
-    ledger = Ledger(system.endpoints, folder / "books", seed)
+    ledger = Ledger(system.endpoints, temp_dir / "books", seed)
     nemesis = Nemesis(system, rng)
     ledger.start()
     try:
@@ -39,7 +39,7 @@ def test_rounds_of_faults_lose_nothing_and_double_nothing(make_cluster_of, folde
                 print(f"    endpoint {name} did not start: {message.splitlines()[0] if message else ''}")
             endpoint = system.writable_endpoint(rng)
             wait_for_progress(ledger.acknowledged, ROWS_AFTER, f"round {round_number}, after {faults}", ledger.state)
-            ledger.pause(PATIENCE_S)
+            ledger.pause(PROGRESS_TIMEOUT_S)
             endpoint = system.writable_endpoint(rng)
             try:
                 acknowledged, unknown = ledger.audit(endpoint)
@@ -47,7 +47,7 @@ def test_rounds_of_faults_lose_nothing_and_double_nothing(make_cluster_of, folde
                 raise AssertionError(f"round {round_number}, after {faults}: {error}") from error
             print(f"    on {endpoint.name}: {acknowledged} acknowledged, {unknown} unknown, {time.monotonic() - began:.1f} s", flush=True)
             ledger.resume()
-        ledger.pause(PATIENCE_S)
+        ledger.pause(PROGRESS_TIMEOUT_S)
     finally:
         ledger.stop()
     finish(system, ledger, rng)
@@ -60,33 +60,33 @@ def finish(system, ledger, rng):
         if system.pid_of(endpoint.name):
             endpoint.stop("immediate")
     fresh = rng.choice(system.endpoints)
-    fresh.forget()
+    fresh.wipe()
     fresh.start()
     ledger.audit(fresh)
     fresh.amcheck()
 
     def positions():
         return {system.cluster.safekeeper(int(name.removeprefix("sk")))["flush_lsn"] for name in system.safekeepers()}
-    wait_until(lambda: len(positions()) == 1, PATIENCE_S, "all safekeepers holding the same WAL")
+    wait_until(lambda: len(positions()) == 1, PROGRESS_TIMEOUT_S, "all safekeepers to have the same WAL")
 
 
-def test_the_audit_sees_what_is_lost_doubled_foreign_or_half(cluster, folder):
+def test_the_audit_detects_lost_duplicate_unexpected_and_partial_writes(cluster, temp_dir):
     endpoint = cluster.endpoint()
     create_tables(endpoint)
-    ledger = Ledger([endpoint], folder / "books", 1, writers=2)
+    ledger = Ledger([endpoint], temp_dir / "books", 1, writers=2)
     ledger.start()
     wait_for_progress(ledger.acknowledged, 20, "some rows", ledger.state)
-    ledger.pause(PATIENCE_S)
+    ledger.pause(PROGRESS_TIMEOUT_S)
     ledger.stop()
     assert ledger.audit(endpoint)[1] == 0
     endpoint.sql("CREATE TABLE was AS SELECT * FROM ledger")
-    for damage, complaint in [
-        ("DELETE FROM ledger WHERE (writer, n) = (1, 2)", r"acknowledged and missing: \[\(1, 2\)\]"),
+    for damage, expected_error in [
+        ("DELETE FROM ledger WHERE (writer, n) = (1, 2)", r"acknowledged rows are missing: \[\(1, 2\)\]"),
         ("INSERT INTO ledger SELECT * FROM ledger WHERE (writer, n) = (2, 1)", r"twice: \[\(2, 1\)\]"),
-        ("INSERT INTO ledger VALUES (1, 100000)", "never written and there"),
+        ("INSERT INTO ledger VALUES (1, 100000)", "rows exist that were never written"),
         ("UPDATE accounts SET balance = balance + 1 WHERE id = 3", "balances"),
     ]:
         endpoint.sql(damage)
-        with pytest.raises(AssertionError, match=complaint):
+        with pytest.raises(AssertionError, match=expected_error):
             ledger.audit(endpoint)
         endpoint.sql("TRUNCATE ledger; INSERT INTO ledger SELECT * FROM was")

@@ -18,7 +18,7 @@ from nemesis import Nemesis
 from system import System, fault_seed, wait_for_progress
 
 
-def run(make_cluster_of, folder, level, seed, rounds):
+def run(make_cluster_of, directory, level, seed, rounds):
     rng = random.Random(seed)
     system = System(make_cluster_of)
     create_tables(system.endpoints[0])
@@ -40,7 +40,7 @@ def run(make_cluster_of, folder, level, seed, rounds):
         workload.stop()
     workload.read_everything(system.writable_endpoint(rng))
     recorded = workload.history()
-    history.store(folder / "history.jsonl", recorded)
+    history.store(directory / "history.jsonl", recorded)
     outcomes = collections.Counter(transaction.outcome for transaction in recorded)
     print(f"{level}: {dict(outcomes)}, maybe stale: {sum(transaction.may_be_stale for transaction in recorded)}", flush=True)
     return recorded
@@ -56,9 +56,9 @@ def assert_clean(recorded, model):
 
 @pytest.mark.parametrize("level, model", [("SERIALIZABLE", "strict serializable"),
                                           ("REPEATABLE READ", "strong snapshot isolation")])
-def test_transactions_under_faults_are_isolated(make_cluster_of, folder, level, model, size):
+def test_transactions_under_faults_are_isolated(make_cluster_of, temp_dir, level, model, size):
     seed = fault_seed()
-    recorded = run(make_cluster_of, folder, level, seed, int(os.environ.get("HELIUM_FAULT_ROUNDS", size(4, 8))))
+    recorded = run(make_cluster_of, temp_dir, level, seed, int(os.environ.get("HELIUM_FAULT_ROUNDS", size(4, 8))))
     assert_clean(recorded, model)
 
     # The same history must fail the check if one read is made stale.
@@ -69,8 +69,8 @@ def test_transactions_under_faults_are_isolated(make_cluster_of, folder, level, 
     assert model not in checker.check(recorded).models()
 
 
-def test_a_level_that_promises_less_is_told_apart(make_cluster_of, folder):
-    recorded = run(make_cluster_of, folder, "READ COMMITTED", fault_seed(), 0)
+def test_a_weaker_isolation_level_is_detected(make_cluster_of, temp_dir):
+    recorded = run(make_cluster_of, temp_dir, "READ COMMITTED", fault_seed(), 0)
     report = assert_clean(recorded, "read committed")
     assert report.violations("snapshot isolation"), "READ COMMITTED passed as snapshot isolation"
     print(sorted(report.names()))

@@ -13,7 +13,7 @@ import pytest
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.cluster import wait_until
 from network import Network
-from proxy import Programs
+from proxy import SocketOwners
 
 
 class Echo:
@@ -70,7 +70,7 @@ def is_silent(client):
         client.settimeout(10)
 
 
-def test_bytes_pass_in_order_and_ends_are_passed_on(network):
+def test_bytes_arrive_in_order_and_eof_is_forwarded(network):
     client = connect(network)
     sent = bytes(range(256)) * 20000
     threading.Thread(target=client.sendall, args=(sent,)).start()
@@ -95,7 +95,7 @@ def test_cut(network):
 
 
 @pytest.mark.parametrize("mode", ["hole", "hole_out", "hole_in"])
-def test_hole_holds_back_and_loses_nothing(network, mode):
+def test_a_black_hole_delays_data_and_loses_none(network, mode):
     client = connect(network)
     network.set_rules([("clients", "echo", mode)])
     client.sendall(b"later")
@@ -130,7 +130,7 @@ def test_delay(network):
     assert client.recv(100) == b"not for an hour"
 
 
-def test_half_open_is_noticed_by_the_one_that_sends_after_it(network):
+def test_a_half_open_connection_is_noticed_at_the_next_send(network):
     client = connect(network)
     network.set_rules([("clients", "echo", "half_open")])
     client.sendall(b"anybody there?")
@@ -144,12 +144,12 @@ def test_half_open_is_noticed_by_the_one_that_sends_after_it(network):
         client.recv(100)
 
 
-def test_who_connected_is_found_though_it_opens_and_closes_files(network):
+def test_a_sockets_owner_is_found_while_it_opens_and_closes_files(network):
     before = [os.open("/dev/null", os.O_RDONLY) for _ in range(20)]
     client = connect(network)  # its descriptor is higher than those of the files below, which are checked first
     for descriptor in before:
         os.close(descriptor)
-    programs = Programs("/nowhere")
+    programs = SocketOwners("/nowhere")
     programs.known = {os.getpid(): "me"}
     programs.name = programs.known.get
     programs.inode = functools.cache(programs.inode)  # each call scans all sockets of the machine
@@ -168,7 +168,7 @@ def test_who_connected_is_found_though_it_opens_and_closes_files(network):
     assert owners == {"me"}
 
 
-def test_connections_from_one_port_to_two_are_told_apart(network):
+def test_connections_from_one_port_to_two_targets_are_distinguished(network):
     other = Echo()
     port = 0
     clients = []
@@ -180,11 +180,11 @@ def test_connections_from_one_port_to_two_are_told_apart(network):
         port = client.getsockname()[1]
         clients.append(client)
     for client in clients:
-        assert Programs.inode(client.getsockname(), client.getpeername()) == str(os.fstat(client.fileno()).st_ino)
+        assert SocketOwners.inode(client.getsockname(), client.getpeername()) == str(os.fstat(client.fileno()).st_ino)
     other.listener.close()
 
 
-def test_all_daemons_of_a_cluster_speak_through_their_proxies(make_proxied_cluster):
+def test_all_daemons_of_a_cluster_connect_through_their_proxies(make_proxied_cluster):
     cluster = make_proxied_cluster(endpoints=("a",))
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.proxied_endpoint("a", start=True)
@@ -197,7 +197,7 @@ def test_all_daemons_of_a_cluster_speak_through_their_proxies(make_proxied_clust
               *((f"sk{n}", "storage_broker") for n in (1, 2, 3))}
     wait_until(lambda: wanted <= links(), 30, f"all of {sorted(wanted)}")
     wait_until(lambda: any(source == "pageserver" and target.startswith("sk") for source, target in links()), 30,
-               "the pageserver's WAL coming through a proxy")
+               "the pageserver's WAL to pass through a proxy")
 
     # A commit blocks while the compute cannot reach two of three safekeepers. It completes when one of them is back.
     cluster.network.set_rules([("a", "sk1", "cut"), ("a", "sk3", "hole")])

@@ -21,22 +21,22 @@ mon host = v2:127.0.0.1:{monitor_port}
 public addr = 127.0.0.1
 cluster addr = 127.0.0.1
 ms bind msgr1 = false
-keyring = {folder}/keyring
-run dir = {folder}
-crash dir = {folder}
+keyring = {directory}/keyring
+run dir = {directory}
+crash dir = {directory}
 admin socket =
-log file = {folder}/$name.log
-mon cluster log file = {folder}/cluster.log
-mon data = {folder}/mon
+log file = {directory}/$name.log
+mon cluster log file = {directory}/cluster.log
+mon data = {directory}/mon
 mon data avail crit = 0
-osd data = {folder}/osd
+osd data = {directory}/osd
 osd objectstore = memstore
 memstore device bytes = 2147483648
 osd crush chooseleaf type = 0
 osd pool default size = 1
 osd pool default pg num = 1
 osd pool default pg autoscale mode = off
-rgw data = {folder}
+rgw data = {directory}
 rgw thread pool size = 16
 rgw frontends = beast endpoint=127.0.0.1:{port} tcp_nodelay=1
 [mon]
@@ -55,13 +55,13 @@ def _create_bucket(server, port):
 
 
 @contextlib.contextmanager
-def ceph_server(folder):
+def ceph_server(directory):
     """Runs the server and yields its endpoint, bucket, key_id and secret. Installs Ceph if it is missing."""
     subprocess.run([ROOT / "scripts" / "deps", "ceph"], check=True)
-    (folder / "osd").mkdir(parents=True)
+    (directory / "osd").mkdir(parents=True)
     port, fsid, osd_id = free_port_block(), str(uuid.uuid4()), str(uuid.uuid4())
-    configuration, keyring, monitors = folder / "ceph.conf", folder / "keyring", folder / "monmap"
-    configuration.write_text(CONFIGURATION.format(folder=folder, fsid=fsid, port=port, monitor_port=port + 1))
+    configuration, keyring, monitors = directory / "ceph.conf", directory / "keyring", directory / "monmap"
+    configuration.write_text(CONFIGURATION.format(directory=directory, fsid=fsid, port=port, monitor_port=port + 1))
     server = types.SimpleNamespace(endpoint=f"http://127.0.0.1:{port}", bucket="helium", key_id="TESTKEY", secret=uuid.uuid4().hex)
 
     def run(program, *arguments):

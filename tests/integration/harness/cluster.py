@@ -60,13 +60,13 @@ def _reserve(first):
     """Reserves a block of ports until this process exits, so that concurrent test runs skip it."""
     if first in _reserved:
         return True
-    mark = socket.socket(type=socket.SOCK_DGRAM)
+    reservation = socket.socket(type=socket.SOCK_DGRAM)
     try:
-        mark.bind(("127.0.0.1", first))
+        reservation.bind(("127.0.0.1", first))
     except OSError:
-        mark.close()
+        reservation.close()
         return False
-    _reserved[first] = mark
+    _reserved[first] = reservation
     return True
 
 
@@ -90,11 +90,11 @@ def wait_until(condition, timeout=30, what="the condition", interval=0.05):
         if value:
             return value
         if time.monotonic() > deadline:
-            raise AssertionError(f"{what} did not come true within {timeout} s")
+            raise AssertionError(f"timed out after {timeout} s waiting for {what}")
         time.sleep(interval)
 
 
-_cluster_at = {}  # port -> the cluster that used it last
+_cluster_by_port = {}  # port -> the cluster that used it last
 
 
 def http(method, port, path, body=None, timeout=60):
@@ -102,10 +102,10 @@ def http(method, port, path, body=None, timeout=60):
     data = json.dumps(body).encode() if body is not None else None
     request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", data=data, method=method,
                                      headers={"Content-Type": "application/json"})
-    if port in _cluster_at and (token := _cluster_at[port].token()):
+    if port in _cluster_by_port and (token := _cluster_by_port[port].token()):
         request.add_header("Authorization", f"Bearer {token}")
-    with urllib.request.urlopen(request, timeout=timeout) as answer:
-        text = answer.read().decode()
+    with urllib.request.urlopen(request, timeout=timeout) as response:
+        text = response.read().decode()
     try:
         return json.loads(text) if text else None
     except json.JSONDecodeError:
@@ -130,7 +130,7 @@ def pid_alive(pid):
     return state not in "ZX" or threads > 1  # the first thread can be a zombie before the last one has exited
 
 
-def _lend_images(cache):
+def link_cached_initdb_images(cache):
     """Puts the cached initdb images into a pageserver's cache directory. The pageserver only reads them."""
     cache.mkdir(mode=0o700, exist_ok=True)
     for image in INITDB_IMAGES.glob("initdb_*"):
@@ -138,7 +138,7 @@ def _lend_images(cache):
             (cache / image.name).symlink_to(image)
 
 
-def _keep_images(cache):
+def cache_initdb_images(cache):
     for image in cache.glob("initdb_*"):
         if image.is_symlink() or image.suffix == ".partial" or (INITDB_IMAGES / image.name).exists():
             continue
@@ -160,16 +160,16 @@ class HeliumError(Exception):
 
 
 class Cluster:
-    def __init__(self, folder, start=True, tenant=True, init_options=(), tenant_options=(), run_as=None, bin_dir=BIN,
+    def __init__(self, directory, start=True, tenant=True, init_options=(), tenant_options=(), run_as=None, bin_dir=BIN,
                  auth=True):
-        self.folder = pathlib.Path(folder)
-        self.folder.mkdir(parents=True, exist_ok=True)
-        self.repo = self.folder / ".helium"
+        self.dir = pathlib.Path(directory)
+        self.dir.mkdir(parents=True, exist_ok=True)
+        self.repo = self.dir / ".helium"
         self.bin = pathlib.Path(bin_dir)
         self.run_as = list(run_as or [])  # a command prefix that changes the user
         self.expected_log = []
         self.first_port = free_port_block()
-        _cluster_at.update(dict.fromkeys(range(self.first_port, self.first_port + PORTS_PER_CLUSTER), self))
+        _cluster_by_port.update(dict.fromkeys(range(self.first_port, self.first_port + PORTS_PER_CLUSTER), self))
         self.pageserver_port = self.first_port
         self.pageserver_http = self.first_port + 1
         self.broker_port = self.first_port + 2
@@ -193,7 +193,7 @@ class Cluster:
     def run(self, *arguments, check=True, timeout=180, env=None):
         environment = {key: value for key, value in os.environ.items() if key != "HELIUM_REPO_DIR"}
         environment |= env or {}
-        result = subprocess.run([*self.run_as, self.bin / "helium", *arguments], cwd=self.folder, env=environment,
+        result = subprocess.run([*self.run_as, self.bin / "helium", *arguments], cwd=self.dir, env=environment,
                                 stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout)
         if check and result.returncode != 0:
             raise HeliumError(arguments, result)
@@ -202,7 +202,7 @@ class Cluster:
     def helium(self, *arguments, **options):
         return self.run(*arguments, **options).stdout
 
-    def refused(self, *arguments, status=1):
+    def expect_error(self, *arguments, status=1):
         """Runs a command that must fail with a one-line error message and an optional hint. Returns both."""
         result = self.run(*arguments, check=False)
         assert result.returncode == status, f"helium {arguments}: status {result.returncode}, {result.stderr}"
@@ -236,10 +236,10 @@ class Cluster:
     def create_tenant(self, *options):
         cache = self.repo / "pageserver_1" / "initdb_cache"
         if not self.run_as:
-            _lend_images(cache)
+            link_cached_initdb_images(cache)
         output = self.helium("tenant", "create", "--set-default", *options)
         if not self.run_as:
-            _keep_images(cache)
+            cache_initdb_images(cache)
         self.tenant_id = re.search(r"tenant ([0-9a-f]{32}) successfully created", output).group(1)
         self.main_id = re.search(r"initial timeline '([0-9a-f]{32})' at Lsn", output).group(1)
         self.initdb_lsn = re.search(r"at Lsn ([0-9A-F]+/[0-9A-F]+)", output).group(1)
@@ -279,7 +279,7 @@ class Cluster:
         """Sends SIGKILL to "pageserver", "storage_broker" or "skN"."""
         pid = self.pid(daemon)
         os.kill(pid, signal.SIGKILL)
-        wait_until(lambda: not pid_alive(pid), what=f"the end of {daemon}", interval=0.01)
+        wait_until(lambda: not pid_alive(pid), what=f"{daemon} to exit", interval=0.01)
 
     def start_daemon(self, daemon):
         if daemon.startswith("sk"):
@@ -292,7 +292,7 @@ class Cluster:
         self.start_daemon(daemon)
 
     def wait_for_attach(self):
-        wait_until(lambda: self.run("tenant", "config", check=False).returncode == 0, 60, "the attach of the tenant")
+        wait_until(lambda: self.run("tenant", "config", check=False).returncode == 0, 60, "the tenant to attach")
 
     def lose_pageserver_disk(self):
         self.kill("pageserver")
@@ -387,7 +387,7 @@ class Endpoint:
         self.settings = settings
 
     @property
-    def folder(self):
+    def dir(self):
         return self.cluster.repo / "endpoints" / self.name
 
     def create(self):
@@ -398,7 +398,7 @@ class Endpoint:
         self.read_registration()
 
     def read_registration(self):
-        registration = json.loads((self.folder / "endpoint.json").read_text())
+        registration = json.loads((self.dir / "endpoint.json").read_text())
         self.pg_port = registration["pg_port"]
         self.http_port = registration["http_port"]
         self.timeline_id = registration["timeline_id"]
@@ -413,26 +413,26 @@ class Endpoint:
         self.stop(mode)
         self.start()
 
-    def forget(self):
+    def wipe(self):
         """Deletes all local files of the stopped endpoint and creates the endpoint again."""
-        shutil.rmtree(self.folder)
+        shutil.rmtree(self.dir)
         self.create()
 
     def kill(self):
         """Kills the agent, and with it every PostgreSQL process."""
         pids = [self.agent_pid, *self.postgres_pids()]
         os.kill(pids[0], signal.SIGKILL)
-        wait_until(lambda: not any(map(pid_alive, pids)), what="the end of the compute")
+        wait_until(lambda: not any(map(pid_alive, pids)), what="the compute to exit")
 
-    def lose(self):
+    def replace_machine(self):
         """Simulates the loss of the endpoint's machine and its replacement by a new one."""
         self.kill()
-        self.forget()
+        self.wipe()
         self.start()
 
     @property
     def agent_pid(self):
-        return int((self.folder / "compute_ctl.pid").read_text())
+        return int((self.dir / "compute_ctl.pid").read_text())
 
     def postgres_pids(self):
         """Returns the pids of the postmaster and its children."""
@@ -443,8 +443,8 @@ class Endpoint:
 
     def metric(self, name):
         """Returns the value of the agent's metric helium_compute_NAME."""
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.http_port}/metrics") as answer:
-            return float(re.search(rf"^helium_compute_{name} (\S+)$", answer.read().decode(), re.M).group(1))
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.http_port}/metrics") as response:
+            return float(re.search(rf"^helium_compute_{name} (\S+)$", response.read().decode(), re.M).group(1))
 
     # --- SQL
 
@@ -468,12 +468,12 @@ class Endpoint:
         return self.value("SELECT pg_current_wal_flush_lsn()::text")
 
     def wait_for_sql(self, timeout=60):
-        def answers():
+        def accepts_queries():
             try:
                 return self.value("SELECT 1") == 1
             except psycopg.Error:
                 return False
-        wait_until(answers, timeout, f"endpoint {self.name} taking connections")
+        wait_until(accepts_queries, timeout, f"endpoint {self.name} to accept connections")
 
     # --- PostgreSQL's own tools
 
@@ -501,6 +501,7 @@ class Endpoint:
         """Checks the TPC-B invariant and returns the number of history rows."""
         with self.connect(autocommit=False) as connection:
             connection.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+
             def scalar(query):
                 return connection.execute(query).fetchone()[0]
             accounts = scalar("SELECT coalesce(sum(abalance), 0) FROM pgbench_accounts")
@@ -538,9 +539,9 @@ class PgbenchRun:
     def stop(self):
         """Terminates pgbench early."""
         self.process.terminate()
-        self.abandon()
+        self.wait_after_server_loss()
 
-    def abandon(self):
+    def wait_after_server_loss(self):
         """Waits for pgbench to exit after its server has gone away."""
         stdout, _ = self.process.communicate(timeout=self.timeout)
         found = re.search(r"transactions actually processed: (\d+)", stdout)

@@ -14,7 +14,7 @@ import psycopg
 import pytest
 import yaml
 
-from harness.cluster import BIN, ROOT, Cluster, _keep_images, _lend_images, wait_until
+from harness.cluster import BIN, ROOT, Cluster, cache_initdb_images, link_cached_initdb_images, wait_until
 
 
 @functools.cache
@@ -24,28 +24,28 @@ def node_modules():
 
 
 @functools.cache
-def description():
+def openapi_spec():
     return yaml.load((node_modules() / "@neondatabase/api-client/public-v2-for-users.gen.yaml").read_text(), yaml.CSafeLoader)
 
 
 @functools.cache
 def validator(method, template, status):
-    answers = {str(code): each for code, each in description()["paths"][template][method.lower()]["responses"].items()}
-    answer = answers["default" if status >= 400 else str(status)]
-    if "$ref" in answer:
-        answer = description()["components"]["responses"][answer["$ref"].split("/")[-1]]
+    responses = {str(code): each for code, each in openapi_spec()["paths"][template][method.lower()]["responses"].items()}
+    response = responses["default" if status >= 400 else str(status)]
+    if "$ref" in response:
+        response = openapi_spec()["components"]["responses"][response["$ref"].split("/")[-1]]
     formats = jsonschema.FormatChecker(())
     formats.checks("date-time", ValueError)(lambda text: not isinstance(text, str) or datetime.datetime.fromisoformat(text))
-    return jsonschema.Draft4Validator(answer["content"]["application/json"]["schema"], jsonschema.RefResolver("", description()), formats)
+    return jsonschema.Draft4Validator(response["content"]["application/json"]["schema"], jsonschema.RefResolver("", openapi_spec()), formats)
 
 
-def check_answer(method, path, status, body):
-    fitting = [each for each, methods in description()["paths"].items()
-               if method.lower() in methods and re.fullmatch(re.sub("{.*?}", "[^/]+", each), path.split("?")[0])]
-    is_later = "/logs/" in path  # newer than the description; neon 6 validates these responses itself
-    assert fitting or status >= 400 or is_later, f"{method} {path} is not described"
-    if fitting and status != 204:
-        validator(method, min(fitting, key=lambda each: each.count("{")), status).validate(body)
+def validate_response(method, path, status, body):
+    matching_paths = [each for each, methods in openapi_spec()["paths"].items()
+                      if method.lower() in methods and re.fullmatch(re.sub("{.*?}", "[^/]+", each), path.split("?")[0])]
+    is_newer_than_spec = "/logs/" in path  # newer than the description; neon 6 validates these responses itself
+    assert matching_paths or status >= 400 or is_newer_than_spec, f"{method} {path} is not in the OpenAPI description"
+    if matching_paths and status != 204:
+        validator(method, min(matching_paths, key=lambda each: each.count("{")), status).validate(body)
 
 
 class Api:
@@ -58,11 +58,11 @@ class Api:
         try:
             connection.request(method, "/api/v2" + path, json.dumps(body) if isinstance(body, dict) else body,
                                {"Authorization": f"Bearer {self.key}"} | (headers or {}))
-            answer = connection.getresponse()
-            status, content = answer.status, json.loads(answer.read() or "null")
+            response = connection.getresponse()
+            status, content = response.status, json.loads(response.read() or "null")
         finally:
             connection.close()
-        check_answer(method, path, status, content)
+        validate_response(method, path, status, content)
         return status, content
 
     def __call__(self, method, path, body=None, headers=None, wait=True):
@@ -73,16 +73,16 @@ class Api:
             self.finish(content)
         return content
 
-    def refused(self, status, method, path, body=None, headers=None):
-        answer = self.send(method, path, body, headers)
-        assert answer[0] == status, (method, path, body, answer)
-        return answer[1] and answer[1]["message"]
+    def expect_error(self, status, method, path, body=None, headers=None):
+        response = self.send(method, path, body, headers)
+        assert response[0] == status, (method, path, body, response)
+        return response[1] and response[1]["message"]
 
     def operation(self, known):
         return self("GET", f"/projects/{known['project_id']}/operations/{known['id']}")["operation"]
 
-    def finish(self, answer, status="finished"):
-        for each in answer.get("operations", []):
+    def finish(self, response, status="finished"):
+        for each in response.get("operations", []):
             if each["status"] != status:
                 wait_until(lambda: self.operation(each)["status"] != "running", 180, f"the end of {each}")
                 assert self.operation(each)["status"] == status, self.operation(each)
@@ -95,24 +95,24 @@ class Api:
 class Branch:
     """A branch as described by the response to its creation. `project`, `path` and `endpoint` are API paths."""
 
-    def __init__(self, api, answer):
-        self.api, self.answer = api, answer
-        self.id, self.project_id = answer["branch"]["id"], answer["branch"]["project_id"]
+    def __init__(self, api, response):
+        self.api, self.response = api, response
+        self.id, self.project_id = response["branch"]["id"], response["branch"]["project_id"]
         self.project = f"/projects/{self.project_id}"
         self.path = f"{self.project}/branches/{self.id}"
-        if answer["endpoints"]:
-            self.endpoint_id = answer["endpoints"][0]["id"]
+        if response["endpoints"]:
+            self.endpoint_id = response["endpoints"][0]["id"]
             self.endpoint = f"{self.project}/endpoints/{self.endpoint_id}"
-            self.folder = api.cluster.repo / "endpoints" / self.endpoint_id
-        if answer.get("connection_uris"):
-            self.uri = answer["connection_uris"][0]["connection_uri"]
+            self.dir = api.cluster.repo / "endpoints" / self.endpoint_id
+        if response.get("connection_uris"):
+            self.uri = response["connection_uris"][0]["connection_uri"]
             self.password = urllib.parse.urlsplit(self.uri).password
 
-    def order(self, endpoint=True, **options):
+    def branch_request(self, endpoint=True, **options):
         return {"branch": {"parent_id": self.id} | options, "endpoints": [{"type": "read_write"}] * endpoint}
 
     def child(self, endpoint=True, **options):
-        return Branch(self.api, self.api("POST", f"{self.project}/branches", self.order(endpoint, **options)))
+        return Branch(self.api, self.api("POST", f"{self.project}/branches", self.branch_request(endpoint, **options)))
 
     def get(self):
         return self.api("GET", self.path)["branch"]
@@ -121,7 +121,7 @@ class Branch:
         return self.api("GET", self.endpoint)["endpoint"]["current_state"]
 
     def agent_pid(self):
-        return int((self.folder / "compute_ctl.pid").read_text())
+        return int((self.dir / "compute_ctl.pid").read_text())
 
     def connect(self, **options):
         """Connects through the proxy, which wakes the endpoint."""
@@ -145,17 +145,17 @@ class Branch:
 def as_admin(branch, query):
     """Wakes the endpoint and runs a query as the administrator on the endpoint's own port."""
     branch.api("POST", branch.endpoint + "/start")
-    port = json.loads((branch.folder / "endpoint.json").read_text())["pg_port"]
+    port = json.loads((branch.dir / "endpoint.json").read_text())["pg_port"]
     with psycopg.connect(host="127.0.0.1", port=port, user="cloud_admin", dbname="neondb", autocommit=True) as admin:
         admin.execute(query)
 
 
-class ControlledCluster(Cluster):
-    def __init__(self, folder, **options):
+class ControlPlaneCluster(Cluster):
+    def __init__(self, directory, **options):
         if not (BIN / "helium_proxy").exists():
             pytest.skip("helium_proxy is not built")
-        super().__init__(folder, tenant=False, **options)
-        _lend_images(self.repo / "pageserver_1" / "initdb_cache")
+        super().__init__(directory, tenant=False, **options)
+        link_cached_initdb_images(self.repo / "pageserver_1" / "initdb_cache")
         self.api = self.key("tests")
 
     def start(self):
@@ -175,5 +175,5 @@ class ControlledCluster(Cluster):
         return json.loads(self.helium("status", "--json"))
 
     def destroy(self):
-        _keep_images(self.repo / "pageserver_1" / "initdb_cache")
+        cache_initdb_images(self.repo / "pageserver_1" / "initdb_cache")
         super().destroy()

@@ -20,7 +20,7 @@ def held_commit(endpoint, statement):
         running = pool.submit(session.execute, statement)
         is_held = f"SELECT count(*) FROM pg_stat_get_activity({pid}) WHERE wait_event = 'SyncRep'"
         try:
-            wait_until(lambda: running.done() or observer.execute(is_held).fetchone()[0], 60, "the wait of the commit")
+            wait_until(lambda: running.done() or observer.execute(is_held).fetchone()[0], 60, "the commit to block")
             assert not running.done(), running.result()
             endpoint.cluster.wait_for_ingest(endpoint.lsn())
             yield

@@ -11,10 +11,10 @@ def write_keys(path, key_id, secret):
     return str(path)
 
 
-def s3_options(server, folder, prefix="cluster"):
+def s3_options(server, directory, prefix="cluster"):
     """Returns the object store options for `helium init` or a daemon."""
     return ["--object-store", f"s3://{server.bucket}/{prefix}", "--s3-endpoint", server.endpoint,
-            "--s3-keys-file", write_keys(folder / f"{prefix}.keys", server.key_id, server.secret)]
+            "--s3-keys-file", write_keys(directory / f"{prefix}.keys", server.key_id, server.secret)]
 
 
 @pytest.fixture
@@ -24,10 +24,10 @@ def s3_server():
 
 
 @pytest.fixture
-def make_s3_cluster(s3_server, make_cluster, folder):  # this order makes the server outlive the clusters
+def make_s3_cluster(s3_server, make_cluster, temp_dir):  # this order makes the server outlive the clusters
     """Like make_cluster, but with S3 as the object store. s3_server.keys(f"{name}/") lists the cluster's objects."""
 
     def make(name="cluster", init_options=(), **options):
-        return make_cluster(name, init_options=[*s3_options(s3_server, folder, name), *init_options], **options)
+        return make_cluster(name, init_options=[*s3_options(s3_server, temp_dir, name), *init_options], **options)
 
     return make

@@ -21,12 +21,12 @@ def connection_string(cluster, timeline_id, safekeeper=1, application_name=None,
 
 
 class StockStandby:
-    """The data directory is inside `folder`. PostgreSQL runs as an ordinary user, because it refuses root."""
+    """The data directory is inside `directory`. PostgreSQL runs as an ordinary user, because it refuses root."""
 
-    def __init__(self, endpoint, folder, port):
+    def __init__(self, endpoint, directory, port):
         self.endpoint = endpoint
         self.cluster = endpoint.cluster
-        self.data = pathlib.Path(folder)
+        self.data = pathlib.Path(directory)
         self.port = port
         self.log = self.data.with_suffix(".log")
 
@@ -93,7 +93,7 @@ class StockStandby:
         result = self.run("pg_amcheck", "-h", "127.0.0.1", "-p", str(self.port), "--heapallindexed", "--all", check=False)
         assert result.returncode == 0, result.stdout + result.stderr
 
-    def complaints(self):
+    def corruption_log_lines(self):
         """Returns the log lines that indicate damage."""
         return [line for line in self.log.read_text(errors="replace").splitlines()
                 if re.search(r"PANIC|WARNING|inconsistent|checksum|corrupt", line)]

@@ -6,12 +6,12 @@ import json
 import psycopg
 import pytest
 
-from harness.control_plane import Branch, ControlledCluster, as_admin
+from harness.control_plane import Branch, ControlPlaneCluster, as_admin
 from harness.cluster import wait_until
-from harness.proxy_rig import Client, Refused, metric, startup
+from harness.proxy_support import Client, Refused, metric, startup
 from harness.s3_fixtures import s3_options
 from test_control_failures import interrupt
-from test_proxy import OWNER, greeted
+from test_proxy import OWNER, client_at_challenge
 
 
 def early_clients(cluster, endpoint_id, role=OWNER, database="neondb", count=12):
@@ -22,18 +22,18 @@ def early_clients(cluster, endpoint_id, role=OWNER, database="neondb", count=12)
 
 def values_of(clients, password, sql="SELECT 1"):
     for client in clients:
-        client.begin_scram().prove(password).query(sql)
+        client.begin_scram().send_proof(password).query(sql)
     return {client.ready().value() for client in clients}
 
 
-def wakes_put_off(cluster):
+def deferred_wake_count(cluster):
     return metric(cluster.api_port + 1, "helium_control_requests_total", 'status="423"')
 
 
 # --- clients that connect early
 
-def test_a_client_waits_for_a_branch_that_is_being_created_or_reset(s3_server, make_cluster_of, folder):
-    cluster = make_cluster_of(ControlledCluster, init_options=s3_options(s3_server, folder))
+def test_a_client_waits_for_a_branch_that_is_being_created_or_reset(s3_server, make_cluster_of, temp_dir):
+    cluster = make_cluster_of(ControlPlaneCluster, init_options=s3_options(s3_server, temp_dir))
     cluster.helium("proxy", "restart", env={"HELIUM_PROXY_WAIT_SECONDS": "180"})
     api = cluster.api
     main = api.project()
@@ -42,18 +42,18 @@ def test_a_client_waits_for_a_branch_that_is_being_created_or_reset(s3_server, m
     def read_early(path, body, endpoint_id=None):
         s3_server.inject("stall", "PUT .*index", times=1000)
         try:
-            answer = api("POST", path, body, wait=False)
-            assert answer["operations"][0]["status"] == "running"
-            before = wakes_put_off(cluster)
-            clients = early_clients(cluster, endpoint_id or answer["endpoints"][0]["id"])
-            wait_until(lambda: wakes_put_off(cluster) > before, what="a client that waits")
+            response = api("POST", path, body, wait=False)
+            assert response["operations"][0]["status"] == "running"
+            before = deferred_wake_count(cluster)
+            clients = early_clients(cluster, endpoint_id or response["endpoints"][0]["id"])
+            wait_until(lambda: deferred_wake_count(cluster) > before, what="a client that waits")
         finally:
             s3_server.heal()
         assert values_of(clients, main.password, "TABLE t") == {"1"}
-        api.finish(answer)
-        return answer
+        api.finish(response)
+        return response
 
-    child = Branch(api, read_early(f"{main.project}/branches", main.order()))
+    child = Branch(api, read_early(f"{main.project}/branches", main.branch_request()))
     child.sql("UPDATE t SET x = 2")
     read_early(f"{child.path}/restore", {"source_branch_id": main.id}, child.endpoint_id)
 
@@ -86,12 +86,12 @@ def test_a_client_waits_for_its_role_password_or_database_and_others_do_not(api,
         assert main.sql("TABLE t") == 1
 
     for path, body in [("roles", {"role": {"name": "early"}}), ("roles/early/reset_password", None)]:
-        answer = interrupt(api, "before change_catalog", "POST", f"{main.path}/{path}", body, connect_as_role)
-        assert values_of(clients, answer["role"]["password"]) == {"1"}
+        response = interrupt(api, "before change_catalog", "POST", f"{main.path}/{path}", body, connect_as_role)
+        assert values_of(clients, response["role"]["password"]) == {"1"}
 
     def connect_to_database():
         clients[:] = early_clients(api.cluster, main.endpoint_id, database="early", count=1)
-        clients[0].begin_scram().prove(main.password)
+        clients[0].begin_scram().send_proof(main.password)
         assert main.sql("TABLE t") == 1
 
     interrupt(api, "before change_catalog", "POST", f"{main.path}/databases",
@@ -106,10 +106,10 @@ def test_a_new_password_works_at_once_on_a_standby_that_lags(api, main):
     standby = api("POST", f"{main.project}/endpoints",
                   {"endpoint": {"branch_id": branch.id, "type": "read_only"}})["endpoint"]["id"]
     api.cluster.helium("endpoint", "set", standby, "-c", "recovery_min_apply_delay=500ms")
-    there = {"host": f"{standby}.helium.localhost"}
-    assert branch.sql("SHOW recovery_min_apply_delay", **there) == "500ms"
+    standby_options = {"host": f"{standby}.helium.localhost"}
+    assert branch.sql("SHOW recovery_min_apply_delay", **standby_options) == "500ms"
     password = api("POST", f"{branch.path}/roles/{OWNER}/reset_password")["role"]["password"]
-    assert branch.sql("TABLE t", password=password, **there) == 1
+    assert branch.sql("TABLE t", password=password, **standby_options) == 1
     api("DELETE", branch.path)
 
 
@@ -121,20 +121,20 @@ def test_wrong_passwords_of_one_role_or_many_keep_no_other_role_out(api, main):
 
     def refusal(role):
         with pytest.raises(Refused) as refused:
-            greeted(main, role, "127.0.0.5").prove(stale).ready()
+            client_at_challenge(main, role, "127.0.0.5").send_proof(stale).ready()
         return str(refused.value)
 
     # The counts are reset once a minute, which may happen in between.
     assert any("too many wrong passwords for this role" in refusal("worker") for _ in range(22))
     assert all("28P01" in refusal(f"sprayed{number}") for number in range(22))
-    assert greeted(main, OWNER, "127.0.0.5").prove(main.password).ready().query("TABLE t").value() == "1"
+    assert client_at_challenge(main, OWNER, "127.0.0.5").send_proof(main.password).ready().query("TABLE t").value() == "1"
 
 
-def test_salts_at_two_endpoints_of_a_project_do_not_tell_which_roles_exist(api, main):
+def test_salts_at_two_endpoints_of_a_project_do_not_reveal_which_roles_exist(api, main):
     child = main.child()
     for role in (OWNER, "nobody"):
-        through_branch = Client(api.cluster.proxy_port).greet(f"{role}@{main.id}", options="neon_lsn:0/1")
-        assert greeted(main, role).salt == through_branch.salt == greeted(child, role).salt, role
+        through_branch = Client(api.cluster.proxy_port).begin_login(f"{role}@{main.id}", options="neon_lsn:0/1")
+        assert client_at_challenge(main, role).salt == through_branch.salt == client_at_challenge(child, role).salt, role
     api("DELETE", child.path)
 
 
@@ -157,25 +157,25 @@ def assert_refused(branch, reason, **options):
         branch.connect(**options)
 
 
-def test_disabling_or_deleting_the_endpoint_closes_the_past_of_its_branch(api, past):
-    branch, then = past
+def test_disabling_or_deleting_the_endpoint_blocks_point_in_time_access(api, past):
+    branch, past_options = past
     for method, body, reason in [("PATCH", {"endpoint": {"disabled": True}}, f"{branch.endpoint_id} is disabled"),
                                  ("DELETE", None, "password authentication failed")]:
         api("PATCH", branch.endpoint, {"endpoint": {"disabled": False}})
-        with branch.connect(**then) as session:
+        with branch.connect(**past_options) as session:
             assert session.execute("TABLE t").fetchone() == (1,)
             api(method, branch.endpoint, body)
             with pytest.raises(psycopg.OperationalError):
                 session.execute("TABLE t")
-        assert_refused(branch, reason, **then)
+        assert_refused(branch, reason, **past_options)
         if method == "PATCH":
-            assert "disabled" in api.refused(422, "GET",
-                                             f"{branch.path}/schema?db_name=neondb&lsn={then['options'].split(':')[1]}")
+            assert "disabled" in api.expect_error(422, "GET",
+                                                  f"{branch.path}/schema?db_name=neondb&lsn={past_options['options'].split(':')[1]}")
 
 
-def test_the_past_is_for_owners_and_for_logins_that_would_succeed_now(api, past):
-    branch, then = past
-    reader = then | {"user": "reader", "password": "pw"}
+def test_point_in_time_access_needs_an_owner_and_a_currently_valid_login(api, past):
+    branch, past_options = past
+    reader = past_options | {"user": "reader", "password": "pw"}
     assert_refused(branch, "only the owner", **reader)
     assert not [path for path in (api.cluster.repo / "endpoints").glob("past-*/endpoint.json")
                 if json.loads(path.read_text())["tenant_id"] == branch.project_id]
@@ -185,8 +185,8 @@ def test_the_past_is_for_owners_and_for_logins_that_would_succeed_now(api, past)
     assert_refused(branch, "only the owner", **reader)
 
     allow = {"project": {"settings": {"point_in_time_access": "all_roles"}}}
-    api.cluster.key("one", "--project", branch.project_id).refused(403, "PATCH", branch.project, allow)
-    api.refused(400, "PATCH", branch.project, {"project": {"settings": {"point_in_time_access": "anybody"}}})
+    api.cluster.key("one", "--project", branch.project_id).expect_error(403, "PATCH", branch.project, allow)
+    api.expect_error(400, "PATCH", branch.project, {"project": {"settings": {"point_in_time_access": "anybody"}}})
     assert api("PATCH", branch.project, allow)["project"]["settings"]["point_in_time_access"] == "all_roles"
     for change, reason, undo in [
         ("REVOKE CONNECT ON DATABASE neondb FROM PUBLIC", "permission denied for database",
@@ -204,31 +204,31 @@ def test_the_past_is_for_owners_and_for_logins_that_would_succeed_now(api, past)
     as_admin(branch, "ALTER USER demoted NOSUPERUSER")
     assert_refused(branch, "superuser", **reader | {"user": "demoted"})
     as_admin(branch, "ALTER DATABASE other ALLOW_CONNECTIONS false")
-    assert_refused(branch, "not currently accepting", dbname="other", **then)
+    assert_refused(branch, "not currently accepting", dbname="other", **past_options)
     as_admin(branch, "DROP DATABASE other")
-    assert_refused(branch, "does not exist", dbname="other", **then)
+    assert_refused(branch, "does not exist", dbname="other", **past_options)
     as_admin(branch, "CREATE DATABASE other OWNER reader")
     assert_refused(branch, "belonged to a different database", dbname="other", **reader)
-    assert branch.sql("SELECT 1", dbname="other", **then) == 1
+    assert branch.sql("SELECT 1", dbname="other", **past_options) == 1
 
     api("PATCH", branch.project, {"project": {"settings": {"quota": {"logical_size_bytes": 1}}}})
     wait_until(lambda: branch.state() == "idle", 120, "the suspension")
-    assert_refused(branch, "quota", **then)
+    assert_refused(branch, "quota", **past_options)
 
 
-def test_the_past_does_not_give_back_access_to_the_machine(api, past):
-    branch, then = past
+def test_point_in_time_access_does_not_restore_access_to_the_machine(api, past):
+    branch, past_options = past
     as_admin(branch, f"GRANT pg_execute_server_program TO {OWNER}")
-    then["options"] = "neon_lsn:" + branch.sql("SELECT pg_current_wal_flush_lsn()::text")
-    assert branch.sql("TABLE t", **then) == 1
+    past_options["options"] = "neon_lsn:" + branch.sql("SELECT pg_current_wal_flush_lsn()::text")
+    assert branch.sql("TABLE t", **past_options) == 1
     as_admin(branch, f"REVOKE pg_execute_server_program FROM {OWNER}")
-    assert_refused(branch, "files or programs", **then)
+    assert_refused(branch, "files or programs", **past_options)
 
 
-def test_the_past_accepts_no_replication_connection(api, past):
-    branch, then = past
+def test_point_in_time_access_accepts_no_replication_connection(api, past):
+    branch, past_options = past
     as_admin(branch, f"ALTER USER {OWNER} REPLICATION")
-    then["options"] = "neon_lsn:" + branch.sql("SELECT pg_current_wal_flush_lsn()::text")
-    assert branch.sql("TABLE t", replication="off", **then) == 1
-    assert_refused(branch, "physical replication", replication="true", **then)
-    assert_refused(branch, "replication connections to a point in time", replication="database", **then)
+    past_options["options"] = "neon_lsn:" + branch.sql("SELECT pg_current_wal_flush_lsn()::text")
+    assert branch.sql("TABLE t", replication="off", **past_options) == 1
+    assert_refused(branch, "physical replication", replication="true", **past_options)
+    assert_refused(branch, "replication connections to a point in time", replication="database", **past_options)

@@ -14,10 +14,10 @@ import time
 
 import pytest
 
-from harness.control_plane import ControlledCluster, as_admin
+from harness.control_plane import ControlPlaneCluster, as_admin
 from harness.cluster import PG_DISTRIB_DIR, pid_alive, wait_until
-from harness.proxy_rig import SSL_REQUEST, Client, Refused, message, tls_context
-from test_proxy import OWNER, make_drowsy, proxy_with
+from harness.proxy_support import SSL_REQUEST, Client, Refused, message, tls_context
+from test_proxy import OWNER, proxy_with, set_suspend_timeout
 
 LONG_NAME = "n" * 63
 SYNC, FLUSH, COPY_DONE, TERMINATE = (message(kind, b"") for kind in (b"S", b"H", b"c", b"X"))
@@ -39,7 +39,7 @@ class Session(Client):
     """Records what it receives, without the values that differ between any two sessions."""
 
     def __init__(self, branch, through_proxy):
-        own_port = json.loads((branch.folder / "endpoint.json").read_text())["pg_port"]
+        own_port = json.loads((branch.dir / "endpoint.json").read_text())["pg_port"]
         super().__init__(branch.api.cluster.proxy_port if through_proxy else own_port)
         if through_proxy:  # the host name selects the endpoint, so both get the same startup packet
             assert self.send(SSL_REQUEST).read(1) == b"S"
@@ -48,7 +48,7 @@ class Session(Client):
         self.received = []
 
     def receive(self):
-        kind, payload = self.read(1), self.packet()
+        kind, payload = self.read(1), self.read_packet()
         shown = payload
         if kind == b"R":
             shown = payload[:4]
@@ -74,7 +74,7 @@ class Session(Client):
                 elif code == 11 and not data:
                     self.send(message(b"p", b"n,,n=,r=x"))
                 elif code == 11:
-                    self.take_challenge(data).prove(password).send(pipelined)
+                    self.set_challenge(data).send_proof(password).send(pipelined)
         return self
 
     def finish(self):
@@ -219,10 +219,10 @@ def check_cancel(branch):
 
 
 @pytest.mark.parametrize("version, rounds", VERSIONS)
-def test_the_proxy_responds_as_postgres_does_and_then_lets_it_sleep(make_cluster_of, version, rounds):
+def test_the_proxy_responds_as_postgres_does_and_then_allows_suspend(make_cluster_of, version, rounds):
     if not os.access(PG_DISTRIB_DIR / f"v{version}/bin/postgres", os.X_OK):
         pytest.skip(f"no PostgreSQL {version}: see scripts/pg_versions")
-    cluster = make_cluster_of(ControlledCluster, init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)])
+    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)])
     branch = cluster.api.project(pg_version=version)
     as_admin(branch, f"""CREATE USER expired PASSWORD 'pw' VALID UNTIL '2001-01-01'; CREATE ROLE shut PASSWORD 'pw';
                          CREATE USER limited PASSWORD 'pw' CONNECTION LIMIT 0; CREATE USER {LONG_NAME} PASSWORD 'pw'""")
@@ -235,11 +235,11 @@ def test_the_proxy_responds_as_postgres_does_and_then_lets_it_sleep(make_cluster
         sessions = [compare_exchange(branch, seed) for seed in range(first, first + 40)]
         end_transactions(branch, sessions)
         agent = branch.agent_pid()
-        make_drowsy(branch)
+        set_suspend_timeout(branch)
         wait_until(lambda: not pid_alive(agent), 120, f"sleep after the seeds from {first} on")
         for session in sessions:
             with pytest.raises(Refused, match="57P01"), session.socket:
-                session.until(b"Z")
+                session.read_until(b"Z")
     branch.sql("SELECT 1")
     compare_logins(branch, rounds // 2)
     check_cancel(branch)
@@ -248,6 +248,6 @@ def test_the_proxy_responds_as_postgres_does_and_then_lets_it_sleep(make_cluster
 def test_a_client_that_has_closed_its_sending_side_gets_a_late_response(api, main):
     main.sql("SELECT 1")
     with proxy_with(api.cluster, wait_seconds=3):
-        client = Client(api.cluster.proxy_port).greet(f"{OWNER}@{main.endpoint_id}").prove(main.password).ready()
+        client = Client(api.cluster.proxy_port).begin_login(f"{OWNER}@{main.endpoint_id}").send_proof(main.password).ready()
         client.query("SELECT 'late' FROM pg_sleep(3.5)").socket.shutdown(socket.SHUT_WR)
         assert client.value() == "late"

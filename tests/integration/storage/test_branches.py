@@ -11,7 +11,7 @@ import pytest
 from harness.cluster import format_lsn, parse_lsn
 
 
-def test_a_branch_now_and_one_at_an_earlier_lsn_see_the_rows_of_their_moments(cluster):
+def test_branches_at_the_current_and_an_earlier_lsn_see_the_rows_at_that_lsn(cluster):
     """Branches are created under pgbench load, and the row counts of pgbench_history identify their moments."""
     main = cluster.endpoint()
     main.pgbench_init(2)
@@ -36,7 +36,7 @@ def test_a_branch_now_and_one_at_an_earlier_lsn_see_the_rows_of_their_moments(cl
         endpoint.stop("immediate")
 
 
-def test_now_is_everything_acknowledged_so_far_also_under_load(cluster):
+def test_a_new_branch_has_all_acknowledged_commits_even_under_load(cluster):
     """A row that was acknowledged before `timeline branch` began is on the branch; one inserted after is not."""
     main = cluster.endpoint()
     main.pgbench_init(1)
@@ -55,7 +55,7 @@ def test_now_is_everything_acknowledged_so_far_also_under_load(cluster):
         endpoint.stop("immediate")
 
 
-def test_writes_stay_apart_both_ways(cluster):
+def test_writes_are_isolated_in_both_directions(cluster):
     main = cluster.endpoint()
     main.sql("CREATE TABLE t (id int PRIMARY KEY, x text)")
     main.sql("INSERT INTO t SELECT i, 'old' FROM generate_series(1, 5000) i")
@@ -74,11 +74,11 @@ def test_writes_stay_apart_both_ways(cluster):
         for endpoint in (main, child):
             endpoint.amcheck()
             endpoint.stop("immediate")
-            endpoint.forget()
+            endpoint.wipe()
             endpoint.start()
 
 
-def test_dropped_and_truncated_tables_live_on_elsewhere(cluster):
+def test_dropped_and_truncated_tables_remain_on_other_branches(cluster):
     """A branch keeps the data that its parent drops, truncates or vacuums, and vice versa."""
     main = cluster.endpoint()
     for table in ("dropped", "truncated", "shrunk"):
@@ -117,7 +117,7 @@ def test_a_branch_of_a_branch_of_a_branch(cluster):
         ancestor.sql("INSERT INTO t SELECT 99, i FROM generate_series(1, 500) i")
     for endpoint in endpoints:
         endpoint.stop("immediate")
-        endpoint.forget()
+        endpoint.wipe()
         endpoint.start()
     for level, endpoint in enumerate(endpoints):
         expected = [(each, 1000) for each in range(level + 1)]
@@ -167,7 +167,7 @@ def test_branching_when_the_compute_is_gone(cluster):
     assert main.value("SELECT count(*) FROM t") == 3000
 
 
-def test_branching_is_as_quick_whatever_the_size(cluster):
+def test_branching_time_does_not_depend_on_size(cluster):
     """Compares the time to branch two databases whose sizes differ a thousandfold. bench/ has the absolute figures."""
     main = cluster.endpoint()
     cluster.branch("small")
@@ -217,7 +217,7 @@ def test_a_branch_of_a_stopped_timeline_starts_after_everything_restarted(cluste
     assert cluster.endpoint("b").value("SELECT count(*) FROM t") == 100
 
 
-def test_positions_by_both_of_their_names_and_those_that_are_none(cluster):
+def test_both_lsn_options_work_and_invalid_lsns_are_refused(cluster):
     """A WAL page boundary has two LSNs in PostgreSQL. A branch can never begin at an LSN where no record ends."""
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql("CREATE TABLE t AS SELECT 1 AS x")
@@ -237,11 +237,11 @@ def test_positions_by_both_of_their_names_and_those_that_are_none(cluster):
     before = len(cluster.pageserver("GET", f"/v1/tenant/{cluster.tenant_id}/timeline"))
 
     def refused(lsn):
-        order = {"new_timeline_id": uuid.uuid4().hex, "ancestor_timeline_id": cluster.main_id, "exact": True,
-                 "ancestor_start_lsn": format_lsn(lsn),
-                 "safekeepers": [f"127.0.0.1:{cluster.safekeeper_port + n}" for n in range(3)]}
+        request_body = {"new_timeline_id": uuid.uuid4().hex, "ancestor_timeline_id": cluster.main_id, "exact": True,
+                        "ancestor_start_lsn": format_lsn(lsn),
+                        "safekeepers": [f"127.0.0.1:{cluster.safekeeper_port + n}" for n in range(3)]}
         with pytest.raises(urllib.error.HTTPError) as error:
-            cluster.pageserver("POST", f"/v1/tenant/{cluster.tenant_id}/timeline", order)
+            cluster.pageserver("POST", f"/v1/tenant/{cluster.tenant_id}/timeline", request_body)
         return error.value.code
 
     assert refused(end - 8) == 400, "inside a record"
@@ -253,38 +253,38 @@ def test_positions_by_both_of_their_names_and_those_that_are_none(cluster):
     assert cluster.endpoint("ahead").value("SELECT count(*) FROM t") == 500
 
 
-def test_a_damaged_branch_is_made_anew_from_its_wal(cluster):
+def test_a_damaged_branch_is_rebuilt_from_its_wal(cluster):
     cluster.expect_log("layer upload failed", "layer compaction failed", "layer file is missing")
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
-    kid_id, _ = cluster.branch("kid")
-    kid = cluster.endpoint("kid")
-    kid.sql("INSERT INTO t SELECT generate_series(1001, 3000)")
+    child_id, _ = cluster.branch("kid")
+    child = cluster.endpoint("kid")
+    child.sql("INSERT INTO t SELECT generate_series(1001, 3000)")
     leaf_id, _ = cluster.branch("leaf", ancestor="kid")
     leaf = cluster.endpoint("leaf")
     leaf.sql("DELETE FROM t WHERE x <= 500")
-    kid.sql("CREATE INDEX ON t (x)")
+    child.sql("CREATE INDEX ON t (x)")
     with pytest.raises(urllib.error.HTTPError, match="400"):  # no branch
         cluster.pageserver("POST", cluster.timeline_path() + "/rebuild", {})
-    assert "endpoint stop" in cluster.refused("timeline", "rebuild", "kid")
-    for endpoint in (kid, leaf):
+    assert "endpoint stop" in cluster.expect_error("timeline", "rebuild", "kid")
+    for endpoint in (child, leaf):
         cluster.wait_for_ingest(endpoint.lsn(), endpoint.timeline_id)
         endpoint.stop("immediate")
-    for timeline_id in (cluster.main_id, kid_id, leaf_id):
+    for timeline_id in (cluster.main_id, child_id, leaf_id):
         cluster.checkpoint(timeline_id)
     cluster.helium("pageserver", "stop")
-    layers = list((cluster.repo / "pageserver_1" / "tenants" / cluster.tenant_id / "timelines" / kid_id / "layers").iterdir())
+    layers = list((cluster.repo / "pageserver_1" / "tenants" / cluster.tenant_id / "timelines" / child_id / "layers").iterdir())
     assert layers
-    for layer in [*layers, *cluster.repo.glob(f"object_store/tenants/*/layers/{kid_id}/*")]:
+    for layer in [*layers, *cluster.repo.glob(f"object_store/tenants/*/layers/{child_id}/*")]:
         layer.unlink()
     cluster.start_daemon("pageserver")
     assert cluster.run("verify", "kid", check=False).returncode == 1
-    told = cluster.helium("timeline", "rebuild", "kid")
-    assert "'kid'" in told and "'leaf'" in told
+    rebuild_output = cluster.helium("timeline", "rebuild", "kid")
+    assert "'kid'" in rebuild_output and "'leaf'" in rebuild_output
     assert "no differences" in cluster.helium("verify", "kid")
-    kid.start()
+    child.start()
     leaf.start()
-    assert kid.value("SELECT count(*) || '/' || sum(x) FROM t") == f"3000/{3000 * 3001 // 2}"
+    assert child.value("SELECT count(*) || '/' || sum(x) FROM t") == f"3000/{3000 * 3001 // 2}"
     assert leaf.value("SELECT count(*) FROM t") == 2500
     assert main.value("SELECT count(*) FROM t") == 1000
-    kid.amcheck()
+    child.amcheck()

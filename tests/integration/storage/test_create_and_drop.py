@@ -18,7 +18,7 @@ DROP = f"""DO $$ BEGIN
   FOR i IN 1..{TABLES} LOOP EXECUTE format('DROP TABLE t%s', i); END LOOP; END $$"""
 
 
-def test_a_small_table_of_files_is_never_full(cluster):
+def test_a_small_file_table_never_fills_up(cluster):
     endpoint = cluster.endpoint(start=False)
     cluster.helium("endpoint", "start", "main", env={"HELIUM_ARENA_MB": "4"})
     endpoint.sql("CREATE TABLE kept (id int PRIMARY KEY, n int)")

@@ -22,7 +22,7 @@ VERSIONS = [(15, "ext4"), pytest.param(16, "tmpfs", marks=pytest.mark.long), pyt
 
 
 @pytest.fixture
-def endpoint_disk(folder):
+def endpoint_disk(temp_dir):
     """Mounts a file system of 200 MB as the endpoints' directory of a cluster."""
     if os.geteuid() != 0:
         pytest.skip("mounting needs root")
@@ -34,7 +34,7 @@ def endpoint_disk(folder):
             pytest.skip(f"cannot mount a small file system here: {result.stderr.strip()}")
 
     def mount(cluster, file_system):
-        mount_point, image = cluster.repo / "endpoints", folder / "endpoints.ext4"
+        mount_point, image = cluster.repo / "endpoints", temp_dir / "endpoints.ext4"
         mount_point.mkdir(exist_ok=True)
         if file_system == "tmpfs":
             run("mount", "-t", "tmpfs", "-o", "size=200m,mode=755", "tmpfs", mount_point)
@@ -50,20 +50,20 @@ def endpoint_disk(folder):
         subprocess.run(["umount", "-l", mount_point], check=False)
 
 
-def take_room(path, but=0):
-    """Fills all free space except `but` bytes, as another program might."""
+def fill_free_space(path, keep_free=0):
+    """Fills all free space except `keep_free` bytes, as another program might."""
     with path.open("wb") as file:
         for _ in range(20):  # retry, because the endpoint may use space between the two calls
             disk = os.statvfs(path)
             with contextlib.suppress(OSError):
-                os.posix_fallocate(file.fileno(), 0, max(disk.f_bavail * disk.f_frsize - but, 4096))
+                os.posix_fallocate(file.fileno(), 0, max(disk.f_bavail * disk.f_frsize - keep_free, 4096))
                 break
 
 
 def fill(endpoint, table):
     """Fills the disk with an unlogged table, which cannot be evicted. Returns how often it incremented the counter."""
     endpoint.sql(f"CREATE UNLOGGED TABLE {table} (pad text)")
-    kept = misses = 0
+    bytes_on_disk = misses = 0
     while misses < 5:
         rows = 4000 if misses == 0 else 100
         try:
@@ -72,8 +72,8 @@ def fill(endpoint, table):
         except psycopg.errors.DiskFull:
             misses += 1
         endpoint.sql("UPDATE counter SET n = n + 1")  # needs no new space in its file
-        kept += 1
-    return kept
+        bytes_on_disk += 1
+    return bytes_on_disk
 
 
 @pytest.mark.parametrize("version, file_system", VERSIONS)
@@ -85,11 +85,11 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
     cluster.expect_log("the disk is full", "beyond its budget", "No space left on device", "could not restart PostgreSQL", "last state of statistics")
     endpoint_disk(cluster, file_system)
     other = cluster.repo / "endpoints" / "of-another-program"
-    take_room(other, but=60 * MEGABYTE)
+    fill_free_space(other, keep_free=60 * MEGABYTE)
     endpoint = cluster.endpoint(settings={"autovacuum": "off", "max_wal_size": "1GB"}, start=False)
 
     # If the disk is too small, the start fails immediately with a one-line error, before any election.
-    message = cluster.refused("endpoint", "start", "main")
+    message = cluster.expect_error("endpoint", "start", "main")
     assert re.search(r"64 MB are needed in '\S+/endpoints/main', but only (5\d|60) MB are free", message), message
     assert len(message.splitlines()) == 1, message
 
@@ -116,50 +116,50 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
     assert endpoint.value("SELECT n FROM counter") == count
     endpoint.sql("DROP TABLE first")
 
-    def has_room():
+    def has_free_space():
         try:
             endpoint.sql("CREATE UNLOGGED TABLE again AS SELECT repeat('r', 1000) FROM generate_series(1, 10000)")
             return True
         except psycopg.errors.DiskFull:
             return False
 
-    wait_until(has_room, 60, "room after DROP TABLE")
+    wait_until(has_free_space, 60, "free space after DROP TABLE")
     assert endpoint.value("SELECT pg_postmaster_start_time()") == began, "the server restarted"
 
     # Fill the disk again to the last byte, partly with another program's file. Then kill the processes.
     count += fill(endpoint, "second")
-    take_room(other)
+    fill_free_space(other)
     # as after a power cut, so the command also finds the disk full
     agent = [endpoint.agent_pid] if file_system == "ext4" else []
     for pid in agent + endpoint.postgres_pids():
         with contextlib.suppress(ProcessLookupError):  # killing one process can end the others
             os.kill(pid, signal.SIGKILL)
     if agent:
-        wait_until(lambda: not pid_alive(agent[0]), 30, "the end of the agent")
+        wait_until(lambda: not pid_alive(agent[0]), 30, "the agent to exit")
         with contextlib.suppress(OSError), other.open("ab", buffering=0) as file:
             while file.write(bytes(1024)):  # take the space that was freed
                 pass
         endpoint.start()
 
-    def answers():
+    def responds():
         try:
             return endpoint.value("SELECT n FROM counter") == count
         except psycopg.OperationalError:
             return False
 
-    wait_until(answers, 60, "the restart on a disk that its own files had filled")
+    wait_until(responds, 60, "the restart on a disk that its own files had filled")
     assert endpoint.value("SELECT count(*) FROM large") == 30000
 
     # An immediate stop keeps no cache, because the next start could not use it.
     endpoint.stop("immediate")
-    kept = sum(path.stat().st_blocks * 512 for path in endpoint.folder.rglob("*") if path.is_file())
-    assert kept < MEGABYTE, f"a stopped endpoint costs {kept} bytes"
+    bytes_on_disk = sum(path.stat().st_blocks * 512 for path in endpoint.dir.rglob("*") if path.is_file())
+    assert bytes_on_disk < MEGABYTE, f"a stopped endpoint uses {bytes_on_disk} bytes"
     endpoint.start()
     assert endpoint.value("SELECT n FROM counter") == count
 
 
 @pytest.mark.parametrize("file_system", ["ext4", pytest.param("tmpfs", marks=pytest.mark.long)])
-def test_a_kept_cache_makes_way_for_a_start(warm, endpoint_disk, make_cluster, file_system):
+def test_a_saved_cache_is_removed_to_free_space_for_a_start(warm, endpoint_disk, make_cluster, file_system):
     cluster = make_cluster()
     cluster.expect_log("the disk is full")
     endpoint_disk(cluster, file_system)
@@ -171,7 +171,7 @@ def test_a_kept_cache_makes_way_for_a_start(warm, endpoint_disk, make_cluster, f
     endpoint.sql("CREATE TABLE t WITH (fillfactor = 10) AS SELECT repeat('l', 500) FROM generate_series(1, 10000)")
     for free, unlogged_rows in [(58 * MEGABYTE, 1), (0, 0)]:
         endpoint.stop()
-        take_room(other, but=free)
+        fill_free_space(other, keep_free=free)
         endpoint.start()
         assert endpoint.value("SELECT count(*) FROM u") == unlogged_rows
         other.unlink()

@@ -29,7 +29,7 @@ def moment(endpoint):
     return now
 
 
-def test_history_goes_but_for_what_somebody_needs(cluster):
+def test_history_is_removed_unless_it_is_still_needed(cluster):
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql("CREATE DATABASE source")
     main.sql(f"CREATE TABLE t AS {ROWS.format(5000)}", database="source")
@@ -50,7 +50,7 @@ def test_history_goes_but_for_what_somebody_needs(cluster):
     cluster.helium("tenant", "gc")
     before = size(cluster)
     assert before["oldest_lsn"] == cluster.initdb_lsn and before["history_bytes"] > 0
-    assert "like 7d" in cluster.refused("tenant", "config", "--pitr-interval", "7")
+    assert "like 7d" in cluster.expect_error("tenant", "config", "--pitr-interval", "7")
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     cluster.restart("pageserver")  # the setting and the lease are durable
     cluster.wait_for_attach()
@@ -58,7 +58,7 @@ def test_history_goes_but_for_what_somebody_needs(cluster):
     after = size(cluster)
     assert after["physical_bytes"] < before["physical_bytes"] - 200_000 * 16, "the md5 sums of the dropped table"
     for option in (["--ancestor-start-lsn", lost], ["--at", lost_time]):
-        assert "older than the retained history" in cluster.refused("timeline", "branch", "--branch-name", "late", *option)
+        assert "older than the retained history" in cluster.expect_error("timeline", "branch", "--branch-name", "late", *option)
 
     assert "no differences" in cluster.helium("verify", "main")
     main.restart()
@@ -81,21 +81,21 @@ def test_a_branch_is_restored_to_a_time_and_reset_to_its_parent(cluster):
     second = moment(main)
     main.sql("DROP TABLE t")
     assert parse_lsn(first_lsn) < parse_lsn(cluster.helium("timeline", "lsn-at", second))
-    assert "zone" in cluster.refused("timeline", "lsn-at", "2026-11-22 06:00:00")
-    assert "is in the future" in cluster.refused("timeline", "lsn-at", "9999-01-01 00:00:00Z")
-    assert "older than the retained history" in cluster.refused("timeline", "lsn-at", "2001-01-01 00:00:00Z")
+    assert "zone" in cluster.expect_error("timeline", "lsn-at", "2026-11-22 06:00:00")
+    assert "is in the future" in cluster.expect_error("timeline", "lsn-at", "9999-01-01 00:00:00Z")
+    assert "older than the retained history" in cluster.expect_error("timeline", "lsn-at", "2001-01-01 00:00:00Z")
     cluster.helium("timeline", "branch", "--branch-name", "dev", "--at", first)
     dev = cluster.endpoint("dev")
     assert dev.value("SELECT sum(x) FROM t") == 1
 
-    assert "endpoint stop main" in cluster.refused("timeline", "restore", "main", "--at", second)
+    assert "endpoint stop main" in cluster.expect_error("timeline", "restore", "main", "--at", second)
     main.stop()
     assert "main_old_1" in cluster.helium("timeline", "restore", "main", "--at", second)
     main.start()
     main.sql("INSERT INTO t VALUES (4)")
-    assert "no parent" in cluster.refused("timeline", "reset", "main")
+    assert "no parent" in cluster.expect_error("timeline", "reset", "main")
     dev.stop()
-    assert "empty" in cluster.refused("timeline", "reset", "dev", "--tenant-id", "", status=2)
+    assert "empty" in cluster.expect_error("timeline", "reset", "dev", "--tenant-id", "", status=2)
     cluster.helium("timeline", "restore", "dev", "--from", "main_old_1")
     cluster.helium("timeline", "reset", "dev")
     dev.start()
@@ -103,7 +103,7 @@ def test_a_branch_is_restored_to_a_time_and_reset_to_its_parent(cluster):
     assert cluster.endpoint("main_old_1").value("SELECT to_regclass('t')") is None
 
 
-def test_a_promoted_branch_outlives_its_ancestor_with_its_past_and_its_older_siblings(cluster):
+def test_a_promoted_branch_keeps_its_history_and_older_siblings_without_its_ancestor(cluster):
     main = cluster.endpoint(settings={"wal_level": "logical"})
     main.sql(f"CREATE TABLE t AS {ROWS.format(5000)}; CREATE INDEX ON t (k)")
     main.sql("SELECT pg_create_logical_replication_slot('of_the_ancestor', 'pgoutput')")
@@ -111,40 +111,40 @@ def test_a_promoted_branch_outlives_its_ancestor_with_its_past_and_its_older_sib
     main.sql("UPDATE t SET v = 1")
     past = moment(main)
     main.sql("UPDATE t SET v = 2")
-    heir_id, _ = cluster.branch("heir")
+    promoted_id, _ = cluster.branch("heir")
     main.sql("DROP TABLE t")
     cluster.branch("younger")
     main.stop()
-    heir, older = cluster.endpoint("heir"), cluster.endpoint("older")
-    heir.sql("CREATE TABLE own AS SELECT 7 AS x")
-    assert "timeline promote" in cluster.refused("timeline", "delete", "main")
+    promoted, older = cluster.endpoint("heir"), cluster.endpoint("older")
+    promoted.sql("CREATE TABLE own AS SELECT 7 AS x")
+    assert "timeline promote" in cluster.expect_error("timeline", "delete", "main")
 
     assert cluster.helium("timeline", "promote", "heir").endswith("now its children: older\n")
     assert "already" in cluster.helium("timeline", "promote", "heir")
-    largest = max((cluster.repo / "object_store").glob(f"tenants/*/layers/{heir_id}/*"), key=lambda path: path.stat().st_size)
+    largest = max((cluster.repo / "object_store").glob(f"tenants/*/layers/{promoted_id}/*"), key=lambda path: path.stat().st_size)
     assert largest.stat().st_nlink == 2, "nothing is copied"
-    assert (heir.value("SELECT sum(v) FROM t"), older.value("SELECT count(*) FROM t WHERE v = 0")) == (10_000, 5000)
+    assert (promoted.value("SELECT sum(v) FROM t"), older.value("SELECT count(*) FROM t WHERE v = 0")) == (10_000, 5000)
     for name in ("younger", "main"):
         cluster.helium("timeline", "delete", name)
-    assert "created from 'main', which no longer exists" in cluster.refused("timeline", "reset", "older")
+    assert "created from 'main', which no longer exists" in cluster.expect_error("timeline", "reset", "older")
     cluster.lose_pageserver_disk()
     cluster.helium("timeline", "branch", "--branch-name", "past", "--ancestor-branch-name", "heir", "--at", past)
     assert "no differences" in cluster.helium("verify", "heir")
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     cluster.helium("tenant", "compact", "--images", "heir")
     cluster.helium("tenant", "gc")
-    for endpoint in (heir, older):
+    for endpoint in (promoted, older):
         endpoint.restart()
-    assert [each.value("SELECT sum(v) FROM t") for each in (older, cluster.endpoint("past"), heir)] == [0, 5000, 10_000]
-    assert heir.sql("SELECT x, (SELECT count(*) FROM pg_replication_slots) FROM own") == [(7, 0)]
-    heir.amcheck()
+    assert [each.value("SELECT sum(v) FROM t") for each in (older, cluster.endpoint("past"), promoted)] == [0, 5000, 10_000]
+    assert promoted.sql("SELECT x, (SELECT count(*) FROM pg_replication_slots) FROM own") == [(7, 0)]
+    promoted.amcheck()
     assert "problems: 0" in cluster.helium("fsck")
 
 
-def test_an_archived_branch_rests_until_it_is_used(cluster):
+def test_an_archived_branch_stays_unloaded_until_it_is_used(cluster):
     main = cluster.endpoint()
     main.sql(f"CREATE TABLE t AS {ROWS.format(5000)}")
-    assert "endpoint stop main" in cluster.refused("timeline", "archive", "main")
+    assert "endpoint stop main" in cluster.expect_error("timeline", "archive", "main")
     main.stop()
     cluster.helium("timeline", "archive", "main")
     assert not list(cluster.repo.glob("pageserver_1/tenants/*/timelines/*/layers/*"))
@@ -164,29 +164,29 @@ def test_an_archived_branch_rests_until_it_is_used(cluster):
     wait_until(lambda: not size(cluster)["is_archived"])
 
 
-@pytest.mark.parametrize("store", [[], ["--object-store", "none"]], ids=["folder", "none"])
-def test_what_is_deleted_leaves_nothing(make_cluster, store):
+@pytest.mark.parametrize("store", [[], ["--object-store", "none"]], ids=["directory", "none"])
+def test_deletion_leaves_no_files(make_cluster, store):
     cluster = make_cluster(init_options=store)
-    kid_id, _ = cluster.branch("kid")
+    child_id, _ = cluster.branch("kid")
     cluster.branch("leaf", "kid")
-    kid = cluster.endpoint("kid")
-    kid.sql("CREATE TABLE t AS SELECT 1 AS x")
-    kid.sql("SELECT pg_switch_wal()")
+    child = cluster.endpoint("kid")
+    child.sql("CREATE TABLE t AS SELECT 1 AS x")
+    child.sql("SELECT pg_switch_wal()")
     cluster.helium("tenant", "compact")
-    assert "leaf" in cluster.refused("timeline", "delete", "kid")
+    assert "leaf" in cluster.expect_error("timeline", "delete", "kid")
     cluster.helium("timeline", "delete", "leaf")
-    assert "endpoint stop kid" in cluster.refused("timeline", "delete", "kid")
-    kid.stop()
+    assert "endpoint stop kid" in cluster.expect_error("timeline", "delete", "kid")
+    child.stop()
     if not store:
-        wait_until(lambda: list(cluster.repo.glob(f"object_store/wal/*/{kid_id}/*")), 60, "WAL in the object store")
+        wait_until(lambda: list(cluster.repo.glob(f"object_store/wal/*/{child_id}/*")), 60, "WAL in the object store")
     cluster.helium("safekeeper", "stop", "2")
     assert "safekeeper 2" in cluster.run("timeline", "delete", "kid").stderr
     cluster.stop("immediate")
     cluster.start()
-    assert not files_of(cluster, kid_id) and not kid.folder.exists()
+    assert not files_of(cluster, child_id) and not child.dir.exists()
     assert len(cluster.pageserver("GET", f"/v1/tenant/{cluster.tenant_id}/timeline")) == 1
-    assert "tenant delete" in cluster.refused("timeline", "delete", "main")
-    assert "tenant id" in cluster.refused("tenant", "delete", " ")
+    assert "tenant delete" in cluster.expect_error("timeline", "delete", "main")
+    assert "tenant id" in cluster.expect_error("tenant", "delete", " ")
     cluster.helium("tenant", "delete", cluster.tenant_id)
     cluster.restart("pageserver")
     assert not files_of(cluster, cluster.tenant_id) and cluster.pageserver("GET", "/v1/tenant") == []

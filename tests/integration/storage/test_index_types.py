@@ -41,7 +41,7 @@ def test_indexes_of_every_type_survive(cluster, when):
 
     check()
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     check()
     # The new compute changes the indexes by splits, deletions and vacuum.
@@ -51,7 +51,7 @@ def test_indexes_of_every_type_survive(cluster, when):
                  " FROM generate_series(5001, 10000) i")
     check()
     endpoint.stop("fast")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     check()
     endpoint.amcheck()
@@ -65,7 +65,7 @@ def test_an_unlogged_table_has_its_indexes_after_a_restart(cluster):
     fill = "INSERT INTO u SELECT i, ARRAY[i], point(i, i) FROM generate_series(1, 2000) i"
     endpoint.sql(fill)
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert endpoint.value("SELECT count(*) FROM u") == 0
     endpoint.sql(fill)
@@ -91,7 +91,7 @@ def test_a_copied_database_has_its_brin_summaries(cluster):
     before = endpoint.value(entries, database="copy")
     assert 1000 < before < 1360, "one page of the revmap, nearly full"
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert endpoint.value(entries, database="copy") == before
 
@@ -107,7 +107,7 @@ def test_a_copied_database_has_its_brin_summaries(cluster):
         assert connection.execute("SELECT count(*) FROM t WHERE k > 5000000").fetchone()[0] == 500
     endpoint.sql("UPDATE t SET k = k + 1 WHERE k % 100 = 0", database="template")
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     with endpoint.connect("copy") as connection:
         connection.execute("SET enable_seqscan = off")

@@ -31,18 +31,18 @@ def test_a_lease_inside_the_record_of_a_copy_keeps_its_source(cluster):
 
 
 def test_a_standbys_history_survives_every_change_of_owner(cluster):
-    kid_id, _ = cluster.branch("kid")
-    kid = cluster.endpoint("kid")
-    kid.sql("CREATE TABLE t AS SELECT 1 AS n")
-    kid.sql("CHECKPOINT")
+    child_id, _ = cluster.branch("kid")
+    child = cluster.endpoint("kid")
+    child.sql("CREATE TABLE t AS SELECT 1 AS n")
+    child.sql("CHECKPOINT")
     standby = standby_of(cluster, branch="kid")
-    catch_up(standby, kid)
+    catch_up(standby, child)
     pause(standby)
     position = parse_lsn(standby.status()["lsn"])
-    kid.sql("UPDATE t SET n = 2")
-    kid.stop()
+    child.sql("UPDATE t SET n = 2")
+    child.stop()
     cluster.helium("tenant", "config", "--pitr-interval", "0")
-    tenant, timeline = f"/v1/tenant/{cluster.tenant_id}", cluster.timeline_path(kid_id)
+    tenant, timeline = f"/v1/tenant/{cluster.tenant_id}", cluster.timeline_path(child_id)
 
     def put_or_post(method, *paths):
         for path in paths:

@@ -1,7 +1,6 @@
 """A safekeeper is replaced while commits continue. No acknowledged row is lost, whichever process dies at any point."""
 
 import contextlib
-import json
 import os
 import shutil
 import signal
@@ -13,22 +12,22 @@ import psycopg
 import pytest
 
 from harness.expected_logs import STORAGE_UNAVAILABLE
-from harness.cluster import HeliumError, http, wait_until
+from harness.cluster import wait_until
 
 
 def membership(cluster, number, timeline_id=None):
     return cluster.safekeeper(number, path=cluster.timeline_path(timeline_id) + "/membership")
 
 
-def members_of(answer):
-    return sorted(member["id"] for member in answer["membership"]["members"])
+def members_of(response):
+    return sorted(member["id"] for member in response["membership"]["members"])
 
 
 def check_members(cluster, wanted, timeline_id=None):
     """Checks that all members agree on the membership, that the change is complete, and that each member counts."""
     def agree():
-        answers = [membership(cluster, number, timeline_id) for number in wanted]
-        return all(members_of(a) == wanted and not a["membership"]["new_members"] and not a["filling"] for a in answers)
+        responses = [membership(cluster, number, timeline_id) for number in wanted]
+        return all(members_of(a) == wanted and not a["membership"]["new_members"] and not a["filling"] for a in responses)
     wait_until(agree, 20, f"members {wanted}")
 
 
@@ -80,7 +79,7 @@ def check_rows(endpoint, acknowledged):
     assert len(acknowledged) > 10
 
 
-def test_a_living_safekeeper_is_replaced_under_load(cluster):
+def test_a_running_safekeeper_is_replaced_under_load(cluster):
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.pgbench_init(2)
@@ -95,7 +94,7 @@ def test_a_living_safekeeper_is_replaced_under_load(cluster):
     # Kill an old member, so that commits depend on the new one.
     cluster.kill("sk1")
     before = len(writer.acknowledged)
-    wait_until(lambda: len(writer.acknowledged) > before + 5, 20, "commits by the newcomer and another one")
+    wait_until(lambda: len(writer.acknowledged) > before + 5, 20, "commits by the new member and one other")
     cluster.start_daemon("sk1")
     transactions = load.finish()
     acknowledged = writer.finish()
@@ -104,8 +103,8 @@ def test_a_living_safekeeper_is_replaced_under_load(cluster):
     # Restart the compute for the first time, without local files and without one of the old members.
     endpoint.stop("immediate")
     cluster.kill("sk2")
-    endpoint.forget()
-    cluster.refused("safekeeper", "replace", "1", "3")  # a retired safekeeper cannot rejoin
+    endpoint.wipe()
+    cluster.expect_error("safekeeper", "replace", "1", "3")  # a retired safekeeper cannot rejoin
     wait_until(lambda: cluster.run("endpoint", "start", "main", check=False).returncode == 0, 60, "a start")
     assert endpoint.check_pgbench_sums() == transactions
     check_rows(endpoint, acknowledged)
@@ -134,7 +133,7 @@ def test_a_lost_safekeeper_is_replaced_and_the_next_ones_too(cluster):
     acknowledged = writer.finish()
     check_rows(endpoint, acknowledged)
     # The agent restarts PostgreSQL by itself, after all the safekeepers that it was started with are gone.
-    postmaster = int((endpoint.folder / "pgdata" / "postmaster.pid").read_text().splitlines()[0])
+    postmaster = int((endpoint.dir / "pgdata" / "postmaster.pid").read_text().splitlines()[0])
     os.kill(postmaster, signal.SIGKILL)
     wait_until(lambda: postmaster not in endpoint.postgres_pids(), 10, "its end")
     endpoint.wait_for_sql()
@@ -187,7 +186,7 @@ def test_two_commands_at_once_agree_on_one_outcome(cluster):
         cluster.helium("safekeeper", "add")
 
     def begin(*arguments):
-        return subprocess.Popen([cluster.bin / "helium", "safekeeper", "replace", *arguments], cwd=cluster.folder,
+        return subprocess.Popen([cluster.bin / "helium", "safekeeper", "replace", *arguments], cwd=cluster.dir,
                                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
     # Two identical requests both report success.
@@ -210,7 +209,7 @@ def test_two_commands_at_once_agree_on_one_outcome(cluster):
     check_rows(endpoint, acknowledged)
 
 
-def test_a_member_without_its_memory_never_votes(cluster):
+def test_a_member_that_lost_its_state_never_votes(cluster):
     """A safekeeper restarts under its old id with an empty disk. It must not count in any election or commit."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
@@ -221,7 +220,7 @@ def test_a_member_without_its_memory_never_votes(cluster):
     cluster.start_daemon("sk3")
     with pytest.raises(Exception):
         membership(cluster, 3)
-    start = subprocess.Popen([cluster.bin / "helium", "endpoint", "start", "main"], cwd=cluster.folder, stdin=subprocess.DEVNULL,
+    start = subprocess.Popen([cluster.bin / "helium", "endpoint", "start", "main"], cwd=cluster.dir, stdin=subprocess.DEVNULL,
                              stderr=subprocess.PIPE, text=True)
     missed = next(line for line in start.stderr if "waits for a majority" in line)
     assert "safekeeper 2 at" in missed and "safekeeper 3 at" in missed and "safekeeper 1 at" not in missed, missed
@@ -239,7 +238,7 @@ def test_a_member_without_its_memory_never_votes(cluster):
     assert endpoint.value("SELECT count(*) FROM t") == 101
 
 
-def test_a_first_start_that_is_killed_chooses_the_members_for_ever(cluster):
+def test_a_killed_first_start_fixes_the_members_permanently(cluster):
     """All safekeepers agree on the members of generation 1, even if one is replaced before the start is repeated."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     for step in range(1, 10):
@@ -251,7 +250,7 @@ def test_a_first_start_that_is_killed_chooses_the_members_for_ever(cluster):
         with contextlib.suppress(urllib.error.HTTPError):
             membership(cluster, 1, timeline_id)
             break
-    assert not (endpoint.folder / "compute_ctl.pid").exists()
+    assert not (endpoint.dir / "compute_ctl.pid").exists()
     cluster.start_daemon("sk2")
     cluster.helium("safekeeper", "replace", "3", "4")
     endpoint.start()
@@ -276,9 +275,9 @@ def test_an_unfinished_replacement_is_undone(cluster):
     assert endpoint.value("SELECT count(*) FROM t") == 2
 
 
-def test_orders_that_make_no_sense_are_refused(cluster):
-    assert "there is no safekeeper 9" in cluster.refused("safekeeper", "replace", "9", "4")
-    assert "cannot be replaced by 3" in cluster.refused("safekeeper", "replace", "3", "3")
+def test_invalid_replacement_requests_are_refused(cluster):
+    assert "there is no safekeeper 9" in cluster.expect_error("safekeeper", "replace", "9", "4")
+    assert "cannot be replaced by 3" in cluster.expect_error("safekeeper", "replace", "3", "3")
     endpoint = cluster.endpoint()
-    assert "is already a member" in cluster.refused("safekeeper", "replace", "3", "2")
+    assert "is already a member" in cluster.expect_error("safekeeper", "replace", "3", "2")
     assert endpoint.value("SELECT 1") == 1

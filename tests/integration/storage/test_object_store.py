@@ -17,7 +17,7 @@ def metric(cluster, name):
     return float(re.search(rf"^{name} (\S+)$", cluster.pageserver("GET", "/metrics"), re.M).group(1))
 
 
-@pytest.mark.parametrize("backend, scale, budget_mb", [("s3", 1, 1), pytest.param("folder", 30, 8, marks=pytest.mark.long)])
+@pytest.mark.parametrize("backend, scale, budget_mb", [("s3", 1, 1), pytest.param("directory", 30, 8, marks=pytest.mark.long)])
 def test_the_pageservers_disk_is_lost_under_load(request, backend, scale, budget_mb):
     make = request.getfixturevalue("make_s3_cluster" if backend == "s3" else "make_cluster")
     cluster = make(init_options=["--disk-budget", f"{budget_mb}MB", "--memory-budget", f"{4 * budget_mb}MB"])
@@ -40,11 +40,11 @@ def test_the_pageservers_disk_is_lost_under_load(request, backend, scale, budget
     assert "problems: 0" in cluster.helium("fsck")
 
 
-def test_what_the_disk_lacks_comes_from_the_store_and_fsck_looks_at_that(cluster):
+def test_missing_layers_are_downloaded_and_fsck_checks_the_store(cluster):
     cluster.expect_log("could not load timeline", "local layer file is damaged")
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
-    assert "endpoint stop" in cluster.refused("tenant", "detach")
+    assert "endpoint stop" in cluster.expect_error("tenant", "detach")
     main.stop()
     cluster.helium("tenant", "compact")
     cluster.helium("pageserver", "stop")
@@ -76,7 +76,7 @@ def test_what_the_disk_lacks_comes_from_the_store_and_fsck_looks_at_that(cluster
     assert cluster.run("fsck", check=False).returncode == 1 and not (cluster.repo / "object_store").exists()
 
 
-def test_a_pageserver_of_the_first_release_goes_on(make_cluster):
+def test_data_of_the_first_release_is_still_readable(make_cluster):
     """tests/compat/README.md describes the archive. It has no safekeeper data, so computes run on new branches."""
     cluster = make_cluster(start=False)
     cluster.init()

@@ -13,15 +13,15 @@ SAFEKEEPERS = (1, 2, 3)
 
 
 def local_segments(cluster, safekeeper, timeline_id=None):
-    folder = cluster.repo / "safekeepers" / f"sk{safekeeper}"
-    return sorted(path.name for path in folder.rglob("*")
+    directory = cluster.repo / "safekeepers" / f"sk{safekeeper}"
+    return sorted(path.name for path in directory.rglob("*")
                   if SEGMENT.fullmatch(path.name) and (timeline_id or cluster.main_id) in str(path))
 
 
 def stored(cluster, timeline_id=None):
     """Returns {name: path} for the finished segments in the object store."""
-    folder = cluster.repo / "object_store" / "wal" / cluster.tenant_id / (timeline_id or cluster.main_id)
-    return {path.name: path for path in folder.glob("*") if SEGMENT.fullmatch(path.name)}
+    directory = cluster.repo / "object_store" / "wal" / cluster.tenant_id / (timeline_id or cluster.main_id)
+    return {path.name: path for path in directory.glob("*") if SEGMENT.fullmatch(path.name)}
 
 
 def partials(cluster):
@@ -50,9 +50,9 @@ def wait_until_offloaded(cluster, timeout=60):
     wait_until(done, timeout, "offload of all finished segments")
 
 
-def receive_all(cluster, folder, upto, safekeeper=1):
+def receive_all(cluster, directory, upto, safekeeper=1):
     """Runs pg_receivewal from the first segment up to `upto`. Returns the directory with the segments."""
-    target = folder / f"received-{safekeeper}-{time.monotonic_ns()}"
+    target = directory / f"received-{safekeeper}-{time.monotonic_ns()}"
     target.mkdir()
     first = parse_lsn(cluster.initdb_lsn) // SEGMENT_SIZE
     # pg_receivewal starts at the beginning of a partial segment that it finds.
@@ -72,10 +72,10 @@ def receive_all(cluster, folder, upto, safekeeper=1):
 def check_received(cluster, target, upto):
     for name, path in stored(cluster).items():
         if (target / name).exists():
-            received, kept = (target / name).read_bytes(), path.read_bytes()
+            received, stored_bytes = (target / name).read_bytes(), path.read_bytes()
             start = int(name[8:16], 16) << 32 | int(name[16:24], 16) * SEGMENT_SIZE
             known = min(parse_lsn(upto) - start, SEGMENT_SIZE)
-            assert received[:known] == kept[:known], name
+            assert received[:known] == stored_bytes[:known], name
     dumped = subprocess.run([PG_BIN / "pg_waldump", "-p", target, "-s", cluster.initdb_lsn, "-e", upto],
                             capture_output=True, text=True, timeout=120)
     assert dumped.returncode == 0, dumped.stderr
@@ -84,7 +84,7 @@ def check_received(cluster, target, upto):
     check_prev_links(lines)
 
 
-def test_finished_wal_goes_to_the_store_and_every_reader_gets_it_back(make_cluster, folder):
+def test_finished_wal_is_offloaded_and_stays_readable(make_cluster, temp_dir):
     cluster = make_cluster(init_options=["--keep-wal-mb", "0"])
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (x text)")
@@ -99,23 +99,23 @@ def test_finished_wal_goes_to_the_store_and_every_reader_gets_it_back(make_clust
     rows = endpoint.value("SELECT count(*) FROM t")
     last = endpoint.lsn()
     wait_until(lambda: all(parse_lsn(cluster.safekeeper(n)["commit_lsn"]) >= parse_lsn(last) for n in SAFEKEEPERS), 60,
-               "all safekeepers having the WAL")
+               "all safekeepers to have the WAL")
     wait_until_offloaded(cluster)
     first = parse_lsn(cluster.initdb_lsn) // SEGMENT_SIZE
     finished = parse_lsn(last) // SEGMENT_SIZE - first
     assert finished >= 8
     names = sorted(stored(cluster))
-    assert names[:finished] == [segment_name(first + n) for n in range(finished)], "a gap"
+    assert names[:finished] == [segment_name(first + n) for n in range(finished)], "a segment is missing"
     # All safekeepers keep only their last segments, including the one where recovery begins and the preallocated next
     # one.
     wait_until(lambda: all(len(local_segments(cluster, n)) <= 3 for n in SAFEKEEPERS), 60, "trimmed disks")
     endpoint.stop("immediate")
 
-    check_received(cluster, receive_all(cluster, folder, last), last)
+    check_received(cluster, receive_all(cluster, temp_dir, last), last)
     for n in SAFEKEEPERS:
         cluster.kill(f"sk{n}")
         cluster.start_daemon(f"sk{n}")
-    check_received(cluster, receive_all(cluster, folder, last, safekeeper=2), last)
+    check_received(cluster, receive_all(cluster, temp_dir, last, safekeeper=2), last)
 
     # A pageserver that starts over requests all WAL from the first LSN, and a compute requests the WAL that it needs.
     endpoint.start()
@@ -124,38 +124,38 @@ def test_finished_wal_goes_to_the_store_and_every_reader_gets_it_back(make_clust
     assert all(re.search(r"safekeeper_local_wal_bytes [1-9]", text) for text in metrics)
 
 
-def test_an_idle_branch_leaves_memory_and_disk_and_wakes_by_itself(make_cluster, folder):
+def test_an_idle_branch_is_evicted_from_memory_and_disk_and_restored_on_demand(make_cluster, temp_dir):
     cluster = make_cluster(init_options=["--keep-wal-mb", "0", "--evict-idle-after", "2"])
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (x text)")
     rows = 0
-    for life in range(3):
+    for run_number in range(3):
         write(endpoint, 20)
         rows = endpoint.value("SELECT count(*) FROM t")
         last = endpoint.lsn()
-        endpoint.stop("fast" if life == 0 else "immediate")
+        endpoint.stop("fast" if run_number == 0 else "immediate")
         wait_until(lambda: all(cluster.safekeeper(n)["residency"] == "evicted" for n in SAFEKEEPERS), 60, "sleep")
         before = [cluster.safekeeper(n) for n in SAFEKEEPERS]
         assert all(parse_lsn(timeline["commit_lsn"]) >= parse_lsn(last) for timeline in before)
-        wait_until(lambda: all(local_segments(cluster, n) == [] for n in SAFEKEEPERS), 10, "empty folders")
+        wait_until(lambda: all(local_segments(cluster, n) == [] for n in SAFEKEEPERS), 10, "empty directories")
         wait_until(lambda: len(partials(cluster)) == 3, 10, "one for each, the old ones gone")
-        if life == 1:
+        if run_number == 1:
             for n in SAFEKEEPERS:
                 cluster.kill(f"sk{n}")
                 cluster.start_daemon(f"sk{n}")
             after = [cluster.safekeeper(n) for n in SAFEKEEPERS]
             for one, other in zip(before, after):
-                assert other["residency"] == "evicted", "a restart wakes nobody"
+                assert other["residency"] == "evicted", "a restart must not load idle timelines"
                 for name in ("term", "log_term", "flush_lsn", "commit_lsn", "backup_lsn"):
                     assert one[name] == other[name], name
                 assert one["term_history"][-1] == other["term_history"][-1], "its beginning may be forgotten"
-        if life == 2:
+        if run_number == 2:
             # A tool that reads from the first LSN makes one safekeeper restore the timeline.
             def restores():
                 return float(re.search(r"^safekeeper_restores_total (\S+)", cluster.safekeeper(3, path="/metrics"), re.M).group(1))
 
             restored = restores()
-            check_received(cluster, receive_all(cluster, folder, last, safekeeper=3), last)
+            check_received(cluster, receive_all(cluster, temp_dir, last, safekeeper=3), last)
             assert restores() == restored + 1
         endpoint.start()
         assert endpoint.value("SELECT count(*) FROM t") == rows
@@ -163,14 +163,14 @@ def test_an_idle_branch_leaves_memory_and_disk_and_wakes_by_itself(make_cluster,
     cluster.expect_log("could not unload or evict an idle timeline")  # a safekeeper that is killed during eviction may log this
 
 
-def test_a_store_that_is_away_stops_nothing_and_catches_up_later(make_cluster):
+def test_an_unavailable_store_blocks_nothing_and_offload_catches_up_later(make_cluster):
     cluster = make_cluster(init_options=["--keep-wal-mb", "0"])
     cluster.expect_log("could not offload WAL", "could not trim WAL", "keeping WAL on the local disk", "layer upload failed")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (x text)")
-    store, away = cluster.repo / "object_store", cluster.repo / "object_store.away"
-    store.rename(away)
-    store.write_text("not a folder")
+    store, moved_path = cluster.repo / "object_store", cluster.repo / "object_store.away"
+    store.rename(moved_path)
+    store.write_text("not a directory")
     pids = [cluster.pid(f"sk{n}") for n in (2, 3)]
     cluster.kill("sk1")
     cluster.start_daemon("sk1")
@@ -182,7 +182,7 @@ def test_a_store_that_is_away_stops_nothing_and_catches_up_later(make_cluster):
     assert all(pid_alive(pid) for pid in pids)
     assert all(len(local_segments(cluster, n)) >= parse_lsn(endpoint.lsn()) // SEGMENT_SIZE - first for n in SAFEKEEPERS)
     store.unlink()
-    away.rename(store)
+    moved_path.rename(store)
     write(endpoint, 10)
     wait_until_offloaded(cluster, 90)
     assert segment_name(first) in stored(cluster)

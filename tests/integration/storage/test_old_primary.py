@@ -30,8 +30,8 @@ def assert_dead(pids):
     assert len(pids) >= 3 and not [pid for pid in pids if pid_alive(pid)]
 
 
-def assert_killed_before_opening(folder):
-    log = (folder / "compute.log").read_text().rsplit("compute_ctl started", 1)[-1]
+def assert_killed_before_opening(directory):
+    log = (directory / "compute.log").read_text().rsplit("compute_ctl started", 1)[-1]
     assert "killing the PostgreSQL of an older primary" in log.split("PostgreSQL accepts connections")[0]
 
 
@@ -50,7 +50,7 @@ def test_a_command_kills_the_old_primary_whose_agent_is_stopped(cluster):
         with stopped(agent), stopped(session.info.backend_pid):
             new.start(take_over)
             assert_dead(postgres)
-            assert_killed_before_opening(new.folder)
+            assert_killed_before_opening(new.dir)
             new.sql("UPDATE t SET v = %s", value)
             with pytest.raises(psycopg.OperationalError):
                 old.connect()
@@ -72,7 +72,7 @@ def test_an_agent_kills_the_old_primary_without_the_command_that_started_it(clus
     credentials = cluster.repo / "keys" / "holders" / "endpoint-old"  # a start number that is still valid
     arguments[arguments.index("--credentials") + 1] = str(credentials)
     postgres = old.postgres_pids()
-    with stopped(old.agent_pid), open(new.folder / "compute.log", "a") as log:
+    with stopped(old.agent_pid), open(new.dir / "compute.log", "a") as log:
         agent = subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         try:
             new.wait_for_sql()
@@ -108,7 +108,7 @@ def test_a_start_by_the_control_plane_kills_the_old_primary(api, main, way):
             api("PATCH", main.endpoint, {"endpoint": {"suspend_timeout_seconds": 600}})  # publishes the routes again
             assert main.sql("TABLE t") == 1
         assert_dead(postgres)
-        assert_killed_before_opening(main.folder)
+        assert_killed_before_opening(main.dir)
     wait_until(lambda: not pid_alive(agent), 60, "the end of the old agent")
 
 
@@ -116,7 +116,7 @@ def test_a_reset_by_command_is_refused_while_the_old_primary_exists(cluster):
     cluster.branch("dev")
     with stopped(cluster.endpoint("dev").agent_pid):
         for command in ["reset", "dev"], ["restore", "dev", "--from", "main"]:
-            assert "endpoint 'dev' is running" in cluster.refused("timeline", *command)
+            assert "endpoint 'dev' is running" in cluster.expect_error("timeline", *command)
 
 
 @pytest.mark.long

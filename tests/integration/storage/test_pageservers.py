@@ -32,11 +32,11 @@ class TwoPageservers(Cluster):
     def pid_file(self, daemon):
         return self.repo / f"pageserver_{daemon[2:]}" / "pageserver.pid" if daemon.startswith("ps") else super().pid_file(daemon)
 
-    def ask(self, number, method, path, body=None):
+    def request(self, number, method, path, body=None):
         return http(method, self.pageserver_http + number - 1, path, body)
 
     def states(self, number):
-        return [tenant["state"] for tenant in self.ask(number, "GET", "/v1/tenant")]
+        return [tenant["state"] for tenant in self.request(number, "GET", "/v1/tenant")]
 
     def migrate(self, to, **options):
         return self.run("tenant", "migrate", self.tenant_id, "--to", str(to), **options)
@@ -59,11 +59,11 @@ class TwoPageservers(Cluster):
         assert tenant["pageserver"] == number and not {"moving", "unattached", "detached"} & tenant.keys()
         assert [path.parts[-3] for path in self.repo.glob(f"pageserver_*/tenants/{self.tenant_id}")] == [f"pageserver_{number}"]
         wanted = {"address": f"127.0.0.1:{self.pageserver_port + number - 1}", "connected": True}
-        wait_until(lambda: all(each.status()["pageserver"] == wanted for each in self.endpoints.values()), what="the change-over")
+        wait_until(lambda: all(each.status()["pageserver"] == wanted for each in self.endpoints.values()), what="the switch to the new pageserver")
 
     def objects(self):
-        return {path: path.stat().st_mtime_ns for folder in ("claims", "tenants")
-                for path in (self.repo / "object_store" / folder).rglob("*") if path.is_file()}
+        return {path: path.stat().st_mtime_ns for directory in ("claims", "tenants")
+                for path in (self.repo / "object_store" / directory).rglob("*") if path.is_file()}
 
 
 @pytest.fixture
@@ -82,12 +82,12 @@ def cold_endpoint(cluster):
 @contextlib.contextmanager
 def load(endpoint):
     """Runs a session that reads and updates uncached pages. Yields a function that waits for further progress."""
-    done, errors, enough = [], [], threading.Event()
+    done, errors, stop_event = [], [], threading.Event()
 
     def work():
         try:
             with endpoint.connect() as session:
-                while not enough.wait(0.02):
+                while not stop_event.wait(0.02):
                     n = len(done) * 997 % PAGES  # this order defeats read-ahead
                     where = f"ctid >= '({n},0)' AND ctid < '({n + 1},0)'"
                     assert session.execute(f"UPDATE t SET seen = seen + 1 WHERE {where} RETURNING n").fetchall() == [(n,)]
@@ -95,7 +95,7 @@ def load(endpoint):
         except Exception as error:
             errors.append(error)
 
-    def goes_on():
+    def wait_for_progress():
         wanted = len(done) + 3
         wait_until(lambda: errors or len(done) >= wanted, 60, "reads and commits")
         assert not errors
@@ -103,18 +103,18 @@ def load(endpoint):
     thread = threading.Thread(target=work, daemon=True)
     thread.start()
     try:
-        goes_on()
-        yield goes_on
-        goes_on()
+        wait_for_progress()
+        yield wait_for_progress
+        wait_for_progress()
     finally:
-        enough.set()
+        stop_event.set()
     thread.join()
     assert not errors and endpoint.status()["restarts"] == 0
     metrics = dict(re.findall(r"^helium_compute_(\w+) (\S+)$", http("GET", endpoint.http_port, "/metrics"), re.M))
     assert float(metrics["page_errors_total"]) == 0 and float(metrics["cache_blocks_wanted_total"]) >= min(len(done), PAGES)
     # After a restart, PostgreSQL reads from the same pageserver.
     os.kill(endpoint.status()["postgres_pid"], signal.SIGKILL)
-    wait_until(lambda: (status := endpoint.status())["restarts"] == 1 and status["status"] == "running", 60, "the next life")
+    wait_until(lambda: (status := endpoint.status())["restarts"] == 1 and status["status"] == "running", 60, "the restart")
     assert endpoint.sql("SELECT count(*), sum(seen) FROM t") == [(PAGES, len(done))]
 
 
@@ -122,16 +122,16 @@ def test_a_tenant_moves_under_load_wherever_the_command_is_killed(two, size):
     main = cold_endpoint(two)
     two.branch("kid")
     at = 1
-    with load(main) as goes_on:
-        for step, mend in zip(itertools.count(1, size(2, 1)), itertools.cycle(["again", "back", "start"])):
+    with load(main) as wait_for_progress:
+        for step, recovery in zip(itertools.count(1, size(2, 1)), itertools.cycle(["again", "back", "start"])):
             ended = two.migrate(3 - at, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
             assert ended.returncode in (0, -signal.SIGKILL), ended.stderr
-            goes_on()
-            if mend == "start":
+            wait_for_progress()
+            if recovery == "start":
                 two.start()
                 at = 2 - two.placement()[1]
             else:
-                at = at if mend == "back" else 3 - at
+                at = at if recovery == "back" else 3 - at
                 two.migrate(at)
             two.check_only_at(at)
             if ended.returncode == 0:
@@ -146,19 +146,19 @@ def test_a_tenant_moves_under_load_wherever_the_command_is_killed(two, size):
 
 
 def test_a_compute_finds_the_new_pageserver_by_itself_after_an_interrupted_move(two):
-    with load(cold_endpoint(two)) as goes_on:
+    with load(cold_endpoint(two)) as wait_for_progress:
         two.interrupt_move(2, once=lambda: two.states(2))
         two.kill("ps1")
-        goes_on()
-        assert "is moving" in two.helium("tenant", "list") and "is moving" in two.refused("tenant", "attach")
-        assert "has tenant" in two.refused("pageserver", "remove", "2")
+        wait_for_progress()
+        assert "is moving" in two.helium("tenant", "list") and "is moving" in two.expect_error("tenant", "attach")
+        assert "has tenant" in two.expect_error("pageserver", "remove", "2")
 
 
 def test_a_compute_leaves_the_old_pageserver_when_the_new_one_has_removed_its_layers(two):
     two.expect_log("the file is missing")
     cold_endpoint(two).stop()
     two.branch("kid")
-    kid = two.endpoint("kid", settings={"autovacuum": "off"})
+    child = two.endpoint("kid", settings={"autovacuum": "off"})
     two.interrupt_move(2, once=lambda: two.placement()[2])
     two.helium("timeline", "promote", "kid")
     two.helium("timeline", "delete", "main")
@@ -166,16 +166,16 @@ def test_a_compute_leaves_the_old_pageserver_when_the_new_one_has_removed_its_la
         layer.unlink()  # as if evicted
     two.helium("pageserver", "stop")  # this empties its caches
     two.helium("pageserver", "start", "1")
-    wait_until(lambda: kid.status()["pageserver"]["connected"] and two.states(1) == ["Stale"], what="the old one")
+    wait_until(lambda: child.status()["pageserver"]["connected"] and two.states(1) == ["Stale"], what="the old one")
     two.helium("pageserver", "start", "2")
-    assert kid.value("SELECT count(*) FROM t") == PAGES and kid.status()["restarts"] == 0
+    assert child.value("SELECT count(*) FROM t") == PAGES and child.status()["restarts"] == 0
 
 
 @pytest.mark.parametrize("kind", ["layers", "index"])
-def test_a_tenant_stays_where_the_only_copy_of_something_is(two, kind):
+def test_a_tenant_does_not_move_while_its_pageserver_has_the_only_copy_of_data(two, kind):
     for path in two.stored(kind, two.main_id):
         path.unlink()
-    assert "only on" in two.refused("tenant", "migrate", "--to", "2") and "only on" in two.refused("tenant", "detach")
+    assert "only on" in two.expect_error("tenant", "migrate", "--to", "2") and "only on" in two.expect_error("tenant", "detach")
     two.check_only_at(1)
     two.helium("pageserver", "restart", "1")
     two.wait_for_attach()
@@ -196,11 +196,11 @@ def test_a_pageserver_that_comes_back_keeps_a_layer_that_the_store_has_lost(two)
     assert "problems: 0" in two.helium("fsck")
 
 
-def test_a_branch_that_is_broken_everywhere_holds_no_move_up(two):
+def test_a_branch_that_is_broken_everywhere_does_not_block_a_move(two):
     two.expect_log("could not load timeline", "could not delete old history")
-    kid, _ = two.branch("kid")
+    child, _ = two.branch("kid")
     two.helium("pageserver", "stop", "1")
-    for path in [*two.stored("index", kid), *two.repo.glob(f"pageserver_1/tenants/*/timelines/{kid}/index")]:
+    for path in [*two.stored("index", child), *two.repo.glob(f"pageserver_1/tenants/*/timelines/{child}/index")]:
         path.write_bytes(path.read_bytes()[:-1])
     two.helium("pageserver", "start", "1")
     assert "'kid' is broken" in two.migrate(2).stderr
@@ -208,7 +208,7 @@ def test_a_branch_that_is_broken_everywhere_holds_no_move_up(two):
 
 
 @pytest.mark.long
-def test_a_branch_that_is_deleted_meanwhile_holds_no_move_up(two):
+def test_a_concurrently_deleted_branch_does_not_block_a_move(two):
     two.branch("kid")
     os.kill(two.pid("ps1"), signal.SIGSTOP)  # the move waits for it before it lists the branches
     with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -219,12 +219,12 @@ def test_a_branch_that_is_deleted_meanwhile_holds_no_move_up(two):
 
 
 @pytest.mark.long
-def test_an_attach_that_comes_after_its_move_was_called_off_is_undone(two):
+def test_an_attach_that_arrives_after_its_move_was_canceled_is_undone(two):
     two.interrupt_move(2, once=lambda: "is moving" in two.helium("tenant", "list"))
     os.kill(two.pid("ps2"), signal.SIGSTOP)
     two.migrate(1)
     os.kill(two.pid("ps2"), signal.SIGCONT)
-    two.ask(2, "POST", f"/v1/tenant/{two.tenant_id}/attach")
+    two.request(2, "POST", f"/v1/tenant/{two.tenant_id}/attach")
     two.start()
     two.check_only_at(1)
     two.branch("kid")
@@ -238,27 +238,27 @@ def test_a_tenant_that_is_deleted_during_a_move_leaves_both_disks(two):
 
 
 def test_a_deletion_ends_although_its_pageserver_has_died(two):
-    two.ask(1, "DELETE", f"/v1/tenant/{two.tenant_id}")
+    two.request(1, "DELETE", f"/v1/tenant/{two.tenant_id}")
     two.kill("ps1")
-    assert "has no tenant" in two.refused("pageserver", "drain", "1")
+    assert "has no tenant" in two.expect_error("pageserver", "drain", "1")
     two.helium("tenant", "delete", two.tenant_id)
     two.helium("pageserver", "remove", "1")
 
 
-def test_a_dead_pageserver_is_replaced_and_takes_nothing_back(two):
+def test_a_dead_pageserver_is_replaced_and_does_not_reclaim_its_tenants(two):
     main = cold_endpoint(two)
     (two.repo / "pageserver_2" / "initdb_cache").symlink_to(two.repo / "pageserver_1" / "initdb_cache")
     assert "created on pageserver 2" in two.helium("tenant", "create")
     two.helium("tenant", "create", "--pageserver", "1")
-    assert "has 1 and 2" in two.refused("tenant", "create", "--pageserver", "7")
-    assert "has 1 and 2" in two.refused("tenant", "migrate", "--to", "7")
+    assert "has 1 and 2" in two.expect_error("tenant", "create", "--pageserver", "7")
+    assert "has 1 and 2" in two.expect_error("tenant", "migrate", "--to", "7")
     with load(main):
         two.kill("ps1")
-        assert "pageserver drain 1" in two.refused("pageserver", "remove", "1")
+        assert "pageserver drain 1" in two.expect_error("pageserver", "remove", "1")
         two.helium("pageserver", "add")
         two.helium("pageserver", "drain", "1")
     assert two.placement() == {1: 0, 2: 2, 3: 1}
-    assert "does not respond" in two.refused("tenant", "migrate", "--to", "1")
+    assert "does not respond" in two.expect_error("tenant", "migrate", "--to", "1")
     two.branch("kid")
     two.helium("pageserver", "stop")
     before = two.objects()
@@ -276,13 +276,13 @@ def test_fencing_of_two_pageservers_that_both_believe_to_own_a_tenant(two):
     tenant, timeline = f"/v1/tenant/{two.tenant_id}", two.timeline_path()
     main = two.endpoint()
     main.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
-    kid, _ = two.branch("kid")
+    child, _ = two.branch("kid")
     two.helium("tenant", "config", "--pitr-interval", "0")
     with pytest.raises(urllib.error.HTTPError, match="409"):
-        two.ask(1, "POST", tenant + "/forget")
-    two.ask(2, "POST", tenant + "/attach")
+        two.request(1, "POST", tenant + "/forget")
+    two.request(2, "POST", tenant + "/attach")
     assert two.states(1) == two.states(2) == ["Active"]
-    uploaded = parse_lsn(two.ask(2, "GET", timeline)["remote_consistent_lsn"])
+    uploaded = parse_lsn(two.request(2, "GET", timeline)["remote_consistent_lsn"])
     two.kill("ps2")  # so that any further change comes from the older owner
     before = two.objects()
 
@@ -292,13 +292,13 @@ def test_fencing_of_two_pageservers_that_both_believe_to_own_a_tenant(two):
     branch = {"new_timeline_id": "1" * 32, "ancestor_timeline_id": two.main_id}
     for request in [("PUT", tenant + "/upload"), ("PUT", timeline + "/gc"), ("PUT", timeline + "/evict"),
                     ("POST", tenant + "/timeline", branch), ("POST", timeline + "/lsn_lease", {"lsn": flushed}),
-                    ("PUT", tenant + "/config", {"pitr_interval_seconds": 5}), ("DELETE", two.timeline_path(kid)), ("DELETE", tenant)]:
+                    ("PUT", tenant + "/config", {"pitr_interval_seconds": 5}), ("DELETE", two.timeline_path(child)), ("DELETE", tenant)]:
         with pytest.raises(urllib.error.HTTPError, match="503"):
-            two.ask(1, *request)
+            two.request(1, *request)
     wait_until(lambda: (lags := main.status()["backpressure"])["received"]["lsn"] and not lags["uploaded"]["lsn"],
-               what="that nobody waits for its uploads")
+               what="the upload backpressure to be disabled")
     two.helium("pageserver", "restart", "1")
-    wait_until(lambda: two.states(1) == ["Stale"], what="that its next life knows, too")
+    wait_until(lambda: two.states(1) == ["Stale"], what="the same state after the restart")
     assert two.objects() == before
     assert max(parse_lsn(two.safekeeper(n)["remote_consistent_lsn"]) for n in (1, 2, 3)) <= uploaded < parse_lsn(flushed)
 
@@ -314,12 +314,12 @@ def test_fencing_of_two_pageservers_that_both_believe_to_own_a_tenant(two):
     assert "problems: 0" in two.helium("fsck")
 
 
-@pytest.mark.parametrize("obstacle", ["folder", pytest.param("port", marks=pytest.mark.long)])
-def test_a_pageserver_that_cannot_start_keeps_no_other_tenant_down(two, obstacle):
+@pytest.mark.parametrize("obstacle", ["directory", pytest.param("port", marks=pytest.mark.long)])
+def test_a_pageserver_that_cannot_start_does_not_affect_other_tenants(two, obstacle):
     main = two.endpoint()
     two.stop()
     with socket.create_server(("127.0.0.1", two.pageserver_port + 1 if obstacle == "port" else 0)):
-        if obstacle == "folder":
+        if obstacle == "directory":
             (two.repo / "pageserver_2" / "tenants").rmdir()
             (two.repo / "pageserver_2" / "tenants").touch()
         result = two.run("start", check=False)
@@ -327,7 +327,7 @@ def test_a_pageserver_that_cannot_start_keeps_no_other_tenant_down(two, obstacle
     assert main.value("SELECT 1") == 1
 
 
-def test_safekeepers_hear_of_an_upload_that_comes_when_no_wal_is_streamed(cluster):
+def test_safekeepers_learn_of_an_upload_while_no_wal_is_streamed(cluster):
     cluster.endpoint().stop()
     end = cluster.branch("end")[1]
     cluster.wait_for_ingest(end)
@@ -335,11 +335,11 @@ def test_safekeepers_hear_of_an_upload_that_comes_when_no_wal_is_streamed(cluste
         cluster.restart(name)
     wait_until(lambda: cluster.timeline()["wal_source"] == "", what="the end of the stream")
     cluster.checkpoint()
-    wait_until(lambda: all(cluster.safekeeper(n).get("remote_consistent_lsn") == end for n in (1, 2, 3)), 60, "that all have heard")
+    wait_until(lambda: all(cluster.safekeeper(n).get("remote_consistent_lsn") == end for n in (1, 2, 3)), 60, "all safekeepers to learn of the upload")
 
 
 @pytest.mark.long
-def test_a_tenant_moves_to_and_fro_under_pgbench_and_away_from_a_pageserver_that_hangs(make_cluster_of):
+def test_a_tenant_moves_back_and_forth_under_pgbench_and_off_a_hung_pageserver(make_cluster_of):
     two = make_cluster_of(TwoPageservers, init_options=["--disk-budget", "8MB", "--memory-budget", "16MB"])
     main = two.endpoint()
     main.pgbench_init(10)

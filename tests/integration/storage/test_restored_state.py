@@ -19,7 +19,7 @@ import tempfile
 import psycopg
 import pytest
 
-from harness.control_plane import ControlledCluster
+from harness.control_plane import ControlPlaneCluster
 from harness.cluster import Cluster, parse_lsn, pid_alive, wait_until
 
 SK1, SK2, SK3 = SAFEKEEPERS = [f"safekeepers/sk{n}" for n in (1, 2, 3)]
@@ -29,14 +29,14 @@ PUT_BACK = "were put back to an earlier state"
 
 
 def save(cluster, name):
-    subprocess.run(["cp", "-a", "--sparse=always", cluster.repo, cluster.folder / name], check=True)
+    subprocess.run(["cp", "-a", "--sparse=always", cluster.repo, cluster.dir / name], check=True)
 
 
-def put_back(cluster, name, *parts):
+def restore_copy(cluster, name, *parts):
     for part in parts:
         subprocess.run(["rm", "-rf", *cluster.repo.glob(part)], check=True)
-        for path in (cluster.folder / name).glob(part):
-            target = cluster.repo / path.relative_to(cluster.folder / name)
+        for path in (cluster.dir / name).glob(part):
+            target = cluster.repo / path.relative_to(cluster.dir / name)
             subprocess.run(["cp", "-a", "--sparse=always", path, target], check=True)
 
 
@@ -110,8 +110,8 @@ def two_days():
 def restored(two_days):
     """restored(*parts) starts the storage of `two_days` with these parts from the first day."""
     def start(*parts):
-        put_back(two_days, "new", "*")
-        put_back(two_days, "old", *parts)
+        restore_copy(two_days, "new", "*")
+        restore_copy(two_days, "old", *parts)
         two_days.start_output = two_days.run("start", "--no-endpoints").stderr
         return two_days
     yield start
@@ -127,14 +127,14 @@ def test_what_other_components_still_have_is_recovered(restored, parts):
     main, replica = cluster.endpoints["main"], cluster.endpoints["replica"]
     assert_serves(main, [1, 2])
     if ENDPOINTS in parts:
-        assert "the timeline has changed since the stop" in (main.folder / "compute.log").read_text()
+        assert "the timeline has changed since the stop" in (main.dir / "compute.log").read_text()
     replica.start()
     wait_until(lambda: rows(replica) == [1, 2, 9])
     assert "branch 'main' " + PUT_BACK not in doctor(cluster)
     if STORE not in parts and ENDPOINTS not in parts:
         child = cluster.endpoints["child"]
         if len(set(parts) & set(SAFEKEEPERS)) == 2:  # a majority does not know the branch
-            follow_advice(cluster, cluster.refused("endpoint", "start", "child"), "timeline restore")
+            follow_advice(cluster, cluster.expect_error("endpoint", "start", "child"), "timeline restore")
         child.start()
         assert rows(child) == [1, 2, 3]
 
@@ -144,7 +144,7 @@ def test_two_old_safekeepers_catch_up_before_they_can_vote(restored):
     cluster.kill("storage_broker")
     for name in "sk1", "sk2":
         cluster.kill(name)
-    put_back(cluster, "old", SK1, SK2)
+    restore_copy(cluster, "old", SK1, SK2)
     for name in "sk1", "sk2":
         cluster.start_daemon(name)
     cluster.branch("now")
@@ -153,13 +153,13 @@ def test_two_old_safekeepers_catch_up_before_they_can_vote(restored):
 
 
 @pytest.mark.parametrize("parts", [MACHINE, pytest.param(SAFEKEEPERS, marks=pytest.mark.long)], ids=["machine", "safekeepers"])
-def test_old_safekeepers_are_refused_and_the_way_out_keeps_every_commit(restored, parts):
+def test_old_safekeepers_are_refused_and_the_advised_repair_keeps_every_commit(restored, parts):
     cluster = restored(*parts)
     main = cluster.endpoints["main"]
     before = cluster.safekeeper(1)["term"]
     for command in (["endpoint", "start", "replica"], ["timeline", "branch", "--branch-name", "now"],
                     ["timeline", "restore", "main", "--from", "main"], ["endpoint", "start", "main"]):
-        refusal = cluster.refused(*command)
+        refusal = cluster.expect_error(*command)
         assert PUT_BACK in refusal and "LOSES" not in refusal, refusal
     assert cluster.safekeeper(1)["term"] == before, "a refusal changes nothing"
     assert "the safekeepers of branch 'main' " + PUT_BACK in doctor(cluster)
@@ -175,21 +175,21 @@ def test_old_safekeepers_are_refused_and_the_way_out_keeps_every_commit(restored
     if CONTROL_DB in parts:
         follow_advice(cluster, doctor(cluster), "timeline branch", NAME="child")
         child = cluster.endpoint("child", start=False)
-        follow_advice(cluster, cluster.refused("endpoint", "start", "child"), "timeline restore")
+        follow_advice(cluster, cluster.expect_error("endpoint", "start", "child"), "timeline restore")
     else:
         child = cluster.endpoints["child"]
-        follow_advice(cluster, cluster.refused("endpoint", "start", "child"), "timeline restore")
+        follow_advice(cluster, cluster.expect_error("endpoint", "start", "child"), "timeline restore")
     assert_serves(child, [1, 2, 3])
 
 
 def test_putting_the_newest_safekeepers_back_ends_the_refusal(restored):
     cluster = restored(SK1, SK2)
     cluster.stop("immediate")
-    put_back(cluster, "old", *SAFEKEEPERS)
+    restore_copy(cluster, "old", *SAFEKEEPERS)
     cluster.start()
-    assert PUT_BACK in cluster.refused("endpoint", "start", "main")
+    assert PUT_BACK in cluster.expect_error("endpoint", "start", "main")
     cluster.stop("immediate")
-    put_back(cluster, "new", SK3)
+    restore_copy(cluster, "new", SK3)
     cluster.start()
     assert_serves(cluster.endpoints["main"], [1, 2])
 
@@ -202,7 +202,7 @@ def test_an_agent_that_restarts_by_itself_is_refused_too(restored):
     cluster.wait_for_ingest(main.lsn())
     for name in "sk1", "sk2", "sk3":
         cluster.kill(name)
-    put_back(cluster, "old", *SAFEKEEPERS)
+    restore_copy(cluster, "old", *SAFEKEEPERS)
     os.kill(main.status()["postgres_pid"], signal.SIGKILL)
     cluster.start()
     wait_until(lambda: PUT_BACK in json.dumps(main.status()), 60, "the refusal")
@@ -217,12 +217,12 @@ def test_an_old_machine_without_its_store_is_refused_and_forced_endpoints_end_wh
     """That start cannot detect the second day, because the start number and the WAL position are the same."""
     cluster = restored()
     cluster.stop("immediate")
-    put_back(cluster, "old", *MACHINE)
-    shutil.move(cluster.repo / STORE, cluster.folder / "away")
+    restore_copy(cluster, "old", *MACHINE)
+    shutil.move(cluster.repo / STORE, cluster.dir / "away")
     (cluster.repo / STORE).mkdir()  # a mount point without its file system
     cluster.start()
     main, replica = cluster.endpoints["main"], cluster.endpoints["replica"]
-    refusal = cluster.refused("endpoint", "start", "main")
+    refusal = cluster.expect_error("endpoint", "start", "main")
     assert "has not reached the object store" in refusal
     os.unlink(re.search(r"delete '([^']*)'", refusal).group(1))
     main.start()
@@ -232,17 +232,17 @@ def test_an_old_machine_without_its_store_is_refused_and_forced_endpoints_end_wh
     postmasters = {each: each.status()["postgres_pid"] for each in (main, replica)}
     cluster.kill("pageserver")
     shutil.rmtree(cluster.repo / STORE)
-    shutil.move(cluster.folder / "away", cluster.repo / STORE)
+    shutil.move(cluster.dir / "away", cluster.repo / STORE)
     cluster.start_daemon("pageserver")
     for endpoint, postmaster in postmasters.items():
         wait_until(lambda: not pid_alive(postmaster), 60, f"the end of {endpoint.name}")
         wait_until(lambda: PUT_BACK in json.dumps(endpoint.status()), 60, "the refusal")
         endpoint.stop("immediate")
-    follow_advice(cluster, cluster.refused("endpoint", "start", "main"), "timeline restore")
+    follow_advice(cluster, cluster.expect_error("endpoint", "start", "main"), "timeline restore")
     assert_serves(main, [1, 2])
 
 
-def test_a_machine_that_was_not_put_back_starts_without_its_store(restored):
+def test_a_machine_that_was_not_restored_starts_without_its_store(restored):
     cluster = restored()
     cluster.endpoints["main"].start()  # so the pageserver has compared its directory with the store
     cluster.stop("immediate")
@@ -276,9 +276,9 @@ def test_an_old_control_db_does_not_undo_a_restore_silently(restored, parts):
     main.start()
     main.sql("INSERT INTO t VALUES (4)")
     cluster.stop("immediate")
-    put_back(cluster, "new", *parts)
+    restore_copy(cluster, "new", *parts)
     cluster.start()
-    refusal = cluster.refused("endpoint", "start", "main")
+    refusal = cluster.expect_error("endpoint", "start", "main")
     follow_advice(cluster, refusal, "timeline branch", NAME="found")
     follow_advice(cluster, refusal, "timeline restore", NAME="found")
     assert_serves(main, [1, 2, 4])
@@ -291,7 +291,7 @@ def test_an_old_control_db_loses_no_project(restored):
     other = cluster.endpoint("other", "main", options=["--tenant-id", tenant])
     other.sql("CREATE TABLE t AS SELECT 7 AS day")
     cluster.stop("immediate")
-    put_back(cluster, "new", CONTROL_DB)
+    restore_copy(cluster, "new", CONTROL_DB)
     cluster.start()
     follow_advice(cluster, doctor(cluster), "tenant create")
     other.start()
@@ -330,17 +330,17 @@ def test_an_old_machine_is_refused_although_no_layer_of_the_day_was_uploaded(clu
         main.sql("INSERT INTO t VALUES (3)")
         wait_until(lambda: list((cluster.repo / STORE / "wal").glob("*/*/0000000100*")), 60, "an offloaded segment")
     cluster.stop("immediate")
-    put_back(cluster, "old", *MACHINE)
+    restore_copy(cluster, "old", *MACHINE)
     cluster.start()
-    refusal = cluster.refused("endpoint", "start", "main")
+    refusal = cluster.expect_error("endpoint", "start", "main")
     assert PUT_BACK in refusal and "LOSES the commits after" in refusal, refusal
     follow_advice(cluster, refusal, "timeline restore")
     assert_serves(main, [1])
 
 
 @pytest.mark.long
-def test_a_tenant_is_told_of_a_history_conflict_but_not_how_to_repair_it(make_cluster_of):
-    cluster = make_cluster_of(ControlledCluster, init_options=["--num-safekeepers", "1"])
+def test_a_tenant_sees_a_history_conflict_but_not_the_repair_hint(make_cluster_of):
+    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--num-safekeepers", "1"])
     main = cluster.api.project()
     main.sql("CREATE TABLE t AS SELECT 1")
     cluster.stop()
@@ -350,28 +350,28 @@ def test_a_tenant_is_told_of_a_history_conflict_but_not_how_to_repair_it(make_cl
     cluster.api("POST", f"{main.endpoint}/suspend")
     main.child(False)  # the pageserver records the branch point as committed
     cluster.stop()
-    put_back(cluster, "old", SK1)
+    restore_copy(cluster, "old", SK1)
     cluster.start()
     for request in (("POST", f"{main.path}/roles", {"role": {"name": "r"}}), ("POST", f"{main.project}/branches")):
-        message = cluster.api.refused(409, *request)
+        message = cluster.api.expect_error(409, *request)
         assert "restored from an older copy" in message and "helium" not in message, message
     assert "helium timeline restore" in (cluster.repo / "control.log").read_text()
 
 
 def test_an_old_control_db_does_not_purge_a_branch_that_was_recovered(make_cluster_of):
-    cluster = make_cluster_of(ControlledCluster)
+    cluster = make_cluster_of(ControlPlaneCluster)
     api = cluster.api
     main = api.project(name="project")
     dev, marker = main.child(), main.child(endpoint=False)
     for branch in dev, marker:
         api("DELETE", branch.path)
-    cluster.helium("control", "backup", cluster.folder / "copy")
+    cluster.helium("control", "backup", cluster.dir / "copy")
     api("POST", f"{dev.path}/recover")
     dev.sql("CREATE TABLE t AS SELECT 2")
     cluster.stop()
     for path in cluster.repo.glob(CONTROL_DB):
         path.unlink()
-    (cluster.folder / "copy").rename(cluster.repo / "control.db")
+    (cluster.dir / "copy").rename(cluster.repo / "control.db")
     cluster.configure(recovery_seconds=0)
     cluster.start()
     timelines = f"/v1/tenant/{main.project_id}/timeline"
@@ -383,7 +383,7 @@ def test_an_old_control_db_does_not_purge_a_branch_that_was_recovered(make_clust
 
 
 def test_an_old_control_db_brings_back_no_expiry_and_no_revoked_key(make_cluster_of):
-    cluster = make_cluster_of(ControlledCluster)
+    cluster = make_cluster_of(ControlPlaneCluster)
     api, revoked = cluster.api, cluster.key("revoked")
     main = api.project(name="project")
     tomorrow = (datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=1)).strftime("%FT%TZ")
@@ -392,17 +392,17 @@ def test_an_old_control_db_brings_back_no_expiry_and_no_revoked_key(make_cluster
     def is_listed(branch):
         return branch.id in [each["id"] for each in api("GET", f"{main.project}/branches")["branches"]]
 
-    cluster.helium("control", "backup", cluster.folder / "copy")
+    cluster.helium("control", "backup", cluster.dir / "copy")
     api("PATCH", kept.path, {"branch": {"expires_at": None}})
     api("DELETE", "/api_keys/%d" % next(key["id"] for key in api("GET", "/api_keys") if key["name"] == "revoked"))
     cluster.stop()
     for path in cluster.repo.glob(CONTROL_DB):
         path.unlink()
-    (cluster.folder / "copy").rename(cluster.repo / "control.db")
+    (cluster.dir / "copy").rename(cluster.repo / "control.db")
     with contextlib.closing(sqlite3.connect(cluster.repo / "control.db")) as db, db:  # as if a day had passed
         db.execute("UPDATE timelines SET expires_at = 1 WHERE expires_at != 0")
     cluster.start()
-    revoked.refused(401, "GET", "/projects")
+    revoked.expect_error(401, "GET", "/projects")
     assert "revoked" not in [key["name"] for key in api("GET", "/api_keys")]
     wait_until(lambda: not is_listed(marker), 60, "the expiry that was not removed")
     assert is_listed(kept) and f"has an expiry for branch {kept.id}" in doctor(cluster)

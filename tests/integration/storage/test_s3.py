@@ -15,7 +15,7 @@ from test_offload import SAFEKEEPERS, check_received, local_segments, receive_al
 
 
 @pytest.fixture(autouse=True)
-def no_keys_of_the_user(monkeypatch):
+def clear_user_credentials(monkeypatch):
     for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"):
         monkeypatch.delenv(name, raising=False)
 
@@ -26,19 +26,19 @@ def write_a_segment(endpoint):
     endpoint.sql("INSERT INTO t VALUES (0)")
 
 
-def check_that_wal_leaves_and_comes_back(cluster, endpoint, folder):
+def check_that_wal_leaves_and_comes_back(cluster, endpoint, directory):
     last = endpoint.lsn()
     endpoint.stop()
     wait_until_offloaded(cluster)
-    wait_until(lambda: all(cluster.safekeeper(n)["residency"] == "evicted" for n in SAFEKEEPERS), 60, "sleeping timelines")
+    wait_until(lambda: all(cluster.safekeeper(n)["residency"] == "evicted" for n in SAFEKEEPERS), 60, "evicted timelines")
     wait_until(lambda: not any(local_segments(cluster, n) for n in SAFEKEEPERS), 60, "disks without WAL")
-    check_received(cluster, receive_all(cluster, folder, last), last)
+    check_received(cluster, receive_all(cluster, directory, last), last)
     endpoint.start()
     endpoint.sql("INSERT INTO t VALUES (-1)")
     assert endpoint.value("SELECT count(*) FROM t") == 5002
 
 
-def test_wal_goes_to_s3_and_comes_back_though_the_server_fails(make_s3_cluster, s3_server, folder, monkeypatch):
+def test_wal_is_offloaded_to_s3_and_read_back_despite_server_errors(make_s3_cluster, s3_server, temp_dir, monkeypatch):
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", s3_server.secret)
     cluster = make_s3_cluster(init_options=["--keep-wal-mb", "0", "--evict-idle-after", "1"])
     cluster.expect_log("(no response from|timed out waiting for) the S3 server")
@@ -57,8 +57,8 @@ def test_wal_goes_to_s3_and_comes_back_though_the_server_fails(make_s3_cluster, 
         s3_server.inject("503", "HEAD .*/wal/", times=2)
         s3_server.inject("cut", "GET .*partial")
         s3_server.inject("short_range", "GET .*/wal/.*[0-9A-F]$", times=2)
-    check_that_wal_leaves_and_comes_back(cluster, endpoint, folder)
-    assert s3_server.heal() == 0, "a fault was not met"
+    check_that_wal_leaves_and_comes_back(cluster, endpoint, temp_dir)
+    assert s3_server.heal() == 0, "an injected fault was never triggered"
     assert s3_server.keys("cluster/wal/") and not (cluster.repo / "object_store").exists()
 
     for path in [*cluster.log_files(), cluster.repo / "config.json", pathlib.Path(f"/proc/{cluster.pid('sk1')}/cmdline")]:
@@ -66,24 +66,24 @@ def test_wal_goes_to_s3_and_comes_back_though_the_server_fails(make_s3_cluster, 
     endpoint.sql("""COPY t FROM PROGRAM 'test -z "$AWS_SECRET_ACCESS_KEY"'""")
 
 
-def check_refusals(server, cluster, folder):
+def check_refusals(server, cluster, directory):
     """Returns a function that runs `helium init` with changed options and returns its error."""
-    options = s3_options(server, folder)
+    options = s3_options(server, directory)
 
     def refused(**changes):
         changed = dict(zip(options[::2], options[1::2])) | {"--" + name.replace("_", "-"): value for name, value in changes.items()}
-        error = cluster.refused("init", *(word for option in changed.items() if option[1] for word in option))
+        error = cluster.expect_error("init", *(word for option in changed.items() if option[1] for word in option))
         assert not cluster.repo.exists() and server.secret not in error and "hush" not in error
         return error
 
     assert "bucket 'other' does not exist" in refused(object_store="s3://other")
-    assert "Check AWS_ACCESS_KEY_ID" in refused(s3_keys_file=write_keys(folder / "bad", "hush", server.secret))
-    assert "Check AWS_SECRET_ACCESS_KEY" in refused(s3_keys_file=write_keys(folder / "bad", server.key_id, "hush"))
+    assert "Check AWS_ACCESS_KEY_ID" in refused(s3_keys_file=write_keys(directory / "bad", "hush", server.secret))
+    assert "Check AWS_SECRET_ACCESS_KEY" in refused(s3_keys_file=write_keys(directory / "bad", server.key_id, "hush"))
     return refused
 
 
-def test_init_says_what_is_wrong_with_an_s3_store(s3_server, make_cluster, folder):
-    refused = check_refusals(s3_server, make_cluster(start=False), folder)
+def test_init_reports_what_is_wrong_with_an_s3_store(s3_server, make_cluster, temp_dir):
+    refused = check_refusals(s3_server, make_cluster(start=False), temp_dir)
     assert "invalid bucket name" in refused(object_store="s3://me:hush@helium/")
     assert "invalid prefix" in refused(object_store="s3://helium/a/../b")
     assert "a directory or s3://" in refused(object_store="gs://helium")
@@ -97,25 +97,25 @@ def test_init_says_what_is_wrong_with_an_s3_store(s3_server, make_cluster, folde
     assert "Use --s3-region us-east-1" in refused(s3_region="north-1")
     assert "no S3 keys are configured" in refused(s3_keys_file=None)
     assert "No such file" in refused(s3_keys_file="absent")
-    assert "must contain the lines" in refused(s3_keys_file=write_keys(folder / "bad", "hush", ""))
-    (folder / "bad").chmod(0o640)
-    assert "chmod 600" in refused(s3_keys_file=str(folder / "bad"))
+    assert "must contain the lines" in refused(s3_keys_file=write_keys(temp_dir / "bad", "hush", ""))
+    (temp_dir / "bad").chmod(0o640)
+    assert "chmod 600" in refused(s3_keys_file=str(temp_dir / "bad"))
     s3_server.flaw = "ignores_conditions"
     assert "does not support conditional puts" in refused()
     assert not s3_server.objects
 
 
-def test_s3_by_https_trusts_whom_it_is_told_to(make_cluster, folder):
-    certificate, key = folder / "certificate.pem", folder / "key.pem"
+def test_s3_over_https_trusts_the_configured_certificate(make_cluster, temp_dir):
+    certificate, key = temp_dir / "certificate.pem", temp_dir / "key.pem"
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=test", "-addext",
                     "subjectAltName=IP:127.0.0.1", "-out", certificate, "-keyout", key], check=True, capture_output=True)
     cluster = make_cluster(start=False)
     with S3Server(tls=(certificate, key)) as server:
         server.region = "north-1"
-        init = ["init", *cluster.port_options(), *s3_options(server, folder), "--s3-region", "north-1"]
-        assert "certificate is not trusted" in cluster.refused(*init)
+        init = ["init", *cluster.port_options(), *s3_options(server, temp_dir), "--s3-region", "north-1"]
+        assert "certificate is not trusted" in cluster.expect_error(*init)
         init += ["--s3-ca-file", "../certificate.pem"]
-        assert "does not match the host name" in cluster.refused(*(word.replace("//127.0.0.1", "//localhost") for word in init))
+        assert "does not match the host name" in cluster.expect_error(*(word.replace("//127.0.0.1", "//localhost") for word in init))
         assert not server.requests
         cluster.helium(*init)
         server.requests.clear()
@@ -130,16 +130,16 @@ def test_no_program_loads_the_libraries_for_s3_at_its_start():
 
 
 @pytest.mark.long
-def test_ceph_passes_what_the_light_s3_server_does(make_cluster, folder):
-    with ceph_server(folder / "ceph") as server:
+def test_ceph_passes_the_same_tests_as_the_test_s3_server(make_cluster, temp_dir):
+    with ceph_server(temp_dir / "ceph") as server:
         environment = os.environ | {"HELIUM_TEST_S3_ENDPOINT": server.endpoint, "HELIUM_TEST_S3_BUCKET": server.bucket,
                                     "AWS_ACCESS_KEY_ID": server.key_id, "AWS_SECRET_ACCESS_KEY": server.secret}
-        battery = subprocess.run([BIN.parent / "tests" / "store_test", "--gtest_filter=*EveryStore*/s3"], env=environment,
-                                 capture_output=True, text=True, timeout=600)
-        assert battery.returncode == 0 and "[       OK ]" in battery.stdout, battery.stdout + battery.stderr
-        check_refusals(server, make_cluster("refused", start=False), folder)
-        cluster = make_cluster(init_options=[*s3_options(server, folder), "--keep-wal-mb", "0", "--evict-idle-after", "1"])
+        store_tests = subprocess.run([BIN.parent / "tests" / "store_test", "--gtest_filter=*EveryStore*/s3"], env=environment,
+                                     capture_output=True, text=True, timeout=600)
+        assert store_tests.returncode == 0 and "[       OK ]" in store_tests.stdout, store_tests.stdout + store_tests.stderr
+        check_refusals(server, make_cluster("refused", start=False), temp_dir)
+        cluster = make_cluster(init_options=[*s3_options(server, temp_dir), "--keep-wal-mb", "0", "--evict-idle-after", "1"])
         endpoint = cluster.endpoint()
         write_a_segment(endpoint)
-        check_that_wal_leaves_and_comes_back(cluster, endpoint, folder)
+        check_that_wal_leaves_and_comes_back(cluster, endpoint, temp_dir)
         cluster.stop()

@@ -13,7 +13,7 @@ from harness.cluster import PG_BIN, http, parse_lsn, wait_until
 SEGMENT_SIZE = 16 << 20
 
 
-def wal_folder(cluster, number=1):
+def wal_dir(cluster, number=1):
     return cluster.repo / "safekeepers" / f"sk{number}" / cluster.tenant_id / cluster.main_id
 
 
@@ -33,36 +33,36 @@ def test_list_and_status(cluster):
     table = cluster.helium("safekeeper", "list").splitlines()
     assert table[0].split() == ["ID", "ROLE", "ADDRESS", "HTTP", "PID", "TIMELINES", "STATUS"] and len(table) == 4
 
-    def told():
+    def positions_reported():
         (timeline,) = json.loads(cluster.helium("safekeeper", "status", "2", "--json"))["timelines"]
         peers = {peer["id"]: peer for peer in timeline["peers"]}
         return (parse_lsn(timeline["flush_lsn"]) >= parse_lsn(lsn) and parse_lsn(timeline["commit_lsn"]) >= parse_lsn(lsn)
                 and set(peers) == {1, 3} and all(parse_lsn(peer["flush_lsn"]) >= parse_lsn(lsn) for peer in peers.values())
                 and all(0 <= peer["heard_ms_ago"] < 30000 for peer in peers.values()))
-    wait_until(told, 20, "safekeeper 2 knowing its own and its peers' positions")
+    wait_until(positions_reported, 20, "safekeeper 2 to know its own and its peers' positions")
     (timeline,) = json.loads(cluster.helium("safekeeper", "status", "2", "--json"))["timelines"]
     term = endpoint.status()["term"]
     assert timeline["term"] == timeline["log_term"] == term and term >> 24 == 1 and timeline["generation"] >= 1
     assert timeline == {**http("GET", cluster.safekeeper_http + 1, cluster.timeline_path()),
                         "peers": timeline["peers"], "readers": timeline["readers"]} or endpoint.lsn() != lsn
 
-    wait_until(lambda: cluster.safekeeper(1)["peers"], 20, "safekeeper 1 having heard of a peer")
+    wait_until(lambda: cluster.safekeeper(1)["peers"], 20, "safekeeper 1 to learn of a peer")
     text = cluster.helium("safekeeper", "status", "1")
     assert f"safekeeper 1 is running, pid: {cluster.pid('sk1')}" in text
     assert re.search(rf"{cluster.main_id}\s+main\s+active\s+1\s+{term}\s+{term}\s", text), text
     for heading in ("PEER", "HEARD", "LOG TERM", "BACKUP LSN"):
         assert heading in text
     wait_until(lambda: any(" feed " in cluster.helium("safekeeper", "status", str(n)) for n in (1, 2, 3)), 20,
-               "the pageserver being a reader")
+               "the pageserver to connect as a reader")
     assert cluster.main_id in cluster.helium("safekeeper", "status", "1", "--timeline", "main")
-    assert "no branch 'nope'" in cluster.refused("safekeeper", "status", "1", "--timeline", "nope")
-    assert "helium safekeeper status 1" in cluster.refused("safekeeper", "status", "1", "--timeline", "0" * 31 + "1")
+    assert "no branch 'nope'" in cluster.expect_error("safekeeper", "status", "1", "--timeline", "nope")
+    assert "helium safekeeper status 1" in cluster.expect_error("safekeeper", "status", "1", "--timeline", "0" * 31 + "1")
 
 
 def test_status_of_a_stopped_safekeeper(cluster):
     load(cluster).stop()
     cluster.helium("safekeeper", "stop", "3")
-    assert "not running" in cluster.refused("safekeeper", "status", "3")
+    assert "not running" in cluster.expect_error("safekeeper", "status", "3")
     assert json.loads(cluster.helium("safekeeper", "status", "3", "--json"))["status"] == "stopped"
     assert "stopped" in cluster.helium("safekeeper", "list").splitlines()[3]
 
@@ -86,7 +86,7 @@ def test_dump_explains_control_file_and_segments(cluster, running):
         assert segment["size"] == SEGMENT_SIZE
     # PostgreSQL counts the same records in the second segment.
     second = with_records[1]
-    stock = subprocess.run([PG_BIN / "pg_waldump", "-p", wal_folder(cluster), second["name"]], capture_output=True, text=True)
+    stock = subprocess.run([PG_BIN / "pg_waldump", "-p", wal_dir(cluster), second["name"]], capture_output=True, text=True)
     lines = [line for line in stock.stdout.splitlines() if line.startswith("rmgr:")]
     assert len(lines) == second["records"], stock.stderr
     first = re.search(r"lsn: (\S+),", lines[0]).group(1)
@@ -101,7 +101,7 @@ def test_verify_finds_the_first_bad_record_where_postgresql_does(cluster):
     (good,) = json.loads(cluster.helium("safekeeper", "verify", "2", "--json"))
     assert good["state"] == "good" and good["records"] > 250000
 
-    segment = sorted(path for path in wal_folder(cluster, 2).iterdir() if re.fullmatch("[0-9A-F]{24}", path.name))[1]
+    segment = sorted(path for path in wal_dir(cluster, 2).iterdir() if re.fullmatch("[0-9A-F]{24}", path.name))[1]
     with open(segment, "r+b") as file:
         file.seek(5 << 20 | 4000)
         before = file.read(16)  # more than the padding after a record, which has no checksum
@@ -117,8 +117,8 @@ def test_verify_finds_the_first_bad_record_where_postgresql_does(cluster):
     (verdict,) = json.loads(result.stdout)
     assert verdict["state"] == "damaged" and verdict["damage"]["lsn"] == found.group(1)
     stock = subprocess.run([PG_BIN / "pg_waldump", "-p", segment.parent, segment.name], capture_output=True, text=True)
-    theirs = re.search(r"in record at (\S+)|record.* at (\S+)$", stock.stderr.strip().splitlines()[-1])
-    assert theirs and parse_lsn((theirs.group(1) or theirs.group(2)).rstrip(",:")) == parse_lsn(found.group(1)), stock.stderr
+    stock_result = re.search(r"in record at (\S+)|record.* at (\S+)$", stock.stderr.strip().splitlines()[-1])
+    assert stock_result and parse_lsn((stock_result.group(1) or stock_result.group(2)).rstrip(",:")) == parse_lsn(found.group(1)), stock.stderr
     # The other safekeepers are not affected.
     assert ": good, " in cluster.helium("safekeeper", "verify", "1")
 
@@ -132,18 +132,18 @@ def test_verify_beside_a_running_writer(cluster):
     running.stop()
 
 
-def test_verify_and_dump_say_what_is_wrong_with_the_wish(cluster):
+def test_verify_and_dump_report_invalid_arguments(cluster):
     assert cluster.main_id in cluster.helium("safekeeper", "verify", "1")
-    assert "no branch 'nope'" in cluster.refused("safekeeper", "dump", "1", "--timeline", "nope")
-    assert "no such timeline" in cluster.refused("safekeeper", "dump", "1", "--timeline", "0" * 31 + "1")
-    assert "this cluster has 1, 2 and 3" in cluster.refused("safekeeper", "verify", "7")
-    assert "--timeline" in cluster.refused("safekeeper", "dump", "1", status=2)
+    assert "no branch 'nope'" in cluster.expect_error("safekeeper", "dump", "1", "--timeline", "nope")
+    assert "no such timeline" in cluster.expect_error("safekeeper", "dump", "1", "--timeline", "0" * 31 + "1")
+    assert "this cluster has 1, 2 and 3" in cluster.expect_error("safekeeper", "verify", "7")
+    assert "--timeline" in cluster.expect_error("safekeeper", "dump", "1", status=2)
 
 
 def test_metrics_show_latencies_and_positions(cluster):
     endpoint = load(cluster)
-    with urllib.request.urlopen(f"http://127.0.0.1:{cluster.safekeeper_http}/metrics") as answer:
-        text = answer.read().decode()
+    with urllib.request.urlopen(f"http://127.0.0.1:{cluster.safekeeper_http}/metrics") as response:
+        text = response.read().decode()
     for name in ("append", "fsync", "commit"):
         count = re.search(rf"^safekeeper_{name}_seconds_count (\d+)$", text, re.M)
         assert count and int(count.group(1)) > 0, name

@@ -10,9 +10,9 @@ import psycopg
 import pytest
 
 
-def start_anew(endpoint):
+def restart_without_local_files(endpoint):
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
 
 
@@ -31,7 +31,7 @@ def test_prepared_transactions_on_a_branch(cluster):
         connection.execute("CREATE TABLE born AS SELECT generate_series(1, 500) i")
         connection.execute("PREPARE TRANSACTION 'two'")
     cluster.branch("other")
-    start_anew(endpoint)
+    restart_without_local_files(endpoint)
     other = cluster.endpoint("other")  # its own setting is too low and is raised
     for where in (endpoint, other):
         assert where.sql("SELECT gid FROM pg_prepared_xacts") == [("two",)]
@@ -41,8 +41,8 @@ def test_prepared_transactions_on_a_branch(cluster):
             connection.execute("SELECT count(*) FROM doomed")
     endpoint.sql("COMMIT PREPARED 'two'")
     other.sql("ROLLBACK PREPARED 'two'")
-    start_anew(endpoint)
-    start_anew(other)
+    restart_without_local_files(endpoint)
+    restart_without_local_files(other)
     for where in (endpoint, other):
         assert where.value("SELECT count(*) FROM pg_prepared_xacts") == 0
     assert endpoint.sql("SELECT x FROM t ORDER BY x") == [("sub",), ("top",)]
@@ -76,25 +76,25 @@ def test_commit_timestamps_are_switched_on_and_off(cluster):
     known = times(endpoint, first)
     assert None not in known
     cluster.branch("other")
-    start_anew(endpoint)
+    restart_without_local_files(endpoint)
     assert times(endpoint, first) == known
     # Turning the setting off removes the timestamps, and turning it on again does not restore them.
     endpoint.stop()
     endpoint.settings = {"track_commit_timestamp": "off"}
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     second = write("b")
     with pytest.raises(psycopg.Error, match="track_commit_timestamp"):
         times(endpoint, second)
     endpoint.stop("immediate")
     endpoint.settings = {"track_commit_timestamp": "on"}
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     third = write("c")
     assert times(endpoint, first + second) == [None] * 4
     known_later = times(endpoint, third)
     assert None not in known_later
-    start_anew(endpoint)
+    restart_without_local_files(endpoint)
     assert times(endpoint, first + third) == [None, None, *known_later]
     # The branch was made before that.
     other = cluster.endpoint("other", settings={"track_commit_timestamp": "on"})
@@ -117,7 +117,7 @@ def test_relation_maps_of_a_database_and_the_shared_one(cluster):
         for statement in ("VACUUM FULL pg_database", "VACUUM FULL pg_authid", "REINDEX TABLE pg_shdepend"):
             endpoint.sql(statement)
         new = {database: endpoint.value(maps, database=database) for database in ("postgres", "second")}
-        start_anew(endpoint)
+        restart_without_local_files(endpoint)
         assert {database: endpoint.value(maps, database=database) for database in ("postgres", "second")} == new
         assert new != old
     other = cluster.endpoint("before")
@@ -150,7 +150,7 @@ def test_multixact_segments_are_truncated(cluster):
     endpoint.sql("CHECKPOINT")
     left = {kind: endpoint.value(segments.format(kind)) for kind in ("offsets", "members")}
     assert "0000" not in left["offsets"] and "0000" not in left["members"], left
-    start_anew(endpoint)
+    restart_without_local_files(endpoint)
     for kind in ("offsets", "members"):
         assert endpoint.value(segments.format(kind)) == left[kind]
     assert endpoint.value("SELECT count(*) FROM t") == 1

@@ -22,7 +22,7 @@ def test_every_daemon_is_killed_under_pgbench(cluster, size):
     assert transactions > size(200, 500)
     assert endpoint.check_pgbench_sums() == transactions
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert endpoint.check_pgbench_sums() == transactions
     endpoint.amcheck()
@@ -50,7 +50,7 @@ def test_pageserver_and_safekeepers_killed_together(cluster):
     assert endpoint.check_pgbench_sums() == transactions
 
 
-def test_commits_go_on_with_one_safekeeper_stopped_and_wait_with_two(cluster):
+def test_commits_continue_with_one_safekeeper_stopped_and_wait_with_two(cluster):
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (x int)")
@@ -72,7 +72,7 @@ def test_commits_go_on_with_one_safekeeper_stopped_and_wait_with_two(cluster):
     writer.start()
     assert not done.wait(3), "a commit was acknowledged by a minority"
     cluster.helium("safekeeper", "start", "2")
-    assert done.wait(20), "the commit did not go on when a majority was back"
+    assert done.wait(20), "the commit did not resume when a majority was back"
     writer.join()
     connection.close()
     cluster.helium("safekeeper", "start", "3")
@@ -80,21 +80,21 @@ def test_commits_go_on_with_one_safekeeper_stopped_and_wait_with_two(cluster):
 
     def flush_positions():
         return {cluster.safekeeper(n)["flush_lsn"] for n in (1, 2, 3)}
-    wait_until(lambda: len(flush_positions()) == 1, 20, "all safekeepers holding the same WAL")
+    wait_until(lambda: len(flush_positions()) == 1, 20, "all safekeepers to have the same WAL")
     endpoint.restart("immediate")
     assert endpoint.value("SELECT count(*) FROM t") == 21
 
 
-def test_the_one_safekeeper_that_stays_is_not_enough_to_start_or_branch(cluster):
+def test_a_single_safekeeper_is_not_enough_to_start_or_branch(cluster):
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
     endpoint.stop()
     cluster.helium("safekeeper", "stop", "1")
     cluster.helium("safekeeper", "stop", "2")
-    assert "majority" in cluster.refused("endpoint", "start", "main")
-    assert "safekeepers" in cluster.refused("timeline", "branch", "--branch-name", "b")
-    assert "majority" in cluster.refused("tenant", "create")
+    assert "majority" in cluster.expect_error("endpoint", "start", "main")
+    assert "safekeepers" in cluster.expect_error("timeline", "branch", "--branch-name", "b")
+    assert "majority" in cluster.expect_error("tenant", "create")
     cluster.start()
     endpoint.start()
     assert endpoint.value("SELECT x FROM t") == 1
@@ -118,7 +118,7 @@ def test_a_lagging_safekeeper_never_wins_and_catches_up(cluster):
     assert endpoint.value("SELECT count(*) FROM t") == 1200
 
 
-def test_the_pageserver_forgets_nothing_that_it_had_not_written_yet(cluster):
+def test_a_killed_pageserver_recovers_its_unflushed_data(cluster):
     """The pageserver is killed before it has written a layer. It reads the WAL again from the end of its files."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
@@ -129,12 +129,12 @@ def test_the_pageserver_forgets_nothing_that_it_had_not_written_yet(cluster):
     for _ in range(3):
         cluster.restart("pageserver")
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     assert endpoint.value("SELECT count(DISTINCT x) FROM t") == 2000
 
 
-def test_connections_stay_when_the_pageserver_is_away_for_a_while(cluster):
+def test_connections_stay_when_the_pageserver_is_down_for_a_while(cluster):
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint(settings={"shared_buffers": "1MB"})
     endpoint.pgbench_init(3)
@@ -162,24 +162,24 @@ def test_after_a_death_of_the_pageserver_a_branch_waits_for_its_parent(cluster):
     cluster.checkpoint()
     main.sql("INSERT INTO b SELECT g, repeat('b', 500) FROM generate_series(101, 30000) g")
     main.sql("INSERT INTO c SELECT g, repeat('c', 100) FROM generate_series(1, 20000) g")
-    kid_id, _ = cluster.branch("kid")
-    kid = cluster.endpoint("kid", settings={"autovacuum": "off"})
-    kid.sql("INSERT INTO a VALUES (1)")
-    cluster.wait_for_ingest(kid.lsn(), kid_id)
-    cluster.checkpoint(kid_id)
+    child_id, _ = cluster.branch("kid")
+    child = cluster.endpoint("kid", settings={"autovacuum": "off"})
+    child.sql("INSERT INTO a VALUES (1)")
+    cluster.wait_for_ingest(child.lsn(), child_id)
+    cluster.checkpoint(child_id)
     # This WAL is not in the branch's files on disk. It extends both tables beyond their sizes in the parent's files.
-    kid.sql("INSERT INTO b SELECT g, repeat('k', 500) FROM generate_series(1000001, 1002000) g")
-    kid.sql("INSERT INTO c SELECT g, repeat('k', 100) FROM generate_series(1000001, 1005000) g")
-    kid.sql("UPDATE c SET pad = pad WHERE i % 50 = 0")
+    child.sql("INSERT INTO b SELECT g, repeat('k', 500) FROM generate_series(1000001, 1002000) g")
+    child.sql("INSERT INTO c SELECT g, repeat('k', 100) FROM generate_series(1000001, 1005000) g")
+    child.sql("UPDATE c SET pad = pad WHERE i % 50 = 0")
     sums = "SELECT (SELECT count(*) || '/' || sum(i) || '/' || md5(string_agg(pad, '' ORDER BY i)) FROM b), (SELECT count(*) || '/' || sum(i) FROM c)"
-    before = kid.sql(sums)
+    before = child.sql(sums)
     for _ in range(2):
         cluster.restart("pageserver")
-        kid.stop("immediate")
-        kid.forget()
-        kid.start()
-        assert kid.sql(sums) == before
-    kid.amcheck()
+        child.stop("immediate")
+        child.wipe()
+        child.start()
+        assert child.sql(sums) == before
+    child.amcheck()
     assert "no differences" in cluster.helium("verify", "kid")
 
 

@@ -11,7 +11,7 @@ import time
 import psycopg
 import pytest
 
-from harness.by_hand import Push
+from harness.storage_clients import ProposerConnection
 from harness.expected_logs import TAKE_OVER
 from harness.cluster import PG_BIN, pid_alive, wait_until
 
@@ -29,7 +29,7 @@ def test_the_first_endpoint_is_killed_at_once_and_acknowledges_nothing_more(clus
     assert len(postgres) >= 3
 
     second = cluster.endpoint("second", branch="main", start=False)
-    refusal = cluster.refused("endpoint", "start", "second")
+    refusal = cluster.expect_error("endpoint", "start", "second")
     assert "endpoint 'first' serves branch 'main'" in refusal and "--take-over" in refusal, refusal
     session.execute("INSERT INTO t VALUES ('first', 1)")
     first.sql("CREATE TABLE durable ()")  # also makes the earlier rows durable
@@ -68,11 +68,12 @@ def test_two_endpoints_taking_turns(cluster):
         current.sql("INSERT INTO turns VALUES (%s)", n)
         other.start(take_over=True)
         wait_until(lambda: f"fenced by {other.name}" in next(line for line in cluster.helium("endpoint", "list").splitlines()
-                                             if f" {current.name} " in line), 10, "the loser being stopped")
+                                                             if f" {current.name} " in line),
+                   10, "the replaced endpoint to stop")
     assert one.sql("SELECT n FROM turns ORDER BY n") == [(n,) for n in range(6)]
 
 
-def test_a_sleeping_first_endpoint_wakes_up_fenced(cluster, monkeypatch):
+def test_a_frozen_first_endpoint_is_fenced_when_it_resumes(cluster, monkeypatch):
     """The whole compute is stopped with SIGSTOP during the take-over. After it resumes, it must acknowledge nothing."""
     monkeypatch.setenv("HELIUM_TEST_SEPARATE_MACHINES", "1")  # otherwise the second endpoint would kill it
     cluster.expect_log(*TAKE_OVER)
@@ -92,62 +93,62 @@ def test_a_sleeping_first_endpoint_wakes_up_fenced(cluster, monkeypatch):
         time.sleep(3)
         session.execute("SELECT 1")
     for pid in pids:
-        wait_until(lambda: not pid_alive(pid), 10, f"the end of process {pid}")
+        wait_until(lambda: not pid_alive(pid), 10, f"process {pid} to exit")
     assert second.sql("SELECT who FROM t") == [("second",)]
 
 
 @contextlib.contextmanager
 def failing(endpoint):
     """Kills PostgreSQL and makes the endpoint's directory inaccessible to it, so that its restarts fail."""
-    owner = endpoint.folder.stat()
+    owner = endpoint.dir.stat()
     if os.geteuid() == 0:
-        shutil.chown(endpoint.folder, 0, 0)
-    endpoint.folder.chmod(0o555)
+        shutil.chown(endpoint.dir, 0, 0)
+    endpoint.dir.chmod(0o555)
     try:
         os.kill(endpoint.status()["postgres_pid"], signal.SIGKILL)
-        log = endpoint.folder / "compute.log"
-        wait_until(lambda: "could not restart PostgreSQL" in log.read_text(), 20, "a life that fails")
+        log = endpoint.dir / "compute.log"
+        wait_until(lambda: "could not restart PostgreSQL" in log.read_text(), 20, "a failed restart")
         yield
     finally:
-        endpoint.folder.chmod(0o700)
+        endpoint.dir.chmod(0o700)
         if os.geteuid() == 0:
-            shutil.chown(endpoint.folder, owner.st_uid, owner.st_gid)
+            shutil.chown(endpoint.dir, owner.st_uid, owner.st_gid)
 
 
-def test_a_take_over_that_cannot_start_leaves_one_alone_that_comes_back(cluster):
+def test_a_take_over_that_cannot_start_does_not_disturb_a_restarting_primary(cluster):
     cluster.expect_log("could not restart PostgreSQL")
     first = cluster.endpoint("first", branch="main")
     first.sql("CREATE TABLE t AS SELECT 42 AS x")
     agent = first.agent_pid
     second = cluster.endpoint("second", branch="main", settings={"work_mem": "5MB"}, start=False)
-    registration = second.folder / "endpoint.json"
+    registration = second.dir / "endpoint.json"
     registration.write_text(registration.read_text().replace('"work_mem": "5MB"', '"shared_preload_libraries": "nosuch"'))
     with failing(first):
-        assert '"nosuch"' in cluster.refused("endpoint", "start", "second", "--take-over")
+        assert '"nosuch"' in cluster.expect_error("endpoint", "start", "second", "--take-over")
     first.wait_for_sql()
     assert first.value("SELECT x FROM t") == 42 and first.agent_pid == agent
-    assert not (first.folder / "taken_over_by").exists()
+    assert not (first.dir / "taken_over_by").exists()
 
     # If the second endpoint got one vote before it failed, the first one needs a new start to use that safekeeper
     # again.
     wait_until(lambda: first.status()["status"] == "running")
     assert "was restarted" not in cluster.run("endpoint", "start", "second", "--take-over", check=False).stdout
-    assert Push(cluster, cluster.token("endpoint-second"), safekeeper=3).vote(2 << 24)
+    assert ProposerConnection(cluster, cluster.token("endpoint-second"), safekeeper=3).vote(2 << 24)
     assert "'first' was restarted" in cluster.run("endpoint", "start", "second", "--take-over", check=False).stdout
     first.wait_for_sql()
     wait_until(lambda: cluster.safekeeper(3)["log_term"] == first.status()["term"])
 
 
-def test_a_take_over_that_fails_behind_its_election_brings_the_other_one_back(cluster):
+def test_a_take_over_that_fails_after_its_election_restarts_the_old_primary(cluster):
     """PostgreSQL passes the check of its settings but then fails to start, when the first endpoint is already fenced or
     about to be."""
     cluster.expect_log(*TAKE_OVER)
     first = cluster.endpoint("first", branch="main")
     first.sql("CREATE TABLE t AS SELECT 42 AS x")
     agent = first.agent_pid
-    with tempfile.TemporaryDirectory() as folder:
-        os.chmod(folder, 0o755)
-        program = os.path.join(folder, "v15", "bin", "postgres")
+    with tempfile.TemporaryDirectory() as directory:
+        os.chmod(directory, 0o755)
+        program = os.path.join(directory, "v15", "bin", "postgres")
         os.makedirs(os.path.dirname(program))
         with open(program, "w") as script:
             script.write(f"""#!/bin/sh
@@ -158,7 +159,7 @@ exit 1
         os.chmod(program, 0o755)
         os.chmod(os.path.dirname(program), 0o777)
         config = json.loads((cluster.repo / "config.json").read_text())
-        (cluster.repo / "config.json").write_text(json.dumps(config | {"pg_distrib_dir": folder}))
+        (cluster.repo / "config.json").write_text(json.dumps(config | {"pg_distrib_dir": directory}))
         cluster.endpoint("second", branch="main", start=False)
         result = cluster.run("endpoint", "start", "second", "--take-over", check=False)
         assert result.returncode == 1 and "Endpoint 'first' was restarted" in result.stdout, result
@@ -173,9 +174,9 @@ def test_a_compute_that_fails_again_and_again_never_takes_the_branch_back(cluste
     agent = first.agent_pid
     with failing(first):
         os.kill(agent, signal.SIGSTOP)  # otherwise the second start would stop it
-        first.folder.chmod(0o755)  # for the command, which may run as the same user
+        first.dir.chmod(0o755)  # for the command, which may run as the same user
         second = cluster.endpoint("second", branch="main")
-        first.folder.chmod(0o555)
+        first.dir.chmod(0o555)
         os.kill(agent, signal.SIGCONT)
     postgres = second.status()["postgres_pid"]
     second.sql("INSERT INTO t VALUES ('second')")
@@ -191,7 +192,7 @@ def test_a_dead_take_over_and_a_dead_safekeeper_stop_commits_for_seconds_only(cl
     endpoint = cluster.endpoint("main")
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
     agent, postgres = endpoint.agent_pid, endpoint.status()["postgres_pid"]
-    assert Push(cluster, "", safekeeper=3).vote(9)  # like a compute that dies after its first vote
+    assert ProposerConnection(cluster, "", safekeeper=3).vote(9)  # like a compute that dies after its first vote
     endpoint.sql("INSERT INTO t VALUES (2)")
     assert endpoint.status()["postgres_pid"] == postgres
     cluster.kill("sk2")

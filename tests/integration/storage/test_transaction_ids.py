@@ -7,17 +7,16 @@ be greater than any id in WAL, and the rows of the crashed transactions must nev
 import os
 import re
 import signal
-import subprocess
 
 import psycopg
 import pytest
 
-from harness.cluster import PG_BIN, wait_until, pid_alive
-from test_vanilla_wal import wal_folder, waldump
+from harness.cluster import pid_alive, wait_until
+from test_vanilla_wal import wal_dir, waldump
 
 
 def xids_in_wal(cluster):
-    lines = waldump(wal_folder(cluster, cluster.main_id), cluster.initdb_lsn)
+    lines = waldump(wal_dir(cluster, cluster.main_id), cluster.initdb_lsn)
     found = set()
     for line in lines:
         found.add(int(re.search(r"tx: +(\d+)", line).group(1)))
@@ -65,14 +64,14 @@ def test_next_xid_is_greater_than_any_in_wal(cluster, open_transaction):
     pids = endpoint.postgres_pids()
     os.kill(endpoint.agent_pid, signal.SIGKILL)
     for pid in pids:
-        wait_until(lambda: not pid_alive(pid), 10, f"the end of process {pid}")
+        wait_until(lambda: not pid_alive(pid), 10, f"process {pid} to exit")
     for connection in connections:
         with pytest.raises(psycopg.Error):
             connection.execute("SELECT 1")
         connection.close()
 
     seen = max(xids_in_wal(cluster))
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     next_xid = endpoint.value("SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint")
     assert next_xid > seen

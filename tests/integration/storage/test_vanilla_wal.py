@@ -11,12 +11,12 @@ from harness.cluster import PG_BIN, parse_lsn, wait_until
 SEGMENT = re.compile(r"[0-9A-F]{24}")
 
 
-def wal_folder(cluster, timeline_id, safekeeper=1):
+def wal_dir(cluster, timeline_id, safekeeper=1):
     """Returns a directory of links to all WAL of a timeline, both in the object store and on the safekeeper's disk."""
-    linked = cluster.folder / f"wal-{timeline_id}-sk{safekeeper}"
+    linked = cluster.dir / f"wal-{timeline_id}-sk{safekeeper}"
     linked.mkdir(exist_ok=True)
-    for folder in (cluster.repo / "object_store" / "wal", cluster.repo / "safekeepers" / f"sk{safekeeper}"):
-        for path in folder.rglob("*"):
+    for directory in (cluster.repo / "object_store" / "wal", cluster.repo / "safekeepers" / f"sk{safekeeper}"):
+        for path in directory.rglob("*"):
             if SEGMENT.fullmatch(path.name) and timeline_id in str(path):
                 (linked / path.name).unlink(missing_ok=True)
                 (linked / path.name).symlink_to(path)
@@ -24,10 +24,10 @@ def wal_folder(cluster, timeline_id, safekeeper=1):
     return linked
 
 
-def waldump(folder, start, end=None):
+def waldump(directory, start, end=None):
     """Returns the records from `start` on. Any error other than reaching the end of WAL fails the test."""
-    segments = sorted(path.name for path in folder.iterdir() if SEGMENT.fullmatch(path.name))
-    command = [PG_BIN / "pg_waldump", "-p", folder, "-s", start]
+    segments = sorted(path.name for path in directory.iterdir() if SEGMENT.fullmatch(path.name))
+    command = [PG_BIN / "pg_waldump", "-p", directory, "-s", start]
     command += ["-e", end, segments[0]] if end else [segments[0], segments[-1]]
     result = subprocess.run(command, capture_output=True, text=True, timeout=120)
     complaints = [line for line in result.stderr.splitlines()
@@ -68,21 +68,21 @@ def test_waldump_reads_the_segments_across_endpoint_restarts(cluster):
     last = endpoint.lsn()
     endpoint.stop("immediate")
     wait_until(lambda: all(parse_lsn(cluster.safekeeper(n)["flush_lsn"]) >= parse_lsn(last) for n in (1, 2, 3)), 20,
-               "all safekeepers having the WAL")
+               "all safekeepers to have the WAL")
     for safekeeper in (1, 2, 3):
-        lines = waldump(wal_folder(cluster, cluster.main_id, safekeeper), cluster.initdb_lsn, last)
+        lines = waldump(wal_dir(cluster, cluster.main_id, safekeeper), cluster.initdb_lsn, last)
         assert len(lines) > 4 * 30000
         check_prev_links(lines)
         # Each start shows as a shutdown checkpoint at the end of what was acknowledged.
         assert sum("CHECKPOINT_SHUTDOWN" in line for line in lines) >= restarts + 1
-    sizes = {path.stat().st_size for path in wal_folder(cluster, cluster.main_id).iterdir() if SEGMENT.fullmatch(path.name)}
+    sizes = {path.stat().st_size for path in wal_dir(cluster, cluster.main_id).iterdir() if SEGMENT.fullmatch(path.name)}
     assert sizes == {16 * 1024 * 1024}
 
 
-def test_receivewal_reads_a_timeline_and_its_files_are_the_same(cluster, folder):
+def test_receivewal_reads_a_timeline_and_its_files_are_the_same(cluster, temp_dir):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (x text)")
-    target = folder / "received"
+    target = temp_dir / "received"
     target.mkdir()
     last = None
     environment = os.environ | {"PGCONNECT_TIMEOUT": "10"}
@@ -107,16 +107,16 @@ def test_receivewal_reads_a_timeline_and_its_files_are_the_same(cluster, folder)
         receiver.terminate()
         receiver.wait(20)
 
-    kept = wal_folder(cluster, cluster.main_id)
+    safekeeper_wal = wal_dir(cluster, cluster.main_id)
     files = sorted(target.iterdir())
     assert files
     for path in files:
         name = path.name.removesuffix(".partial")
-        ours = (kept / name).read_bytes()
-        theirs = path.read_bytes()
+        ours = (safekeeper_wal / name).read_bytes()
+        stock_result = path.read_bytes()
         segment_start = int(name[8:16], 16) << 32 | int(name[16:24], 16) * (16 << 20)
         upto = min(max(want - segment_start, 0), 16 << 20)
-        assert theirs[:upto] == ours[:upto], name
+        assert stock_result[:upto] == ours[:upto], name
         if path.suffix == ".partial":
             shutil.copy(path, target / name)
     first = int(files[0].name[8:16], 16) << 32 | int(files[0].name[16:24], 16) * (16 << 20)
@@ -126,7 +126,7 @@ def test_receivewal_reads_a_timeline_and_its_files_are_the_same(cluster, folder)
     check_prev_links(lines)
 
 
-def test_a_branch_in_the_middle_of_a_segment_is_readable(cluster, folder):
+def test_a_branch_in_the_middle_of_a_segment_is_readable(cluster, temp_dir):
     main = cluster.endpoint()
     main.sql("CREATE TABLE t (x text)")
     main.sql("INSERT INTO t SELECT md5(i::text) FROM generate_series(1, 5000) i")
@@ -136,19 +136,19 @@ def test_a_branch_in_the_middle_of_a_segment_is_readable(cluster, folder):
     branch.restart("immediate")
     last = branch.lsn()
     branch.stop("immediate")
-    lines = waldump(wal_folder(cluster, branch_id), lsn, last)
+    lines = waldump(wal_dir(cluster, branch_id), lsn, last)
     check_prev_links(lines)
     assert sum("CHECKPOINT_SHUTDOWN" in line for line in lines) >= 2
     # The first record points back to the ancestor's last record.
     assert lsn_of(lines[0]) >= parse_lsn(lsn)
     prev = parse_lsn(re.search(r"prev ([0-9A-F]+/[0-9A-F]+)", lines[0]).group(1))
     assert prev < parse_lsn(lsn)
-    main_lines = waldump(wal_folder(cluster, cluster.main_id), cluster.initdb_lsn)
+    main_lines = waldump(wal_dir(cluster, cluster.main_id), cluster.initdb_lsn)
     assert prev in {lsn_of(line) for line in main_lines}
 
 
-def test_a_replication_connection_without_a_timeline_is_refused(cluster, folder):
-    target = folder / "received"
+def test_a_replication_connection_without_a_timeline_is_refused(cluster, temp_dir):
+    target = temp_dir / "received"
     target.mkdir()
     result = subprocess.run([PG_BIN / "pg_receivewal", "-D", target, "--no-loop", "-d",
                              f"host=127.0.0.1 port={cluster.safekeeper_port} user=x password={cluster.token()}"],

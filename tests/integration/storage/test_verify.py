@@ -13,7 +13,7 @@ import pytest
 
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.cluster import HeliumError, parse_lsn
-from harness.wal_surgery import change_record
+from harness.wal_corruption import change_record
 
 CHECKED = {"wal_consistency_checking": "all", "autovacuum": "off"}
 
@@ -45,12 +45,12 @@ def relation(endpoint, name):
 
 
 def metric(cluster, line):
-    with urllib.request.urlopen(f"http://127.0.0.1:{cluster.pageserver_http}/metrics") as answer:
-        text = answer.read().decode()
+    with urllib.request.urlopen(f"http://127.0.0.1:{cluster.pageserver_http}/metrics") as response:
+        text = response.read().decode()
     return float(re.search(rf"^{re.escape(line)} (\S+)$", text, re.M).group(1))
 
 
-def test_nothing_differs_then_a_byte_of_the_computes_file_and_a_byte_of_an_image_do(make_cluster):
+def test_verify_detects_one_changed_byte_in_the_computes_file_or_in_an_image(make_cluster):
     cluster = make_cluster()
     endpoint = cluster.endpoint(settings=CHECKED)
     load(endpoint)
@@ -81,7 +81,7 @@ def test_nothing_differs_then_a_byte_of_the_computes_file_and_a_byte_of_an_image
     t = relation(endpoint, "t")
     endpoint.sql("CHECKPOINT")
     block = endpoint.value("SELECT pg_read_binary_file(pg_relation_filepath('t'), 2 * 8192, 8192)")
-    with open(endpoint.folder / "cache" / "blocks", "r+b") as pages_of_t:
+    with open(endpoint.dir / "cache" / "blocks", "r+b") as pages_of_t:
         pages_of_t.seek(pages_of_t.read().index(block) + 8192 - 20)
         byte = pages_of_t.read(1)[0]
         pages_of_t.seek(-1, 1)
@@ -103,11 +103,11 @@ def test_nothing_differs_then_a_byte_of_the_computes_file_and_a_byte_of_an_image
     planted = relation(endpoint, "planted")
     cluster.wait_for_ingest(endpoint.lsn())
 
-    def spoil(record):
+    def corrupt_image(record):
         at = record.index(b"PLANTED")
         assert record.find(b"PLANTED", at + 1) > at  # the image comes before the data
         record[at] ^= 1
-    change_record(cluster, before, b"PLANTED", spoil)
+    change_record(cluster, before, b"PLANTED", corrupt_image)
     report, status = verify(cluster, "main", "--records")
     assert status == 1 and report["differences"] == 1, report
     (difference,) = report["storage"]["first_differences"]
@@ -116,7 +116,7 @@ def test_nothing_differs_then_a_byte_of_the_computes_file_and_a_byte_of_an_image
     assert metric(cluster, "pageserver_redo_differences_total") == 1
 
 
-def test_a_record_that_does_not_fit_concerns_its_page_alone_and_is_counted(cluster):
+def test_an_inapplicable_record_affects_only_its_page_and_is_counted(cluster):
     cluster.expect_log("could not fetch a block.*offset 300 beyond line pointers")
     endpoint = cluster.endpoint(settings={"autovacuum": "off"})
     endpoint.sql("CREATE TABLE good (x text)")
@@ -130,12 +130,12 @@ def test_a_record_that_does_not_fit_concerns_its_page_alone_and_is_counted(clust
     before = endpoint.lsn()
     endpoint.sql("INSERT INTO bad VALUES ('PLANTED')")
 
-    def far_away(record):  # main data comes last: xl_heap_insert, offset number and flags
+    def set_invalid_offset(record):  # main data comes last: xl_heap_insert, offset number and flags
         record[-3:-1] = (300).to_bytes(2, "little")
-    end = change_record(cluster, before, b"PLANTED", far_away)
+    end = change_record(cluster, before, b"PLANTED", set_invalid_offset)
     cluster.start_daemon("pageserver")
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     cluster.wait_for_ingest(endpoint.lsn())
     assert metric(cluster, 'pageserver_get_pages_refused_total{reason="redo"}') == 0
@@ -188,7 +188,7 @@ def test_what_was_acknowledged_is_verified_though_the_pageserver_lags(cluster):
     cluster.helium("storage_broker", "stop")
     cluster.start_daemon("pageserver")  # without the broker it finds no safekeeper
     assert parse_lsn(cluster.timeline()["last_record_lsn"]) < end
-    with subprocess.Popen([cluster.bin / "helium", "verify", "main", "--records", "--json"], cwd=cluster.folder, text=True,
+    with subprocess.Popen([cluster.bin / "helium", "verify", "main", "--records", "--json"], cwd=cluster.dir, text=True,
                           stdout=subprocess.PIPE, stderr=subprocess.PIPE) as waiting:
         progress = waiting.stderr.readline()
         cluster.start_daemon("storage_broker")

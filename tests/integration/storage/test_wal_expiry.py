@@ -47,7 +47,7 @@ def skips(cluster, number):
 
 
 @pytest.mark.parametrize("fed_by", ["the proposer", pytest.param("a peer", marks=pytest.mark.long)])
-def test_members_that_lack_expired_wal_go_on_behind_it(make_cluster, folder, fed_by):
+def test_members_that_lack_expired_wal_continue_after_it(make_cluster, temp_dir, fed_by):
     cluster = make_cluster(init_options=["--keep-wal-mb", "0"])
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     main = cluster.endpoint(settings={"autovacuum": "off"})
@@ -62,7 +62,7 @@ def test_members_that_lack_expired_wal_go_on_behind_it(make_cluster, folder, fed
     main.stop()
     wait_until_trimmed(cluster, 1, 2)
     with pytest.raises(AssertionError, match="(?s)has expired .* from a new base backup"):
-        receive_all(cluster, folder, end)
+        receive_all(cluster, temp_dir, end)
     cluster.lose_pageserver_disk()
 
     cluster.kill("sk1")  # commits now need the safekeeper that was down
@@ -89,7 +89,7 @@ def test_members_that_lack_expired_wal_go_on_behind_it(make_cluster, folder, fed
 
 
 @pytest.mark.long
-def test_a_member_skips_when_what_the_proposer_has_begins_in_its_own_expired_segment(make_cluster):
+def test_a_member_skips_ahead_when_the_proposers_wal_begins_in_its_expired_segment(make_cluster):
     cluster = make_cluster(init_options=["--keep-wal-mb", "0"])
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     main = cluster.endpoint(settings={"autovacuum": "off"})
@@ -106,21 +106,21 @@ def test_a_member_skips_when_what_the_proposer_has_begins_in_its_own_expired_seg
     main.sql("INSERT INTO t VALUES ('with 2 and 3')")
 
 
-@pytest.mark.parametrize("backend", ["folder", pytest.param("s3", marks=pytest.mark.long)])
-def test_the_window_and_slots_hold_wal_and_a_rebuild_needs_it(request, backend):
+@pytest.mark.parametrize("backend", ["directory", pytest.param("s3", marks=pytest.mark.long)])
+def test_the_retention_period_and_slots_retain_wal_and_a_rebuild_needs_it(request, backend):
     cluster = request.getfixturevalue("make_s3_cluster" if backend == "s3" else "make_cluster")(init_options=["--keep-wal-mb", "0"])
-    kid_id, _ = cluster.branch("kid")
-    kid = cluster.endpoint("kid", settings={"wal_level": "logical", "autovacuum": "off"})
+    child_id, _ = cluster.branch("kid")
+    child = cluster.endpoint("kid", settings={"wal_level": "logical", "autovacuum": "off"})
 
     def kept():
         cluster.helium("tenant", "gc")
         now = size(cluster, "kid")
         return now["wal_bytes"] // SEGMENT_SIZE, now["wal_held_by"]
 
-    kid.sql("CREATE TABLE t (x text)")
-    finish_segments(kid, 1)
-    kid.sql("SELECT pg_create_logical_replication_slot('reader', 'test_decoding')")
-    finish_segments(kid, 2)
+    child.sql("CREATE TABLE t (x text)")
+    finish_segments(child, 1)
+    child.sql("SELECT pg_create_logical_replication_slot('reader', 'test_decoding')")
+    finish_segments(child, 2)
     wait_until(lambda: kept() == (3, "window"), 90, "the offload", interval=0.5)
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     assert kept() == (2, "slot reader")
@@ -128,15 +128,15 @@ def test_the_window_and_slots_hold_wal_and_a_rebuild_needs_it(request, backend):
     assert "slot reader" in cluster.helium("timeline", "size")
 
     # The slot starts at the last checkpoint, which has expired. That must not make other slots lose their WAL.
-    kid.sql("SELECT pg_create_physical_replication_slot('late', true)")
-    kid.stop()
-    assert "has expired" in cluster.refused("timeline", "rebuild", "kid")
-    path = cluster.timeline_path(kid_id)
+    child.sql("SELECT pg_create_physical_replication_slot('late', true)")
+    child.stop()
+    assert "has expired" in cluster.expect_error("timeline", "rebuild", "kid")
+    path = cluster.timeline_path(child_id)
     wait_until(lambda: all((now := cluster.safekeeper(n, path=path))["local_start_lsn"] == now["backup_lsn"] for n in (1, 2, 3)),
                90, "trimming")
-    kid.start()
-    assert kid.value("SELECT count(*) FROM pg_logical_slot_get_changes('reader', NULL, NULL) WHERE data ~ 'INSERT'") == 2
-    kid.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
+    child.start()
+    assert child.value("SELECT count(*) FROM pg_logical_slot_get_changes('reader', NULL, NULL) WHERE data ~ 'INSERT'") == 2
+    child.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
     assert kept() == (1, "window")
 
 
@@ -150,7 +150,7 @@ def test_the_store_shrinks_by_itself_under_load(cluster):
     cluster.wait_for_ingest(main.lsn())
     cluster.checkpoint()
     last = segment_name(parse_lsn(main.lsn()) // SEGMENT_SIZE - 2)
-    wait_until(lambda: min(stored(cluster), default="") >= last, 180, "the caretaker")
+    wait_until(lambda: min(stored(cluster), default="") >= last, 180, "the background removal of WAL")
     transactions = load.finish()
     collect_all(cluster, main)
     in_store = sum(path.stat().st_size for path in (cluster.repo / "object_store").rglob("*") if path.is_file())

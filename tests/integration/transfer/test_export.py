@@ -11,13 +11,13 @@ import psycopg
 import pytest
 
 from harness.cluster import PG_BIN, PG_DISTRIB_DIR, format_lsn, parse_lsn, wait_until
-from harness.stock_server import StockServer, amcheck, check_filled, each_version_15_daily, fill, location
+from harness.stock_server import StockServer, amcheck, check_filled, each_version_only_15_by_default, fill, location
 from harness.stock_standby import AS_USER
 
 
 def export(cluster, name, *options, version=15):
     """Exports a branch and returns a stock server for the result. Its `lsn` is the LSN that the command printed."""
-    server = StockServer(cluster.folder.parent / name, cluster.first_port + 38, version)
+    server = StockServer(cluster.dir.parent / name, cluster.first_port + 38, version)
     output = cluster.helium("timeline", "export", "--to", str(server.data), *options, timeout=900)
     server.lsn = parse_lsn(re.search(r"at Lsn (\S+)", output).group(1))
     return server
@@ -28,11 +28,11 @@ def cluster_of(make_cluster, version):
                         tenant_options=["--pg-version", str(version), "--data-checksums"])
 
 
-@each_version_15_daily
-def test_any_moment_of_any_branch_starts_without_helium(make_cluster, folder, version):
+@each_version_only_15_by_default
+def test_an_export_at_any_lsn_of_any_branch_starts_without_helium(make_cluster, temp_dir, version):
     cluster = cluster_of(make_cluster, version)
     main = cluster.endpoint(settings={"max_prepared_transactions": 2, "track_commit_timestamp": "on"})
-    fill(main, location(folder / "far"))
+    fill(main, location(temp_dir / "far"))
     main.sql("CREATE TABLE bulk (id int PRIMARY KEY)")
     time, begin = main.value("SELECT now()::text"), parse_lsn(main.lsn())
     with main.connect(autocommit=False) as writer:
@@ -54,22 +54,22 @@ def test_any_moment_of_any_branch_starts_without_helium(make_cluster, folder, ve
         with pytest.raises(psycopg.OperationalError, match="password"):
             psycopg.connect(now.dsn(), password="wrong")
         query = f"SELECT current_setting('full_page_writes'), system_identifier = {identifier} FROM pg_control_system()"
-        assert subprocess.check_output([*AS_USER, PG_BIN / "psql", "-h", folder, "-p", str(now.pg_port), "-U", "cloud_admin",
+        assert subprocess.check_output([*AS_USER, PG_BIN / "psql", "-h", temp_dir, "-p", str(now.pg_port), "-U", "cloud_admin",
                                         "-XAtc", query, "postgres"], cwd="/") == b"on|f\n"
     if version == 15:
         side.run("pg_checksums", side.data)
     for server, rows in ((unwritten, 0), (at_its_start, 0), (side, 1), (earlier, 0), (now, 10000)):  # `now` after a crash
         with server.trust():
             assert server.value("SELECT count(*) FROM bulk") == rows
-            check_filled(server, of_a_branch=server not in (earlier, now))
+            check_filled(server, is_branch=server not in (earlier, now))
             if server in (at_its_start, side):
                 amcheck(server)
         assert not re.search("WARNING|ERROR|PANIC", server.log.read_text())
-    assert not list((folder / "far").iterdir())
+    assert not list((temp_dir / "far").iterdir())
 
 
 @pytest.mark.long
-@each_version_15_daily
+@each_version_only_15_by_default
 def test_exports_at_random_lsns_under_load(make_cluster, version):
     cluster = cluster_of(make_cluster, version)
     main = cluster.endpoint()
@@ -107,14 +107,14 @@ def begin_export(cluster, target, *options):
     return process
 
 
-def test_an_export_holds_its_lsn_and_is_whole_or_does_not_start(cluster, folder):
+def test_an_export_leases_its_lsn_and_a_partial_export_does_not_start(cluster, temp_dir):
     main = cluster.endpoint()
     lsns = []
     for table in "abc":
         main.sql(f"CREATE TABLE {table} AS SELECT 1")
         lsns.append(main.lsn())
     main.stop()
-    target = folder / "out"
+    target = temp_dir / "out"
     process = begin_export(cluster, target, "--lsn", lsns[1])
     process.send_signal(signal.SIGINT)
     assert process.wait(60) == 1 and not target.exists()
@@ -124,22 +124,22 @@ def test_an_export_holds_its_lsn_and_is_whole_or_does_not_start(cluster, folder)
     process.kill()
     process.wait()
     assert not (target / "PG_VERSION").exists()
-    assert "unfinished export" in cluster.refused("timeline", "export", "--to", str(target))
-    assert "not an empty directory" in cluster.refused("timeline", "export", "--to", str(folder))
-    assert "is after the end of branch" in cluster.refused("timeline", "export", "--to", "x", "--lsn", "FF/0")
+    assert "unfinished export" in cluster.expect_error("timeline", "export", "--to", str(target))
+    assert "not an empty directory" in cluster.expect_error("timeline", "export", "--to", str(temp_dir))
+    assert "is after the end of branch" in cluster.expect_error("timeline", "export", "--to", "x", "--lsn", "FF/0")
 
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     cluster.helium("tenant", "compact", "--images")
     cluster.helium("tenant", "gc")
-    assert cluster.timeline()["oldest_lsn"] in cluster.refused("timeline", "export", "--to", "x", "--lsn", lsns[0])
+    assert cluster.timeline()["oldest_lsn"] in cluster.expect_error("timeline", "export", "--to", "x", "--lsn", lsns[0])
     with export(cluster, "held", "--lsn", lsns[1]).trust() as server:
         assert server.sql("SELECT *, to_regclass('c') FROM b") == [(1, None)]
 
 
 @pytest.mark.long
-def test_an_export_that_gets_no_answer_renews_its_lease_and_gives_up(cluster, folder):
-    process = begin_export(cluster, folder / "out")
+def test_an_export_that_gets_no_response_renews_its_lease_and_times_out(cluster, temp_dir):
+    process = begin_export(cluster, temp_dir / "out")
     index = next(cluster.repo.glob("pageserver_1/tenants/*/timelines/*/index"))
     leased = index.read_bytes()
-    assert process.wait(600) == 1 and not (folder / "out").exists()
+    assert process.wait(600) == 1 and not (temp_dir / "out").exists()
     assert index.read_bytes() != leased

@@ -6,14 +6,14 @@ import psycopg
 import pytest
 
 from harness.cluster import PG_DISTRIB_DIR
-from harness.control_plane import ControlledCluster
-from harness.stock_server import each_version_15_daily
+from harness.control_plane import ControlPlaneCluster
+from harness.stock_server import each_version_only_15_by_default
 from test_import import new_source
 
 
-@each_version_15_daily
-def test_every_kind_of_source_gets_a_report(make_cluster_of, folder, version):
-    cluster = make_cluster_of(ControlledCluster, init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)])
+@each_version_only_15_by_default
+def test_every_kind_of_source_gets_a_report(make_cluster_of, temp_dir, version):
+    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)])
     api, main = cluster.api, cluster.api.project()
 
     def report(name, *source):
@@ -33,19 +33,19 @@ def test_every_kind_of_source_gets_a_report(make_cluster_of, folder, version):
         reports = [report("live", "--from-server", source.dsn())]
         source.stop()
     reports.append(report("stopped", "--from", source.data))
-    with tarfile.open(folder / "data.tar", "w") as tar:
+    with tarfile.open(temp_dir / "data.tar", "w") as tar:
         for each in source.data.iterdir():
             tar.add(each, each.name)
-    reports.append(report("tar", "--from", folder / "data.tar"))
+    reports.append(report("tar", "--from", temp_dir / "data.tar"))
     assert "standby_1" in reports[1] and "standby_1" in reports[2]
-    for said in reports:
+    for report_text in reports:
         for subject, names in (("MD5", "billing"), ("no password", "bare"), ("are superusers", "deputy, postgres"),
                                ("files or programs", "shell"), ("REPLICATION", "copier"),
                                ("not installed", "not_here (database -legacy)"),
                                ("unlogged", "public.cache (database -legacy)"),
                                ("not preloaded", "shared_preload_libraries = 'pg_cron'")):
-            assert [line.rsplit(": ", 1)[1] for line in said.splitlines() if subject in line] == [names], said
-        assert "'local all all trust'" in said and "primary_conninfo" in said and "secret" not in said
+            assert [line.rsplit(": ", 1)[1] for line in report_text.splitlines() if subject in line] == [names], report_text
+        assert "'local all all trust'" in report_text and "primary_conninfo" in report_text and "secret" not in report_text
 
     branch = api("GET", f"{main.project}/branches?search=stopped")["branches"][0]["id"]
     path = f"{main.project}/branches/{branch}"

@@ -17,14 +17,14 @@ as_root = pytest.mark.skipif(os.getuid() != 0, reason="is about root's rights")
 
 
 @pytest.fixture
-def secret(folder):
-    path = folder / "secret"
+def secret(temp_dir):
+    path = temp_dir / "secret"
     path.write_text("for root only")
     path.chmod(0o600)
     return path
 
 
-def test_commits_behind_a_hole_in_wal_are_not_dropped(cluster):
+def test_commits_after_a_hole_in_wal_are_not_dropped(cluster):
     with new_source(cluster) as source:
         source.sql("CREATE TABLE t (x int); SELECT pg_switch_wal()")
         source.sql("INSERT INTO t VALUES (1)")
@@ -42,12 +42,12 @@ def test_commits_behind_a_hole_in_wal_are_not_dropped(cluster):
 
 
 @pytest.mark.long
-def test_commits_behind_a_failover_that_a_crashed_standby_followed_are_not_dropped(cluster, folder):
+def test_commits_after_a_failover_that_a_crashed_standby_followed_are_not_dropped(cluster, temp_dir):
     with new_source(cluster) as leader:
         leader.sql("CREATE TABLE t (x int)")
         leader.stop()
     (leader.data / "standby.signal").touch()
-    follower = StockServer(folder / "follower", leader.pg_port + 1, 15, "postgres")
+    follower = StockServer(temp_dir / "follower", leader.pg_port + 1, 15, "postgres")
     subprocess.run(["cp", "-a", leader.data, follower.data], check=True)
     (follower.data / "postgresql.auto.conf").write_text(f"primary_conninfo = '{leader.dsn()}'\n")
     with leader, follower:
@@ -62,17 +62,17 @@ def test_commits_behind_a_failover_that_a_crashed_standby_followed_are_not_dropp
 
 
 @as_root
-def test_root_copies_only_what_is_the_sources_owners(cluster, folder, secret):
+def test_root_copies_only_files_of_the_sources_owner(cluster, temp_dir, secret):
     source = export(cluster, "source").data
-    (source / "pg_wal").rename(folder / "wal")
-    (source / "pg_wal").symlink_to(folder / "wal")
-    secret.rename(folder / "wal" / "00000009.history")
+    (source / "pg_wal").rename(temp_dir / "wal")
+    (source / "pg_wal").symlink_to(temp_dir / "wal")
+    secret.rename(temp_dir / "wal" / "00000009.history")
     assert "has a different owner" in refusal(cluster, source)
 
 
 @as_root
-def test_code_in_a_sources_catalog_gets_nothing_of_roots(cluster, folder, secret):
-    stolen = folder / "stolen"
+def test_code_in_a_sources_catalog_gets_no_root_privileges(cluster, temp_dir, secret):
+    stolen = temp_dir / "stolen"
     program = (f"mkdir base/99; ln -s {secret} base/99/pg_filenode.map;"
                f'cat /proc/$(cut -d" " -f4 /proc/$PPID/stat)/environ > {stolen}; true')
     with export(cluster, "source").trust() as source:
@@ -86,8 +86,8 @@ def test_code_in_a_sources_catalog_gets_nothing_of_roots(cluster, folder, secret
 
 
 @as_root
-def test_root_exports_with_the_rights_of_the_folders_owner(cluster, folder, secret):
-    target = location(folder / "out")
+def test_root_exports_with_the_privileges_of_the_directory_owner(cluster, temp_dir, secret):
+    target = location(temp_dir / "out")
     process = subprocess.Popen([cluster.bin / "helium", "timeline", "export", "--to", target],
                                env=os.environ | {"HELIUM_REPO_DIR": str(cluster.repo)})
     wait_until(lambda: any(target.iterdir()), 60, interval=0.001)
@@ -96,11 +96,11 @@ def test_root_exports_with_the_rights_of_the_folders_owner(cluster, folder, secr
     assert secret.read_text() == "for root only"
     assert status == (1 if planted else 0)
 
-    (folder / "roots").mkdir()
-    (folder / "link").symlink_to(folder / "roots")
+    (temp_dir / "roots").mkdir()
+    (temp_dir / "link").symlink_to(temp_dir / "roots")
     for name in ("link", "link/", "link/."):
-        assert "is a symbolic link" in cluster.refused("timeline", "export", "--to", f"{folder}/{name}")
-    assert (folder / "roots").stat().st_uid == 0
+        assert "is a symbolic link" in cluster.expect_error("timeline", "export", "--to", f"{temp_dir}/{name}")
+    assert (temp_dir / "roots").stat().st_uid == 0
 
 
 def begin_stuck_import(cluster):
@@ -122,11 +122,11 @@ def begin_stuck_import(cluster):
     return obstacle, state
 
 
-def test_an_import_outlasts_failed_uploads_and_nobody_waits_for_it(cluster):
+def test_an_import_survives_failed_uploads_and_blocks_nothing(cluster):
     obstacle, state = begin_stuck_import(cluster)
     cluster.branch("side")
     for command in (["timeline", "delete", "side"], ["timeline", "promote", "side"], ["tenant", "config", "--pitr-interval", "0"]):
-        assert "an import is running" in cluster.refused(*command)
+        assert "an import is running" in cluster.expect_error(*command)
     obstacle.unlink()
     wait_until(lambda: state() != "running", 120)
     assert state() == "done"

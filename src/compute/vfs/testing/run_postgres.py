@@ -1,13 +1,14 @@
 #!/usr/bin/python3
-"""Stock PostgreSQL on a lazily filled data directory.
+"""Tests stock PostgreSQL on a lazily filled data directory.
 
-Goal: PostgreSQL cannot tell the cache from a data directory, and what it leaves behind is in order.
-Method: a cluster is made and stopped; vfs_dir_agent runs PostgreSQL on a directory that is filled from it block by
+Goal: PostgreSQL cannot tell the cache from a data directory, and the files that it writes are consistent.
+Method: a cluster is created and stopped; vfs_dir_agent runs PostgreSQL on a directory that is filled from it block by
 block. SQL that touches every kind of file runs there. Then cache and storage are written out as one data directory,
-which PostgreSQL without our library must find consistent. Last, a backend is killed: everything must end.
+which PostgreSQL without our library must find consistent. Last, a backend is killed: all processes must exit.
 
 usage: run_postgres.py DIR_AGENT LIBRARY [PG_BIN_DIR]
-PG_BIN_DIR may hold a server of any version and no tools: then Debian's are used. As root, everything runs as user postgres. Exit code 0 or 1; 77 when PostgreSQL is not installed.
+PG_BIN_DIR may hold a server of any version. Debian's client tools are used if it has none. When started by root, the
+script runs everything as user postgres. The exit code is 0 on success, 1 on failure and 77 if PostgreSQL is missing.
 """
 
 import os
@@ -43,7 +44,7 @@ def run(*command, check=True):
 
 
 class Cluster:
-    """PostgreSQL on a port, by whatever command."""
+    """A PostgreSQL server that the given command starts on a free port."""
 
     def __init__(self, root, command, name):
         self.port = free_port()
@@ -61,7 +62,7 @@ class Cluster:
             if self.process.poll() is not None:
                 break
             time.sleep(0.05)
-        raise AssertionError(f"{name} does not start: {self.log()}")
+        raise AssertionError(f"{name} did not start: {self.log()}")
 
     def log(self):
         with open(self.log_path) as log:
@@ -83,8 +84,8 @@ class Cluster:
         assert self.process.wait(60) == 0, f"exit code {self.process.returncode}: {self.log()}"
 
 
-def expect(what, got, wanted):
-    assert got == wanted, f"{what}: got {got!r}, wanted {wanted!r}"
+def expect(what, actual, expected):
+    assert actual == expected, f"{what}: got {actual!r}, expected {expected!r}"
     print(f"ok: {what}")
 
 
@@ -133,14 +134,14 @@ def run_workload(cluster):
     cluster.psql("drop database short_lived")
     cluster.psql("vacuum full pgbench_accounts")
     cluster.psql("truncate doomed", "insert into doomed select generate_series(1, 10)")
-    expect("a truncated table holds what came later", cluster.psql("select count(*) from doomed"), "10")
+    expect("a truncated table has only the rows inserted afterwards", cluster.psql("select count(*) from doomed"), "10")
     cluster.psql("delete from kept where i > 10000", "vacuum kept")
-    expect("a table cut by vacuum", cluster.psql("select count(*), max(i) from kept"), "10000|10000")
+    expect("vacuum truncates a table", cluster.psql("select count(*), max(i) from kept"), "10000|10000")
     cluster.psql("insert into kept select i, 'y' from generate_series(20001, 30000) i")
-    expect("grows again", cluster.psql("select count(*), max(i) from kept"), "20000|30000")
+    expect("the truncated table grows again", cluster.psql("select count(*), max(i) from kept"), "20000|30000")
     cluster.psql("begin", "create table gone(a int)", "insert into gone values (1)", "rollback")
-    expect("a rolled back table", cluster.psql("select to_regclass('gone') is null"), "t")
-    expect("a sequence goes on", cluster.psql("select nextval('counter') > 1"), "t")
+    expect("a rolled back table does not exist", cluster.psql("select to_regclass('gone') is null"), "t")
+    expect("a sequence continues", cluster.psql("select nextval('counter') > 1"), "t")
     expect("sizes are known", cluster.psql("select pg_database_size('postgres') > 30000000"), "t")
     expect("files are readable by SQL",
            cluster.psql("select length(pg_read_binary_file(pg_relation_filepath('pgbench_branches'))) % 8192"), "0")
@@ -160,27 +161,27 @@ def use_tablespaces(cluster):
                "30000|t")
     cluster.psql("create database there tablespace far strategy file_copy")
     cluster.psql("alter database there set tablespace near")
-    expect("a database that moved", cluster.psql("select count(*) > 100 from pg_class", db="there"), "t")
-    expect("a location that is known", cluster.psql("select pg_tablespace_location(oid) from pg_tablespace where spcname = 'far'"),
+    expect("a moved database is readable", cluster.psql("select count(*) > 100 from pg_class", db="there"), "t")
+    expect("the tablespace location is reported", cluster.psql("select pg_tablespace_location(oid) from pg_tablespace where spcname = 'far'"),
            location)
-    expect("a location that is empty", os.listdir(location), [])
+    expect("the tablespace location stays empty", os.listdir(location), [])
     cluster.psql("drop database there", "drop table in_far", "drop table in_near", "drop tablespace far", "drop tablespace near")
-    expect("tablespaces that are gone", os.listdir(f"{cluster.root}/work/pgdata/pg_tblspc"), [])
+    expect("dropped tablespaces are removed", os.listdir(f"{cluster.root}/work/pgdata/pg_tblspc"), [])
 
 
 def cancel_a_read(root, cluster):
-    """A query whose block does not come can be canceled, and the backend lives on."""
+    """Checks that a query that waits for a block can be canceled, and that the table is readable afterwards."""
     cluster.psql("explain select count(*) from kept")  # This loads the catalogs into the cache.
     hold = f"{root}/work/hold"
     open(hold, "w").close()
     started = time.monotonic()
-    answer = cluster.psql("set statement_timeout = 300", "select count(*) from kept", check=False)
+    output = cluster.psql("set statement_timeout = 300", "select count(*) from kept", check=False)
     took = time.monotonic() - started
     os.unlink(hold)
     # From 18 on an I/O worker reads, and the backend waits for it as it waits for any condition.
-    assert "canceling statement due to statement timeout" in answer, answer
+    assert "canceling statement due to statement timeout" in output, output
     assert took < 10, took
-    expect("a read that storage does not answer is canceled, and works later",
+    expect("a blocked read is canceled, and succeeds later",
            cluster.psql("select count(*) from kept"), "20000")
 
 
@@ -192,12 +193,12 @@ def kill_the_agent(root):
     cluster.process.kill()
     cluster.process.wait()
     for _ in range(100):
-        left = [pid for pid in pids if os.path.exists(f"/proc/{pid}/stat") and
-                open(f"/proc/{pid}/stat").read().rsplit(")", 1)[1].split()[0] != "Z"]
-        if not left:
+        still_running = [pid for pid in pids if os.path.exists(f"/proc/{pid}/stat") and
+                         open(f"/proc/{pid}/stat").read().rsplit(")", 1)[1].split()[0] != "Z"]
+        if not still_running:
             break
         time.sleep(0.1)
-    expect(f"{len(pids)} processes end with their agent", left, [])
+    expect(f"{len(pids)} processes exit with their agent", still_running, [])
 
 
 def kill_a_backend(root):
@@ -207,7 +208,7 @@ def kill_a_backend(root):
     os.kill(pid, signal.SIGKILL)
     cluster.process.wait(20)
     assert '"left":0' in cluster.log(), cluster.log()
-    print("ok: a killed process ends all of them")
+    print("ok: all processes exit when one is killed")
 
 
 def main():

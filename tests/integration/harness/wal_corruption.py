@@ -35,7 +35,7 @@ def _positions(start, length):
     for _ in range(length):
         if at % PAGE == 0:
             at += 24 if at else 40
-        assert at < SEGMENT, "the record goes on in the next segment"
+        assert at < SEGMENT, "the record continues in the next segment"
         yield at
         at += 1
 
@@ -50,23 +50,23 @@ def change_record(cluster, after_lsn, marker, change):
     change(record) receives the record as a bytearray. Returns the record's end LSN as a number.
     """
     wait_until(lambda: len({cluster.safekeeper(number)["flush_lsn"] for number in (1, 2, 3)}) == 1, what="the same WAL everywhere")
-    folders = [cluster.repo / "safekeepers" / f"sk{number}" / cluster.tenant_id / cluster.main_id for number in (1, 2, 3)]
+    directories = [cluster.repo / "safekeepers" / f"sk{number}" / cluster.tenant_id / cluster.main_id for number in (1, 2, 3)]
     segment = _segment(parse_lsn(after_lsn))
-    dump = subprocess.run([PG_BIN / "pg_waldump", "-s", after_lsn, folders[0] / segment], capture_output=True, text=True)
+    dump = subprocess.run([PG_BIN / "pg_waldump", "-s", after_lsn, directories[0] / segment], capture_output=True, text=True)
     for total, lsn in re.findall(r"len \(rec/tot\): +\d+/ *(\d+),.* lsn: ([0-9A-F]+/[0-9A-F]+)", dump.stdout):
         start = parse_lsn(lsn)
         segment = _segment(start)
         positions = list(_positions(start, int(total)))
-        data = (folders[0] / segment).read_bytes()
+        data = (directories[0] / segment).read_bytes()
         record = bytearray(data[at] for at in positions)
         if marker not in record:
             continue
         change(record)
         record[20:24] = crc32c(record[HEADER:] + record[:20]).to_bytes(4, "little")
-        for folder in folders:
-            with open(folder / segment, "r+b") as file:
+        for directory in directories:
+            with open(directory / segment, "r+b") as file:
                 for at, byte in zip(positions, record):
                     file.seek(at)
                     file.write(bytes([byte]))
         return start - start % SEGMENT + (positions[-1] + 8) // 8 * 8
-    raise AssertionError(f"no record behind {after_lsn} has {marker!r} in it: {dump.stdout[-1000:]}{dump.stderr}")
+    raise AssertionError(f"no record after {after_lsn} contains {marker!r}: {dump.stdout[-1000:]}{dump.stderr}")

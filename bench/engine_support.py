@@ -21,9 +21,9 @@ SEGMENT = 16 << 20
 
 @contextlib.contextmanager
 def new_cluster(*options):
-    with tempfile.TemporaryDirectory(prefix="helium-bench-") as folder:
-        pathlib.Path(folder).chmod(0o755)
-        cluster = Cluster(folder, init_options=["--num-safekeepers", "1", *options], auth=False)
+    with tempfile.TemporaryDirectory(prefix="helium-bench-") as directory:
+        pathlib.Path(directory).chmod(0o755)
+        cluster = Cluster(directory, init_options=["--num-safekeepers", "1", *options], auth=False)
         try:
             yield cluster
         finally:
@@ -46,9 +46,9 @@ def settle(cluster, timeline=None):
 
 def new_branch(cluster, ancestor, lsn):
     body = {"new_timeline_id": secrets.token_hex(16), "ancestor_timeline_id": ancestor, "ancestor_start_lsn": format_lsn(lsn)}
-    made = cluster.pageserver("POST", f"/v1/tenant/{cluster.tenant_id}/timeline", body)
-    assert parse_lsn(made["ancestor_lsn"]) == lsn, made
-    return made["timeline_id"]
+    created = cluster.pageserver("POST", f"/v1/tenant/{cluster.tenant_id}/timeline", body)
+    assert parse_lsn(created["ancestor_lsn"]) == lsn, created
+    return created["timeline_id"]
 
 
 class PageClient:
@@ -56,23 +56,23 @@ class PageClient:
 
     def __init__(self, cluster, timeline=None):
         self.socket = socket.create_connection(("127.0.0.1", cluster.pageserver_port))
-        self.answers = self.socket.makefile("rb")
-        self.ask(1, b"HLM1" + struct.pack("<H", 2) + bytes.fromhex(cluster.tenant_id + (timeline or cluster.main_id)) + bytes(9))
+        self.reader = self.socket.makefile("rb")
+        self.request(1, b"HLM1" + struct.pack("<H", 2) + bytes.fromhex(cluster.tenant_id + (timeline or cluster.main_id)) + bytes(9))
 
-    def ask(self, kind, payload):
+    def request(self, kind, payload):
         self.socket.sendall(struct.pack("<IB", len(payload) + 1, kind) + payload)
-        answer = self.answers.read(int.from_bytes(self.answers.read(4), "little"))
-        assert answer[0] == kind + 1, answer
-        return answer
+        response = self.reader.read(int.from_bytes(self.reader.read(4), "little"))
+        assert response[0] == kind + 1, response
+        return response
 
     def microseconds(self, relnode, *blocks):
         begin = time.perf_counter()
         request = struct.pack(f"<QBIIIBQQI{len(blocks)}I", 1, 1, 1663, 5, relnode, 0, 2**64 - 1, 0, len(blocks), *blocks)
-        assert len(self.ask(14, request)) > 8192 * len(blocks)
+        assert len(self.request(14, request)) > 8192 * len(blocks)
         return (time.perf_counter() - begin) * 1e6
 
 
-class Replayer(socketserver.ThreadingTCPServer):
+class WalReplayer(socketserver.ThreadingTCPServer):
     """Simulates the compute and safekeeper of branches. Each branch receives main's WAL from the same position on.
     It keeps streams open as a safekeeper does. See docs/protocols/wal_commit.md."""
 
@@ -85,11 +85,11 @@ class Replayer(socketserver.ThreadingTCPServer):
         self.segments = {int(path.name[16:], 16): path.read_bytes() for path in files}
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
-    def write(self, timeline, upto):
-        """Returns once the pageserver has ingested the WAL up to `upto` and built a bootstrap at that LSN."""
-        self.ends[timeline] = upto
+    def write(self, timeline, end_lsn):
+        """Returns once the pageserver has ingested the WAL up to `end_lsn` and built a bootstrap at that LSN."""
+        self.ends[timeline] = end_lsn
         address = f"127.0.0.1:{self.server_address[1]}".encode()
-        PageClient(self.cluster, timeline).ask(18, struct.pack("<QQI", 1, upto, len(address)) + address)
+        PageClient(self.cluster, timeline).request(18, struct.pack("<QQI", 1, end_lsn, len(address)) + address)
 
     def finish_request(self, connection, _address):
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -112,9 +112,9 @@ class Replayer(socketserver.ThreadingTCPServer):
                 send(b"d", b"k" + struct.pack(">QQB", end, 0, 0))
 
 
-def plot(path, x_label, places, lines):
-    """`lines` maps the title of each curve to its microseconds at each of `places`."""
-    data = "\n".join(" ".join(map(str, row)) for row in zip(places, *lines.values()))
+def plot(path, x_label, x_values, lines):
+    """`lines` maps the title of each curve to its microseconds at each of `x_values`."""
+    data = "\n".join(" ".join(map(str, row)) for row in zip(x_values, *lines.values()))
     curves = ", ".join(f"$data using 0:{i}:xtic(1) with linespoints lw 2 pt 7 title '{title}'" for i, title in enumerate(lines, 2))
     subprocess.run("gnuplot", check=True, text=True, input=f"""$data << END\n{data}\nEND
         set terminal svg size 640,320 font 'sans,12' background 'white'; set output '{path}'

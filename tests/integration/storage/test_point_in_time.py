@@ -32,7 +32,7 @@ __attribute__((constructor)) static void jump(void) {
 STATE = "SELECT last_value || '|' || (SELECT count(*) FROM pg_prepared_xacts) FROM number"
 
 
-def test_a_time_shows_nothing_that_came_after_it(cluster):
+def test_a_point_in_time_shows_no_later_changes(cluster):
     settings = {"autovacuum": "off", "max_prepared_transactions": 2}
     main = cluster.endpoint(settings=settings)
     main.sql("CREATE DATABASE shop")
@@ -54,24 +54,24 @@ def test_a_time_shows_nothing_that_came_after_it(cluster):
     assert cluster.endpoint("other", "main", options=["--at", before_prepare]).value(STATE) == "500|0"
 
     # On the branch the last commit is an inherited one.
-    of_kid = cluster.endpoint("of_kid", "kid", options=["--at", before_prepare])
-    assert of_kid.value(STATE) == "500|0"
-    assert "use the branch's ancestor" in cluster.refused("timeline", "restore", "kid", "--at", before_drop)
+    of_child = cluster.endpoint("of_kid", "kid", options=["--at", before_prepare])
+    assert of_child.value(STATE) == "500|0"
+    assert "use the branch's ancestor" in cluster.expect_error("timeline", "restore", "kid", "--at", before_drop)
     cluster.helium("timeline", "restore", "kid", "--at", before_prepare)
-    kid = cluster.endpoint("kid", settings=settings)
-    assert kid.value(STATE) == "500|0" and kid.value("SELECT nextval('number')") == 501
-    kid.restart()
-    assert kid.value("SELECT nextval('number')") == 502
+    child = cluster.endpoint("kid", settings=settings)
+    assert child.value(STATE) == "500|0" and child.value("SELECT nextval('number')") == 501
+    child.restart()
+    assert child.value("SELECT nextval('number')") == 502
 
     # The read-only endpoint's lease is on the ancestor, and a promotion must preserve it.
     cluster.helium("timeline", "promote", "kid_old_1")
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     cluster.helium("tenant", "gc")
-    of_kid.restart()
-    assert of_kid.value(STATE) == "500|0"
+    of_child.restart()
+    assert of_child.value(STATE) == "500|0"
 
 
-def test_the_api_and_the_proxy_mean_the_same_by_a_time(api):
+def test_the_api_and_the_proxy_resolve_a_timestamp_equally(api):
     parent = api.project()
     parent.sql("CREATE SEQUENCE number START 500")
     parent.sql("SELECT setval('number', 500)")
@@ -79,19 +79,19 @@ def test_the_api_and_the_proxy_mean_the_same_by_a_time(api):
     with parent.connect() as open_transaction:
         open_transaction.execute("BEGIN; SELECT setval('number', 1)")
         as_admin(parent, "CHECKPOINT")
-        kid = parent.child()
+        child = parent.child()
     value = "SELECT last_value FROM number"
-    assert kid.sql(value) == 1
-    assert kid.sql(value, host=f"{kid.id}.helium.localhost", options=f"neon_timestamp:{then}") == 500
-    assert kid.child(parent_timestamp=then).sql(value) == 500
-    snapshot = api("POST", f"{kid.path}/snapshot?timestamp={then}")["snapshot"]
-    assert parse_lsn(snapshot["lsn"]) < parse_lsn(kid.get()["parent_lsn"])
-    api("POST", f"{kid.path}/restore", {"source_branch_id": kid.id, "source_timestamp": then, "preserve_under_name": "old"})
-    assert kid.sql(value) == 500
+    assert child.sql(value) == 1
+    assert child.sql(value, host=f"{child.id}.helium.localhost", options=f"neon_timestamp:{then}") == 500
+    assert child.child(parent_timestamp=then).sql(value) == 500
+    snapshot = api("POST", f"{child.path}/snapshot?timestamp={then}")["snapshot"]
+    assert parse_lsn(snapshot["lsn"]) < parse_lsn(child.get()["parent_lsn"])
+    api("POST", f"{child.path}/restore", {"source_branch_id": child.id, "source_timestamp": then, "preserve_under_name": "old"})
+    assert child.sql(value) == 500
 
 
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the wrong clock is x86-64 machine code")
-def test_a_commit_with_a_wrong_clock_distorts_no_time(cluster):
+def test_a_commit_with_a_wrong_clock_does_not_distort_timestamp_lookup(cluster):
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql("CREATE TABLE t (n int)")
     ends = {}  # time -> the LSN range in which the last commit before it ends
@@ -99,7 +99,7 @@ def test_a_commit_with_a_wrong_clock_distorts_no_time(cluster):
     def commit(days=0):
         with main.connect() as connection:
             if days:
-                library = cluster.folder / f"clock{days}.so"
+                library = cluster.dir / f"clock{days}.so"
                 subprocess.run(["g++", "-shared", "-fPIC", f"-DDAYS={days}", "-xc++", "-", "-o", library],
                                input=WRONG_CLOCK, text=True, check=True)
                 with pytest.raises(psycopg.Error, match="magic block"):  # the constructor has run by then
@@ -131,6 +131,6 @@ def test_a_commit_with_a_wrong_clock_distorts_no_time(cluster):
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     cluster.helium("tenant", "gc")
     cluster.helium("tenant", "config", "--pitr-interval", "7d")
-    assert "older than the retained history" in cluster.refused("timeline", "lsn-at", right[0])
+    assert "older than the retained history" in cluster.expect_error("timeline", "lsn-at", right[0])
     cluster.helium("timeline", "lsn-at", moment(main))
     check([commit()])

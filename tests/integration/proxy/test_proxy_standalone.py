@@ -10,43 +10,43 @@ import subprocess
 import pytest
 
 from harness.cluster import wait_until
-from harness.proxy_rig import SSL_REQUEST, WELCOME, Client, LoneProxy, Refused, message, metric, startup
+from harness.proxy_support import LOGIN_COMPLETE, SSL_REQUEST, Client, Refused, StandaloneProxy, message, metric, startup
 
 
 @pytest.fixture
-def proxy(folder):
-    with LoneProxy(folder, "--strangers", "20", "--guesses-per-minute", "3", "--login-seconds", "600") as running:
+def proxy(temp_dir):
+    with StandaloneProxy(temp_dir, "--strangers", "20", "--guesses-per-minute", "3", "--login-seconds", "600") as running:
         yield running
 
 
-def test_it_agrees_to_sleep_only_at_rest_and_passes_nothing_on_until_the_agent_opens(proxy):
+def test_the_proxy_agrees_to_suspend_only_when_idle_and_forwards_nothing_until_reopened(proxy):
     client = Client(proxy.port).tls()
     backend = proxy.log_in(client)
 
-    def votes(epoch, word):
-        proxy.say(f"quiesce {epoch}")
-        proxy.hears(f"{word} {epoch}")
+    def expect_quiesce_reply(epoch, word):
+        proxy.send_line(f"quiesce {epoch}")
+        proxy.expect_line(f"{word} {epoch}")
 
-    def answer(status):
+    def send_ready_for_query(status):
         backend.send(message(b"Z", status))
-        client.until(b"Z")
+        client.read_until(b"Z")
 
     for epoch, status, word in [(1, b"T", "busy"), (3, b"I", "agree")]:
         client.query("sent")
-        backend.until(b"Q")
-        votes(epoch, "busy")
-        answer(status)
-        votes(epoch + 1, word)
+        backend.read_until(b"Q")
+        expect_quiesce_reply(epoch, "busy")
+        send_ready_for_query(status)
+        expect_quiesce_reply(epoch + 1, word)
 
     client.query("in time")
-    proxy.hears("busy 4")
-    proxy.say("open 1 de")
-    assert backend.until(b"Q") == b"in time\0"
-    answer(b"I")
+    proxy.expect_line("busy 4")
+    proxy.send_line("open 1 de")
+    assert backend.read_until(b"Q") == b"in time\0"
+    send_ready_for_query(b"I")
 
-    votes(5, "agree")
+    expect_quiesce_reply(5, "agree")
     client.query("too late")
-    proxy.hears("busy 5")
+    proxy.expect_line("busy 5")
     proxy.link.socket.shutdown(1)
     assert proxy.link.socket.recv(1) == b""
     backend.send(message(b"E", b"SFATAL\0C57P01\0\0")).socket.shutdown(1)
@@ -58,16 +58,16 @@ def test_it_agrees_to_sleep_only_at_rest_and_passes_nothing_on_until_the_agent_o
 def test_a_server_that_does_not_prove_the_verifier_gets_no_client(proxy):
     with pytest.raises(Refused, match="violated the authentication protocol"):
         proxy.log_in(Client(proxy.port), password="another tenant's")
-    for trick in [WELCOME, message(b"R", b"\0\0\0\3"), message(b"S", bytes(1000)) * 70]:
+    for bad_reply in [LOGIN_COMPLETE, message(b"R", b"\0\0\0\3"), message(b"S", bytes(1000)) * 70]:
         client = Client(proxy.port)
-        backend = proxy.authenticate(client).send(trick)
+        backend = proxy.authenticate(client).send(bad_reply)
         with pytest.raises(Refused, match="violated the authentication protocol"):
             client.query("secret").ready()
         with pytest.raises(Refused, match="closed"):
             backend.read(1)
 
 
-def test_what_is_no_login_is_refused_with_a_reason(proxy):
+def test_an_invalid_login_is_refused_with_a_reason(proxy):
     for data, reason in [
         (struct.pack("!I", 1 << 30), "limit is 10000 bytes"), (b"GET ", "limit is"), (bytes(4), "limit is"),
         (startup(2 << 16, user="ann"), "protocol 2.0"), (startup(user="ann"), "does not specify an endpoint"),
@@ -93,17 +93,17 @@ def test_what_is_no_login_is_refused_with_a_reason(proxy):
     assert "\nUid:\t0" not in pathlib.Path(f"/proc/{proxy.process.pid}/status").read_text()
 
 
-def test_guesses_are_limited_even_side_by_side_and_for_their_address_alone(proxy):
-    for number, client in enumerate([Client(proxy.port).greet("%s{}\"@ep-b") for _ in range(5)]):
+def test_password_guesses_are_limited_per_address_even_when_concurrent(proxy):
+    for number, client in enumerate([Client(proxy.port).begin_login("%s{}\"@ep-b") for _ in range(5)]):
         with pytest.raises(Refused, match="28P01" if number < 3 else "too many wrong"):
-            client.prove("guess").ready()
-    Client(proxy.port, "127.0.0.2").greet("ann@ep-b")
+            client.send_proof("guess").ready()
+    Client(proxy.port, "127.0.0.2").begin_login("ann@ep-b")
     proxy.log_in(Client(proxy.port))
 
 
-def test_silent_and_deaf_clients_keep_nobody_out(proxy):
-    deaf = Client(proxy.port).tls()
-    flood = proxy.log_in(deaf).socket
+def test_silent_and_non_reading_clients_block_no_others(proxy):
+    non_reading = Client(proxy.port).tls()
+    flood = proxy.log_in(non_reading).socket
     flood.settimeout(0.3)
     sent, data = 0, os.urandom(1 << 20) * 64
     with pytest.raises(TimeoutError):  # the proxy does not read what it cannot forward
@@ -113,30 +113,30 @@ def test_silent_and_deaf_clients_keep_nobody_out(proxy):
     silent = [Client(proxy.port, "127.0.0.2").send(b"\x16\3"[number % 2:]) for number in range(100)]
     wait_until(lambda: metric(proxy.port + 1, "helium_proxy_evictions_total") == len(silent) - 19)
     proxy.log_in(early)
-    assert deaf.socket.makefile("rb").read(sent) == data[:sent]
+    assert non_reading.socket.makefile("rb").read(sent) == data[:sent]
 
 
 def test_a_client_without_a_password_keeps_no_endpoint_awake(proxy):
     proxy.log_in(Client(proxy.port))
-    proxy.say("quiesce 1")
-    proxy.hears("agree 1")
-    stranger = Client(proxy.port).send(startup(user="ann@ep-a"))
-    Client(proxy.port).greet("ann@ep-b")  # gives the proxy time to process the first client
-    proxy.say("open 1 de")
-    proxy.hears("ask 616e6e")
-    stranger.socket.close()
+    proxy.send_line("quiesce 1")
+    proxy.expect_line("agree 1")
+    unauthenticated = Client(proxy.port).send(startup(user="ann@ep-a"))
+    Client(proxy.port).begin_login("ann@ep-b")  # gives the proxy time to process the first client
+    proxy.send_line("open 1 de")
+    proxy.expect_line("ask 616e6e")
+    unauthenticated.socket.close()
 
 
-def test_strangers_who_wait_for_an_endpoint_are_bounded_though_they_have_gone(proxy):
+def test_unauthenticated_waiters_are_limited_even_after_they_disconnect(proxy):
     for _ in range(200):
         with Client(proxy.port).send(startup(user="ann@ep-a")).socket:
-            Client(proxy.port).greet("ann@ep-b").socket.close()
+            Client(proxy.port).begin_login("ann@ep-b").socket.close()
     with pytest.raises(Refused, match="53300"):
-        Client(proxy.port).greet("ann@ep-a")
+        Client(proxy.port).begin_login("ann@ep-a")
     assert metric(proxy.port + 1, "helium_proxy_connections") < 30
 
 
-def test_a_stranger_cannot_make_it_derive_keys_without_end(proxy):
+def test_key_derivations_for_unauthenticated_clients_are_limited(proxy):
     command = ["openssl", "s_client", "-starttls", "postgres", "-connect", f"127.0.0.1:{proxy.port}"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, bufsize=0) as client:
         try:
@@ -149,30 +149,30 @@ def test_a_stranger_cannot_make_it_derive_keys_without_end(proxy):
             client.kill()
 
 
-def test_a_deaf_client_ends_with_its_backend(folder):
-    with LoneProxy(folder, "--wait-seconds", "3") as proxy:
-        deaf = Client(proxy.port)
-        with proxy.log_in(deaf).socket as flood, pytest.raises(TimeoutError):
+def test_a_non_reading_client_is_closed_when_its_backend_exits(temp_dir):
+    with StandaloneProxy(temp_dir, "--wait-seconds", "3") as proxy:
+        non_reading = Client(proxy.port)
+        with proxy.log_in(non_reading).socket as flood, pytest.raises(TimeoutError):
             flood.settimeout(0.3)
             flood.sendall(bytes(64 << 20))
         wait_until(lambda: metric(proxy.port + 1, "helium_proxy_connections") == 0, what="the end of the session")
 
 
-def test_a_silent_client_is_closed_and_a_hostile_copy_of_roles_holds_nothing_up(folder):
-    with LoneProxy(folder, "--login-seconds", "2", "--wait-seconds", "1") as proxy:
+def test_a_silent_client_is_closed_and_a_malicious_role_list_blocks_nothing(temp_dir):
+    with StandaloneProxy(temp_dir, "--login-seconds", "2", "--wait-seconds", "1") as proxy:
         silent = Client(proxy.port)
         proxy.agent.close()
-        os.mkfifo(folder / "endpoints/a/roles")
+        os.mkfifo(temp_dir / "endpoints/a/roles")
         with pytest.raises(Refused, match="57P03"):
-            Client(proxy.port).greet("ann@ep-a")
+            Client(proxy.port).begin_login("ann@ep-a")
         assert silent.socket.recv(1) == b""
 
 
-def test_an_own_certificate_and_the_limit_of_sessions(folder):
+def test_a_custom_certificate_and_the_session_limit(temp_dir):
     subprocess.run("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-384 -sha384 -nodes -subj /CN=x -keyout key -out cert".split(),
-                   cwd=folder, check=True, capture_output=True)
-    with LoneProxy(folder, "--tls-cert", folder / "cert", "--tls-key", folder / "key", "--sessions-per-endpoint", "1") as proxy:
+                   cwd=temp_dir, check=True, capture_output=True)
+    with StandaloneProxy(temp_dir, "--tls-cert", temp_dir / "cert", "--tls-key", temp_dir / "key", "--sessions-per-endpoint", "1") as proxy:
         first, second = Client(proxy.port).tls(), Client(proxy.port)
-        assert ssl.DER_cert_to_PEM_cert(first.socket.getpeercert(True)) == (folder / "cert").read_text()
+        assert ssl.DER_cert_to_PEM_cert(first.socket.getpeercert(True)) == (temp_dir / "cert").read_text()
         with proxy.log_in(first).socket, pytest.raises(Refused, match=r"allows at most 1\b"):
-            proxy.prove(second).ready()
+            proxy.send_proof(second).ready()

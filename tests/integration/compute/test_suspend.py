@@ -7,10 +7,10 @@ import signal
 import psycopg
 import pytest
 
-from harness.control_plane import ControlledCluster
+from harness.control_plane import ControlPlaneCluster
 from harness.cluster import wait_until
 from test_read_only import catch_up, frozen, standby_of
-from test_versions import make_cluster_with, outer_versions_daily  # noqa: F401
+from test_versions import make_cluster_with, oldest_and_newest_by_default  # noqa: F401
 
 
 def insert_in_subtransactions(connection, who, count):
@@ -31,7 +31,7 @@ def check_locked(standby, table):
         standby.sql(f"SET lock_timeout = 10; TABLE {table}")
 
 
-@outer_versions_daily
+@oldest_and_newest_by_default
 def test_a_standby_starts_beside_many_subtransactions(make_cluster_with, version):
     cluster = make_cluster_with(version)
     main = cluster.endpoint(settings={"max_prepared_transactions": 3})
@@ -98,7 +98,7 @@ def test_a_standby_starts_beside_many_subtransactions(make_cluster_with, version
     assert standby.sql("TABLE prepared_lock") == [] and standby.status()["restarts"] == 0
 
 
-def test_a_standby_that_could_not_ask_the_primary_restarts_before_it_would_be_wrong(cluster):
+def test_a_standby_that_could_not_query_the_primary_restarts_before_returning_wrong_results(cluster):
     cluster.expect_log("which was unknown when the standby started")
     main = cluster.endpoint()
     main.sql("CREATE TABLE t (who text)")
@@ -112,7 +112,7 @@ def test_a_standby_that_could_not_ask_the_primary_restarts_before_it_would_be_wr
     assert counts(standby) == {"big": 90} and standby.status()["restarts"] == 1
 
 
-@outer_versions_daily
+@oldest_and_newest_by_default
 def test_a_primary_keeps_a_standbys_rows_from_its_start_on(make_cluster_with, version):
     """The standby's agent polls for the primary only five times a second, and VACUUM is the first statement."""
     cluster = make_cluster_with(version)
@@ -147,10 +147,10 @@ def test_a_primary_keeps_a_standbys_rows_from_its_start_on(make_cluster_with, ve
     def is_pruned():
         main.sql("VACUUM t")
         return main.value("SELECT pg_relation_size('t')") == 0
-    wait_until(is_pruned, what="the rows to go once the query has ended", interval=0.2)
+    wait_until(is_pruned, what="the rows to be pruned once the query has ended", interval=0.2)
 
 
-@outer_versions_daily
+@oldest_and_newest_by_default
 def test_a_logical_slot_keeps_its_confirmed_position_over_a_restart(make_cluster_with, version):
     main = make_cluster_with(version).endpoint(settings={"wal_level": "logical"})
     main.sql("CREATE TABLE t (n int)")
@@ -166,14 +166,14 @@ def test_a_logical_slot_keeps_its_confirmed_position_over_a_restart(make_cluster
 
 
 def test_short_wakes_are_vacuumed_and_an_exported_snapshot_keeps_the_endpoint_awake(make_cluster_of):
-    cluster = make_cluster_of(ControlledCluster)
+    cluster = make_cluster_of(ControlPlaneCluster)
     branch = cluster.api.project()
     cluster.helium("endpoint", "set", branch.endpoint_id, "-c", "wal_level=logical")
     cluster.api("PATCH", branch.endpoint, {"endpoint": {"suspend_timeout_seconds": 4}})
     cluster.helium("endpoint", "restart", branch.endpoint_id)
     assert branch.sql("SHOW autovacuum_naptime") == "2s"
 
-    port = json.loads((branch.folder / "endpoint.json").read_text())["pg_port"]
+    port = json.loads((branch.dir / "endpoint.json").read_text())["pg_port"]
     with branch.connect() as awake:
         awake.execute("SELECT pg_advisory_lock(1)")
         with psycopg.connect(host="127.0.0.1", port=port, user="cloud_admin", dbname="neondb", replication="database",

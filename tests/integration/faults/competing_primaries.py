@@ -6,7 +6,7 @@ that, and must not read pages from storage. There are no leases, so it may serve
 learns that it was replaced. At that point it logs "fenced" and must serve nothing more.
 
 These rules apply to computes on two machines, which conftest.py simulates. On one machine the new primary kills the old
-one. A `life` in the code is one run of PostgreSQL.
+one. A `compute_run` in the code is one run of PostgreSQL, from its start to its exit.
 """
 
 import dataclasses
@@ -20,11 +20,11 @@ import psycopg
 
 SYNC, ASYNC, HOT, COLD = "commit", "asynchronous commit", "read from memory", "read from storage"
 COLD_TABLES = 80
-COLD_PACE_S = 0.1  # slow enough that a run still has unread tables when its successor starts
+COLD_READ_INTERVAL_S = 0.1  # slow enough that a run still has unread tables when its successor starts
 
 
 def create_tables(endpoint):
-    endpoint.sql("CREATE TABLE fight (life text, kind text, client int, n int, filler text)")
+    endpoint.sql("CREATE TABLE writes (compute_run text, kind text, client int, n int, filler text)")
     for number in range(COLD_TABLES):
         endpoint.sql(f"CREATE TABLE cold_{number} AS SELECT i, repeat('x', 500) AS filler FROM generate_series(1, 300) AS i")
 
@@ -34,28 +34,28 @@ class Event:
     """A request for which a client received a response. Times come from time.time(), as in the logs."""
 
     kind: str
-    life: tuple  # (endpoint, pid of the postmaster)
+    compute_run: tuple  # (endpoint, pid of the postmaster)
     invoked: float
     completed: float
     seen: object = None  # for a read: the runs whose rows it saw
 
 
-def lives_in_logs(endpoints):
+def runs_in_logs(endpoints):
     """Parses the logs. Returns {run: term} and {run: time at which its end was logged}."""
     terms, ends = {}, {}
     for endpoint in endpoints:
-        for line in (endpoint.folder / "compute.log").read_text().splitlines():
+        for line in (endpoint.dir / "compute.log").read_text().splitlines():
             try:
                 record = json.loads(line)
             except json.JSONDecodeError:
                 continue
             if record["msg"] == "PostgreSQL accepts connections":
-                life = (endpoint.name, record["pid"])
-                terms[life] = record["term"]
+                compute_run = (endpoint.name, record["pid"])
+                terms[compute_run] = record["term"]
             elif record["msg"].startswith("fenced: another compute") and "term" in record:
-                for life, term in terms.items():
-                    if life[0] == endpoint.name and term == record["term"]:
-                        ends[life] = parse_time(record["ts"])
+                for compute_run, term in terms.items():
+                    if compute_run[0] == endpoint.name and term == record["term"]:
+                        ends[compute_run] = parse_time(record["ts"])
     return terms, ends
 
 
@@ -70,52 +70,52 @@ def violations(events, terms, ends):
     first_commit = {}  # term -> when its first commit was acknowledged
     for event in events:
         if event.kind == SYNC:
-            term = terms[event.life]
+            term = terms[event.compute_run]
             first_commit[term] = min(first_commit.get(term, event.completed), event.completed)
     for event in events:
-        term = terms.get(event.life)
+        term = terms.get(event.compute_run)
         if term is None:
-            found.append(f"{event}: its compute never said that it was ready")
+            found.append(f"{event}: its compute never logged that it was ready")
             continue
         if event.kind in (SYNC, COLD):
             later = [t for t, at in first_commit.items() if t > term and at < event.invoked]
             if later:
-                found.append(f"term {term}: {event.kind} {event.invoked:.6f}..{event.completed:.6f} of {event.life}, after term "
+                found.append(f"term {term}: {event.kind} {event.invoked:.6f}..{event.completed:.6f} of {event.compute_run}, after term "
                              f"{later[0]} had committed at {first_commit[later[0]]:.6f}")
-        if event.invoked > ends.get(event.life, float("inf")):
-            found.append(f"term {term}: {event.kind} at {event.invoked:.6f} after its end at {ends[event.life]:.6f}")
+        if event.invoked > ends.get(event.compute_run, float("inf")):
+            found.append(f"term {term}: {event.kind} at {event.invoked:.6f} after its end at {ends[event.compute_run]:.6f}")
         for other in event.seen or ():
             if terms.get(other, 0) > term:
                 found.append(f"term {term}: {event.kind} saw rows of term {terms[other]}")
     return found
 
 
-class Fighter(threading.Thread):
+class WorkloadClient(threading.Thread):
     """A client that uses one endpoint until it is stopped. It reconnects when that endpoint restarts."""
 
-    def __init__(self, arena, endpoint, kind, number):
+    def __init__(self, workload, endpoint, kind, number):
         super().__init__(daemon=True, name=f"{kind} on {endpoint.name}")
-        self.arena, self.endpoint, self.kind, self.number = arena, endpoint, kind, number
+        self.workload, self.endpoint, self.kind, self.number = workload, endpoint, kind, number
         self.n = 0
         self.acknowledged = 0
-        self.crash = None
+        self.exception = None
         self.last_error = None
         self.connection = None
 
     def run(self):
         try:
-            while not self.arena.stopping.is_set():
+            while not self.workload.stopping.is_set():
                 try:
-                    life = self.connect()
-                    while not self.arena.stopping.is_set():
-                        self.act(life)
+                    compute_run = self.connect()
+                    while not self.workload.stopping.is_set():
+                        self.run_operation(compute_run)
                 except psycopg.Error as error:
                     self.last_error = error
                     if self.connection is not None:
                         self.connection.close()
-                    self.arena.stopping.wait(0.02)
-        except Exception as error:  # noqa: BLE001: the test must hear of it
-            self.crash = error
+                    self.workload.stopping.wait(0.02)
+        except Exception as error:  # noqa: BLE001: reported to the test
+            self.exception = error
 
     def connect(self):
         self.connection = None
@@ -131,37 +131,37 @@ class Fighter(threading.Thread):
             raise psycopg.OperationalError("the postmaster is gone")
         return (self.endpoint.name, parent)
 
-    def act(self, life):
+    def run_operation(self, compute_run):
         seen = None
         invoked = time.time()
         if self.kind in (SYNC, ASYNC):
             self.n += 1
-            self.arena.note(life, self.kind, self.number, self.n, "begun")
-            self.connection.execute("INSERT INTO fight VALUES (%s, %s, %s, %s, %s)",
-                                    [json.dumps(life), self.kind, self.number, self.n, "x" * (self.n % 300)])
-            self.arena.note(life, self.kind, self.number, self.n, "ack")
+            self.workload.record_outcome(compute_run, self.kind, self.number, self.n, "begun")
+            self.connection.execute("INSERT INTO writes VALUES (%s, %s, %s, %s, %s)",
+                                    [json.dumps(compute_run), self.kind, self.number, self.n, "x" * (self.n % 300)])
+            self.workload.record_outcome(compute_run, self.kind, self.number, self.n, "ack")
         elif self.kind == HOT:
-            rows = self.connection.execute("SELECT DISTINCT life FROM fight").fetchall()
+            rows = self.connection.execute("SELECT DISTINCT compute_run FROM writes").fetchall()
             seen = [tuple(json.loads(row[0])) for row in rows]
         else:
-            table = self.arena.next_cold_table(life)
+            table = self.workload.next_cold_table(compute_run)
             if table is None:
-                self.arena.stopping.wait(COLD_PACE_S)
+                self.workload.stopping.wait(COLD_READ_INTERVAL_S)
                 return
             invoked = time.time()
-            self.arena.attempts.append((life, invoked))
+            self.workload.attempts.append((compute_run, invoked))
             rows = self.connection.execute(f"SELECT count(*) FROM cold_{table} WHERE i > 0").fetchone()[0]
             assert rows == 300, rows
-            self.arena.stopping.wait(COLD_PACE_S)
+            self.workload.stopping.wait(COLD_READ_INTERVAL_S)
         self.acknowledged += 1
-        self.arena.events.append(Event(self.kind, life, invoked, time.time(), seen))
+        self.workload.events.append(Event(self.kind, compute_run, invoked, time.time(), seen))
 
 
-class Arena:
+class Workload:
     """All clients of both endpoints. Responses are recorded in `events`, and acknowledged rows also in a synced
     file."""
 
-    def __init__(self, endpoints, folder):
+    def __init__(self, endpoints, directory):
         self.endpoints = endpoints
         self.stopping = threading.Event()
         self.events = []
@@ -169,62 +169,62 @@ class Arena:
         self.rows = {}  # (run, kind, client, n) -> "begun" | "ack"
         self.lock = threading.Lock()
         self.cold = {}
-        self.reading_held_back = False
-        self.book = open(folder / "fight.log", "w")  # noqa: SIM115: for as long as the clients
-        self.fighters = [Fighter(self, endpoint, kind, number) for endpoint in endpoints
-                         for number, kind in enumerate([SYNC, SYNC, ASYNC, HOT, COLD])]
+        self.cold_reads_paused = False
+        self.journal = open(directory / "acknowledged.log", "w")  # noqa: SIM115: stays open while the clients run
+        self.clients = [WorkloadClient(self, endpoint, kind, number) for endpoint in endpoints
+                        for number, kind in enumerate([SYNC, SYNC, ASYNC, HOT, COLD])]
 
     def start(self):
-        for fighter in self.fighters:
-            fighter.start()
+        for client in self.clients:
+            client.start()
 
     def stop(self):
         self.stopping.set()
-        for fighter in self.fighters:
-            fighter.join(60)
-            assert fighter.crash is None, f"{fighter.name}: {fighter.crash!r}"
+        for client in self.clients:
+            client.join(60)
+            assert client.exception is None, f"{client.name}: {client.exception!r}"
 
-    def note(self, life, kind, client, n, outcome):
+    def record_outcome(self, compute_run, kind, client, n, outcome):
         with self.lock:
-            self.rows[life, kind, client, n] = outcome
+            self.rows[compute_run, kind, client, n] = outcome
             if outcome == "ack" and kind == SYNC:
-                self.book.write(f"{json.dumps([life, kind, client, n])}\n")
-                self.book.flush()
-                os.fsync(self.book.fileno())
+                self.journal.write(f"{json.dumps([compute_run, kind, client, n])}\n")
+                self.journal.flush()
+                os.fsync(self.journal.fileno())
 
-    def next_cold_table(self, life):
+    def next_cold_table(self, compute_run):
         """Returns a table that this run has not read yet, or None if there is none or reading is paused."""
         with self.lock:
-            if self.reading_held_back:
+            if self.cold_reads_paused:
                 return None
-            number = self.cold.get(life, 0)
-            self.cold[life] = number + 1
+            number = self.cold.get(compute_run, 0)
+            self.cold[compute_run] = number + 1
             return number if number < COLD_TABLES else None
 
     def commits(self, name):
         """Returns the number of commits that this endpoint has acknowledged so far."""
-        return sum(fighter.acknowledged for fighter in self.fighters if fighter.endpoint.name == name and fighter.kind == SYNC)
+        return sum(client.acknowledged for client in self.clients if client.endpoint.name == name and client.kind == SYNC)
 
     def state(self):
-        return "; ".join(f"{fighter.name}: {fighter.acknowledged}, {fighter.last_error}" for fighter in self.fighters)
+        return "; ".join(f"{client.name}: {client.acknowledged}, {client.last_error}" for client in self.clients)
 
     def audit(self, endpoint):
         """Checks that every acknowledged row exists once, and that each run's asynchronous rows survive as a prefix."""
         with self.lock:  # clients keep running, so the query must show the rows that were acknowledged before it
             rows = dict(self.rows)
         stored = {}
-        for life, kind, client, n in endpoint.sql("SELECT life, kind, client, n FROM fight"):
-            key = (tuple(json.loads(life)), kind, client, n)
+        for compute_run, kind, client, n in endpoint.sql("SELECT compute_run, kind, client, n FROM writes"):
+            key = (tuple(json.loads(compute_run)), kind, client, n)
             stored[key] = stored.get(key, 0) + 1
         assert not [key for key, count in stored.items() if count > 1]
         with self.lock:
             assert stored.keys() <= self.rows.keys(), [key for key in stored if key not in self.rows][:5]
         missing = [key for key, outcome in rows.items() if outcome == "ack" and key[1] == SYNC and key not in stored]
-        assert not missing, f"acknowledged and missing: {missing[:10]}"
+        assert not missing, f"acknowledged rows are missing: {missing[:10]}"
         last = {}
-        for life, kind, client, n in stored:
-            last[life, kind, client] = max(last.get((life, kind, client), 0), n)
+        for compute_run, kind, client, n in stored:
+            last[compute_run, kind, client] = max(last.get((compute_run, kind, client), 0), n)
         gaps = [key for key, outcome in rows.items() if outcome == "ack" and key[1] == ASYNC and key not in stored
                 and key[3] < last.get(key[:3], 0)]
-        assert not gaps, f"an asynchronous commit is missing, and later ones are there: {gaps[:10]}"
+        assert not gaps, f"an asynchronous commit is missing although later ones exist: {gaps[:10]}"
         return len(stored)

@@ -54,7 +54,7 @@ class Refused(Exception):
     """Raised when the peer sends an ErrorResponse, or with "closed" when it closes the connection."""
 
 
-class Wire:
+class PgConnection:
     """One end of a connection."""
 
     def __init__(self, connection):
@@ -70,13 +70,13 @@ class Wire:
             raise Refused("closed")
         return data
 
-    def packet(self):
+    def read_packet(self):
         return self.read(struct.unpack("!I", self.read(4))[0] - 4)
 
-    def until(self, wanted):
+    def read_until(self, wanted):
         """Returns the payload of the next message of the kind `wanted`."""
         while True:
-            kind, payload = self.read(1), self.packet()
+            kind, payload = self.read(1), self.read_packet()
             if kind == b"E":
                 raise Refused(payload.decode().replace("\0", " "))
             if kind == wanted:
@@ -87,7 +87,7 @@ class Wire:
         return self
 
 
-class Client(Wire):
+class Client(PgConnection):
     """A protocol client whose steps can be chained. A step does not wait for a response that a later step can read."""
 
     def __init__(self, port, source="127.0.0.1"):
@@ -99,100 +99,100 @@ class Client(Wire):
         self.socket = tls_context(*protocols).wrap_socket(self.socket)
         return self
 
-    def greet(self, user, database="neondb", **more):
+    def begin_login(self, user, database="neondb", **more):
         return self.send(startup(user=user, database=database, **more)).begin_scram()
 
     def begin_scram(self):
-        self.until(b"R")
-        return self.take_challenge(self.send(message(b"p", b"SCRAM-SHA-256\0\0\0\0\x09n,,n=,r=x")).until(b"R")[4:])
+        self.read_until(b"R")
+        return self.set_challenge(self.send(message(b"p", b"SCRAM-SHA-256\0\0\0\0\x09n,,n=,r=x")).read_until(b"R")[4:])
 
-    def take_challenge(self, challenge):
+    def set_challenge(self, challenge):
         self.challenge = challenge
         self.salt = base64.b64decode(self.challenge.split(b",")[1][2:])
         return self
 
-    def prove(self, password):
+    def send_proof(self, password):
         client_key, stored_key, _ = scram_keys(password, self.salt)
         last = b"c=biws," + self.challenge.split(b",")[0]
         proof = bytes(x ^ y for x, y in zip(client_key, mac(stored_key, b"n=,r=x," + self.challenge + b"," + last)))
         return self.send(message(b"p", last + b",p=" + base64.b64encode(proof)))
 
     def ready(self):
-        self.key = self.until(b"K")
-        self.until(b"Z")
+        self.key = self.read_until(b"K")
+        self.read_until(b"Z")
         return self
 
     def query(self, sql):
         return self.send(message(b"Q", sql.encode() + b"\0"))
 
     def value(self):
-        row = self.until(b"D")
-        self.until(b"Z")
+        row = self.read_until(b"D")
+        self.read_until(b"Z")
         return row[6:].decode()
 
 
-class LoneProxy:
+class StandaloneProxy:
     """A proxy with one route, ep-a, whose agent and PostgreSQL the caller simulates. Role ann has password "secret"."""
 
     SALT = b"0123456789abcdef"
 
-    def __init__(self, folder, *options):
-        self.folder, self.port, self.link = folder, free_port_block(), None
+    def __init__(self, directory, *options):
+        self.dir, self.port, self.link = directory, free_port_block(), None
         route = {"folder": "a", "project": "p", "branch": "br-a", "timeline": "de", "roles_from": "ep-a", "allowed_ips": [],
                  "disabled": False, "gated": False}
         for name in ["run/routes", "endpoints/a/sock"]:
-            (folder / name).mkdir(parents=True)
-        (folder / "run/routes/ep-a.json").write_text(json.dumps(route))
-        self.agent, self.postgres = (socket.create_server(str(folder / "endpoints/a/sock" / name), family=socket.AF_UNIX)
+            (directory / name).mkdir(parents=True)
+        (directory / "run/routes/ep-a.json").write_text(json.dumps(route))
+        self.agent, self.postgres = (socket.create_server(str(directory / "endpoints/a/sock" / name), family=socket.AF_UNIX)
                                      for name in ["agent.sock", ".s.PGSQL.1"])
         for each in [self.agent, self.postgres]:
             each.settimeout(180)
-        for path in folder.rglob("*"):
+        for path in directory.rglob("*"):
             path.chmod(0o777)
-        self.process = subprocess.Popen([BIN / "helium_proxy", "--dir", folder, "--threads", "1", "--listen", f"127.0.0.1:{self.port}",
-                                         "--listen-http", f"127.0.0.1:{self.port + 1}", *options], stderr=(folder / "log").open("w"))
+        self.process = subprocess.Popen([BIN / "helium_proxy", "--dir", directory, "--threads", "1", "--listen", f"127.0.0.1:{self.port}",
+                                         "--listen-http", f"127.0.0.1:{self.port + 1}", *options], stderr=(directory / "log").open("w"))
 
     def __enter__(self):
-        wait_until(lambda: (self.folder / "log").read_text(), what="the proxy's first word")
+        wait_until(lambda: (self.dir / "log").read_text(), what="the proxy's first log line")
         return self
 
     def __exit__(self, *_):
         self.process.terminate()
-        assert self.process.wait(60) == 0, (self.folder / "log").read_text()
+        assert self.process.wait(60) == 0, (self.dir / "log").read_text()
 
-    def say(self, line):
+    def send_line(self, line):
         self.link.send(line.encode() + b"\n")
 
-    def hears(self, line):
+    def expect_line(self, line):
         assert self.link.read(len(line) + 1).decode() == line + "\n"
 
-    def prove(self, client):
+    def send_proof(self, client):
         client.send(startup(user="ann@ep-a"))
         if not self.link:
-            self.link = Wire(self.agent.accept()[0])
-            self.say("open 1 de")
-        self.hears("ask 616e6e")
+            self.link = PgConnection(self.agent.accept()[0])
+            self.send_line("open 1 de")
+        self.expect_line("ask 616e6e")
         parts = (base64.b64encode(each).decode() for each in [self.SALT, *scram_keys("secret", self.SALT)[1:]])
-        self.say("role 616e6e 10 99999999999 SCRAM-SHA-256$4096:{}${}:{}".format(*parts))
-        return client.begin_scram().prove("secret")
+        self.send_line("role 616e6e 10 99999999999 SCRAM-SHA-256$4096:{}${}:{}".format(*parts))
+        return client.begin_scram().send_proof("secret")
 
     def authenticate(self, client):
         """Authenticates the client. Returns PostgreSQL's end of the connection, positioned after the startup packet."""
-        self.prove(client)
-        backend = Wire(self.postgres.accept()[0])
-        backend.packet()
+        self.send_proof(client)
+        backend = PgConnection(self.postgres.accept()[0])
+        backend.read_packet()
         return backend
 
     def log_in(self, client, password="secret"):
         """Like authenticate(), but completes the login. `password` is the password that PostgreSQL has."""
         backend = self.authenticate(client)
-        first = backend.send(message(b"R", b"\0\0\0\x0aSCRAM-SHA-256\0\0")).until(b"p").split(b"n,,", 1)[1]
+        first = backend.send(message(b"R", b"\0\0\0\x0aSCRAM-SHA-256\0\0")).read_until(b"p").split(b"n,,", 1)[1]
         challenge = first[3:] + b"y,s=" + base64.b64encode(self.SALT) + b",i=4096"
-        last = backend.send(message(b"R", b"\0\0\0\x0b" + challenge)).until(b"p").split(b",p=")[0]
+        last = backend.send(message(b"R", b"\0\0\0\x0b" + challenge)).read_until(b"p").split(b",p=")[0]
         signature = base64.b64encode(mac(scram_keys(password, self.SALT)[2], b",".join([first, challenge, last])))
-        backend.send(message(b"R", b"\0\0\0\x0cv=" + signature) + WELCOME)
+        backend.send(message(b"R", b"\0\0\0\x0cv=" + signature) + LOGIN_COMPLETE)
         client.ready()
         return backend
 
 
-WELCOME = message(b"R", bytes(4)) + message(b"K", bytes(8)) + message(b"Z", b"I")
+LOGIN_COMPLETE = message(b"R", bytes(4)) + message(b"K", bytes(8)) + message(b"Z", b"I")

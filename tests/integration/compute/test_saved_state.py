@@ -9,11 +9,11 @@ Method: the tests compare query results before and after the endpoint's director
 import pytest
 
 from harness.cluster import parse_lsn, wait_until
-from harness.stock_server import each_version_15_daily, location
+from harness.stock_server import each_version_only_15_by_default, location
 
-QUIET = {"autovacuum": "off"}
+QUIET_SETTINGS = {"autovacuum": "off"}
 ADD_JOBS = "INSERT INTO job (pad) SELECT repeat('p', 200) FROM generate_series(1, %s)"
-ROOM = "SELECT * FROM pg_freespace('job') WHERE avail > 0"
+FREE_SPACE = "SELECT * FROM pg_freespace('job') WHERE avail > 0"
 
 
 def make_queue(endpoint):
@@ -26,35 +26,35 @@ def finish_jobs(endpoint):
     endpoint.sql("VACUUM job")
 
 
-@each_version_15_daily
+@each_version_only_15_by_default
 def test_a_queue_does_not_grow_over_stops(cluster_of_version):
     cluster = cluster_of_version
-    endpoint = cluster.endpoint(settings=QUIET)
+    endpoint = cluster.endpoint(settings=QUIET_SETTINGS)
     make_queue(endpoint)
     first = endpoint.value("SELECT pg_relation_size('job')")
     for _ in range(3):  # the second VACUUM truncates
         finish_jobs(endpoint)
-        room = endpoint.sql(ROOM)
+        free_space = endpoint.sql(FREE_SPACE)
         endpoint.stop()
-        endpoint.forget()
+        endpoint.wipe()
         endpoint.start()
-        assert endpoint.sql(ROOM) == room
+        assert endpoint.sql(FREE_SPACE) == free_space
         endpoint.sql(ADD_JOBS, 1000)
     assert endpoint.value("SELECT pg_relation_size('job')") < first * 1.1
     cluster.helium("verify", "main", "--pages")
 
     # A branch has the free space map of the last stop. That space is used by now, which PostgreSQL detects.
     cluster.branch("child")
-    child = cluster.endpoint("child", settings=QUIET)
-    assert child.sql(ROOM) == room
+    child = cluster.endpoint("child", settings=QUIET_SETTINGS)
+    assert child.sql(FREE_SPACE) == free_space
     child.sql(ADD_JOBS, 1000)
     assert child.value("SELECT count(*) FROM job") == 3000
 
 
-@each_version_15_daily
+@each_version_only_15_by_default
 def test_statistics_and_maps_outlive_a_crash(cluster_of_version):
     cluster = cluster_of_version
-    endpoint = cluster.endpoint(settings=QUIET | {"shared_preload_libraries": "pg_stat_statements"}, start=False)
+    endpoint = cluster.endpoint(settings=QUIET_SETTINGS | {"shared_preload_libraries": "pg_stat_statements"}, start=False)
     cluster.helium("endpoint", "start", "main", env={"HELIUM_STATE_SECONDS": "0"})
     endpoint.sql("CREATE EXTENSION pg_stat_statements")
     make_queue(endpoint)
@@ -62,15 +62,15 @@ def test_statistics_and_maps_outlive_a_crash(cluster_of_version):
     endpoint.sql("CHECKPOINT")
     counted = "SELECT n_tup_ins, n_tup_del, vacuum_count FROM pg_stat_user_tables"
     wait_until(lambda: endpoint.sql(counted) == [(2000, 1000, 1)], what="the statistics")
-    queries = [ROOM, counted, "SELECT * FROM pg_stat_statements WHERE query LIKE 'DELETE%'", "TABLE pg_stat_statements_info"]
+    queries = [FREE_SPACE, counted, "SELECT * FROM pg_stat_statements WHERE query LIKE 'DELETE%'", "TABLE pg_stat_statements_info"]
     before = [endpoint.sql(query) for query in queries]
 
-    def turns():
-        return (endpoint.folder / "compute.log").read_text().count("saved statistics and free space maps")
+    def save_count():
+        return (endpoint.dir / "compute.log").read_text().count("saved statistics and free space maps")
 
-    enough = turns() + 2
-    wait_until(lambda: turns() >= enough, 60, "a whole turn")
-    endpoint.lose()
+    target_count = save_count() + 2
+    wait_until(lambda: save_count() >= target_count, 60, "a complete save")
+    endpoint.replace_machine()
     assert all(before) and [endpoint.sql(query) for query in queries] == before
 
 
@@ -79,8 +79,8 @@ def finish_segment(endpoint):
     return endpoint.value("SELECT pg_walfile_name(pg_switch_wal() - 1)")
 
 
-def test_old_wal_comes_when_it_is_read(cluster):
-    endpoint = cluster.endpoint(settings=QUIET | {"wal_level": "logical"})
+def test_old_wal_is_fetched_on_demand(cluster):
+    endpoint = cluster.endpoint(settings=QUIET_SETTINGS | {"wal_level": "logical"})
     endpoint.sql("CREATE EXTENSION pg_walinspect; CREATE TABLE t (i int)")
     first = endpoint.value("SELECT lsn::text FROM pg_create_logical_replication_slot('s', 'test_decoding')")
     old = finish_segment(endpoint)
@@ -94,12 +94,12 @@ def test_old_wal_comes_when_it_is_read(cluster):
     assert endpoint.value("SELECT count(*) FROM pg_logical_slot_get_changes('s', NULL, NULL) WHERE data ~ 'INSERT'") == 502
 
 
-@each_version_15_daily
-def test_the_archive_gets_each_segment_once_and_whole(cluster_of_version, folder):
+@each_version_only_15_by_default
+def test_the_archive_gets_each_segment_once_and_whole(cluster_of_version, temp_dir):
     cluster = cluster_of_version
-    archive = location(folder / "archive")
-    command = f"test -e {folder}/open && test ! -e {archive}/%f && cp %p {archive}/%f"
-    endpoint = cluster.endpoint(settings=QUIET | {"archive_mode": "on", "archive_command": command})
+    archive = location(temp_dir / "archive")
+    command = f"test -e {temp_dir}/open && test ! -e {archive}/%f && cp %p {archive}/%f"
+    endpoint = cluster.endpoint(settings=QUIET_SETTINGS | {"archive_mode": "on", "archive_command": command})
     endpoint.sql("CREATE TABLE t (i int)")
     names = [finish_segment(endpoint)]
     endpoint.sql("INSERT INTO t SELECT generate_series(1, 500)")
@@ -110,7 +110,7 @@ def test_the_archive_gets_each_segment_once_and_whole(cluster_of_version, folder
     assert "archiver" in cluster.helium("timeline", "size")
     cluster.helium("tenant", "config", "--pitr-interval", "1h")
 
-    (folder / "open").touch()
+    (temp_dir / "open").touch()
     endpoint.start()
     endpoint.sql("INSERT INTO t VALUES (2)")
     names.append(endpoint.value("SELECT pg_walfile_name(pg_current_wal_lsn())"))
@@ -127,7 +127,7 @@ def test_the_archive_gets_each_segment_once_and_whole(cluster_of_version, folder
 
 @pytest.mark.parametrize("version", [pytest.param(17, marks=pytest.mark.long), 18])
 def test_wal_summaries_have_no_gap(cluster_of_version):
-    endpoint = cluster_of_version.endpoint(settings=QUIET | {"summarize_wal": "on"})
+    endpoint = cluster_of_version.endpoint(settings=QUIET_SETTINGS | {"summarize_wal": "on"})
     first = endpoint.lsn()
     endpoint.sql("CREATE TABLE t (i int)")
     finish_segment(endpoint)
@@ -142,4 +142,4 @@ def test_wal_summaries_have_no_gap(cluster_of_version):
                              WHERE relfilenode = pg_relation_filenode('t') AND NOT is_limit_block""") > 0
     assert endpoint.value("""SELECT bool_and(modification > now() - interval '1 day')
                              FROM pg_ls_dir('pg_wal/summaries') name, pg_stat_file('pg_wal/summaries/' || name)""")
-    assert "ERROR" not in (endpoint.folder / "postgres.log").read_text()
+    assert "ERROR" not in (endpoint.dir / "postgres.log").read_text()

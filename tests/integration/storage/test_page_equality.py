@@ -37,7 +37,7 @@ def test_every_block_after_pgbench_and_vacuum(cluster, size):
 
     # A compute without local files sees the same maps.
     endpoint.stop("immediate")
-    endpoint.forget()
+    endpoint.wipe()
     endpoint.start()
     check_visibility(endpoint, *PGBENCH_TABLES)
     verify(endpoint)
