@@ -157,7 +157,7 @@ void run() {
     const bool has_page = type.samples.front().block.has_value();
     fmt::print("{:<28}{:>10}{:>8.2f}{}\n", name, type.records, us_per_sample(type.samples), has_page ? "" : "  (no block)");
   }
-  fmt::print("\nan image and 128 heap inserts: {:.1f} us\n", us_of_rebuild());
+  fmt::print("\nrebuilding a page from an image and 128 heap inserts: {:.1f} us\n", us_of_rebuild());
 }
 
 }  // namespace

@@ -218,8 +218,8 @@ class Replay {
         return {};
       case pg::Rmgr::kDbase:
       case pg::Rmgr::kTblspc:
-        return fail(ErrorCode::kInvalid, "replay WAL: it creates or drops a database or tablespace, which this benchmark "
-                                         "does not follow: leave that out of the workload");
+        return fail(ErrorCode::kInvalid, "this benchmark cannot replay WAL that creates or drops a database or tablespace",
+                    "Remove those statements from the workload.");
       default: return {};
     }
   }
@@ -283,7 +283,7 @@ Result<bool> run(const std::filesystem::path& base, const std::filesystem::path&
   Replay replay(base, control);
   HELIUM_TRY(replay_folder(replay, wal));
   if (replay.records == 0)
-    return fail(ErrorCode::kNotFound, fmt::format("{} has no record from {} on, where the base's checkpoint starts", wal.string(), to_string(start)));
+    return fail(ErrorCode::kNotFound, fmt::format("found no WAL record in {} at the base's redo LSN {}", wal.string(), to_string(start)));
   const double elapsed = std::chrono::duration<double>(std::chrono::steady_clock::now() - begin).count();
   getrusage(RUSAGE_SELF, &after);
   uint64_t pages = 0;
@@ -314,14 +314,14 @@ Result<bool> run(const std::filesystem::path& base, const std::filesystem::path&
 
 int main(int argc, char** argv) {
   std::string base, wal, final_directory;
-  CLI::App app{"Applies a crashed cluster's WAL (PostgreSQL 15) in one thread, pages in memory, and prints what it took."};
-  app.add_option("--base", base, "copy of the data directory, its control file at the checkpoint to start from")->required();
-  app.add_option("--wal", wal, "pg_wal directory")->required();
-  app.add_option("--final", final_directory, "the data directory after PostgreSQL's recovery and a clean stop");
+  CLI::App app{"Replays the WAL of a crashed PostgreSQL 15 cluster in memory, in one thread, and prints the time."};
+  app.add_option("--base", base, "Copy of the data directory. Replay starts at its latest checkpoint.")->required();
+  app.add_option("--wal", wal, "The pg_wal directory to replay.")->required();
+  app.add_option("--final", final_directory, "Data directory to compare with, after PostgreSQL's recovery and a clean shutdown.");
   CLI11_PARSE(app, argc, argv);
   const auto same = helium::redo::run(base, wal, final_directory);
   if (!same) {
-    fmt::print(stderr, "wal_replay: {}\n", same.error().message);
+    fmt::print(stderr, "wal_replay: {}\n", same.error().full_text());
     return 1;
   }
   return *same ? 0 : 1;

@@ -68,11 +68,11 @@ Result<std::optional<Error>> dump(const Options& options) {
       auto start = options.start.empty() ? pg::find_first_record(bytes, info->start_lsn) : parse_lsn(options.start);
       if (!start) return fail(std::move(start).error().context(file));
       if (*start < info->start_lsn || *start - info->start_lsn > bytes.size()) {
-        return fail(ErrorCode::kInvalid, fmt::format("--start {} does not lie in {}", to_string(*start), file));
+        return fail(ErrorCode::kInvalid, fmt::format("--start {} is outside of segment file {}", to_string(*start), file));
       }
       decoder.emplace(*start);
     } else if (info->start_lsn != file_start + pg::kWalSegmentSize) {
-      return fail(ErrorCode::kInvalid, fmt::format("{} does not follow the file before it", file));
+      return fail(ErrorCode::kInvalid, fmt::format("{} is not the segment that follows the previous file", file));
     }
     file_start = info->start_lsn;
     decoder->feed(ByteView(bytes).subspan(decoder->fed_lsn() - file_start));
@@ -97,16 +97,16 @@ Result<std::optional<Error>> dump(const Options& options) {
 int main(int argc, char** argv) {
   Options options;
   CLI::App app("Prints the records of PostgreSQL WAL segment files (14 to 18).");
-  app.add_option("files", options.files, "segment files, in their order")->required()->check(CLI::ExistingFile);
-  app.add_option("--start", options.start, "where a record begins, or ends; default: the first in the file");
-  app.add_option("--end", options.end, "print no record that begins here or later");
-  app.add_flag("--strict", options.strict, "exit 1 unless the files end with a whole record");
+  app.add_option("files", options.files, "Consecutive WAL segment files, in ascending order.")->required()->check(CLI::ExistingFile);
+  app.add_option("--start", options.start, "Start at this LSN, which must be a record boundary. The default is the first record.");
+  app.add_option("--end", options.end, "Stop before the first record that starts at or after this LSN.");
+  app.add_flag("--strict", options.strict, "Exit with status 1 if an invalid record is found, as at the end of the WAL.");
   CLI11_PARSE(app, argc, argv);
 
   const auto ended = dump(options);
   std::fflush(stdout);
   if (!ended) {
-    fmt::print(stderr, "wal_dump: {}\n", ended.error().message);
+    fmt::print(stderr, "wal_dump: {}\n", ended.error().full_text());
     return 1;
   }
   if (*ended) {

@@ -52,6 +52,7 @@ struct RelFile {
   uint32_t segno = 0;
   friend auto operator<=>(const RelFile&, const RelFile&) = default;
 };
+// Both functions take a path relative to the data directory, and return nullopt for any other kind of file.
 std::optional<RelFile> parse_rel_path(std::string_view path);
 std::optional<SlruSegment> parse_slru_path(std::string_view path);
 

@@ -10,6 +10,7 @@
 namespace helium::pg {
 
 Lsn unlogged_lsn(const ControlFile& control);
+// Like ControlFile::encode(), but with unloggedLSN set to `lsn`.
 Bytes encode_with_unlogged_lsn(const ControlFile& control, int pg_version, Lsn lsn);
 
 }  // namespace helium::pg

@@ -24,6 +24,7 @@
 
 namespace helium::redo {
 
+// Identifies a page of a visibility map or of a BRIN revmap.
 struct MapPage {
   pg::RelTag rel;  // a visibility map, or the main fork of a BRIN index
   uint32_t blkno = 0;

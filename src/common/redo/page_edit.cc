@@ -18,21 +18,21 @@ Status check_page_pointers(ByteView page) {
   const uint32_t special = pg::page_special(page);
   if (lower < kPageHeaderSize || lower > upper || upper > special || special > kBlockSize ||
       special != max_align(special))
-    return bad("page pointers lower {} upper {} special {}", lower, upper, special);
+    return bad("corrupted page pointers: lower {}, upper {}, special {}", lower, upper, special);
   return {};
 }
 
 Result<ItemId> get_item_id(ByteView page, uint16_t number) {
   const uint32_t count = pg::page_item_count(page);
   if (number == 0 || number > count || count > kMaxItemIds)
-    return bad("offset {} beyond line pointers {}", number, count);
+    return bad("invalid offset number {} on a page with {} line pointers", number, count);
   return pg::page_item_id(page, number);
 }
 
 Result<MutableByteView> get_item(MutableByteView page, uint16_t number) {
   HELIUM_ASSIGN(const ItemId id, get_item_id(page, number));
   if (!id.has_storage() || !pg::item_in_bounds(page, id) || pg::page_special(page) > kBlockSize)
-    return bad("line pointer {} is bad: offset {} length {}", number, id.offset, id.length);
+    return bad("corrupted line pointer {}: offset {}, length {}", number, id.offset, id.length);
   return pg::page_item(page, id);
 }
 
@@ -69,7 +69,7 @@ Result<ItemId> get_index_item_id(ByteView page, uint16_t number) {
   HELIUM_ASSIGN(const ItemId id, get_item_id(page, number));
   if (!pg::item_in_bounds(page, id) || id.offset != max_align(id.offset) ||
       id.offset + max_align(id.length) > pg::page_special(page))
-    return bad("line pointer {} is bad: offset {} length {}", number, id.offset, id.length);
+    return bad("corrupted line pointer {}: offset {}, length {}", number, id.offset, id.length);
   return id;
 }
 
@@ -90,20 +90,20 @@ Status add_item(MutableByteView page, ByteView item, uint16_t number, AddMode mo
   HELIUM_TRY(check_page_pointers(page));
   const uint32_t count = pg::page_item_count(page);
   const uint32_t limit = count + 1;
-  if (number == 0 || number > limit) return bad("offset {} beyond line pointers {}", number, count);
-  if (item.empty() || item.size() > kBlockSize) return bad("tuple of {} bytes", item.size());
+  if (number == 0 || number > limit) return bad("invalid offset number {} on a page with {} line pointers", number, count);
+  if (item.empty() || item.size() > kBlockSize) return bad("invalid tuple size of {} bytes", item.size());
   if (mode != AddMode::kIndex && number < limit) {
     const ItemId old = pg::page_item_id(page, number);
-    if (old.flags != ItemFlags::kUnused || old.has_storage()) return bad("line pointer {} is in use", number);
+    if (old.flags != ItemFlags::kUnused || old.has_storage()) return bad("line pointer {} is already in use", number);
   }
   if (mode == AddMode::kHeap && number > kMaxHeapTuplesPerPage)
-    return bad("offset {} is more than a heap page holds", number);
+    return bad("offset number {} exceeds the maximum for a heap page", number);
   const bool adds_id = number == limit || mode == AddMode::kIndex;
   const uint32_t lower = pg::page_lower(page) + (adds_id ? kItemIdSize : 0);
   const uint32_t size = max_align(static_cast<uint32_t>(item.size()));
   const uint32_t old_upper = pg::page_upper(page);
   if (lower + size > old_upper)
-    return bad("no room for {} bytes between {} and {}", item.size(), pg::page_lower(page), old_upper);
+    return bad("not enough free space on the page for {} bytes: lower {}, upper {}", item.size(), pg::page_lower(page), old_upper);
 
   const uint32_t upper = old_upper - size;
   if (adds_id && number < limit) shift_item_ids_up(page, number, count);
@@ -117,7 +117,7 @@ Status add_item(MutableByteView page, ByteView item, uint16_t number, AddMode mo
 
 Result<std::byte*> special_area(MutableByteView page, uint32_t size) {
   HELIUM_TRY(check_page_pointers(page));
-  if (pg::page_special(page) != kBlockSize - size) return bad("special area at {}", pg::page_special(page));
+  if (pg::page_special(page) != kBlockSize - size) return bad("special area starts at unexpected offset {}", pg::page_special(page));
   return page.data() + pg::page_special(page);
 }
 
@@ -149,11 +149,11 @@ Status repair_fragmentation(MutableByteView page, bool cut_unused_end) {
     last_used = i;
     if (!id.has_storage()) continue;
     if (id.offset < pg::page_upper(page) || id.offset + max_align(id.length) > special)
-      return bad("line pointer {} is bad: offset {} length {}", i, id.offset, id.length);
+      return bad("corrupted line pointer {}: offset {}, length {}", i, id.offset, id.length);
     total += max_align(id.length);
     kept[nkept++] = Compaction{number, id};
   }
-  if (pg::page_lower(page) + total > special) return bad("tuples of {} bytes overlap", total);
+  if (pg::page_lower(page) + total > special) return bad("corrupted item lengths: a total of {} bytes does not fit on the page", total);
   compact(page, std::span(kept).first(nkept));
   if (cut_unused_end && last_used != count) {
     const uint32_t cut = count - last_used;
@@ -235,8 +235,8 @@ Status delete_index_items(MutableByteView page, ByteView numbers) {
     kept[nkept] = Compaction{static_cast<uint16_t>(nkept + 1), id};
     ++nkept;
   }
-  if (next != ndelete) return bad("offset {} to delete is out of order or beyond line pointers {}", number_at(next), count);
-  if (pg::page_lower(page) + total > pg::page_special(page)) return bad("tuples of {} bytes overlap", total);
+  if (next != ndelete) return bad("offset number {} to delete is out of order or exceeds the page's {} line pointers", number_at(next), count);
+  if (pg::page_lower(page) + total > pg::page_special(page)) return bad("corrupted item lengths: a total of {} bytes does not fit on the page", total);
   pg::set_page_lower(page, static_cast<uint16_t>(kPageHeaderSize + nkept * kItemIdSize));
   compact(page, std::span(kept).first(nkept));
   return {};
@@ -249,7 +249,7 @@ Status overwrite_index_item(MutableByteView page, uint16_t number, ByteView item
   const uint32_t new_size = max_align(static_cast<uint32_t>(item.size()));
   const uint32_t upper = pg::page_upper(page);
   if (item.empty() || new_size > old_size + (upper - pg::page_lower(page)))
-    return bad("no room to overwrite item {} with {} bytes", number, item.size());
+    return bad("not enough free space on the page to overwrite item {} with {} bytes", number, item.size());
 
   const int delta = static_cast<int>(old_size) - static_cast<int>(new_size);
   if (delta != 0) {

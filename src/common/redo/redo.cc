@@ -29,7 +29,7 @@ bool has_applied_image(const pg::BlockRef& ref) { return ref.image && ref.image-
 
 Status restore(const pg::BlockImage& image, MutableByteView page) {
   if (Status restored = pg::restore_image(image, page); !restored)
-    return bad("restore image: {}", restored.error().message);
+    return bad("could not restore the page image: {}", restored.error().message);
   return {};
 }
 
@@ -59,7 +59,7 @@ Status redo_native(const BlockRedo& redo) {
     case Rmgr::kGin: return redo_gin(redo);
     case Rmgr::kGist: return redo_gist(redo);
     case Rmgr::kSpgist: return redo_spgist(redo);
-    default: return bad("a block in a record that has none");
+    default: return bad("unexpected block reference for this record type");
   }
 }
 
@@ -67,12 +67,12 @@ Status redo_page(const BlockRedo& redo) {
   if (has_applied_image(redo.ref)) return redo_image(redo);
   if (redo.record.rmgr == static_cast<uint8_t>(Rmgr::kXlog)) {
     if (redo_has_no_effect(redo.record, redo.ref)) return {};
-    return bad("no image");
+    return bad("record has no full-page image");
   }
   if (redo_takes_check_image(redo.record, redo.ref, redo.page)) return redo_image(redo);
   if (!redo_is_native(redo.record.rmgr))
-    return bad("no check image: this resource manager is not replayed natively, so the endpoint must log images of its "
-               "pages with wal_consistency_checking");
+    return bad("record has no page image, which Helium needs for a custom resource manager (the endpoint must list it "
+               "in wal_consistency_checking)");
   if (redo.ref.will_init) {
     std::memset(redo.page.data(), 0, redo.page.size());
   } else if (redo.context.record_end_lsn <= pg::page_lsn(redo.page)) {
@@ -112,7 +112,7 @@ Error with_redo_context(Error error, const pg::DecodedRecord& record, const Redo
 
 Status redo_block_in_place(const pg::DecodedRecord& record, const pg::BlockRef& ref, const RedoContext& context,
                            MutableByteView page) {
-  if (page.size() != pg::kBlockSize) return bad("redo: a page of {} bytes", page.size());
+  if (page.size() != pg::kBlockSize) return bad("redo: invalid page size of {} bytes", page.size());
   Status status = redo_page(BlockRedo{record, ref, context, page});
   if (!status) return fail(with_redo_context(std::move(status).error(), record, context));
   return {};
@@ -120,7 +120,7 @@ Status redo_block_in_place(const pg::DecodedRecord& record, const pg::BlockRef& 
 
 Status redo_block(const pg::DecodedRecord& record, const pg::BlockRef& ref, const RedoContext& context,
                   MutableByteView page) {
-  if (page.size() != pg::kBlockSize) return bad("redo: a page of {} bytes", page.size());
+  if (page.size() != pg::kBlockSize) return bad("redo: invalid page size of {} bytes", page.size());
   std::array<std::byte, pg::kBlockSize> copy;
   std::memcpy(copy.data(), page.data(), pg::kBlockSize);
   HELIUM_TRY(redo_block_in_place(record, ref, context, copy));

@@ -40,7 +40,7 @@ TEST(Redo, ARefusedRecordLeavesThePageAndNamesRecordPageAndLsn) {
   ASSERT_FALSE(status);
   EXPECT_EQ(status.error().code, ErrorCode::kRedo);
   EXPECT_EQ(status.error().message,
-            "redo: HEAP/DELETE at 1663/5/16385 blk 3, LSN 0/1A2B3C4: offset 300 beyond line pointers 0");
+            "redo: HEAP/DELETE at 1663/5/16385 blk 3, LSN 0/1A2B3C4: invalid offset number 300 on a page with 0 line pointers");
   EXPECT_EQ(page, before);
 }
 

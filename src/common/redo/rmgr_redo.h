@@ -11,22 +11,26 @@
 
 namespace helium::redo {
 
+// The arguments for replaying one block reference of one record. It does not own any of them.
 struct BlockRedo {
   const pg::DecodedRecord& record;
   const pg::BlockRef& ref;
   const RedoContext& context;
   MutableByteView page;
 
+  // Sets the page LSN to the end of the record.
   void stamp() const { pg::set_page_lsn(page, context.record_end_lsn); }
+  // Fails unless the block's WILL_INIT flag equals `expected`.
   Status need_will_init(bool expected) const {
-    if (ref.will_init != expected) return bad("block {} has the wrong WILL_INIT", ref.id);
+    if (ref.will_init != expected) return bad("block reference {} has an incorrect WILL_INIT flag", ref.id);
     return {};
   }
-  // Fails unless the record's main data has at least `size` bytes. Call it before main().
+  // Fails unless the record's main data has at least `size` bytes. Call it before reading fields.
   Status need_main(size_t size) const {
-    if (record.main_data.size() < size) return bad("main data of {} bytes, {} needed", record.main_data.size(), size);
+    if (record.main_data.size() < size) return bad("main data is too short: {} bytes, expected at least {}", record.main_data.size(), size);
     return {};
   }
+  // Reads a field at a byte offset of the main data. Does not check bounds.
   template <typename T>
   T main(size_t offset) const {
     return load<T>(record.main_data.data() + offset);
@@ -50,7 +54,8 @@ Status redo_vm_block(const BlockRedo& redo);
 // Prefixes the error with text like "redo: HEAP/INSERT at 1663/5/16385 blk 3, LSN 0/1A2B3C4: ". Defined in redo.cc.
 Error with_redo_context(Error error, const pg::DecodedRecord& record, const RedoContext& context);
 
-// These apply the changes that a record still makes after the page's image was restored (rule 19).
+// These apply the changes that a record still makes after the page's image was restored (rule 19 in
+// docs/internals/invariants.md).
 Status finish_hash_image(const BlockRedo& redo);  // hash_redo.cc
 Status finish_gist_image(const BlockRedo& redo);  // gist_redo.cc
 

@@ -8,8 +8,8 @@ namespace helium::redo {
 Status redo_seq(const BlockRedo& redo) {
   constexpr uint32_t kSeqMagic = 0x1717;
   constexpr size_t kSeqRecordSize = 12;  // xl_seq_rec: the relation
-  if (redo.record.op() != 0x00 || redo.ref.id != 0) return bad("a block in a record that has none");
-  if (!redo.ref.will_init) return bad("a sequence's page without WILL_INIT");
+  if (redo.record.op() != 0x00 || redo.ref.id != 0) return bad("unexpected block reference for this record type");
+  if (!redo.ref.will_init) return bad("block reference of a sequence page lacks the WILL_INIT flag");
   HELIUM_TRY(redo.need_main(kSeqRecordSize));
   pg::page_init(redo.page, sizeof(kSeqMagic));
   store(redo.page.data() + pg::page_special(redo.page), kSeqMagic);

@@ -13,12 +13,12 @@ namespace {
 
 Status expect(const pg::DecodedRecord& record, Rmgr rmgr, uint8_t op) {
   if (record.rmgr != static_cast<uint8_t>(rmgr) || record.op() != op)
-    return bad("a record of resource manager {}, operation {:#x}", record.rmgr, record.op());
+    return bad("unexpected record type: resource manager {}, operation {:#x}", record.rmgr, record.op());
   return {};
 }
 
 Status check(const ByteReader& reader, const pg::DecodedRecord& record) {
-  if (reader.failed()) return bad("{} record of {} bytes is cut off", pg::rmgr_name(record.rmgr), record.main_data.size());
+  if (reader.failed()) return bad("{} record is too short: {} bytes", pg::rmgr_name(record.rmgr), record.main_data.size());
   return {};
 }
 
@@ -81,7 +81,7 @@ Result<pg::RelTag> parse_smgr_create(const pg::DecodedRecord& record) {
   pg::RelTag rel = read_rel(reader);
   const uint32_t fork = reader.u32();
   HELIUM_TRY(check(reader, record));
-  if (fork >= static_cast<uint32_t>(pg::kForkCount)) return bad("fork {} does not exist", fork);
+  if (fork >= static_cast<uint32_t>(pg::kForkCount)) return bad("invalid fork number {}", fork);
   rel.forknum = static_cast<pg::Fork>(fork);
   return rel;
 }
@@ -114,13 +114,13 @@ Result<DbaseRecord> parse_dbase(const pg::DecodedRecord& record, int pg_version)
   } else if (record.op() == drop_op) {
     dbase.op = DbaseOp::kDrop;
     const auto count = static_cast<int32_t>(reader.u32());
-    if (count < 0 || static_cast<size_t>(count) > reader.remaining() / 4) return bad("{} tablespaces", count);
+    if (count < 0 || static_cast<size_t>(count) > reader.remaining() / 4) return bad("invalid tablespace count {} in a database drop record", count);
     for (int32_t i = 0; i < count; ++i) dbase.drop_spcnodes.push_back(reader.u32());
   } else if (pg_version >= 15 && record.op() == kDbaseCreateWalLog) {
     dbase.op = DbaseOp::kCreateWalLog;
     dbase.spcnode = reader.u32();
   } else {
-    return bad("database operation {:#x} does not exist", record.op());
+    return bad("unknown operation {:#x} in a database record", record.op());
   }
   HELIUM_TRY(check(reader, record));
   return dbase;
@@ -157,7 +157,7 @@ Result<uint64_t> parse_slru_zero_page(const pg::DecodedRecord& record, int pg_ve
   ByteReader reader(record.main_data);
   const uint64_t page = read_slru_page_number(reader, pg_version);
   HELIUM_TRY(check(reader, record));
-  if (page > UINT32_MAX) return bad("SLRU page {} does not exist", page);
+  if (page > UINT32_MAX) return bad("SLRU page number {} is out of range", page);
   return page;
 }
 
@@ -205,7 +205,7 @@ Result<MultixactCreate> parse_multixact_create(const pg::DecodedRecord& record) 
   create.mid = reader.u32();
   create.offset = reader.u32();
   const auto count = static_cast<int32_t>(reader.u32());
-  if (count < 0 || static_cast<size_t>(count) > reader.remaining() / 8) return bad("{} members", count);
+  if (count < 0 || static_cast<size_t>(count) > reader.remaining() / 8) return bad("invalid member count {} in a multixact record", count);
   create.members.resize(static_cast<size_t>(count));
   for (MultixactMember& member : create.members) {
     member.xid = reader.u32();
@@ -253,7 +253,7 @@ Result<RunningXacts> parse_running_xacts(const pg::DecodedRecord& record) {
   running.latest_completed_xid = reader.u32();
   const size_t room = reader.remaining() / 4;
   if (xcnt < 0 || subxcnt < 0 || static_cast<size_t>(xcnt) > room || static_cast<size_t>(subxcnt) > room - static_cast<size_t>(xcnt))
-    return bad("{} and {} running transactions", xcnt, subxcnt);
+    return bad("invalid counts in a RUNNING_XACTS record: {} transactions, {} subtransactions", xcnt, subxcnt);
   running.xids.resize(static_cast<size_t>(xcnt) + static_cast<size_t>(subxcnt));
   for (uint32_t& xid : running.xids) xid = reader.u32();
   HELIUM_TRY(check(reader, record));
@@ -261,7 +261,7 @@ Result<RunningXacts> parse_running_xacts(const pg::DecodedRecord& record) {
 }
 
 Result<ReplOriginRecord> parse_repl_origin(const pg::DecodedRecord& record) {
-  if (record.rmgr != static_cast<uint8_t>(Rmgr::kReplOrigin) || record.op() > kReplOriginDrop) return bad("not an origin record");
+  if (record.rmgr != static_cast<uint8_t>(Rmgr::kReplOrigin) || record.op() > kReplOriginDrop) return bad("not a replication origin record");
   ByteReader reader(record.main_data);
   ReplOriginRecord origin;
   origin.set = record.op() == kReplOriginSet;

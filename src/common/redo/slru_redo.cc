@@ -129,7 +129,7 @@ Status redo_xact_end(const pg::DecodedRecord& record, SlruKind kind, uint32_t pa
   } else if (kind == SlruKind::kCommitTs && end.commit) {
     set_commit_ts(end, record.origin_id, page_number, page);
   } else {
-    return bad("the end of a transaction does not write {}", pg::slru_folder(kind));
+    return bad("this commit or abort record does not modify {}", pg::slru_folder(kind));
   }
   return {};
 }
@@ -143,13 +143,13 @@ Status apply(const pg::DecodedRecord& record, SlruKind kind, uint32_t page_numbe
     else if (kind == SlruKind::kMultixactMembers)
       set_multixact_members(create, page_number, page);
     else
-      return bad("CREATE_ID does not write {}", pg::slru_folder(kind));
+      return bad("a multixact CREATE_ID record does not modify {}", pg::slru_folder(kind));
     return {};
   }
   const std::optional<SlruKind> zeroed = zero_page_kind(record);
-  if (zeroed != kind) return bad("the record does not write {}", pg::slru_folder(kind));
+  if (zeroed != kind) return bad("record does not modify {}", pg::slru_folder(kind));
   HELIUM_ASSIGN(const uint64_t number, parse_slru_zero_page(record, pg_version));
-  if (number != page_number) return bad("page {} is zeroed, not {}", number, page_number);
+  if (number != page_number) return bad("record zeroes SLRU page {}, but was applied to page {}", number, page_number);
   if (kind == SlruKind::kMultixactOffsets)
     zero_offsets_page(page_number, page);
   else
@@ -182,7 +182,7 @@ Status for_each_slru_effect(const pg::DecodedRecord& record, int pg_version, con
 Status redo_slru_page(const pg::DecodedRecord& record, const SlruSegment& segment, uint32_t page_in_segment,
                       const RedoContext& context, MutableByteView page) {
   if (page.size() != pg::kBlockSize || page_in_segment >= pg::kSlruSegPages)
-    return bad("redo: a page of {} bytes, page {} of its segment", page.size(), page_in_segment);
+    return bad("redo: invalid SLRU page: size {} bytes, number {} in its segment", page.size(), page_in_segment);
   const uint32_t page_number = segment.segno * pg::kSlruSegPages + page_in_segment;
   if (Status status = apply(record, segment.kind, page_number, context.pg_version, page); !status) {
     return fail(std::move(status).error().context(

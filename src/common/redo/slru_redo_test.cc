@@ -166,7 +166,7 @@ TEST(Slru, TruncationFollowsTheOrderThatWrapsAround) {
   EXPECT_TRUE(slru_segment_is_before({SlruKind::kClog, 0}, 32, 15));
   EXPECT_FALSE(slru_segment_is_before({SlruKind::kClog, 0}, 31, 15)) << "its last page is still needed";
   EXPECT_FALSE(slru_segment_is_before({SlruKind::kClog, 1}, 32, 15));
-  EXPECT_TRUE(slru_segment_is_before({SlruKind::kClog, 0xFFF}, 0, 15)) << "behind the wrap-around";
+  EXPECT_TRUE(slru_segment_is_before({SlruKind::kClog, 0xFFF}, 0, 15)) << "after the wraparound";
   const MultixactTruncate truncate{0, 1, 2048 * 32 + 2, 0, 1636 * 32 * 2};
   EXPECT_TRUE(multixact_segment_goes(truncate, {SlruKind::kMultixactOffsets, 0}));
   EXPECT_FALSE(multixact_segment_goes(truncate, {SlruKind::kMultixactOffsets, 1}));

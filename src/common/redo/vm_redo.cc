@@ -102,7 +102,7 @@ bool clear_on_map_page(const pg::DecodedRecord& record, uint32_t map_blkno, Muta
 Status set_visible(const BlockRedo& redo) {
   HELIUM_TRY(redo.need_main(kVisibleSize));
   const pg::BlockRef* heap = redo.record.block(1);
-  if (heap == nullptr || vm_blkno_of(heap->blkno) != redo.context.blkno) return bad("the map page is another heap block's");
+  if (heap == nullptr || vm_blkno_of(heap->blkno) != redo.context.blkno) return bad("visibility map page does not cover the record's heap block");
   if (pg::page_is_new(redo.page)) pg::page_init(redo.page, 0);
   const uint8_t flags = redo.main<uint8_t>(kVisibleFlagsAt) & kVmAllBits;  // 16 and later add bits of their own
   if (flags == get_vm_bits(redo.page, heap->blkno)) return {};
@@ -154,7 +154,7 @@ void for_each_vm_effect(const pg::DecodedRecord& record, int pg_version, const s
 }
 
 Status redo_vm_side_effect(const pg::DecodedRecord& record, const RedoContext& context, MutableByteView vm_page) {
-  if (vm_page.size() != pg::kBlockSize) return bad("redo: a page of {} bytes", vm_page.size());
+  if (vm_page.size() != pg::kBlockSize) return bad("redo: invalid page size of {} bytes", vm_page.size());
   if (pg::page_is_new(vm_page)) return {};
   if (record.rmgr != static_cast<uint8_t>(pg::Rmgr::kSmgr)) {
     clear_on_map_page(record, context.blkno, vm_page);
@@ -173,10 +173,10 @@ Status redo_vm_side_effect(const pg::DecodedRecord& record, const RedoContext& c
 Status redo_vm_block(const BlockRedo& redo) {
   const bool heap2 = redo.record.rmgr == static_cast<uint8_t>(pg::Rmgr::kHeap2);
   if (heap2 && (redo.record.info & kHeapOpMask) == kHeap2Visible) {
-    if (redo.ref.id != 0) return bad("block {} is a map page", redo.ref.id);
+    if (redo.ref.id != 0) return bad("block reference {} unexpectedly points to the visibility map", redo.ref.id);
     return set_visible(redo);
   }
-  if (vm_clears(redo.record).count == 0) return bad("a map page in a record that clears no bits");
+  if (vm_clears(redo.record).count == 0) return bad("record references a visibility map page, but clears no bits");
   if (pg::page_is_new(redo.page)) return {};
   if (clear_on_map_page(redo.record, redo.context.blkno, redo.page)) redo.stamp();
   return {};

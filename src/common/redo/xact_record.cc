@@ -70,7 +70,7 @@ std::optional<int64_t> xact_end_time(const pg::DecodedRecord& record) {
 }
 
 Result<XactEnd> parse_xact_end(const pg::DecodedRecord& record, int pg_version) {
-  if (!is_xact_end(record)) return bad("not the end of a transaction");
+  if (!is_xact_end(record)) return bad("not a commit or abort record");
   XactEnd end;
   const uint8_t op = xact_op(record.info);
   end.commit = op == kXactCommit || op == kXactCommitPrepared;
@@ -115,7 +115,7 @@ Result<XactEnd> parse_xact_end(const pg::DecodedRecord& record, int pg_version) 
     end.origin_time = static_cast<int64_t>(reader.u64());
     end.has_origin = true;
   }
-  if (!valid || reader.failed()) return bad("end of transaction {}: {} bytes do not hold its parts", end.xid, record.main_data.size());
+  if (!valid || reader.failed()) return bad("commit or abort record of transaction {} is malformed ({} bytes)", end.xid, record.main_data.size());
   return end;
 }
 
@@ -125,7 +125,7 @@ Result<XactPrepare> parse_xact_prepare(const pg::DecodedRecord& record, int pg_v
   const size_t gidlen_at = pg_version >= 15 ? 54 : 46;
   const size_t header_size = pg_version >= 15 ? 72 : 64;
   const ByteView data = record.main_data;
-  if (data.size() < header_size) return bad("PREPARE of {} bytes", data.size());
+  if (data.size() < header_size) return bad("PREPARE record is too short: {} bytes", data.size());
   XactPrepare prepare;
   prepare.xid = load<uint32_t>(data.data() + 8);
   prepare.dbnode = load<uint32_t>(data.data() + 12);
@@ -139,7 +139,7 @@ Result<XactPrepare> parse_xact_prepare(const pg::DecodedRecord& record, int pg_v
   const size_t gid_room = pg::max_align(static_cast<uint32_t>(gidlen));
   const size_t left = data.size() - header_size;
   if (nsubxacts < 0 || gid_room > left || static_cast<size_t>(nsubxacts) > (left - gid_room) / sizeof(uint32_t))
-    return bad("PREPARE of transaction {}: {} bytes do not hold {} subtransactions", prepare.xid, data.size(), nsubxacts);
+    return bad("PREPARE record of transaction {} has {} bytes, too few for {} subtransactions", prepare.xid, data.size(), nsubxacts);
   prepare.gid = as_text(data.subspan(header_size, gidlen));
   prepare.gid = prepare.gid.substr(0, prepare.gid.find('\0'));
   ByteReader reader(data.subspan(header_size + gid_room));
@@ -167,7 +167,7 @@ Result<XactAssignment> parse_xact_assignment(const pg::DecodedRecord& record) {
   assignment.top_xid = reader.u32();
   const size_t count = read_count(reader, sizeof(uint32_t), valid);
   assignment.subxids = read_xids(reader, count);
-  if (!valid || reader.failed()) return bad("ASSIGNMENT of {} bytes", record.main_data.size());
+  if (!valid || reader.failed()) return bad("ASSIGNMENT record is malformed ({} bytes)", record.main_data.size());
   return assignment;
 }
 

@@ -103,7 +103,7 @@ TEST_F(Rebuild, AllTheWalIsReadBeforeAnythingIsDropped) {
   Bytes damaged = wal_.bytes;
   damaged[middle_ - branch_lsn_ - 9] ^= std::byte{1};
   safekeeper_.has(branch_lsn_, damaged);
-  refused("checksum mismatch");
+  refused("has an incorrect checksum");
 
   safekeeper_.has(branch_lsn_, wal_.bytes);
   const auto rebuilt = rebuild();

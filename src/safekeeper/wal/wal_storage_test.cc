@@ -76,7 +76,7 @@ TEST(WalStorage, WalOfAnotherVersionIsRefusedAtItsFirstPage) {
       continue;
     }
     ASSERT_FALSE(written.has_value());
-    EXPECT_NE(written.error().message.find("is of PostgreSQL 15, this is WAL of 17"), std::string::npos)
+    EXPECT_NE(written.error().message.find("is from PostgreSQL 15, expected PostgreSQL 17"), std::string::npos)
         << written.error().message;
     EXPECT_EQ((*storage)->record_end(), kStart) << "nothing of it counts";
   }

@@ -117,7 +117,7 @@ def test_verify_detects_one_changed_byte_in_the_computes_file_or_in_an_image(mak
 
 
 def test_an_inapplicable_record_affects_only_its_page_and_is_counted(cluster):
-    cluster.expect_log("could not fetch a block.*offset 300 beyond line pointers")
+    cluster.expect_log("could not fetch a block.*invalid offset number 300 on a page with")
     endpoint = cluster.endpoint(settings={"autovacuum": "off"})
     endpoint.sql("CREATE TABLE good (x text)")
     endpoint.sql("CREATE TABLE bad (x text)")

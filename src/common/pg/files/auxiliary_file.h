@@ -53,6 +53,7 @@ inline constexpr const char* kArchivePositionFile = "helium/archive_position";
 inline constexpr const char* kOwnSubscriptionsFile = "helium/own_subscriptions";
 // An empty marker file. It records that cloud_admin was found to have a password.
 inline constexpr const char* kAdminPasswordFile = "helium/admin_has_password";
+// Classifies a path relative to the data directory. Returns kNone if it is not an auxiliary file.
 AuxiliaryKind auxiliary_kind(std::string_view path);
 // Returns the maximum size in bytes of a file of this kind. Slot files are limited to 4 kB, notes to 1 MB, and the
 // other kinds are unlimited.
@@ -97,8 +98,10 @@ struct AuxiliaryHead {
   ByteView view() const { return ByteView(bytes).first(size); }
 };
 AuxiliaryHead auxiliary_head(const AuxiliaryMessage& message);
+// Returns the HMAC that ends a message with this header and content.
 Sha256::Digest auxiliary_code(const AuxiliaryKey& key, ByteView head, ByteView content);
 
+// The result of decoding a message. kForged means that its HMAC is wrong.
 enum class AuxiliaryVerdict : uint8_t { kGood, kMalformed, kForged, kUnknownName, kTooLarge };
 std::string_view to_string(AuxiliaryVerdict verdict);
 // Decodes and authenticates a payload. `message` points into `payload` and is valid only if the result is kGood.

@@ -97,7 +97,7 @@ Result<Checkpoint> decode_checkpoint(ByteView bytes, int pg_version) {
   namespace at = checkpoint_at;
   HELIUM_TRY(layout_of(pg_version));
   if (bytes.size() < kCheckpointSize) {
-    return fail(ErrorCode::kTruncated, fmt::format("checkpoint: {} bytes in place of {}", bytes.size(), kCheckpointSize));
+    return fail(ErrorCode::kTruncated, fmt::format("checkpoint data is too short: {} bytes, expected {}", bytes.size(), kCheckpointSize));
   }
   const auto u32 = [&](size_t offset) { return load<uint32_t>(bytes.data() + offset); };
   const auto u64 = [&](size_t offset) { return load<uint64_t>(bytes.data() + offset); };
@@ -126,27 +126,32 @@ Result<ControlFile> ControlFile::parse(ByteView file, int pg_version) {
   namespace at = control_at;
   HELIUM_ASSIGN(const Layout layout, layout_of(pg_version));
   if (file.size() < layout.crc_at + sizeof(uint32_t)) {
-    return fail(ErrorCode::kTruncated, fmt::format("pg_control: only {} bytes", file.size()));
+    return fail(ErrorCode::kTruncated, fmt::format("pg_control is too short: {} bytes", file.size()));
   }
-  if (file.size() > kFileSize) return fail(ErrorCode::kCorrupt, fmt::format("pg_control: {} bytes", file.size()));
+  if (file.size() > kFileSize) return fail(ErrorCode::kCorrupt, fmt::format("pg_control is too large: {} bytes, expected 8192", file.size()));
   const auto u32 = [&](size_t offset) { return load<uint32_t>(file.data() + offset); };
   if (const uint32_t version = u32(at::kControlVersion); version != layout.control_version) {
-    return fail(ErrorCode::kInvalid, fmt::format("pg_control: version {}, PostgreSQL {} has {}", version, pg_version,
+    return fail(ErrorCode::kInvalid, fmt::format("pg_control has format version {}, but PostgreSQL {} uses format version {}", version, pg_version,
                                                  layout.control_version));
   }
   if (crc32c(file.first(layout.crc_at)) != u32(layout.crc_at)) {
-    return fail(ErrorCode::kCorrupt, "pg_control: checksum mismatch");
+    return fail(ErrorCode::kCorrupt, "pg_control has an incorrect checksum");
   }
   if (const uint32_t catalog = u32(at::kCatalogVersion); catalog != layout.catalog_version) {
-    return fail(ErrorCode::kInvalid, fmt::format("pg_control: catalog version {}, PostgreSQL {} has {}", catalog,
+    return fail(ErrorCode::kInvalid, fmt::format("pg_control has catalog version {}, but released versions of PostgreSQL {} use {}", catalog,
                                                  pg_version, layout.catalog_version));
   }
   if (u32(at::kMaxAlign) != 8 || load<double>(file.data() + at::kFloatFormat) != 1234567.0) {
-    return fail(ErrorCode::kInvalid, "pg_control: the cluster was made on another kind of machine");
+    return fail(ErrorCode::kInvalid,
+                "pg_control shows that the cluster was created on an incompatible architecture",
+                "Copy the data with pg_dump and pg_restore instead.");
   }
   if (u32(at::kBlockSize) != pg::kBlockSize || u32(at::kRelSegSize) != kRelSegBlocks ||
       u32(at::kWalBlockSize) != kWalPageSize || u32(at::kWalSegSize) != kWalSegmentSize) {
-    return fail(ErrorCode::kInvalid, "pg_control: block, relation segment or WAL segment size is not the default one");
+    return fail(ErrorCode::kInvalid,
+                "pg_control shows a block size, relation segment size or WAL segment size that is not supported",
+                "Helium needs PostgreSQL's defaults: 8 kB blocks, 1 GB relation segments and 16 MB WAL segments. "
+                "Copy the data with pg_dump and pg_restore instead.");
   }
   Bytes bytes(file.begin(), file.end());
   bytes.resize(kFileSize);
@@ -211,7 +216,7 @@ Result<ServerLimits> decode_server_limits(ByteView main_data) {
   ByteReader reader(main_data);
   ServerLimits limits;
   for (int32_t& limit : limits) limit = static_cast<int32_t>(reader.u32());
-  if (reader.failed()) return fail(ErrorCode::kCorrupt, fmt::format("parameter change record: only {} bytes", main_data.size()));
+  if (reader.failed()) return fail(ErrorCode::kCorrupt, fmt::format("PARAMETER_CHANGE record is too short: {} bytes", main_data.size()));
   return limits;
 }
 
@@ -226,7 +231,7 @@ Status ControlFile::apply_parameter_change(ByteView main_data) {
   const bool wal_log_hints = reader.u8() != 0;
   const bool track_commit_timestamp = reader.u8() != 0;
   if (reader.failed()) {
-    return fail(ErrorCode::kCorrupt, fmt::format("parameter change record: only {} bytes", main_data.size()));
+    return fail(ErrorCode::kCorrupt, fmt::format("PARAMETER_CHANGE record is too short: {} bytes", main_data.size()));
   }
   for (size_t i = 0; i < std::size(targets); ++i) store(bytes_.data() + targets[i], values[i]);
   store<uint8_t>(bytes_.data() + at::kWalLogHints, wal_log_hints);

@@ -35,9 +35,11 @@ struct Checkpoint {
   friend bool operator==(const Checkpoint&, const Checkpoint&) = default;
 };
 
+// Returns the size in bytes of the encoded struct.
 size_t checkpoint_size(int pg_version);
 // Returns the struct's bytes as they appear in a checkpoint record's main data and in pg_control.
 Bytes encode_checkpoint(const Checkpoint& checkpoint, int pg_version);
+// Returns kTruncated if `bytes` is too short, and kInvalid if pg_version is unknown.
 Result<Checkpoint> decode_checkpoint(ByteView bytes, int pg_version);
 
 // The settings that must be at least as high on a hot standby as on its primary, in the order in which pg_control and

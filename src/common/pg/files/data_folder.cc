@@ -33,8 +33,10 @@ std::string rel_file_name(const RelFile& file) {
 Result<int> parse_version_file(std::string_view text) {
   text = text.substr(0, text.find('\n')).substr(0, 8);
   if (const int version = static_cast<int>(parse_decimal(text).value_or(0)); is_supported_pg_version(version)) return version;
-  return fail(ErrorCode::kInvalid, fmt::format("the cluster is of PostgreSQL {}, Helium runs {} to {}: use pg_upgrade first, or pg_dump",
-                                               text, kOldestPgVersion, kNewestPgVersion));
+  return fail(ErrorCode::kInvalid,
+              fmt::format("the cluster uses PostgreSQL {}, but Helium supports only versions {} to {}", text,
+                          kOldestPgVersion, kNewestPgVersion),
+              "Upgrade an older cluster with pg_upgrade first, or copy the data with pg_dump and pg_restore.");
 }
 
 void give_new_identity(ControlFile& control) {

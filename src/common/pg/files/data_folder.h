@@ -22,7 +22,7 @@ std::string database_folder(uint32_t spcnode, uint32_t dbnode, int pg_version, u
 // Returns a file name such as "16384_vm.1".
 std::string rel_file_name(const RelFile& file);
 
-// Parses the content of PG_VERSION. Returns kInvalid, with advice in the message, if the version is not supported.
+// Parses the content of PG_VERSION. Returns kInvalid, with a hint, if the version is not supported.
 Result<int> parse_version_file(std::string_view text);
 
 // Sets a new system identifier and a new authentication nonce. The identifier consists of the current time in seconds,

@@ -20,11 +20,11 @@ Result<SlotFile> decode_slot_file(ByteView bytes) {
   const uint32_t checksum = reader.u32();
   const uint32_t version = reader.u32();
   const uint32_t length = reader.u32();
-  if (reader.failed() || magic != kSlotMagic) return fail(ErrorCode::kCorrupt, "read the state of a slot: it is none");
+  if (reader.failed() || magic != kSlotMagic) return fail(ErrorCode::kCorrupt, "replication slot state file has an invalid header");
   if (version < kVersionMin || version > kVersionMax)
-    return fail(ErrorCode::kTooNew, fmt::format("read the state of a slot: its version {} is not known", version));
+    return fail(ErrorCode::kTooNew, fmt::format("replication slot state file has unsupported version {}", version));
   if (length != reader.remaining() || Crc32c().add(bytes.subspan(kChecksummedFrom)).value() != checksum)
-    return fail(ErrorCode::kCorrupt, "read the state of a slot: its length or checksum is wrong");
+    return fail(ErrorCode::kCorrupt, "replication slot state file has an incorrect length or checksum");
   SlotFile slot;
   const std::string_view name = as_text(reader.raw(kNameSize));
   slot.name = name.substr(0, name.find('\0'));
@@ -32,7 +32,7 @@ Result<SlotFile> decode_slot_file(ByteView bytes) {
   slot.persistent = reader.u32() == 0;
   reader.u64();  // xmin, catalog_xmin
   slot.restart_lsn = reader.lsn();
-  if (reader.failed()) return fail(ErrorCode::kCorrupt, "read the state of a slot: it is too short");
+  if (reader.failed()) return fail(ErrorCode::kCorrupt, "replication slot state file is too short");
   return slot;
 }
 

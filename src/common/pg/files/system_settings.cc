@@ -49,30 +49,30 @@ struct Guard {
 
 // Settings that could break the file layer or that belong to compute_ctl.
 constexpr Guard kGuards[] = {
-    {"port", GuardRule::kManaged, "", "the endpoint's port is chosen at 'endpoint create'"},
-    {"listen_addresses", GuardRule::kManaged, "", "the endpoint's address is chosen by Helium"},
-    {"unix_socket_directories", GuardRule::kManaged, "", "the socket lies in the endpoint's folder"},
-    {"data_directory", GuardRule::kManaged, "", "the data directory is Helium's cache"},
-    {"config_file", GuardRule::kManaged, "", "the configuration is written by Helium at each start"},
-    {"hba_file", GuardRule::kManaged, "", "the configuration is written by Helium at each start"},
-    {"ident_file", GuardRule::kManaged, "", "the configuration is written by Helium at each start"},
-    {"external_pid_file", GuardRule::kManaged, "", "compute_ctl supervises PostgreSQL"},
-    {"logging_collector", GuardRule::kManaged, "", "the log goes to the endpoint's postgres.log"},
-    {"restart_after_crash", GuardRule::kMustBeOff, "", "after a crash Helium starts the compute anew from the WAL service"},
-    {"fsync", GuardRule::kMustBeOn, "", "it is how a commit reaches the safekeepers"},
-    {"wal_sync_method", GuardRule::kMustEqual, "fdatasync", "it is how a commit reaches the safekeepers"},
-    {"wal_level", GuardRule::kMustNotBe, "minimal", "storage needs all WAL"},
-    {"debug_io_direct", GuardRule::kMustEqual, "", "direct I/O goes around the file layer"},
-    {"io_method", GuardRule::kMustNotBe, "io_uring", "io_uring goes around the file layer"},
-    {"file_copy_method", GuardRule::kMustNotBe, "clone", "cloning files goes around the file layer"},
-    {"restore_command", GuardRule::kMustEqual, "", "a compute starts from the WAL service, never from an archive"},
-    {"primary_conninfo", GuardRule::kMustEqual, "", "a compute starts from the WAL service"},
-    {"primary_slot_name", GuardRule::kMustEqual, "", "a compute starts from the WAL service"},
-    {"recovery_target", GuardRule::kMustEqual, "", "make a branch at the wanted LSN instead"},
-    {"recovery_target_lsn", GuardRule::kMustEqual, "", "make a branch at the wanted LSN instead"},
-    {"recovery_target_name", GuardRule::kMustEqual, "", "make a branch at the wanted LSN instead"},
-    {"recovery_target_time", GuardRule::kMustEqual, "", "make a branch at the wanted LSN instead"},
-    {"recovery_target_xid", GuardRule::kMustEqual, "", "make a branch at the wanted LSN instead"},
+    {"port", GuardRule::kManaged, "", "the port is set by 'helium endpoint create'"},
+    {"listen_addresses", GuardRule::kManaged, "", "Helium sets the endpoint's listen address"},
+    {"unix_socket_directories", GuardRule::kManaged, "", "Helium puts the socket in the endpoint's directory"},
+    {"data_directory", GuardRule::kManaged, "", "Helium manages the data directory"},
+    {"config_file", GuardRule::kManaged, "", "Helium writes the configuration files at each start"},
+    {"hba_file", GuardRule::kManaged, "", "Helium writes the configuration files at each start"},
+    {"ident_file", GuardRule::kManaged, "", "Helium writes the configuration files at each start"},
+    {"external_pid_file", GuardRule::kManaged, "", "Helium supervises the PostgreSQL process"},
+    {"logging_collector", GuardRule::kManaged, "", "Helium writes the server log to the endpoint's postgres.log"},
+    {"restart_after_crash", GuardRule::kMustBeOff, "", "Helium restarts the endpoint itself after a crash"},
+    {"fsync", GuardRule::kMustBeOn, "", "Helium relies on it to make commits durable on the safekeepers"},
+    {"wal_sync_method", GuardRule::kMustEqual, "fdatasync", "Helium relies on it to make commits durable on the safekeepers"},
+    {"wal_level", GuardRule::kMustNotBe, "minimal", "Helium's storage needs every change to be WAL-logged"},
+    {"debug_io_direct", GuardRule::kMustEqual, "", "direct I/O would bypass Helium's storage"},
+    {"io_method", GuardRule::kMustNotBe, "io_uring", "io_uring would bypass Helium's storage"},
+    {"file_copy_method", GuardRule::kMustNotBe, "clone", "cloning files would bypass Helium's storage"},
+    {"restore_command", GuardRule::kMustEqual, "", "endpoints get their WAL from Helium's storage, not from an archive"},
+    {"primary_conninfo", GuardRule::kMustEqual, "", "endpoints get their WAL from Helium's storage, not from another server"},
+    {"primary_slot_name", GuardRule::kMustEqual, "", "endpoints get their WAL from Helium's storage, not from another server"},
+    {"recovery_target", GuardRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
+    {"recovery_target_lsn", GuardRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
+    {"recovery_target_name", GuardRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
+    {"recovery_target_time", GuardRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
+    {"recovery_target_xid", GuardRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
 };
 
 std::string describe_refusal(const Guard& guard, std::string_view value, std::string_view what_to_do) {
@@ -85,26 +85,26 @@ std::string describe_refusal(const Guard& guard, std::string_view value, std::st
   }
   text += " is refused: ";
   text += guard.why;
-  text += "; ";
+  text += ". ";
   text += what_to_do;
-  return text;
+  return text + '.';
 }
 
 std::string check_guard(const Guard& guard, std::string_view value) {
   switch (guard.rule) {
-    case GuardRule::kManaged: return describe_refusal(guard, value, "leave it out");
+    case GuardRule::kManaged: return describe_refusal(guard, value, "Remove the setting");
     case GuardRule::kMustBeOn:
-      return boolean_of(value) == true ? "" : describe_refusal(guard, value, "leave it out or set it to on");
+      return boolean_of(value) == true ? "" : describe_refusal(guard, value, "Remove the setting or set it to on");
     case GuardRule::kMustBeOff:
-      return boolean_of(value) == false ? "" : describe_refusal(guard, value, "leave it out or set it to off");
+      return boolean_of(value) == false ? "" : describe_refusal(guard, value, "Remove the setting or set it to off");
     case GuardRule::kMustEqual: {
       if (lower_text(trim_text(value)) == guard.wanted) return "";
-      std::string what_to_do = "leave it out";
+      std::string what_to_do = "Remove the setting";
       if (!guard.wanted.empty()) (what_to_do += " or set it to ") += guard.wanted;
       return describe_refusal(guard, value, what_to_do);
     }
     case GuardRule::kMustNotBe:
-      return lower_text(trim_text(value)) != guard.wanted ? "" : describe_refusal(guard, value, "choose another value");
+      return lower_text(trim_text(value)) != guard.wanted ? "" : describe_refusal(guard, value, "Choose another value");
   }
   return "";
 }
@@ -169,8 +169,8 @@ std::string refuse_setting(std::string_view name, std::string_view value) {
 
 std::string refuse_system_setting(std::string_view name, std::string_view value) {
   if (lower_text(name) == "full_page_writes")
-    return "setting full_page_writes is refused: storage rebuilds torn pages, so a compute does without; leave it out, or give -c "
-           "full_page_writes=on at 'endpoint create'";
+    return "setting full_page_writes is refused: Helium turns it off because its storage has no torn pages. Remove the "
+           "setting, or pass -c full_page_writes=on to 'helium endpoint create'.";
   return refuse_setting(name, value);
 }
 

@@ -41,6 +41,7 @@ inline PageKind page_kind(ByteView page, uint32_t blkno) {
 // LSN 1 until then.
 inline bool page_was_never_logged(ByteView page) { return page_lsn(page).bytes() <= 1; }
 
+// Whether storage can rebuild a page from the WAL. It can for kLogged.
 enum class PageClass : uint8_t {
   kLogged,
   kZeros,

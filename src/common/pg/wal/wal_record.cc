@@ -29,13 +29,13 @@ constexpr uint8_t kSameRel = 0x80;
 constexpr uint8_t kImageHasHole = 0x01;
 
 [[gnu::cold, gnu::noinline]] std::unexpected<Error> malformed(std::string text) {
-  return fail(ErrorCode::kCorrupt, "WAL record: " + std::move(text));
+  return fail(ErrorCode::kCorrupt, "invalid WAL record: " + std::move(text));
 }
 
 // Decodes bimg_info. Bits 1 and 2 changed their meaning in version 15, which added lz4 and zstd.
 Status decode_image_info(uint8_t info, int pg_version, BlockImage& image) {
   if (pg_version <= 14) {
-    if ((info & ~0x07) != 0) return malformed(fmt::format("image flags {:#x} are unknown", info));
+    if ((info & ~0x07) != 0) return malformed(fmt::format("page image has unknown flags {:#x}", info));
     image.compression = (info & 0x02) != 0 ? ImageCompression::kPglz : ImageCompression::kNone;
     image.apply = (info & 0x04) != 0;
     return {};
@@ -46,7 +46,7 @@ Status decode_image_info(uint8_t info, int pg_version, BlockImage& image) {
     case 0x04: image.compression = ImageCompression::kPglz; break;
     case 0x08: image.compression = ImageCompression::kLz4; break;
     case 0x10: image.compression = ImageCompression::kZstd; break;
-    default: return malformed(fmt::format("image flags {:#x} are unknown", info));
+    default: return malformed(fmt::format("page image has unknown flags {:#x}", info));
   }
   return {};
 }
@@ -61,18 +61,18 @@ Status decode_image_header(ByteReader& reader, int pg_version, BlockImage& image
   const bool compressed = image.compression != ImageCompression::kNone;
 
   if (length == 0 || length > kBlockSize || (compressed && length == kBlockSize)) {
-    return malformed(fmt::format("image of {} bytes", length));
+    return malformed(fmt::format("page image has an invalid length of {} bytes", length));
   }
   if (compressed) {
     image.hole_length = has_hole ? reader.u16() : 0;
   } else {
     image.hole_length = static_cast<uint16_t>(kBlockSize - length);
   }
-  if (reader.failed()) return malformed("image header is cut off");
+  if (reader.failed()) return malformed("page image header is truncated");
   const bool hole_given = image.hole_offset != 0 && image.hole_length != 0;
   const bool hole_absent = image.hole_offset == 0 && image.hole_length == 0;
   if ((has_hole ? !hole_given : !hole_absent) || image.hole_offset + image.hole_length > static_cast<int>(kBlockSize)) {
-    return malformed(fmt::format("image of {} bytes with a hole of {} at {}", length, image.hole_length,
+    return malformed(fmt::format("page image of {} bytes has an invalid hole of {} bytes at offset {}", length, image.hole_length,
                                  image.hole_offset));
   }
   return {};
@@ -96,7 +96,7 @@ Status decode_block_header(ByteReader& reader, uint8_t id, int pg_version, Decod
   block.will_init = (fork_flags & kWillInit) != 0;
   block.has_data = (fork_flags & kHasData) != 0;
   if (block.has_data != (pending.data_length > 0)) {
-    return malformed(fmt::format("block reference {}: data flag and length {} disagree", id, pending.data_length));
+    return malformed(fmt::format("HAS_DATA flag of block reference {} does not match its data length {}", id, pending.data_length));
   }
   if ((fork_flags & kHasImage) != 0) {
     HELIUM_TRY(decode_image_header(reader, pg_version, block.image.emplace(), pending.image_length));
@@ -106,16 +106,16 @@ Status decode_block_header(ByteReader& reader, uint8_t id, int pg_version, Decod
     block.rel.dbnode = reader.u32();
     block.rel.relnode = reader.u32();
   } else if (record.blocks.size() == 1) {
-    return malformed(fmt::format("block reference {}: same relation as none", id));
+    return malformed(fmt::format("block reference {} has the SAME_REL flag, but there is no previous block reference", id));
   } else {
     block.rel = record.blocks.end()[-2].rel;
   }
   if ((fork_flags & kForkMask) >= kForkCount) {
-    return malformed(fmt::format("block reference {}: fork {} does not exist", id, fork_flags & kForkMask));
+    return malformed(fmt::format("block reference {} has invalid fork number {}", id, fork_flags & kForkMask));
   }
   block.rel.forknum = static_cast<Fork>(fork_flags & kForkMask);
   block.blkno = reader.u32();
-  if (block.blkno == UINT32_MAX) return malformed(fmt::format("block reference {}: invalid block number", id));
+  if (block.blkno == UINT32_MAX) return malformed(fmt::format("block reference {} has an invalid block number", id));
   return {};
 }
 
@@ -144,7 +144,7 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
   record.rmgr = reader.u8();
   reader.raw(2 + sizeof(uint32_t));  // Skip the padding and the CRC, which the stream decoder checks.
   if (reader.failed() || total_len != bytes.size()) {
-    return malformed(fmt::format("length {} in {} bytes", total_len, bytes.size()));
+    return malformed(fmt::format("header declares a length of {} bytes, but the record has {}", total_len, bytes.size()));
   }
 
   std::array<PendingBlock, kBlockIdMax + 1> pending;  // Indexed like record.blocks, and initialized on use.
@@ -167,12 +167,12 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
       HELIUM_TRY(decode_block_header(reader, id, pg_version, record, block));
       promised += block.image_length + block.data_length;
     } else {
-      return malformed(fmt::format("block reference {} is impossible", id));
+      return malformed(fmt::format("invalid block reference id {}", id));
     }
-    if (reader.failed()) return malformed("headers are cut off");
+    if (reader.failed()) return malformed("headers are truncated");
   }
   if (reader.failed() || reader.remaining() != promised) {
-    return malformed(fmt::format("headers promise {} bytes, {} follow", promised, reader.remaining()));
+    return malformed(fmt::format("headers declare {} bytes of data, but {} bytes follow", promised, reader.remaining()));
   }
 
   for (size_t i = 0; i < record.blocks.size(); ++i) {
@@ -207,7 +207,7 @@ void guess_blocks(ByteView wal, Lsn at, size_t records, const std::function<void
 
 Status restore_image(const BlockImage& image, MutableByteView page) {
   CHECK(page.size() == kBlockSize);
-  if (image.hole_offset + image.hole_length > static_cast<int>(kBlockSize)) return malformed("image's hole is too long");
+  if (image.hole_offset + image.hole_length > static_cast<int>(kBlockSize)) return malformed("hole of the page image extends past the end of the page");
   const size_t content_length = kBlockSize - image.hole_length;
   std::array<std::byte, kBlockSize> buffer;
   const MutableByteView target = MutableByteView(buffer).first(content_length);
@@ -225,10 +225,10 @@ Status restore_image(const BlockImage& image, MutableByteView page) {
       good = ZSTD_decompress(target.data(), target.size(), image.bytes.data(), image.bytes.size()) == target.size();
       break;
   }
-  if (!good) return malformed("image does not decompress");
+  if (!good) return malformed("could not decompress the page image");
   if (image.compression != ImageCompression::kNone) content = target;
   if (content.size() != content_length) {
-    return malformed(fmt::format("image has {} bytes in place of {}", content.size(), content_length));
+    return malformed(fmt::format("page image has {} bytes, expected {}", content.size(), content_length));
   }
   // This avoids ranges::copy, which libstdc++ 12 implements byte by byte.
   const auto cut = content.begin() + static_cast<ptrdiff_t>(std::min<size_t>(image.hole_offset, content_length));

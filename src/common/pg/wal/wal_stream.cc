@@ -120,25 +120,25 @@ Result<bool> WalStreamDecoder::Impl::read_page_header() {
   const auto remaining = load<uint32_t>(header + 16);
   const int page_version = pg_version_of_wal_magic(page_magic);
   if (page_version == 0) {
-    return corrupt(fmt::format("WAL page at {}: magic number {:04X} is wrong", to_string(cursor), page_magic));
+    return corrupt(fmt::format("WAL page at {} has invalid magic number {:04X}", to_string(cursor), page_magic));
   }
   if (magic != 0 && page_magic != magic) {
-    return corrupt(fmt::format("WAL page at {}: is of PostgreSQL {}, this is WAL of {}: magic number {:04X} is wrong",
+    return corrupt(fmt::format("WAL page at {} is from PostgreSQL {}, expected PostgreSQL {} (magic number {:04X})",
                                to_string(cursor), page_version, pg_version_of_wal_magic(magic), page_magic));
   }
   if ((info & ~kXlpAllFlags) != 0 || segment_start != ((info & kXlpLongHeader) != 0)) {
-    return corrupt(fmt::format("WAL page at {}: flags {:04X} are wrong", to_string(cursor), info));
+    return corrupt(fmt::format("WAL page at {} has invalid flags {:04X}", to_string(cursor), info));
   }
   if (Lsn(page_lsn) != cursor) {
-    return corrupt(fmt::format("WAL page at {}: says that it is the page at {}", to_string(cursor), to_string(Lsn(page_lsn))));
+    return corrupt(fmt::format("WAL page at {} has unexpected page address {}", to_string(cursor), to_string(Lsn(page_lsn))));
   }
   if (segment_start) {
     const auto system_id = load<uint64_t>(header + 24);
     if (load<uint32_t>(header + 32) != kWalSegmentSize || load<uint32_t>(header + 36) != kWalPageSize) {
-      return corrupt(fmt::format("WAL page at {}: segment or page size is not the supported one", to_string(cursor)));
+      return corrupt(fmt::format("WAL page at {} declares an unsupported segment or page size", to_string(cursor)));
     }
     if (system_identifier != 0 && system_id != system_identifier) {
-      return corrupt(fmt::format("WAL page at {}: system identifier {} follows {}", to_string(cursor), system_id,
+      return corrupt(fmt::format("WAL page at {} has system identifier {}, expected {}", to_string(cursor), system_id,
                                  system_identifier));
     }
     system_identifier = system_id;
@@ -150,11 +150,11 @@ Result<bool> WalStreamDecoder::Impl::read_page_header() {
   if (in_record) {
     const uint64_t missing = total_len - record.size();
     if (!continues || remaining != missing) {
-      return corrupt(fmt::format("WAL page at {}: continues with {} bytes, the record at {} needs {}", to_string(cursor),
+      return corrupt(fmt::format("WAL page at {} has a continuation of {} bytes, but the record at {} needs {} more", to_string(cursor),
                                  continues ? remaining : 0, to_string(record_start), missing));
     }
   } else if (continues) {
-    return corrupt(fmt::format("WAL page at {}: continues a record that began before", to_string(cursor)));
+    return corrupt(fmt::format("WAL page at {} starts with an unexpected record continuation", to_string(cursor)));
   }
   magic = page_magic;
   consume(size);
@@ -172,7 +172,7 @@ Result<bool> WalStreamDecoder::Impl::gather() {
     if (total_len == 0 && record.size() == sizeof(uint32_t)) {
       total_len = load<uint32_t>(record.data());
       if (total_len < kWalRecordHeader || total_len > kRecordLengthMax) {
-        return corrupt(fmt::format("WAL record at {}: length {} is impossible", to_string(record_start), total_len));
+        return corrupt(fmt::format("WAL record at {} has invalid length {}", to_string(record_start), total_len));
       }
       continue;
     }
@@ -216,10 +216,10 @@ Status WalStreamDecoder::Impl::check_record_header(ByteView bytes) {
   const Lsn prev(load<uint64_t>(bytes.data() + 8));
   const auto rmgr = load<uint8_t>(bytes.data() + kRmgrAt);
   if (rmgr > kLastBuiltinRmgr && rmgr < kFirstCustomRmgr) {
-    return corrupt(fmt::format("WAL record at {}: resource manager {} does not exist", to_string(record_start), rmgr));
+    return corrupt(fmt::format("WAL record at {} has invalid resource manager {}", to_string(record_start), rmgr));
   }
   if (last_start.is_valid() ? prev != last_start : prev >= record_start) {
-    return corrupt(fmt::format("WAL record at {}: names {} as the record before it, which is at {}", to_string(record_start),
+    return corrupt(fmt::format("WAL record at {} has incorrect prev-link {}, expected {}", to_string(record_start),
                                to_string(prev), to_string(last_start)));
   }
   return {};
@@ -229,7 +229,7 @@ Status WalStreamDecoder::Impl::check_record_header(ByteView bytes) {
 // a switch.
 Result<std::optional<WalRecordView>> WalStreamDecoder::Impl::finish(ByteView bytes) {
   if (!has_its_checksum(bytes)) {
-    return corrupt(fmt::format("WAL record at {}: checksum mismatch", to_string(record_start)));
+    return corrupt(fmt::format("WAL record at {} has an incorrect checksum", to_string(record_start)));
   }
   Lsn end = align8(cursor);
   if (is_switch(bytes) && wal_segment_offset(end) != 0) end = wal_segment_start(wal_segment_number(end) + 1);
@@ -251,7 +251,7 @@ Result<std::optional<WalRecordView>> WalStreamDecoder::Impl::next() {
     drop_record();  // Release the record that was returned last.
     const uint32_t offset = wal_page_offset(cursor);
     if (cursor.bytes() % 8 != 0 || (offset != 0 && offset < wal_page_header_size(cursor))) {
-      return corrupt(fmt::format("{} is no place where a WAL record can begin", to_string(cursor)));
+      return corrupt(fmt::format("{} is not a valid start position for a WAL record", to_string(cursor)));
     }
   }
   // Skip the loop for a complete record that is waiting for its padding or for the end of its segment. It must not

@@ -190,7 +190,7 @@ TEST(WalStream, ATornRecordWithoutTheMarkIsAnError) {
   std::optional<Error> error;
   EXPECT_EQ(decode_all(decoder, wal, 1 << 20, &error).size(), 1u);
   ASSERT_TRUE(error);
-  EXPECT_NE(error->message.find("continues with 0 bytes"), std::string::npos) << error->message;
+  EXPECT_NE(error->message.find("continuation of 0 bytes"), std::string::npos) << error->message;
 }
 
 // Old but well-formed records in a recycled segment must not be mistaken for new ones.
@@ -203,7 +203,7 @@ TEST(WalStream, ARecordThatDoesNotFollowTheOneBeforeItIsRefused) {
   std::optional<Error> error;
   EXPECT_EQ(decode_all(decoder, writer.wal(), 1 << 20, &error).size(), 1u);
   ASSERT_TRUE(error);
-  EXPECT_NE(error->message.find("as the record before it"), std::string::npos) << error->message;
+  EXPECT_NE(error->message.find("incorrect prev-link"), std::string::npos) << error->message;
 }
 
 TEST(WalStream, RefusesImpossibleLengthsManagersAndPlaces) {
@@ -219,14 +219,14 @@ TEST(WalStream, RefusesImpossibleLengthsManagersAndPlaces) {
     store(record.data(), length);
     return error_of(start, record);
   };
-  EXPECT_NE(with_length(0).find("length 0 is impossible"), std::string::npos);
-  EXPECT_NE(with_length(23).find("length 23 is impossible"), std::string::npos);
-  EXPECT_NE(with_length(0x40000000).find("is impossible"), std::string::npos);
+  EXPECT_NE(with_length(0).find("invalid length 0"), std::string::npos);
+  EXPECT_NE(with_length(23).find("invalid length 23"), std::string::npos);
+  EXPECT_NE(with_length(0x40000000).find("invalid length"), std::string::npos);
   EXPECT_NE(error_of(start, build_record(22, 0, 1, Lsn(8), Bytes(5))).find("resource manager 22"), std::string::npos);
-  EXPECT_NE(error_of(start, build_record(20, 0, 1, start, Bytes(5))).find("as the record before"), std::string::npos);
-  EXPECT_NE(error_of(start + 4, record).find("no place where a WAL record can begin"), std::string::npos);
-  EXPECT_NE(error_of(Lsn(0x1500000 + 16), record).find("no place where"), std::string::npos);
-  EXPECT_NE(error_of(Lsn(0x1000000 + 24), record).find("no place where"), std::string::npos);
+  EXPECT_NE(error_of(start, build_record(20, 0, 1, start, Bytes(5))).find("incorrect prev-link"), std::string::npos);
+  EXPECT_NE(error_of(start + 4, record).find("not a valid start position for a WAL record"), std::string::npos);
+  EXPECT_NE(error_of(Lsn(0x1500000 + 16), record).find("not a valid start position"), std::string::npos);
+  EXPECT_NE(error_of(Lsn(0x1000000 + 24), record).find("not a valid start position"), std::string::npos);
 }
 
 TEST(WalStream, RefusesPagesOfAnotherPlaceClusterOrVersion) {
@@ -245,15 +245,15 @@ TEST(WalStream, RefusesPagesOfAnotherPlaceClusterOrVersion) {
   EXPECT_NE(error_with(second, 0x10 ^ 0x0D).find("magic"), std::string::npos) << "a page of version 14 among those of 15";
   EXPECT_NE(error_with(first + 2, kXlpLongHeader).find("flags"), std::string::npos);
   EXPECT_NE(error_with(second + 2, kXlpLongHeader).find("flags"), std::string::npos);
-  EXPECT_NE(error_with(first + 9, 0x20).find("says that it is the page at"), std::string::npos);
+  EXPECT_NE(error_with(first + 9, 0x20).find("unexpected page address"), std::string::npos);
   EXPECT_NE(error_with(first + 33, 0x01).find("segment or page size"), std::string::npos);
-  EXPECT_NE(error_with(second + 16, 0x01).find("continues with"), std::string::npos);
+  EXPECT_NE(error_with(second + 16, 0x01).find("has a continuation of"), std::string::npos);
 
   WalStreamDecoder decoder(Lsn(2 * uint64_t{kWalSegmentSize}));
   std::optional<Error> error;
   decode_all(decoder, ByteView(writer.wal()).subspan(first), 1 << 20, &error);
   ASSERT_TRUE(error);
-  EXPECT_NE(error->message.find("continues a record that began before"), std::string::npos) << error->message;
+  EXPECT_NE(error->message.find("unexpected record continuation"), std::string::npos) << error->message;
 }
 
 TEST(WalStream, PagesOfAnotherVersionThanTheWantedOneAreRefusedFromTheFirstOn) {
@@ -270,7 +270,7 @@ TEST(WalStream, PagesOfAnotherVersionThanTheWantedOneAreRefusedFromTheFirstOn) {
     }
     EXPECT_EQ(records, 0u);
     ASSERT_TRUE(error) << wanted;
-    EXPECT_NE(error->message.find("is of PostgreSQL 15, this is WAL of " + std::to_string(wanted)), std::string::npos)
+    EXPECT_NE(error->message.find("is from PostgreSQL 15, expected PostgreSQL " + std::to_string(wanted)), std::string::npos)
         << error->message;
   }
 }

@@ -66,7 +66,7 @@ Status redo_prune(const BlockRedo& redo) {
 // Updates block 1, the heap page. redo_vm_block() handles block 0, the visibility map. The page LSN changes only with
 // data checksums or wal_log_hints.
 Status redo_visible(const BlockRedo& redo) {
-  if (redo.ref.id != 1) return bad("block {} has no meaning", redo.ref.id);
+  if (redo.ref.id != 1) return bad("unexpected block reference {}", redo.ref.id);
   HELIUM_TRY(check_page_pointers(redo.page));
   set_all_visible(redo.page);
   if (redo.context.data_checksums_or_wal_log_hints) redo.stamp();
@@ -85,16 +85,16 @@ Status redo_multi_insert(const BlockRedo& redo) {
   for (uint32_t i = 0; i < ntuples; ++i) {
     const auto offnum = init ? static_cast<uint16_t>(i + 1) : redo.main<uint16_t>(kMultiInsertSize + 2 * i);
     at += at & 1;  // SHORTALIGN; block data begins on an even address
-    if (at + kMultiInsertTupleSize > data.size()) return bad("tuple {} of {} is cut off", i + 1, ntuples);
+    if (at + kMultiInsertTupleSize > data.size()) return bad("tuple {} of {} is truncated", i + 1, ntuples);
     const std::byte* head = data.data() + at;
     const uint32_t size = load<uint16_t>(head);
     const TupleHeaderInWal header{load<uint16_t>(head + 2), load<uint16_t>(head + 4), load<uint8_t>(head + 6)};
     at += kMultiInsertTupleSize;
-    if (size > data.size() - at) return bad("tuple {} of {} is cut off", i + 1, ntuples);
+    if (size > data.size() - at) return bad("tuple {} of {} is truncated", i + 1, ntuples);
     HELIUM_TRY(insert_heap_tuple(redo, offnum, header, data.subspan(at, size)));
     at += size;
   }
-  if (at != data.size()) return bad("{} tuples leave {} bytes over", ntuples, data.size() - at);
+  if (at != data.size()) return bad("block data has {} tuples followed by {} extra bytes", ntuples, data.size() - at);
   if (flags & kInsertAllVisibleCleared) clear_all_visible(redo.page);
   if (flags & kInsertAllFrozenSet) set_all_visible(redo.page);
   redo.stamp();
@@ -117,7 +117,7 @@ Status redo_lock_updated(const BlockRedo& redo) {
 
 Status redo_heap2(const BlockRedo& redo) {
   const uint8_t op = redo.record.info & kHeapOpMask;
-  if (redo.ref.id > 0 && op != kHeap2Visible) return bad("block {} has no meaning", redo.ref.id);
+  if (redo.ref.id > 0 && op != kHeap2Visible) return bad("unexpected block reference {}", redo.ref.id);
   switch (op) {
     case kHeap2Prune:
     case kHeap2Vacuum:
@@ -125,7 +125,7 @@ Status redo_heap2(const BlockRedo& redo) {
     case kHeap2Visible: return redo_visible(redo);
     case kHeap2MultiInsert: return redo_multi_insert(redo);
     case kHeap2LockUpdated: return redo_lock_updated(redo);
-    default: return bad("a block in a record that has none");
+    default: return bad("unexpected block reference for this record type");
   }
 }
 

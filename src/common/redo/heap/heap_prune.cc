@@ -25,7 +25,7 @@ Result<HeapPrune> parse_prune(const BlockRedo& redo) {
   prune.redirects = data.raw(4 * nredirected);
   prune.dead = data.raw(2 * ndead);
   if (data.failed())
-    return bad("{} redirects and {} dead items in {} bytes", nredirected, ndead, redo.ref.data.size());
+    return bad("{} redirects and {} dead items do not fit in {} bytes of block data", nredirected, ndead, redo.ref.data.size());
   prune.unused = data.raw(data.remaining());
   return prune;
 }
@@ -37,7 +37,7 @@ Result<HeapPrune> parse_vacuum(const BlockRedo& redo) {
   ByteReader data(redo.ref.data);
   HeapPrune prune{.changes_items = true};
   prune.unused = data.raw(2 * nunused);
-  if (data.failed()) return bad("{} offsets in {} bytes", nunused, redo.ref.data.size());
+  if (data.failed()) return bad("{} offset numbers do not fit in {} bytes of record data", nunused, redo.ref.data.size());
   return prune;
 }
 
@@ -55,9 +55,9 @@ Result<HeapPrune> parse_freeze_page(const BlockRedo& redo) {
   ByteReader data(redo.ref.data);
   HeapPrune prune{.nplans = redo.main<uint16_t>(4)};
   prune.plans = data.raw(prune.nplans * kFreezePlanSize);
-  if (data.failed()) return bad("{} plans in {} bytes", prune.nplans, redo.ref.data.size());
+  if (data.failed()) return bad("{} freeze plans do not fit in {} bytes of block data", prune.nplans, redo.ref.data.size());
   if (redo.context.pg_version >= 16) prune.offsets = data.raw(2 * count_frozen(prune));
-  if (data.failed()) return bad("{} plans for {} tuples in {} bytes", prune.nplans, count_frozen(prune), redo.ref.data.size());
+  if (data.failed()) return bad("{} freeze plans for {} tuples do not fit in {} bytes of block data", prune.nplans, count_frozen(prune), redo.ref.data.size());
   return prune;
 }
 
@@ -80,9 +80,9 @@ Result<HeapPrune> parse_prune_and_freeze(const BlockRedo& redo) {
   if (flags & kHasUnused) prune.unused = data.raw(size_t{data.u16()} * 2);
   if (!data.failed()) prune.offsets = data.raw(2 * count_frozen(prune));
   if (data.failed() || data.remaining() > 0)
-    return bad("prune record with flags {:#04x} and {} plans in {} bytes", flags, prune.nplans, redo.ref.data.size());
+    return bad("prune record with flags {:#04x} and {} freeze plans does not match its {} bytes of block data", flags, prune.nplans, redo.ref.data.size());
   if (!prune.moves_tuples && (prune.redirects.size() > 0 || prune.dead.size() > 0))
-    return bad("flags {:#04x}: redirects or dead items without a cleanup lock", flags);
+    return bad("prune record with flags {:#04x} has redirects or dead items, but no cleanup lock", flags);
   return prune;
 }
 

@@ -17,7 +17,7 @@ Status redo_insert(const BlockRedo& redo) {
   const auto offnum = redo.main<uint16_t>(0);
   const auto flags = redo.main<uint8_t>(kInsertFlagsAt);
   const ByteView data = redo.ref.data;
-  if (data.size() < kTupleHeaderInWal) return bad("tuple data of {} bytes", data.size());
+  if (data.size() < kTupleHeaderInWal) return bad("tuple data is too short: {} bytes", data.size());
   const auto header = TupleHeaderInWal{load<uint16_t>(data.data()), load<uint16_t>(data.data() + 2),
                                        load<uint8_t>(data.data() + 4)};
   HELIUM_TRY(insert_heap_tuple(redo, offnum, header, data.subspan(kTupleHeaderInWal)));
@@ -88,17 +88,17 @@ Status insert_new_tuple(const BlockRedo& redo, const UpdateRecord& update, bool 
   uint32_t suffix = 0;
   if (update.flags & kUpdatePrefixFromOld) prefix = data.u16();
   if (update.flags & kUpdateSuffixFromOld) suffix = data.u16();
-  if ((prefix > 0 || suffix > 0) && !same_page) return bad("prefix or suffix of a tuple on another page");
+  if ((prefix > 0 || suffix > 0) && !same_page) return bad("update reuses a prefix or suffix of a tuple on another page");
   TupleHeaderInWal header{};
   header.infomask2 = data.u16();
   header.infomask = data.u16();
   header.hoff = data.u8();
   const ByteView rest = data.raw(data.remaining());
-  if (data.failed()) return bad("tuple data of {} bytes", redo.ref.data.size());
+  if (data.failed()) return bad("tuple data is too short: {} bytes", redo.ref.data.size());
 
   std::array<std::byte, kMaxHeapTupleSize> body;
   if (rest.size() + prefix + suffix + kHeapTupleHeaderSize > kMaxHeapTupleSize)
-    return bad("tuple of {} bytes", rest.size() + prefix + suffix + kHeapTupleHeaderSize);
+    return bad("invalid tuple size of {} bytes", rest.size() + prefix + suffix + kHeapTupleHeaderSize);
   size_t size = 0;
   const auto append = [&](ByteView bytes) {
     if (!bytes.empty()) std::memcpy(body.data() + size, bytes.data(), bytes.size());
@@ -110,11 +110,11 @@ Status insert_new_tuple(const BlockRedo& redo, const UpdateRecord& update, bool 
     HELIUM_ASSIGN(const MutableByteView old_tuple, get_heap_tuple(redo.page, update.old_offnum));
     const uint32_t old_hoff = HeapTuple(old_tuple.data()).hoff();
     if (old_hoff + prefix > old_tuple.size() || suffix > old_tuple.size())
-      return bad("prefix {} and suffix {} of a tuple of {} bytes", prefix, suffix, old_tuple.size());
+      return bad("prefix length {} or suffix length {} exceeds the old tuple of {} bytes", prefix, suffix, old_tuple.size());
     size_t bitmap = 0;  // null bitmap and padding go before the prefix
     if (prefix > 0) {
       if (header.hoff < kHeapTupleHeaderSize || header.hoff - kHeapTupleHeaderSize > rest.size())
-        return bad("t_hoff {} with {} bytes", header.hoff, rest.size());
+        return bad("invalid t_hoff {} for {} bytes of tuple data", header.hoff, rest.size());
       bitmap = header.hoff - kHeapTupleHeaderSize;
     }
     append(rest.first(bitmap));
@@ -134,9 +134,9 @@ Status redo_update(const BlockRedo& redo, bool hot) {
                             redo.main<uint8_t>(kUpdateFlagsAt), redo.main<uint32_t>(8), redo.main<uint16_t>(12), hot};
   const pg::BlockRef* new_block = redo.record.block(0);
   const pg::BlockRef* old_block = redo.record.block(1);
-  if (new_block == nullptr) return bad("no block 0");
+  if (new_block == nullptr) return bad("block reference 0 is missing");
   const bool same_page = old_block == nullptr;
-  if (!same_page && (hot || old_block->blkno == new_block->blkno)) return bad("the same page as blocks 0 and 1");
+  if (!same_page && (hot || old_block->blkno == new_block->blkno)) return bad("update within one page has two block references");
 
   if (redo.ref.id == 1) {
     HELIUM_TRY(update_old_tuple(redo, update, new_block->blkno));
@@ -186,7 +186,7 @@ Status redo_inplace(const BlockRedo& redo) {
   HELIUM_ASSIGN(const MutableByteView bytes, get_heap_tuple(redo.page, offnum));
   const uint32_t hoff = HeapTuple(bytes.data()).hoff();
   if (hoff + redo.ref.data.size() != bytes.size())
-    return bad("new data of {} bytes for a tuple of {} with t_hoff {}", redo.ref.data.size(), bytes.size(), hoff);
+    return bad("in-place update of {} bytes does not match the tuple of {} bytes with t_hoff {}", redo.ref.data.size(), bytes.size(), hoff);
   if (!redo.ref.data.empty()) std::memcpy(bytes.data() + hoff, redo.ref.data.data(), redo.ref.data.size());
   redo.stamp();
   return {};
@@ -197,7 +197,7 @@ Status redo_inplace(const BlockRedo& redo) {
 Status redo_heap(const BlockRedo& redo) {
   const uint8_t op = redo.record.info & kHeapOpMask;
   const bool update = op == kHeapUpdate || op == kHeapHotUpdate;
-  if (redo.ref.id > (update ? 1 : 0)) return bad("block {} has no meaning", redo.ref.id);
+  if (redo.ref.id > (update ? 1 : 0)) return bad("unexpected block reference {}", redo.ref.id);
   switch (op) {
     case kHeapInsert: return redo_insert(redo);
     case kHeapDelete: return redo_delete(redo);
@@ -206,7 +206,7 @@ Status redo_heap(const BlockRedo& redo) {
     case kHeapConfirm: return redo_confirm(redo);
     case kHeapLock: return redo_lock(redo);
     case kHeapInplace: return redo_inplace(redo);
-    default: return bad("a block in a record that has none");
+    default: return bad("unexpected block reference for this record type");
   }
 }
 

@@ -15,16 +15,16 @@ namespace helium::redo {
 // Returns the tuple at `offnum`, which must have a normal line pointer and a complete header.
 inline Result<MutableByteView> get_heap_tuple(MutableByteView page, uint16_t offnum) {
   HELIUM_ASSIGN(const pg::ItemId id, get_item_id(page, offnum));
-  if (id.flags != pg::ItemFlags::kNormal) return bad("line pointer {} is not a tuple's", offnum);
+  if (id.flags != pg::ItemFlags::kNormal) return bad("line pointer {} does not point to a tuple", offnum);
   HELIUM_ASSIGN(const MutableByteView bytes, get_item(page, offnum));
-  if (bytes.size() < kHeapTupleHeaderSize) return bad("tuple {} of {} bytes", offnum, bytes.size());
+  if (bytes.size() < kHeapTupleHeaderSize) return bad("tuple {} is too short: {} bytes", offnum, bytes.size());
   return bytes;
 }
 
 // Initializes the page if the record has the INIT_PAGE flag. Fails if the block's WILL_INIT flag disagrees.
 inline Status init_heap_page_if_told(const BlockRedo& redo) {
   const bool init = (redo.record.info & kHeapInitPage) != 0;
-  if (init != redo.ref.will_init) return bad("INIT_PAGE and WILL_INIT disagree");
+  if (init != redo.ref.will_init) return bad("INIT_PAGE flag does not match the block's WILL_INIT flag");
   if (init) pg::page_init(redo.page, 0);
   return {};
 }
@@ -39,7 +39,7 @@ struct TupleHeaderInWal {
 inline Status insert_heap_tuple(const BlockRedo& redo, uint16_t offnum, TupleHeaderInWal header, ByteView body,
                                 uint32_t xmax = 0) {
   const size_t size = kHeapTupleHeaderSize + body.size();
-  if (size > kMaxHeapTupleSize) return bad("tuple of {} bytes", size);
+  if (size > kMaxHeapTupleSize) return bad("invalid tuple size of {} bytes", size);
   std::array<std::byte, kMaxHeapTupleSize> bytes;
   std::memset(bytes.data(), 0, kHeapTupleHeaderSize);
   if (!body.empty()) std::memcpy(bytes.data() + kHeapTupleHeaderSize, body.data(), body.size());

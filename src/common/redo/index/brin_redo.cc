@@ -18,7 +18,7 @@ constexpr uint32_t kRevmapItems = (pg::kBlockSize - pg::kPageHeaderSize - kBrinS
 Status need_page_type(MutableByteView page, uint16_t type) {
   HELIUM_ASSIGN(const std::byte* const special, special_area(page, kBrinSpecialSize));
   const auto found = load<uint16_t>(special + kBrinPageTypeAt);
-  if (found != type) return bad("page type {:#x}, {:#x} expected", found, type);
+  if (found != type) return bad("unexpected page type {:#x}, expected {:#x}", found, type);
   return {};
 }
 
@@ -39,7 +39,7 @@ Status redo_create(const BlockRedo& redo) {
 // Sets the revmap entry for the range that contains `heap_blkno` to (blkno, offset).
 Status set_revmap(const BlockRedo& redo, uint32_t pages_per_range, uint32_t heap_blkno, uint32_t blkno, uint16_t offset) {
   HELIUM_TRY(need_page_type(redo.page, kBrinRevmapPage));
-  if (pages_per_range == 0) return bad("ranges of 0 pages");
+  if (pages_per_range == 0) return bad("record has a pages_per_range of 0");
   const uint32_t index = heap_blkno / pages_per_range % kRevmapItems;
   set_tid(redo.page.data() + pg::kPageHeaderSize + index * kTidSize, blkno, offset);
   redo.stamp();
@@ -53,7 +53,7 @@ Status redo_insert(const BlockRedo& redo, size_t at) {
   const auto offset = redo.main<uint16_t>(at + 8);
   if (redo.ref.id == 1) {
     const pg::BlockRef* regular = redo.record.block(0);
-    if (regular == nullptr) return bad("no block 0");
+    if (regular == nullptr) return bad("block reference 0 is missing");
     return set_revmap(redo, redo.main<uint32_t>(at + 4), redo.main<uint32_t>(at), regular->blkno, offset);
   }
   const bool init = (redo.record.info & kBrinInitPage) != 0;
@@ -115,7 +115,7 @@ Status redo_desummarize(const BlockRedo& redo) {
 Status redo_brin(const BlockRedo& redo) {
   const uint8_t op = redo.record.info & kBrinOpMask;
   const uint8_t blocks = op == kBrinCreateIndex || op == kBrinSamepageUpdate ? 1 : op == kBrinUpdate ? 3 : 2;
-  if (redo.ref.id >= blocks) return bad("block {} has no meaning", redo.ref.id);
+  if (redo.ref.id >= blocks) return bad("unexpected block reference {}", redo.ref.id);
   switch (op) {
     case kBrinCreateIndex: return redo_create(redo);
     case kBrinInsert: return redo_insert(redo, 0);
@@ -123,7 +123,7 @@ Status redo_brin(const BlockRedo& redo) {
     case kBrinSamepageUpdate: return redo_samepage_update(redo);
     case kBrinRevmapExtend: return redo_revmap_extend(redo);
     case kBrinDesummarize: return redo_desummarize(redo);
-    default: return bad("an unknown record type");
+    default: return bad("unknown record type");
   }
 }
 

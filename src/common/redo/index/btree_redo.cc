@@ -56,7 +56,7 @@ Status restore_items(MutableByteView page, ByteView data) {
   while (!data.empty()) {
     HELIUM_ASSIGN(const ByteView tuple, index_tuple_at(data));
     const size_t size = pg::max_align(static_cast<uint32_t>(tuple.size()));
-    if (size > data.size() || count == kMaxItemIds) return bad("index tuples of {} bytes do not fit", data.size());
+    if (size > data.size() || count == kMaxItemIds) return bad("invalid index tuples in the last {} bytes of block data", data.size());
     items[count++] = data.first(size);
     data = data.subspan(size);
   }
@@ -72,7 +72,7 @@ Status restore_meta(const BlockRedo& redo) {
   constexpr size_t kMetadataSize = 25;
   constexpr uint32_t kMetaSize = 48;  // BTMetaPageData
   HELIUM_TRY(redo.need_will_init(true));
-  if (redo.ref.data.size() < kMetadataSize) return bad("metadata of {} bytes", redo.ref.data.size());
+  if (redo.ref.data.size() < kMetadataSize) return bad("btree metadata is too short: {} bytes", redo.ref.data.size());
   const std::byte* from = redo.ref.data.data();
   BtreeOpaque opaque = init_btree_page(redo.page);
   std::byte* meta = redo.page.data() + pg::kPageHeaderSize;
@@ -132,7 +132,7 @@ Status redo_insert(const BlockRedo& redo, bool posting) {
     redo.stamp();
     return {};
   }
-  if (redo.ref.data.size() < 2 || offnum < 2) return bad("posting split at offset {} with {} bytes", offnum, redo.ref.data.size());
+  if (redo.ref.data.size() < 2 || offnum < 2) return bad("invalid posting list split at offset number {} with {} bytes of block data", offnum, redo.ref.data.size());
   const uint32_t posting_offset = load<uint16_t>(redo.ref.data.data());
   HELIUM_ASSIGN(const ByteView logged_item, index_tuple_at(redo.ref.data.subspan(2)));
   HELIUM_ASSIGN(IndexTupleBuffer new_item, IndexTupleBuffer::copy_of(logged_item));
@@ -158,7 +158,7 @@ Status redo_split_right(const BlockRedo& redo, const SplitRecord& split) {
   HELIUM_TRY(redo.need_will_init(true));
   const pg::BlockRef* left = redo.record.block(0);
   const pg::BlockRef* far_right = redo.record.block(2);
-  if (left == nullptr) return bad("no block 0");
+  if (left == nullptr) return bad("block reference 0 is missing");
   BtreeOpaque opaque = init_btree_page(redo.page);
   opaque.set_prev(left->blkno);
   opaque.set_next(far_right != nullptr ? far_right->blkno : kBtreeNone);
@@ -174,13 +174,13 @@ Status redo_split_right(const BlockRedo& redo, const SplitRecord& split) {
 // [new item] left high key.
 Status redo_split_left(const BlockRedo& redo, const SplitRecord& split) {
   const pg::BlockRef* right = redo.record.block(1);
-  if (right == nullptr) return bad("no block 1");
+  if (right == nullptr) return bad("block reference 1 is missing");
   HELIUM_ASSIGN(const BtreeOpaque old_opaque, btree_opaque(redo.page));
   ByteView data = redo.ref.data;
   const auto take_tuple = [&data]() -> Result<ByteView> {
     HELIUM_ASSIGN(const ByteView tuple, index_tuple_at(data));
     const size_t size = pg::max_align(static_cast<uint32_t>(tuple.size()));
-    if (size > data.size()) return bad("index tuple of {} bytes is cut off", tuple.size());
+    if (size > data.size()) return bad("index tuple of {} bytes is truncated", tuple.size());
     const ByteView whole = data.first(size);
     data = data.subspan(size);
     return whole;
@@ -192,14 +192,14 @@ Status redo_split_left(const BlockRedo& redo, const SplitRecord& split) {
     HELIUM_ASSIGN(const ByteView logged_item, take_tuple());
     HELIUM_ASSIGN(new_item, IndexTupleBuffer::copy_of(logged_item));
     if (split.posting_offset != 0) {
-      if (split.new_item_offset < 2) return bad("posting split before offset {}", split.new_item_offset);
+      if (split.new_item_offset < 2) return bad("invalid posting list split before offset number {}", split.new_item_offset);
       replace_at = split.new_item_offset - 1u;
       HELIUM_ASSIGN(const ByteView old_posting, get_index_tuple(redo.page, static_cast<uint16_t>(replace_at)));
       HELIUM_ASSIGN(new_posting, swap_posting(new_item, old_posting, split.posting_offset));
     }
   }
   HELIUM_ASSIGN(const ByteView high_key, take_tuple());
-  if (!data.empty()) return bad("{} bytes behind the high key", data.size());
+  if (!data.empty()) return bad("block data has {} extra bytes after the high key", data.size());
 
   std::array<std::byte, pg::kBlockSize> left_bytes;
   const MutableByteView left(left_bytes);
@@ -235,7 +235,7 @@ Status redo_split(const BlockRedo& redo, Role role, bool new_item_on_left) {
   if (role == Role::kMain) return redo_split_left(redo, split);
   if (role == Role::kRight) return redo_split_right(redo, split);
   const pg::BlockRef* right = redo.record.block(1);
-  if (right == nullptr) return bad("no block 1");
+  if (right == nullptr) return bad("block reference 1 is missing");
   return set_link(redo, Link::kPrev, right->blkno);
 }
 
@@ -260,7 +260,7 @@ struct PendingPosting {
     }
     // The size limit applies only to merged tuples. A single tuple is kept unchanged.
     const uint32_t merged = pg::max_align(key_size + (ntids + list.count()) * kTidSize);
-    if (merged > (nitems == 0 ? pg::kBlockSize : kMaxSize)) return bad("a posting list tuple of {} bytes", merged);
+    if (merged > (nitems == 0 ? pg::kBlockSize : kMaxSize)) return bad("posting list tuple is too large: {} bytes", merged);
     std::memcpy(tids.data() + ntids * kTidSize, list.tids.data(), list.tids.size());
     ntids += list.count();
     ++nitems;
@@ -283,7 +283,7 @@ struct PendingPosting {
 Status redo_dedup(const BlockRedo& redo) {
   HELIUM_TRY(redo.need_main(2));
   const uint32_t nintervals = redo.main<uint16_t>(0);
-  if (redo.ref.data.size() < nintervals * 4) return bad("{} intervals in {} bytes", nintervals, redo.ref.data.size());
+  if (redo.ref.data.size() < nintervals * 4) return bad("{} deduplication intervals do not fit in {} bytes of block data", nintervals, redo.ref.data.size());
   const auto interval_base = [&](uint32_t i) { return load<uint16_t>(redo.ref.data.data() + 4 * i); };
   const auto interval_items = [&](uint32_t i) { return load<uint16_t>(redo.ref.data.data() + 4 * i + 2); };
   HELIUM_ASSIGN(const BtreeOpaque old_opaque, btree_opaque(redo.page));
@@ -310,7 +310,7 @@ Status redo_dedup(const BlockRedo& redo) {
   }
   if (pending.nitems > 1) ++interval;
   if (pending.nitems > 0) HELIUM_TRY(pending.finish(new_page));
-  if (interval != nintervals) return bad("{} of {} intervals found", interval, nintervals);
+  if (interval != nintervals) return bad("found only {} of {} deduplication intervals on the page", interval, nintervals);
   HELIUM_ASSIGN(BtreeOpaque opaque, btree_opaque(new_page));
   opaque.clear_flags(kBtpHasGarbage);
   std::memcpy(redo.page.data(), new_page.data(), pg::kBlockSize);
@@ -340,7 +340,7 @@ Status redo_delete_items(const BlockRedo& redo, DeletedBy by) {
     HELIUM_ASSIGN(const IndexTupleBuffer tuple, remove_from_posting(posting, tids));
     HELIUM_TRY(overwrite_index_item(redo.page, offset, tuple.view()));
   }
-  if (data.failed()) return bad("{} deleted and {} updated items in {} bytes", ndeleted, nupdated, redo.ref.data.size());
+  if (data.failed()) return bad("{} deleted and {} updated items do not fit in {} bytes of block data", ndeleted, nupdated, redo.ref.data.size());
   HELIUM_TRY(delete_index_items(redo.page, deleted));
   HELIUM_ASSIGN(BtreeOpaque opaque, btree_opaque(redo.page));
   opaque.clear_flags(kBtpHasGarbage);
@@ -356,7 +356,7 @@ Status redo_mark_page_halfdead(const BlockRedo& redo, Role role) {
   if (role == Role::kMain)
     return init_half_dead_leaf(redo, redo.main<uint32_t>(8), redo.main<uint32_t>(12), redo.main<uint32_t>(16));
   const auto offset = redo.main<uint16_t>(0);
-  if (offset == 0 || offset == UINT16_MAX) return bad("downlink at offset {}", offset);
+  if (offset == 0 || offset == UINT16_MAX) return bad("invalid offset number {} for a downlink", offset);
   const auto next = static_cast<uint16_t>(offset + 1);
   HELIUM_TRY(btree_opaque(redo.page));
   HELIUM_ASSIGN(const ByteView right_downlink, get_index_tuple(redo.page, next));
@@ -413,7 +413,7 @@ Status redo_newroot(const BlockRedo& redo) {
 Status redo_btree(const BlockRedo& redo) {
   const uint8_t op = redo.record.op();
   const Role role = role_of(op, redo.ref.id);
-  if (role == Role::kNone) return bad("block {} has no meaning", redo.ref.id);
+  if (role == Role::kNone) return bad("unexpected block reference {}", redo.ref.id);
   if (role == Role::kMeta) return restore_meta(redo);
   if (role == Role::kChild) return clear_incomplete_split(redo);
   switch (op) {
@@ -430,7 +430,7 @@ Status redo_btree(const BlockRedo& redo) {
     case kUnlinkPageMeta: return redo_unlink_page(redo, role);
     case kNewroot: return redo_newroot(redo);
     case kMarkPageHalfdead: return redo_mark_page_halfdead(redo, role);
-    default: return bad("a block in a record that has none");
+    default: return bad("unexpected block reference for this record type");
   }
 }
 

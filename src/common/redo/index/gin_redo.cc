@@ -63,7 +63,7 @@ Result<Opaque> opaque_of(const BlockRedo& redo) {
 Result<Opaque> opaque_of(const BlockRedo& redo, uint16_t with, uint16_t without) {
   HELIUM_ASSIGN(const Opaque opaque, opaque_of(redo));
   if (!opaque.has(with) || (opaque.flags() & without) != 0)
-    return bad("page flags {:#x}, {:#x} without {:#x} expected", opaque.flags(), with, without);
+    return bad("unexpected page flags {:#x}, expected {:#x} to be set and {:#x} to be clear", opaque.flags(), with, without);
   return opaque;
 }
 
@@ -107,7 +107,7 @@ Status redo_create_posting_tree(const BlockRedo& redo) {
   HELIUM_TRY(redo.need_main(4));
   const auto size = redo.main<uint32_t>(0);
   if (size > kMaxDataSize || redo.record.main_data.size() - 4 < size)
-    return bad("posting lists of {} bytes in {}", size, redo.record.main_data.size());
+    return bad("invalid posting list size of {} bytes in a record with {} bytes of main data", size, redo.record.main_data.size());
   init_gin_page(redo.page, kData | kLeaf | kCompressed);
   std::ranges::copy(redo.record.main_data.subspan(4, size), redo.page.begin() + kDataAt);
   set_data_size(redo.page, size);
@@ -120,7 +120,7 @@ Status redo_create_posting_tree(const BlockRedo& redo) {
 class ListWriter {
  public:
   Status append(ByteView list) {
-    if (list.size() > kMaxDataSize - size_) return bad("posting lists of {} bytes", size_ + list.size());
+    if (list.size() > kMaxDataSize - size_) return bad("posting lists of {} bytes do not fit on the page", size_ + list.size());
     std::ranges::copy(list, bytes_.begin() + size_);
     size_ += static_cast<uint32_t>(list.size());
     return {};
@@ -135,13 +135,13 @@ class ListWriter {
 // Converts a leaf from the format before PostgreSQL 9.4, which holds uncompressed TIDs.
 Status compress_leaf(const BlockRedo& redo, Opaque opaque) {
   const uint32_t count = opaque.maxoff();
-  if (count > kMaxDataSize / kTidSize) return bad("{} heap TIDs on a page", count);
+  if (count > kMaxDataSize / kTidSize) return bad("page has too many heap TIDs: {}", count);
   size_t size = 0;
   if (count > 0) {
     HELIUM_ASSIGN(const TidNumbers tids, decode_gin_tids(redo.page.subspan(kDataAt, count * kTidSize)));
     HELIUM_ASSIGN(const Bytes list, encode_gin_list(tids));
     size = list.size();
-    if (size > kMaxDataSize) return bad("posting lists of {} bytes", size);
+    if (size > kMaxDataSize) return bad("posting lists of {} bytes do not fit on the page", size);
     std::ranges::copy(list, redo.page.begin() + kDataAt);
   }
   set_data_size(redo.page, size);
@@ -156,7 +156,7 @@ Status recompress_leaf(const BlockRedo& redo) {
   enum : uint8_t { kDelete = 1, kInsertList = 2, kReplace = 3, kAddItems = 4 };
   HELIUM_ASSIGN(const Opaque opaque, opaque_of(redo, kData | kLeaf, kDeleted));
   if (!opaque.has(kCompressed)) HELIUM_TRY(compress_leaf(redo, opaque));
-  if (pg::page_lower(redo.page) < kDataAt) return bad("page pointers lower {}", pg::page_lower(redo.page));
+  if (pg::page_lower(redo.page) < kDataAt) return bad("corrupted page pointers: lower {}", pg::page_lower(redo.page));
   ByteView old = redo.page.subspan(kDataAt, pg::page_lower(redo.page) - kDataAt);
   ListWriter lists;
   ByteReader record(redo.ref.data);
@@ -165,7 +165,7 @@ Status recompress_leaf(const BlockRedo& redo) {
   for (uint32_t i = 0; i < actions; ++i) {
     const uint32_t wanted = record.u8();
     const uint8_t action = record.u8();
-    if (record.failed() || wanted < number) return bad("action {} of {} on list {}", i + 1, actions, wanted);
+    if (record.failed() || wanted < number) return bad("action {} of {}, on posting list {}, is truncated or out of order", i + 1, actions, wanted);
     for (; number < wanted; ++number) {
       HELIUM_ASSIGN(const ByteView list, gin_list_at(old));
       HELIUM_TRY(lists.append(list));
@@ -186,16 +186,16 @@ Status recompress_leaf(const BlockRedo& redo) {
       HELIUM_TRY(lists.append(list));
     } else if (action == kAddItems) {
       const ByteView items = record.raw(size_t{record.u16()} * kTidSize);
-      if (record.failed()) return bad("action {} of {} is cut off", i + 1, actions);
+      if (record.failed()) return bad("posting list action {} of {} is truncated", i + 1, actions);
       HELIUM_ASSIGN(const TidNumbers old_tids, decode_gin_list(replaced));
       HELIUM_ASSIGN(const TidNumbers new_tids, decode_gin_tids(items));
       HELIUM_ASSIGN(const Bytes list, encode_gin_list(merge_gin_tids(new_tids, old_tids)));
       HELIUM_TRY(lists.append(list));
     } else if (action != kDelete) {
-      return bad("action {} on list {}", action, wanted);
+      return bad("unknown action {} on posting list {}", action, wanted);
     }
   }
-  if (record.failed()) return bad("block data of {} bytes", redo.ref.data.size());
+  if (record.failed()) return bad("block data is too short: {} bytes", redo.ref.data.size());
   HELIUM_TRY(lists.append(old));
   std::ranges::copy(lists.view(), redo.page.begin() + kDataAt);
   set_data_size(redo.page, lists.view().size());
@@ -212,18 +212,18 @@ std::byte* posting_item(MutableByteView page, uint32_t number) {
 Result<Opaque> inner_data_page(const BlockRedo& redo, uint32_t number) {
   HELIUM_ASSIGN(const Opaque opaque, opaque_of(redo, kData, kLeaf));
   if (number == 0 || number > opaque.maxoff() || opaque.maxoff() * kPostingItemSize > kMaxDataSize)
-    return bad("posting item {} of {}", number, opaque.maxoff());
+    return bad("invalid posting item {} of {}", number, opaque.maxoff());
   return opaque;
 }
 
 // ginxlogInsertDataInternal: offset number u16, posting item. The item previously at that offset is redirected to the
 // right sibling.
 Status insert_posting_item(const BlockRedo& redo, uint32_t right_child) {
-  if (redo.ref.data.size() < 2 + kPostingItemSize) return bad("block data of {} bytes", redo.ref.data.size());
+  if (redo.ref.data.size() < 2 + kPostingItemSize) return bad("block data is too short: {} bytes", redo.ref.data.size());
   const uint32_t number = load<uint16_t>(redo.ref.data.data());
   HELIUM_ASSIGN(Opaque opaque, inner_data_page(redo, number));
   const uint32_t count = opaque.maxoff();
-  if ((count + 1) * kPostingItemSize > kMaxDataSize) return bad("no room for posting item {}", count + 1);
+  if ((count + 1) * kPostingItemSize > kMaxDataSize) return bad("not enough free space on the page for posting item {}", count + 1);
   std::byte* at = posting_item(redo.page, number);
   set_tid_blkno(at, right_child);
   std::memmove(at + kPostingItemSize, at, (count - number + 1) * kPostingItemSize);
@@ -248,12 +248,12 @@ Status delete_posting_item(const BlockRedo& redo, uint32_t number) {
 // ginxlogInsertEntry: offset number u16, isDelete u8 (delete the old tuple first), padding, index tuple.
 Status insert_entry(const BlockRedo& redo, bool leaf, uint32_t right_child) {
   constexpr size_t kTupleAt = 4;
-  if (redo.ref.data.size() < kTupleAt) return bad("block data of {} bytes", redo.ref.data.size());
+  if (redo.ref.data.size() < kTupleAt) return bad("block data is too short: {} bytes", redo.ref.data.size());
   HELIUM_TRY(opaque_of(redo, leaf ? kLeaf : 0, leaf ? kData : kData | kLeaf));
   const auto number = load<uint16_t>(redo.ref.data.data());
   if (!leaf) {
     HELIUM_ASSIGN(const MutableByteView old, get_item(redo.page, number));
-    if (old.size() < kIndexTupleHeader) return bad("index tuple of {} bytes", old.size());
+    if (old.size() < kIndexTupleHeader) return bad("invalid index tuple size of {} bytes", old.size());
     set_tid(old.data(), right_child, 0);
   }
   if (load<uint8_t>(redo.ref.data.data() + 2) != 0) HELIUM_TRY(delete_index_item(redo.page, number));
@@ -270,7 +270,7 @@ Status redo_insert(const BlockRedo& redo) {
   HELIUM_TRY(redo.need_main(2));
   const auto flags = redo.main<uint16_t>(0);
   const bool leaf = (flags & kIsLeaf) != 0;
-  if (redo.ref.id == 1) return leaf ? Status(bad("a leaf with a child")) : clear_incomplete_split(redo);
+  if (redo.ref.id == 1) return leaf ? Status(bad("insertion into a leaf page references a child page")) : clear_incomplete_split(redo);
   uint32_t right_child = kNoBlock;
   if (!leaf) {
     HELIUM_TRY(redo.need_main(10));
@@ -282,7 +282,7 @@ Status redo_insert(const BlockRedo& redo) {
 
 // All pages of a split are logged as images, except the left child whose earlier split this record completes.
 Status redo_split(const BlockRedo& redo) {
-  if (redo.ref.id != 3) return bad("a split without image");
+  if (redo.ref.id != 3) return bad("split record has no full-page image");
   return clear_incomplete_split(redo);
 }
 
@@ -310,7 +310,7 @@ Status append_tuples(const BlockRedo& redo, uint32_t count) {
     HELIUM_ASSIGN(const ByteView tuple, take_index_tuple(data));
     HELIUM_TRY(add_item(redo.page, tuple, static_cast<uint16_t>(pg::page_item_count(redo.page) + 1), AddMode::kIndex));
   }
-  if (!data.empty()) return bad("{} tuples leave {} bytes over", count, data.size());
+  if (!data.empty()) return bad("block data has {} tuples followed by {} extra bytes", count, data.size());
   return {};
 }
 
@@ -369,18 +369,18 @@ uint8_t block_count(uint8_t op) {
 
 Status redo_gin(const BlockRedo& redo) {
   const uint8_t op = redo.record.op();
-  if (redo.ref.id >= block_count(op)) return bad("block {} has no meaning", redo.ref.id);
+  if (redo.ref.id >= block_count(op)) return bad("unexpected block reference {}", redo.ref.id);
   switch (op) {
     case kCreatePostingTree: return redo_create_posting_tree(redo);
     case kInsert: return redo_insert(redo);
     case kSplit: return redo_split(redo);
-    case kVacuumPage: return bad("a vacuumed page without image");
+    case kVacuumPage: return bad("vacuum record has no full-page image");
     case kVacuumDataLeafPage: return recompress_leaf(redo);
     case kDeletePage: return redo_delete_page(redo);
     case kUpdateMetaPage: return redo_update_meta(redo);
     case kInsertListPage: return redo_insert_list_page(redo);
     case kDeleteListPages: return redo_delete_list_pages(redo);
-    default: return bad("an unknown record type");
+    default: return bad("unknown record type");
   }
 }
 

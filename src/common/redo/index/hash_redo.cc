@@ -88,12 +88,12 @@ std::byte* init_hash_page(MutableByteView page, uint32_t prev, uint32_t bucket, 
 // Returns the page's HashMetaPageData after checking that the page is flagged as a metapage.
 Result<std::byte*> meta_of(const BlockRedo& redo) {
   HELIUM_ASSIGN(const std::byte* const opaque, opaque_of(redo));
-  if ((load<uint16_t>(opaque + kFlagsAt) & kMetaPage) == 0) return bad("not a metapage");
+  if ((load<uint16_t>(opaque + kFlagsAt) & kMetaPage) == 0) return bad("page is not a metapage");
   return redo.page.data() + pg::kPageHeaderSize;
 }
 
 Result<uint32_t> block_u32(const BlockRedo& redo, size_t at) {
-  if (redo.ref.data.size() < at + 4) return bad("block data of {} bytes, {} needed", redo.ref.data.size(), at + 4);
+  if (redo.ref.data.size() < at + 4) return bad("block data is too short: {} bytes, expected at least {}", redo.ref.data.size(), at + 4);
   return load<uint32_t>(redo.ref.data.data() + at);
 }
 
@@ -137,7 +137,7 @@ Status redo_init_meta(const BlockRedo& redo) {
   HELIUM_TRY(redo.need_main(14));
   const double tuples = redo.main<double>(0);
   const auto fill_factor = redo.main<uint16_t>(12);
-  if (fill_factor == 0 || std::isnan(tuples)) return bad("{} tuples at a fill factor of {}", tuples, fill_factor);
+  if (fill_factor == 0 || std::isnan(tuples)) return bad("cannot size a hash index for {} tuples at a fill factor of {}", tuples, fill_factor);
   const uint32_t buckets = initial_buckets(tuples / fill_factor);
   const uint32_t spare = spare_index(buckets);
   const uint32_t high_mask = std::bit_ceil(buckets + 1) - 1;
@@ -163,7 +163,7 @@ Status redo_init_meta(const BlockRedo& redo) {
 
 Status init_bitmap(const BlockRedo& redo, uint16_t size) {
   HELIUM_TRY(redo.need_will_init(true));
-  if (size > kMaxBitmapSize) return bad("a bitmap of {} bytes", size);
+  if (size > kMaxBitmapSize) return bad("bitmap is too large: {} bytes", size);
   init_hash_page(redo.page, kNoBlock, kNoBucket, kBitmapPage);
   std::memset(redo.page.data() + pg::kPageHeaderSize, 0xFF, size);
   pg::set_page_lower(redo.page, static_cast<uint16_t>(pg::kPageHeaderSize + size));
@@ -172,7 +172,7 @@ Status init_bitmap(const BlockRedo& redo, uint16_t size) {
 
 Status append_bitmap(std::byte* meta, uint32_t blkno) {
   const auto maps = load<uint32_t>(meta + kMapsAt);
-  if (maps >= kMaxMaps) return bad("{} bitmaps", maps);
+  if (maps >= kMaxMaps) return bad("metapage is full: it already lists {} bitmaps", maps);
   store(meta + kMapBlocksAt + 4 * maps, blkno);
   store(meta + kMapsAt, maps + 1);
   return {};
@@ -204,7 +204,7 @@ Status redo_insert(const BlockRedo& redo) {
 Status set_bitmap_bit(const BlockRedo& redo, bool value) {
   HELIUM_ASSIGN(const uint32_t number, block_u32(redo, 0));
   HELIUM_TRY(opaque_of(redo));
-  if (number / 8 >= kMaxBitmapSize) return bad("bit {} of a bitmap", number);
+  if (number / 8 >= kMaxBitmapSize) return bad("bit {} is outside of the bitmap page", number);
   std::byte& byte = redo.page[pg::kPageHeaderSize + number / 8];
   const auto mask = static_cast<std::byte>(1u << number % 8);
   byte = value ? byte | mask : byte & ~mask;
@@ -218,7 +218,7 @@ Status add_overflow_to_meta(const BlockRedo& redo, bool bit_found) {
   store(meta + kFirstFreeAt, first_free);
   if (!bit_found) {
     const auto point = load<uint32_t>(meta + kOvflPointAt);
-    if (point >= kMaxSplitPoints) return bad("splitpoint {}", point);
+    if (point >= kMaxSplitPoints) return bad("splitpoint {} is out of range", point);
     uint32_t added = 1;
     if (const pg::BlockRef* new_bitmap = redo.record.block(3)) {
       HELIUM_TRY(append_bitmap(meta, new_bitmap->blkno));
@@ -238,14 +238,14 @@ Status redo_add_overflow(const BlockRedo& redo) {
       HELIUM_TRY(redo.need_will_init(true));
       HELIUM_ASSIGN(const uint32_t bucket, block_u32(redo, 0));
       const pg::BlockRef* left = redo.record.block(1);
-      if (left == nullptr) return bad("no block 1");
+      if (left == nullptr) return bad("block reference 1 is missing");
       init_hash_page(redo.page, left->blkno, bucket, kOverflowPage);
       return stamped(redo);
     }
     case 1: {
       HELIUM_ASSIGN(std::byte* const opaque, opaque_of(redo));
       const pg::BlockRef* right = redo.record.block(0);
-      if (right == nullptr) return bad("no block 0");
+      if (right == nullptr) return bad("block reference 0 is missing");
       store(opaque + kNextAt, right->blkno);
       return stamped(redo);
     }
@@ -289,7 +289,7 @@ Status redo_split_allocate(const BlockRedo& redo) {
   if (flags & kUpdateSplitPoint) {
     HELIUM_ASSIGN(const uint32_t point, block_u32(redo, at));
     HELIUM_ASSIGN(const uint32_t spares, block_u32(redo, at + 4));
-    if (point >= kMaxSplitPoints) return bad("splitpoint {}", point);
+    if (point >= kMaxSplitPoints) return bad("splitpoint {} is out of range", point);
     store(meta + kSparesAt + 4 * point, spares);
     store(meta + kOvflPointAt, point);
   }
@@ -308,16 +308,16 @@ Status redo_split_complete(const BlockRedo& redo) {
 Status add_moved_tuples(const BlockRedo& redo, uint32_t count) {
   HELIUM_TRY(opaque_of(redo));
   if (count == 0) return {};
-  if (redo.ref.data.size() < 2 * count) return bad("{} offsets in {} bytes", count, redo.ref.data.size());
+  if (redo.ref.data.size() < 2 * count) return bad("{} offset numbers do not fit in {} bytes of record data", count, redo.ref.data.size());
   ByteView tuples = redo.ref.data.subspan(2 * count);
   for (uint32_t i = 0; i < count; ++i) {
     HELIUM_ASSIGN(const ByteView tuple, index_tuple_at(tuples));
     const size_t size = pg::max_align(static_cast<uint32_t>(tuple.size()));
-    if (size > tuples.size()) return bad("tuple {} of {} is cut off", i + 1, count);
+    if (size > tuples.size()) return bad("tuple {} of {} is truncated", i + 1, count);
     HELIUM_TRY(add_item(redo.page, tuples.first(size), load<uint16_t>(redo.ref.data.data() + 2 * i), AddMode::kIndex));
     tuples = tuples.subspan(size);
   }
-  if (!tuples.empty()) return bad("{} tuples leave {} bytes over", count, tuples.size());
+  if (!tuples.empty()) return bad("block data has {} tuples followed by {} extra bytes", count, tuples.size());
   return {};
 }
 
@@ -410,7 +410,7 @@ Status redo_vacuum_one_page(const BlockRedo& redo) {
   HELIUM_TRY(redo.need_main(kOffsetsAt));
   const uint32_t count = redo.context.pg_version >= 16 ? redo.main<uint16_t>(4) : redo.main<uint32_t>(4);
   const ByteView offsets = redo.record.main_data.subspan(kOffsetsAt);
-  if (count > kMaxItemIds) return bad("{} offsets", count);
+  if (count > kMaxItemIds) return bad("record has too many offset numbers: {}", count);
   if (redo.ref.id == 1) {
     HELIUM_ASSIGN(std::byte* const meta, meta_of(redo));
     store(meta + kTuplesAt, load<double>(meta + kTuplesAt) - count);
@@ -418,7 +418,7 @@ Status redo_vacuum_one_page(const BlockRedo& redo) {
   }
   HELIUM_ASSIGN(std::byte* const opaque, opaque_of(redo));
   if (!offsets.empty()) {
-    if (offsets.size() < 2 * count) return bad("{} offsets in {} bytes", count, offsets.size());
+    if (offsets.size() < 2 * count) return bad("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
     HELIUM_TRY(delete_index_items(redo.page, offsets.first(2 * count)));
   }
   clear_flag(opaque, kHasDeadTuples);
@@ -444,14 +444,14 @@ uint8_t block_count(uint8_t op) {
 
 Status redo_hash(const BlockRedo& redo) {
   const uint8_t op = redo.record.op();
-  if (redo.ref.id >= block_count(op)) return bad("block {} has no meaning", redo.ref.id);
+  if (redo.ref.id >= block_count(op)) return bad("unexpected block reference {}", redo.ref.id);
   switch (op) {
     case kInitMetaPage: return redo_init_meta(redo);
     case kInitBitmapPage: return redo_init_bitmap(redo);
     case kInsert: return redo_insert(redo);
     case kAddOvflPage: return redo_add_overflow(redo);
     case kSplitAllocatePage: return redo_split_allocate(redo);
-    case kSplitPage: return bad("a split page without image");
+    case kSplitPage: return bad("split record has no full-page image");
     case kSplitComplete: return redo_split_complete(redo);
     case kMovePageContents: return redo_move(redo);
     case kSqueezePage: return redo_squeeze(redo);
@@ -459,7 +459,7 @@ Status redo_hash(const BlockRedo& redo) {
     case kSplitCleanup: return redo_split_cleanup(redo);
     case kUpdateMetaPage: return redo_update_meta(redo);
     case kVacuumOnePage: return redo_vacuum_one_page(redo);
-    default: return bad("an unknown record type");
+    default: return bad("unknown record type");
   }
 }
 

@@ -163,7 +163,7 @@ TEST(GinRedo, ActionsOnListsThatAreNotThereAreRefused) {
   EXPECT_NE(refusal(insert, 0, page).find("GIN/INSERT at 1663/5/16385 blk 4"), std::string::npos);
   insert.block_data[0] = pack<uint16_t, uint8_t, uint8_t>(60000, 0, 2);
   insert.record.blocks[0].data = insert.block_data[0];
-  EXPECT_NE(refusal(insert, 0, page).find("a posting list of 0 bytes"), std::string::npos);
+  EXPECT_NE(refusal(insert, 0, page).find("posting list is too short: 0 bytes"), std::string::npos);
 }
 
 TEST(GinRedo, ASplitClearsItsChildsFlagAndNeedsImagesForTheRest) {
@@ -172,7 +172,7 @@ TEST(GinRedo, ASplitClearsItsChildsFlagAndNeedsImagesForTheRest) {
   PageBytes child = gin_page(0x0043);
   ASSERT_TRUE(split.redo(3, child));
   EXPECT_EQ(at<uint16_t>(child, 8192 - 2), 0x0003);
-  EXPECT_NE(refusal(split, 0, gin_page(0x0043)).find("a split without image"), std::string::npos);
+  EXPECT_NE(refusal(split, 0, gin_page(0x0043)).find("split record has no full-page image"), std::string::npos);
 }
 
 TEST(GinRedo, PostingItemsStayInsideOfTheirPage) {
@@ -274,11 +274,11 @@ TEST(SpgistRedo, ANodeOrATupleThatIsNotThereIsRefused) {
   const PageBytes parent = spgist_page({inner_tuple(1)});
   EXPECT_EQ(refusal(*add_leaf(1, 1), 1, parent), "replayed");
   EXPECT_NE(refusal(*add_leaf(1, 2), 1, parent).find("node 2 of 2"), std::string::npos);
-  EXPECT_NE(refusal(*add_leaf(2, 0), 1, parent).find("offset 2 beyond line pointers 1"), std::string::npos);
-  EXPECT_NE(refusal(*add_leaf(1, 0), 0, parent).find("item 1 is no placeholder"), std::string::npos);
+  EXPECT_NE(refusal(*add_leaf(2, 0), 1, parent).find("offset number 2 on a page with 1 line pointers"), std::string::npos);
+  EXPECT_NE(refusal(*add_leaf(1, 0), 0, parent).find("item 1 is not a placeholder"), std::string::npos);
   Bytes liar = inner_tuple(1);
   store<uint32_t>(liar.data(), 3u << 3);  // The header claims three nodes, but only two fit.
-  EXPECT_NE(refusal(*add_leaf(1, 2), 1, spgist_page({liar})).find("index tuple of 0 bytes"), std::string::npos);
+  EXPECT_NE(refusal(*add_leaf(1, 2), 1, spgist_page({liar})).find("index tuple size of 0 bytes"), std::string::npos);
   store<uint32_t>(liar.data(), 3u << 3 | 0xFFF8u << 16);  // a prefix longer than the tuple
   EXPECT_NE(refusal(*add_leaf(1, 0), 1, spgist_page({liar})).find("outside of its tuple"), std::string::npos);
 }
@@ -290,7 +290,7 @@ TEST(BrinRedo, RangesOfNoPagesAndSummariesThatAreNotThereAreRefused) {
   insert.block(0, 2, Bytes(16)).block(1, 1);
   PageBytes revmap = empty_page(8);
   put<uint16_t>(revmap, 8192 - 2, 0xF092);
-  EXPECT_NE(refusal(insert, 1, revmap).find("ranges of 0 pages"), std::string::npos);
+  EXPECT_NE(refusal(insert, 1, revmap).find("pages_per_range of 0"), std::string::npos);
   EXPECT_NE(refusal(insert, 0, revmap).find("page type"), std::string::npos);
   TestRecord desummarize(Rmgr::kBrin, 0x50, pack<uint32_t, uint32_t, uint16_t>(1, 1360 * 7 + 2, 3));
   desummarize.block(0, 1).block(1, 2);
@@ -298,7 +298,7 @@ TEST(BrinRedo, RangesOfNoPagesAndSummariesThatAreNotThereAreRefused) {
   EXPECT_EQ(at<uint32_t>(revmap, 24 + 2 * 6), UINT32_MAX) << "a map page has 1360 entries";
   PageBytes regular = empty_page(8);
   put<uint16_t>(regular, 8192 - 2, 0xF093);
-  EXPECT_NE(refusal(desummarize, 1, regular).find("offset 3 beyond line pointers 0"), std::string::npos);
+  EXPECT_NE(refusal(desummarize, 1, regular).find("offset number 3 on a page with 0 line pointers"), std::string::npos);
 }
 
 TEST(GenericRedo, EachBlockHasChangesOfItsOwnAndTheHoleIsEmptied) {
@@ -312,8 +312,8 @@ TEST(GenericRedo, EachBlockHasChangesOfItsOwnAndTheHoleIsEmptied) {
   EXPECT_EQ(at<uint32_t>(page, 100), 0u);
   TestRecord outside(Rmgr::kGeneric, 0x00, {});
   outside.block(0, 2, pack<uint16_t, uint16_t, uint16_t>(8191, 2, 7)).block(1, 3, pack<uint16_t, uint16_t, uint8_t>(8, 2, 7));
-  EXPECT_NE(refusal(outside, 0, empty_page(8)).find("a change of 2 bytes at 8191"), std::string::npos);
-  EXPECT_NE(refusal(outside, 1, empty_page(8)).find("cut off"), std::string::npos);
+  EXPECT_NE(refusal(outside, 0, empty_page(8)).find("page delta of 2 bytes at offset 8191"), std::string::npos);
+  EXPECT_NE(refusal(outside, 1, empty_page(8)).find("is truncated"), std::string::npos);
 }
 
 }  // namespace

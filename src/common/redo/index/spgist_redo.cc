@@ -54,7 +54,7 @@ class Opaque {
 
 Result<Opaque> opaque_of(MutableByteView page) {
   HELIUM_ASSIGN(std::byte* const at, special_area(page, kOpaqueSize));
-  if (load<uint16_t>(at + 6) != kPageId) return bad("page id {:#x}", load<uint16_t>(at + 6));
+  if (load<uint16_t>(at + 6) != kPageId) return bad("page id {:#x} is not that of an SP-GiST page", load<uint16_t>(at + 6));
   return Opaque(at);
 }
 
@@ -74,22 +74,22 @@ Status open_page(const BlockRedo& redo, bool init, uint16_t flags) {
 }
 
 Result<ByteView> tuple_of_size(ByteView bytes, size_t size, size_t least) {
-  if (size < least || size > bytes.size()) return bad("tuple of {} bytes with {} at hand", size, bytes.size());
+  if (size < least || size > bytes.size()) return bad("invalid tuple size of {} bytes with {} bytes available", size, bytes.size());
   return bytes.first(size);
 }
 // Returns the inner tuple at the start of `bytes`.
 Result<ByteView> inner_tuple_at(ByteView bytes) {
-  if (bytes.size() < kInnerHeader) return bad("inner tuple of {} bytes", bytes.size());
+  if (bytes.size() < kInnerHeader) return bad("inner tuple is too short: {} bytes", bytes.size());
   return tuple_of_size(bytes, load<uint16_t>(bytes.data() + 4), kInnerHeader);
 }
 Result<ByteView> leaf_tuple_at(ByteView bytes) {
-  if (bytes.size() < kLeafHeader) return bad("leaf tuple of {} bytes", bytes.size());
+  if (bytes.size() < kLeafHeader) return bad("leaf tuple is too short: {} bytes", bytes.size());
   return tuple_of_size(bytes, load<uint32_t>(bytes.data()) >> 2, kLeafHeader);
 }
 
 Result<MutableByteView> get_tuple(MutableByteView page, uint16_t number, uint32_t least) {
   HELIUM_ASSIGN(const MutableByteView item, get_item(page, number));
-  if (item.size() < least) return bad("item {} of {} bytes", number, item.size());
+  if (item.size() < least) return bad("item {} is too short: {} bytes", number, item.size());
   return item;
 }
 
@@ -99,7 +99,7 @@ Status add_or_replace(MutableByteView page, ByteView tuple, uint16_t number) {
   if (number <= pg::page_item_count(page)) {
     HELIUM_ASSIGN(const MutableByteView old, get_tuple(page, number, 4));
     if ((load<uint8_t>(old.data()) & 3) != static_cast<uint8_t>(State::kPlaceholder))
-      return bad("item {} is no placeholder", number);
+      return bad("item {} is not a placeholder", number);
     opaque.add_placeholders(-1);
     HELIUM_TRY(delete_index_item(page, number));
   }
@@ -125,9 +125,9 @@ Status set_downlink(MutableByteView page, uint16_t number, uint16_t node, Place 
   const auto head = load<uint32_t>(tuple.data());
   const uint32_t nodes = head >> 3 & 0x1FFF;
   size_t at = kInnerHeader + (head >> 16);
-  if (node >= nodes) return bad("node {} of {}", node, nodes);
+  if (node >= nodes) return bad("invalid node {} of {} in an inner tuple", node, nodes);
   for (uint32_t i = 0;; ++i) {
-    if (at > tuple.size()) return bad("node {} lies outside of its tuple", i);
+    if (at > tuple.size()) return bad("node {} is outside of its tuple", i);
     HELIUM_ASSIGN(const ByteView found, index_tuple_at(tuple.subspan(at)));
     if (i == node) break;
     at += found.size();
@@ -173,7 +173,7 @@ struct Burial {
 Status bury(MutableByteView page, const Numbers& numbers, const Burial& how) {
   HELIUM_ASSIGN(const Opaque opaque, opaque_of(page));
   if (numbers.size() == 0) return {};
-  if (numbers.size() > kMaxItemIds) return bad("{} tuples to delete", numbers.size());
+  if (numbers.size() > kMaxItemIds) return bad("record deletes too many tuples: {}", numbers.size());
   std::array<uint16_t, kMaxItemIds> sorted;
   for (uint32_t i = 0; i < numbers.size(); ++i) sorted[i] = numbers[i];
   const auto listed = std::span(sorted).first(numbers.size());
@@ -203,7 +203,7 @@ Status stamped(const BlockRedo& redo) {
 
 Result<uint32_t> blkno_of(const BlockRedo& redo, uint8_t id) {
   const pg::BlockRef* ref = redo.record.block(id);
-  if (ref == nullptr) return bad("no block {}", id);
+  if (ref == nullptr) return bad("block reference {} is missing", id);
   return ref->blkno;
 }
 
@@ -252,7 +252,7 @@ Status redo_move_leafs(const BlockRedo& redo) {
   ByteReader data(redo.record.main_data.subspan(kHead));
   const Numbers deleted(data.raw(2 * moves));
   const Numbers inserted(data.raw(2 * inserts));
-  if (data.failed()) return bad("{} moves in {} bytes", moves, redo.record.main_data.size());
+  if (data.failed()) return bad("{} moved tuples do not fit in {} bytes of main data", moves, redo.record.main_data.size());
   HELIUM_ASSIGN(const uint32_t destination, blkno_of(redo, 1));
   const Place target{destination, inserted[inserts - 1]};
   if (redo.ref.id == 0) {
@@ -288,7 +288,7 @@ Status redo_add_node(const BlockRedo& redo) {
   HELIUM_ASSIGN(const ByteView tuple, inner_tuple_at(redo.record.main_data.subspan(kHead)));
   const pg::BlockRef* moved_to = redo.record.block(1);
   if (moved_to == nullptr) {
-    if (redo.ref.id != 0) return bad("block {} without block 1", redo.ref.id);
+    if (redo.ref.id != 0) return bad("record has block reference {}, but block reference 1 is missing", redo.ref.id);
     HELIUM_TRY(replace(redo.page, tuple, old_offset));
     return stamped(redo);
   }
@@ -321,7 +321,7 @@ Status redo_split_tuple(const BlockRedo& redo) {
   const bool same_page = redo.main<uint8_t>(5) != 0;
   const auto postfix_offset = redo.main<uint16_t>(2);
   if (redo.ref.id == 1) {
-    if (same_page) return bad("block 1 has no meaning");
+    if (same_page) return bad("unexpected block reference 1");
     HELIUM_TRY(open_page(redo, redo.main<uint8_t>(4) != 0, 0));
   } else {
     HELIUM_TRY(replace(redo.page, prefix, redo.main<uint16_t>(0)));
@@ -355,7 +355,7 @@ Result<PickSplit> parse_picksplit(const BlockRedo& redo) {
   const Numbers deleted(data.raw(2 * deletes));
   const Numbers inserted(data.raw(2 * inserts));
   const ByteView selectors = data.raw(inserts);
-  if (data.failed()) return bad("{} deletes and {} inserts in {} bytes", deletes, inserts, redo.record.main_data.size());
+  if (data.failed()) return bad("{} deletions and {} insertions do not fit in {} bytes of main data", deletes, inserts, redo.record.main_data.size());
   const ByteView tuples = data.raw(data.remaining());
   HELIUM_ASSIGN(const ByteView inner, inner_tuple_at(tuples));
   HELIUM_ASSIGN(const uint32_t inner_blkno, blkno_of(redo, 2));
@@ -381,7 +381,7 @@ Status redo_picksplit(const BlockRedo& redo) {
   const Place inner{split.inner_blkno, split.inner_offset};
   switch (redo.ref.id) {
     case 0: {
-      if (split.root) return bad("block 0 has no meaning");  // A split root is logged only as the inner page.
+      if (split.root) return bad("unexpected block reference 0");  // A split root is logged only as the inner page.
       HELIUM_TRY(open_page(redo, split.new_source, leaf_flags(split.nulls)));
       if (!split.new_source) {
         const State first = split.state.is_build ? State::kPlaceholder : State::kRedirect;
@@ -418,7 +418,7 @@ Status redo_vacuum_leaf(const BlockRedo& redo) {
   const Numbers to = numbers(4);
   const Numbers links_at = numbers(6);
   const Numbers links_to = numbers(6);
-  if (data.failed()) return bad("offset numbers are cut off at {} bytes", redo.record.main_data.size());
+  if (data.failed()) return bad("offset numbers do not fit in {} bytes of main data", redo.record.main_data.size());
   HELIUM_TRY(bury(redo.page, dead, {State::kDead, State::kDead, {}}));
   HELIUM_TRY(bury(redo.page, placeholders, {State::kPlaceholder, State::kPlaceholder, {}}));
   for (uint32_t i = 0; i < from.size(); ++i) {
@@ -442,7 +442,7 @@ Status redo_vacuum_root(const BlockRedo& redo) {
   HELIUM_TRY(redo.need_main(kHead));
   const uint32_t count = redo.main<uint16_t>(0);
   const ByteView offsets = redo.record.main_data.subspan(kHead);
-  if (offsets.size() < 2 * count) return bad("{} offsets in {} bytes", count, offsets.size());
+  if (offsets.size() < 2 * count) return bad("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
   HELIUM_TRY(opaque_of(redo.page));
   HELIUM_TRY(delete_index_items(redo.page, offsets.first(2 * count)));
   return stamped(redo);
@@ -456,7 +456,7 @@ Status redo_vacuum_redirect(const BlockRedo& redo) {
   const uint32_t count = redo.main<uint16_t>(0);
   const uint32_t first = redo.main<uint16_t>(2);
   const ByteView offsets = redo.record.main_data.subspan(offsets_at);
-  if (offsets.size() < 2 * count) return bad("{} offsets in {} bytes", count, offsets.size());
+  if (offsets.size() < 2 * count) return bad("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
   HELIUM_ASSIGN(Opaque opaque, opaque_of(redo.page));
   for (uint32_t i = 0; i < count; ++i) {
     HELIUM_ASSIGN(const MutableByteView tuple,
@@ -468,7 +468,7 @@ Status redo_vacuum_redirect(const BlockRedo& redo) {
   opaque.add_placeholders(static_cast<int>(count));
   if (first != 0) {
     const uint32_t last = pg::page_item_count(redo.page);
-    if (first > last || last > kMaxItemIds) return bad("placeholders from {} to {}", first, last);
+    if (first > last || last > kMaxItemIds) return bad("invalid range of placeholders from {} to {}", first, last);
     std::array<uint16_t, kMaxItemIds> gone;
     const auto listed = std::span(gone).first(last - first + 1);
     for (uint32_t i = 0; i < listed.size(); ++i) listed[i] = static_cast<uint16_t>(first + i);
@@ -493,7 +493,7 @@ uint8_t block_count(uint8_t op) {
 
 Status redo_spgist(const BlockRedo& redo) {
   const uint8_t op = redo.record.op();
-  if (redo.ref.id >= block_count(op)) return bad("block {} has no meaning", redo.ref.id);
+  if (redo.ref.id >= block_count(op)) return bad("unexpected block reference {}", redo.ref.id);
   switch (op) {
     case kAddLeaf: return redo_add_leaf(redo);
     case kMoveLeafs: return redo_move_leafs(redo);
@@ -503,7 +503,7 @@ Status redo_spgist(const BlockRedo& redo) {
     case kVacuumLeaf: return redo_vacuum_leaf(redo);
     case kVacuumRoot: return redo_vacuum_root(redo);
     case kVacuumRedirect: return redo_vacuum_redirect(redo);
-    default: return bad("an unknown record type");
+    default: return bad("unknown record type");
   }
 }
 

@@ -138,7 +138,7 @@ void Oracle::compare(const pg::DecodedRecord& record, const pg::BlockRef& ref, P
   ++counts.differences;
   note(counts, offset ? fmt::format("{}: differs at byte {}: ours {:#04x}, PostgreSQL's {:#04x}", where, *offset,
                                     static_cast<int>(ours_masked[*offset]), static_cast<int>(image_masked[*offset]))
-                      : where + ": cannot be masked");
+                      : where + ": could not mask the page for comparison");
   pg::set_page_lsn(image, pg::page_lsn(page));
   page = image;  // Continue from the image, so that the difference is counted only once.
 }

@@ -41,11 +41,11 @@ std::optional<std::string> compare_unproven(Rmgr kind, const PageBytes& ours, co
   const auto all_visible = [](const PageBytes& page) { return (pg::page_flags(page) & pg::kPdAllVisible) != 0; };
   if (kind == Rmgr::kHeap && all_visible(ours) != all_visible(theirs))
     return fmt::format("PD_ALL_VISIBLE: ours {}, PostgreSQL's {}", all_visible(ours), all_visible(theirs));
-  if (kind == Rmgr::kGin && pg::page_prune_xid(ours) != pg::page_prune_xid(theirs)) return "GIN delete xid";
+  if (kind == Rmgr::kGin && pg::page_prune_xid(ours) != pg::page_prune_xid(theirs)) return "GIN delete xid differs";
   if (kind != Rmgr::kGist) return std::nullopt;
   const size_t nsn_at = pg::kBlockSize - 16;
-  if (std::memcmp(ours.data() + nsn_at, theirs.data() + nsn_at, 8) != 0) return "GiST NSN";
-  if (((ours[nsn_at + 12] ^ theirs[nsn_at + 12]) & std::byte{0x08}) != std::byte{0}) return "GiST follow-right";
+  if (std::memcmp(ours.data() + nsn_at, theirs.data() + nsn_at, 8) != 0) return "GiST NSN differs";
+  if (((ours[nsn_at + 12] ^ theirs[nsn_at + 12]) & std::byte{0x08}) != std::byte{0}) return "GiST follow-right flag differs";
   return std::nullopt;
 }
 
@@ -82,7 +82,7 @@ OracleCounts Oracle::check_map_bits() const {
       if (get_vm_bits(*map, at->first.blkno) == 0) continue;
       ++counts.compared;
       if ((pg::page_flags(*at->second) & pg::kPdAllVisible) == 0)
-        count_difference(counts, fmt::format("{} blk {}: a map bit without PD_ALL_VISIBLE", pg::to_string(heap), at->first.blkno));
+        count_difference(counts, fmt::format("{} blk {}: visibility map bit is set, but PD_ALL_VISIBLE is not", pg::to_string(heap), at->first.blkno));
     }
   }
   return counts;
@@ -118,7 +118,7 @@ std::map<std::string, OracleCounts> Oracle::compare_with(const std::filesystem::
       count_difference(counts, fmt::format("{}: differs at byte {}: ours {:#04x}, PostgreSQL's {:#04x}", where, *offset,
                                            static_cast<int>(ours_masked[*offset]), static_cast<int>(theirs_masked[*offset])));
     else if (!mask_ours || !mask_theirs)
-      count_difference(counts, where + ": cannot be masked");
+      count_difference(counts, where + ": could not mask the page for comparison");
     else if (const auto unproven = vm ? std::nullopt : compare_unproven(kind, *page, *theirs))
       count_difference(counts, where + ": " + *unproven);
   }

@@ -58,7 +58,7 @@ void print_types_without_comparison(const Oracle& oracle, int pg_version) {
     if (known != oracle.counts().end() && known->second.compared > 0) continue;
     missing += (count++ == 0 ? "" : ", ") + type;
   }
-  fmt::print("{} of {} native kinds of blocks compared; not in this run: {}\n\n", types.size() - count, types.size(),
+  fmt::print("compared {} of {} block types that have native redo; not covered by this run: {}\n\n", types.size() - count, types.size(),
              missing.empty() ? "none" : missing);
 }
 
@@ -102,18 +102,18 @@ Result<bool> run(Arguments arguments) {
 int main(int argc, char** argv) {
   helium::redo::Arguments arguments;
   CLI::App app{"Compares Helium's redo with the check images in a stock cluster's WAL (wal_consistency_checking=all)."};
-  app.add_option("--wal", arguments.wal, "pg_wal directory")->required();
-  app.add_option("--base", arguments.base, "copy of the data directory from before the WAL, cleanly stopped");
-  app.add_option("--final", arguments.final_directory, "data directory after the WAL, cleanly stopped");
-  app.add_option("--start", arguments.start, "LSN of the first record; default: the base's checkpoint");
-  app.add_option("--pg-version", arguments.options.pg_version, "major version");
-  app.add_option("--fuzz-seeds", arguments.fuzz_seeds, "directory for inputs of redo_fuzz, one per record type");
-  app.add_flag("--hints", arguments.options.data_checksums_or_wal_log_hints, "data checksums or wal_log_hints are on");
-  app.add_flag("--commit-ts", arguments.options.track_commit_timestamp, "track_commit_timestamp is on");
+  app.add_option("--wal", arguments.wal, "The pg_wal directory to replay.")->required();
+  app.add_option("--base", arguments.base, "Copy of the cleanly stopped data directory from before the WAL was written.");
+  app.add_option("--final", arguments.final_directory, "Cleanly stopped data directory from after the WAL was written, to compare with.");
+  app.add_option("--start", arguments.start, "LSN of the first record. The default is the checkpoint of --base.");
+  app.add_option("--pg-version", arguments.options.pg_version, "Major version of PostgreSQL that wrote the WAL.");
+  app.add_option("--fuzz-seeds", arguments.fuzz_seeds, "Write one redo_fuzz input for each record type to this directory.");
+  app.add_flag("--hints", arguments.options.data_checksums_or_wal_log_hints, "The cluster has data checksums or wal_log_hints enabled.");
+  app.add_flag("--commit-ts", arguments.options.track_commit_timestamp, "The cluster has track_commit_timestamp enabled.");
   CLI11_PARSE(app, argc, argv);
   const auto right = helium::redo::run(arguments);
   if (!right) {
-    fmt::print(stderr, "redo_oracle: {}\n", right.error().message);
+    fmt::print(stderr, "redo_oracle: {}\n", right.error().full_text());
     return 2;
   }
   return *right ? 0 : 1;
