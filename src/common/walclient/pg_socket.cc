@@ -136,7 +136,7 @@ Error to_error(ByteView payload) {
   if (fields->sqlstate == "57P01") code = ErrorCode::kClosed;
   if (fields->sqlstate == "28P01" || fields->sqlstate == "42501") code = ErrorCode::kUnavailable;
   if (fields->sqlstate == "XX001") code = ErrorCode::kCorrupt;
-  return Error{code, fields->message};
+  return Error{.code = code, .message = fields->message, .hint = fields->hint};
 }
 
 Result<PgSocket> connect_wal_service(const HostPort& address, const TenantTimelineId& timeline, Timeout timeout,

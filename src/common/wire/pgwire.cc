@@ -244,6 +244,7 @@ Result<ErrorFields> parse_error_response(ByteView payload) {
     if (code == 'C') fields.sqlstate = *value;
     if (code == 'M') fields.message = *value;
     if (code == 'D') fields.detail = *value;
+    if (code == 'H') fields.hint = *value;
   }
   return fields;
 }

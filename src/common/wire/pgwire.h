@@ -90,7 +90,7 @@ class MessageWriter {
 
 // The fields of an ErrorResponse, for building messages such as "message (SQLSTATE 08P01)".
 struct ErrorFields {
-  std::string severity, sqlstate, message, detail;
+  std::string severity, sqlstate, message, detail, hint;
 };
 Result<ErrorFields> parse_error_response(ByteView payload);
 // Returns the columns of a DataRow. NULL is returned as an empty string.

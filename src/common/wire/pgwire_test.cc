@@ -37,6 +37,11 @@ TEST(PgWire, MessagesAreFramedBigEndian) {
   EXPECT_EQ(parse_error_response(ByteView(error).subspan(5))->sqlstate, "42704");
 }
 
+TEST(PgWire, AnErrorResponseKeepsItsHint) {
+  const auto error = MessageWriter().error_response("ERROR", "58P01", "WAL has expired", "Take a new backup.").take();
+  EXPECT_EQ(parse_error_response(ByteView(error).subspan(5))->hint, "Take a new backup.");
+}
+
 TEST(PgWire, CommandsOfTheWalServiceAndOfStockTools) {
   EXPECT_TRUE(std::holds_alternative<IdentifySystem>(*parse_wal_command("IDENTIFY_SYSTEM")));
   EXPECT_TRUE(std::holds_alternative<StartWalPush>(*parse_wal_command("start_wal_push;")));
