@@ -93,7 +93,7 @@ class HealthSampler {
                                           nullptr, kHealthRequestTimeout);
     if (!response && response.error().code == ErrorCode::kTimeout) pageservers_up[tenant.pageserver] = false;
     else if (!response && response.error().code != ErrorCode::kNotFound && !tenant.moving_to)
-      return IngestPosition{Lsn(), response.error().message};
+      return IngestPosition{Lsn(), response.error().full_text()};
     if (!response || !response->is_object() || response->value("is_archived", false)) return std::nullopt;
     if (response->value("state", "") == "Broken") return IngestPosition{Lsn(), response->value("reason", "")};
     const Result<Lsn> last_record_lsn = lsn_field(*response, "last_record_lsn");

@@ -119,7 +119,7 @@ class Host {
       if (!answer.body) {
         if (answer.body.error().code == ErrorCode::kNotFound && !answer.is_delete) change_.on_missing(answer.from);
         if (answer.body.error().code == ErrorCode::kNotFound && answer.is_delete) change_.on_deleted(answer.from);
-        last_errors_[answer.from] = answer.body.error().message;
+        last_errors_[answer.from] = answer.body.error().full_text();
       } else if (answer.is_delete) {
         change_.on_deleted(answer.from);
       } else if (const auto reply = wire::decode_membership_reply_json(*answer.body)) {

@@ -184,8 +184,10 @@ Status finish_creation(Cluster& cluster, const TenantId& tenant_id, const Timeli
       HELIUM_TRY(cluster.store());
       return fail(created.error());
     }
-    return fail(created.error().code, created.error().message,
-                fmt::format("Branch '{}' stays unfinished. Run 'helium start' to finish it.", timeline->branch_name));
+    Error error = created.error();
+    if (!error.hint.empty()) error.hint += ' ';
+    error.hint += fmt::format("Branch '{}' stays unfinished. Run 'helium start' to finish it.", timeline->branch_name);
+    return fail(std::move(error));
   }
   timeline->start_lsn = created->start_lsn;
   if (!timeline->ancestor_id) {

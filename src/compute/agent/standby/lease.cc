@@ -42,7 +42,7 @@ Result<Lsn> Lease::ask(Lsn lsn) {
     valid_until_ = answer["valid_until"].get<std::string>();
   }
   const MutexLock lock(mutex_);
-  trouble_ = granted ? "" : granted.error().message;
+  trouble_ = granted ? "" : granted.error().full_text();
   return granted;
 }
 
