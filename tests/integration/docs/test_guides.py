@@ -135,7 +135,7 @@ def install_clients():
     with open(ROOT / "scripts" / "deps") as script:
         fcntl.flock(script, fcntl.LOCK_EX)  # one worker at a time
         subprocess.run([script.name, "guides"], check=True)
-    return subprocess.check_output([ROOT / "scripts" / "neon_clients", "guide_clients"], text=True).strip()
+    return subprocess.check_output([ROOT / "scripts" / "npm_packages", "tests/guide_clients"], text=True).strip()
 
 
 def run_steps(steps, cluster, work_dir, variables):

@@ -20,7 +20,8 @@ from harness.cluster import BIN, ROOT, Cluster, cache_initdb_images, link_cached
 @functools.cache
 def node_modules():
     """Returns the directory that contains Neon's own clients, and installs them if necessary."""
-    return pathlib.Path(subprocess.run([ROOT / "scripts" / "neon_clients"], stdout=subprocess.PIPE, text=True, check=True).stdout.strip())
+    command = [ROOT / "scripts" / "npm_packages", "tests/neon_clients"]
+    return pathlib.Path(subprocess.check_output(command, text=True).strip())
 
 
 @functools.cache
