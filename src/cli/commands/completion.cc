@@ -81,7 +81,7 @@ void offer_words(const CLI::App& app, const std::string& typed) {
 void add_completion_command(CommandLine& line) {
   static std::string shell, typed;
   CLI::App* command = add_action(line, line.app, "completion",
-                                 "Print a shell completion script. For example, run: source <(helium completion bash)", [&line] {
+                                 "Print a shell completion script. For example, run 'source <(helium completion bash)'.", [&line] {
                                    if (typed.empty()) say("{}", kCompletionScripts.at(shell));
                                    else offer_words(line.app, typed);
                                    return Status();

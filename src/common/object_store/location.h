@@ -26,12 +26,12 @@ struct StoreLocation {
 // Adds the --s3 options to `app`, which is a CLI::App. Each program adds --object-store itself, with a help text that
 // describes what it stores there.
 void add_s3_options(auto& app, S3Access& s3) {
-  app.add_option("--s3-endpoint", s3.endpoint, "URL of the S3 server: https://HOST[:PORT] or http://HOST[:PORT]");
-  app.add_option("--s3-region", s3.region, "Region of the bucket. The default is us-east-1");
+  app.add_option("--s3-endpoint", s3.endpoint, "URL of the S3 server: https://HOST[:PORT] or http://HOST[:PORT].");
+  app.add_option("--s3-region", s3.region, "Region of the bucket. Default: us-east-1.");
   app.add_option("--s3-keys-file", s3.keys_file,
                  "File with mode 0600 that contains the lines AWS_ACCESS_KEY_ID=... and AWS_SECRET_ACCESS_KEY=... "
-                 "By default, the keys are read from the environment");
-  app.add_option("--s3-ca-file", s3.ca_file, "CA certificates (PEM file) to trust instead of the system's");
+                 "By default, the keys are read from the environment.");
+  app.add_option("--s3-ca-file", s3.ca_file, "CA certificates (PEM file) to trust instead of the system's.");
 }
 
 // Appends --object-store and the --s3 options of `location` to a command line.
