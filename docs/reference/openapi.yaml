@@ -1,0 +1,1954 @@
+# The routes that helium_control serves (src/control/api). `scripts/docs generate` writes api.md from this file, and
+# tests/integration/docs/test_reference.py compares it with the server.
+#
+# `x-key` says which API keys may use a route, where the method alone does not: `owner` needs a key that may change all
+# projects, and `writer` needs a key that is not read-only.
+openapi: 3.0.3
+info:
+  title: Helium API
+  version: "2"
+  description: The management API of a Helium cluster. It is compatible with clients of Neon's API v2.
+servers:
+  - url: http://127.0.0.1:7480/api/v2
+security:
+  - apiKey: []
+tags:
+  - {name: Projects}
+  - {name: Branches}
+  - {name: Endpoints}
+  - {name: Roles}
+  - {name: Databases}
+  - {name: Snapshots}
+  - {name: Operations}
+  - {name: Logs}
+  - {name: Usage}
+  - {name: API keys}
+  - name: JWKS
+    description: Helium only stores this list for your own gateway. It never fetches the URLs or accepts a JWT.
+  - name: Account
+    description: A cluster appears as one user in one organization and one region. Neon's clients request these routes.
+
+paths:
+  /projects:
+    get:
+      tags: [Projects]
+      summary: List projects
+      description: Projects are listed from the oldest to the newest.
+      parameters:
+        - name: search
+          in: query
+          description: Lists only projects whose name or id contains this text.
+          schema: {type: string}
+        - name: recoverable
+          in: query
+          description: Lists the deleted projects that you can still recover, instead of the others.
+          schema: {type: boolean, default: false}
+        - name: limit
+          in: query
+          description: The page size.
+          schema: {type: integer, minimum: 1, maximum: 400, default: 10}
+        - {name: cursor, in: query, description: The `pagination.cursor` of the previous page., schema: {type: string}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  projects: {type: array, items: {$ref: '#/components/schemas/Project'}}
+                  applications: {type: object}
+                  integrations: {type: object}
+                  pagination: {type: object, properties: {cursor: {type: string}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [Projects]
+      summary: Create a project
+      description: >-
+        The project gets one branch, with a role, a database and a read-write endpoint. The body must have the object
+        `project`, which may be empty.
+      x-key: owner
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                project:
+                  type: object
+                  properties:
+                    name: {type: string, description: The project's name.}
+                    history_retention_seconds:
+                      type: integer
+                      minimum: 0
+                      description: The retention period. A new project has 7 days.
+                    settings: {$ref: '#/components/schemas/ProjectSettings'}
+                    default_endpoint_settings: {$ref: '#/components/schemas/EndpointDefaults'}
+                    pg_version:
+                      type: integer
+                      description: >-
+                        The major version of PostgreSQL. The default is 15 if that is installed, and otherwise the
+                        newest installed version.
+                    store_passwords:
+                      type: boolean
+                      default: true
+                      description: Whether Helium stores the passwords of roles, so that you can read them later.
+                    branch:
+                      type: object
+                      properties:
+                        name: {type: string, default: main, description: The name of the first branch.}
+                        database_name: {type: string, default: neondb, description: The name of the first database.}
+                        role_name:
+                          type: string
+                          description: >-
+                            The owner of the database. The default is the database's name followed by `_owner`.
+              required: [project]
+        required: true
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  project: {$ref: '#/components/schemas/Project'}
+                  branch: {$ref: '#/components/schemas/Branch'}
+                  endpoints: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}
+                  roles: {type: array, items: {$ref: '#/components/schemas/Role'}}
+                  databases: {type: array, items: {$ref: '#/components/schemas/Database'}}
+                  connection_uris: {type: array, items: {$ref: '#/components/schemas/Connection'}}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/shared:
+    get:
+      tags: [Projects]
+      summary: List shared projects
+      description: The list is always empty, because Helium has no user accounts to share projects between.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {projects: {type: array, items: {$ref: '#/components/schemas/Project'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [Projects]
+      summary: Get a project
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json: {schema: {type: object, properties: {project: {$ref: '#/components/schemas/Project'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    patch:
+      tags: [Projects]
+      summary: Change a project
+      description: Fields that you omit keep their values.
+      x-key: owner
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                project:
+                  type: object
+                  properties:
+                    name: {type: string, description: The project's name.}
+                    history_retention_seconds:
+                      type: integer
+                      minimum: 0
+                      description: The retention period. A new project has 7 days.
+                    settings: {$ref: '#/components/schemas/ProjectSettings'}
+                    default_endpoint_settings: {$ref: '#/components/schemas/EndpointDefaults'}
+              required: [project]
+        required: true
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  project: {$ref: '#/components/schemas/Project'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Projects]
+      summary: Delete a project
+      description: By default, you can recover the project for 7 days.
+      x-key: owner
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  project: {$ref: '#/components/schemas/Project'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        '204': {description: There was nothing to delete.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/recover:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    post:
+      tags: [Projects]
+      summary: Recover a deleted project
+      x-key: owner
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  project: {$ref: '#/components/schemas/Project'}
+                  branches: {type: array, items: {$ref: '#/components/schemas/Branch'}}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/connection_uri:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [Projects]
+      summary: Get a connection string
+      description: The string contains the password if Helium stores it.
+      x-key: writer
+      parameters:
+        - {name: role_name, in: query, required: true, description: The role to log in as., schema: {type: string}}
+        - name: database_name
+          in: query
+          required: true
+          description: The database to connect to.
+          schema: {type: string}
+        - name: branch_id
+          in: query
+          description: The branch. If you omit it, the default branch is used.
+          schema: {type: string}
+        - name: endpoint_id
+          in: query
+          description: The endpoint. If you omit it, the branch's read-write endpoint is used.
+          schema: {type: string}
+        - name: pooled
+          in: query
+          description: Adds `-pooler` to the host name. Connections are not pooled either way.
+          schema: {type: boolean, default: false}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {type: object, properties: {uri: {type: string}}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [Branches]
+      summary: List branches
+      parameters:
+        - name: search
+          in: query
+          description: Selects only branches whose name or id contains this text.
+          schema: {type: string}
+        - name: include_deleted
+          in: query
+          description: Includes the deleted branches that you can still recover.
+          schema: {type: boolean, default: false}
+        - name: sort_by
+          in: query
+          description: The field to sort by.
+          schema: {type: string, enum: [updated_at, created_at, name], default: updated_at}
+        - name: sort_order
+          in: query
+          description: The direction.
+          schema: {type: string, enum: [desc, asc], default: desc}
+        - name: limit
+          in: query
+          description: The page size. If you omit it, all branches are returned.
+          schema: {type: integer, minimum: 1, maximum: 10000}
+        - {name: cursor, in: query, description: The `pagination.next` of the previous page., schema: {type: string}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  branches: {type: array, items: {$ref: '#/components/schemas/Branch'}}
+                  annotations: {type: object}
+                  pagination:
+                    type: object
+                    properties: {next: {type: string}, sort_by: {type: string}, sort_order: {type: string}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [Branches]
+      summary: Create a branch
+      description: >-
+        The branch starts from the current state of its parent, or from an earlier LSN or time. No data is copied.
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                branch:
+                  type: object
+                  properties:
+                    name: {type: string, description: 'The branch''s name, which must be unique in the project.'}
+                    protected:
+                      type: boolean
+                      description: Whether the branch is protected from being deleted, reset or restored.
+                    expires_at:
+                      type: string
+                      format: date-time
+                      nullable: true
+                      description: The time at which the branch is deleted automatically. Null means never.
+                    parent_id: {type: string, description: 'The parent. If you omit it, the default branch is used.'}
+                    parent_lsn: {type: string, description: 'The LSN to start from, such as `0/16F9A00`.'}
+                    parent_timestamp:
+                      type: string
+                      format: date-time
+                      description: The time to start from. You cannot combine it with `parent_lsn`.
+                endpoints:
+                  type: array
+                  items: {$ref: '#/components/schemas/NewEndpoint'}
+                  description: Up to 10 endpoints to create on the branch. Without one, you cannot connect.
+                annotation_value:
+                  type: object
+                  additionalProperties: {type: string}
+                  description: Your own labels, up to 4,096 bytes in total.
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  branch: {$ref: '#/components/schemas/Branch'}
+                  endpoints: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}
+                  roles: {type: array, items: {$ref: '#/components/schemas/Role'}}
+                  databases: {type: array, items: {$ref: '#/components/schemas/Database'}}
+                  connection_uris: {type: array, items: {$ref: '#/components/schemas/Connection'}}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/count:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [Branches]
+      summary: Count branches
+      parameters:
+        - name: search
+          in: query
+          description: Selects only branches whose name or id contains this text.
+          schema: {type: string}
+        - name: include_deleted
+          in: query
+          description: Includes the deleted branches that you can still recover.
+          schema: {type: boolean, default: false}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {type: object, properties: {count: {type: integer}}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    get:
+      tags: [Branches]
+      summary: Get a branch
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {branch: {$ref: '#/components/schemas/Branch'}, annotation: {type: object}}
+        default: {$ref: '#/components/responses/Error'}
+    patch:
+      tags: [Branches]
+      summary: Change a branch
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                branch:
+                  type: object
+                  properties:
+                    name: {type: string, description: 'The branch''s name, which must be unique in the project.'}
+                    protected:
+                      type: boolean
+                      description: Whether the branch is protected from being deleted, reset or restored.
+                    expires_at:
+                      type: string
+                      format: date-time
+                      nullable: true
+                      description: The time at which the branch is deleted automatically. Null means never.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  branch: {$ref: '#/components/schemas/Branch'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Branches]
+      summary: Delete a branch
+      description: >-
+        This also deletes its endpoints. You cannot delete the default branch, a protected branch, or a branch with
+        children.
+      parameters:
+        - name: hard_delete
+          in: query
+          description: Deletes the branch permanently, without a recovery period.
+          schema: {type: boolean, default: false}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  branch: {$ref: '#/components/schemas/Branch'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        '204': {description: There was nothing to delete.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/set_as_default:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    post:
+      tags: [Branches]
+      summary: Set the default branch
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  branch: {$ref: '#/components/schemas/Branch'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/restore:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    post:
+      tags: [Branches]
+      summary: Restore or reset a branch
+      description: >-
+        The branch gets the data of the source, and keeps its id, its endpoints and its passwords. To reset a branch,
+        pass its parent as the source.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                source_branch_id:
+                  type: string
+                  description: >-
+                    The branch to take the data from. If it is the branch itself, you must also pass an LSN or a time.
+                source_lsn: {type: string, description: The LSN to restore to.}
+                source_timestamp: {type: string, format: date-time, description: The time to restore to.}
+                preserve_under_name:
+                  type: string
+                  description: >-
+                    The name of a new branch that keeps the current state. It is required if the branch has children or
+                    is its own source.
+              required: [source_branch_id]
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  branch: {$ref: '#/components/schemas/Branch'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/recover:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    post:
+      tags: [Branches]
+      summary: Recover a deleted branch
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  branch: {$ref: '#/components/schemas/Branch'}
+                  endpoints: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/schema:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    get:
+      tags: [Branches]
+      summary: Get the schema of a database
+      description: Wakes an endpoint, and returns the output of `pg_dump --schema-only`.
+      x-key: writer
+      parameters:
+        - {name: db_name, in: query, required: true, description: The database., schema: {type: string}}
+        - {name: lsn, in: query, description: Returns the schema as it was at this LSN., schema: {type: string}}
+        - name: timestamp
+          in: query
+          description: Returns the schema as it was at this time.
+          schema: {type: string, format: date-time}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {type: object, properties: {sql: {type: string}}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/endpoints:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [Endpoints]
+      summary: List a project's endpoints
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {endpoints: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [Endpoints]
+      summary: Create an endpoint
+      description: Options that you omit come from the project's `default_endpoint_settings`.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                endpoint:
+                  type: object
+                  properties:
+                    branch_id: {type: string, description: The branch to run on.}
+                    type:
+                      type: string
+                      enum: [read_write, read_only]
+                      default: read_write
+                      description: A branch can have one read-write endpoint. A read-only endpoint is a read replica.
+                    name: {type: string, description: A name to display.}
+                    suspend_timeout_seconds:
+                      type: integer
+                      minimum: -1
+                      maximum: 604800
+                      description: >-
+                        The idle time after which the endpoint is suspended. 0 means 5 minutes, and -1 means never.
+                    disabled: {type: boolean, description: Whether the endpoint is suspended and refuses to start.}
+                    autoscaling_limit_min_cu:
+                      type: number
+                      minimum: 0.25
+                      maximum: 1024
+                      description: >-
+                        The smallest compute size. Sizes are only used to calculate usage, and do not set CPU or memory.
+                    autoscaling_limit_max_cu:
+                      type: number
+                      minimum: 0.25
+                      maximum: 1024
+                      description: The largest compute size.
+                    settings:
+                      type: object
+                      properties:
+                        pg_settings:
+                          type: object
+                          additionalProperties: {type: string}
+                          description: >-
+                            PostgreSQL settings. They replace the earlier ones, and take effect at the next start.
+                  required: [branch_id]
+              required: [endpoint]
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  endpoint: {$ref: '#/components/schemas/Endpoint'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/endpoints:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    get:
+      tags: [Endpoints]
+      summary: List a branch's endpoints
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {endpoints: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/endpoints/{endpoint_id}:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/endpoint_id'}]
+    get:
+      tags: [Endpoints]
+      summary: Get an endpoint
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json: {schema: {type: object, properties: {endpoint: {$ref: '#/components/schemas/Endpoint'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    patch:
+      tags: [Endpoints]
+      summary: Change an endpoint
+      description: You cannot move an endpoint to another branch.
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                endpoint:
+                  type: object
+                  properties:
+                    name: {type: string, description: A name to display.}
+                    suspend_timeout_seconds:
+                      type: integer
+                      minimum: -1
+                      maximum: 604800
+                      description: >-
+                        The idle time after which the endpoint is suspended. 0 means 5 minutes, and -1 means never.
+                    disabled: {type: boolean, description: Whether the endpoint is suspended and refuses to start.}
+                    autoscaling_limit_min_cu:
+                      type: number
+                      minimum: 0.25
+                      maximum: 1024
+                      description: >-
+                        The smallest compute size. Sizes are only used to calculate usage, and do not set CPU or memory.
+                    autoscaling_limit_max_cu:
+                      type: number
+                      minimum: 0.25
+                      maximum: 1024
+                      description: The largest compute size.
+                    settings:
+                      type: object
+                      properties:
+                        pg_settings:
+                          type: object
+                          additionalProperties: {type: string}
+                          description: >-
+                            PostgreSQL settings. They replace the earlier ones, and take effect at the next start.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  endpoint: {$ref: '#/components/schemas/Endpoint'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Endpoints]
+      summary: Delete an endpoint
+      description: The branch's data is not affected.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  endpoint: {$ref: '#/components/schemas/Endpoint'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        '204': {description: There was nothing to delete.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/endpoints/{endpoint_id}/start:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/endpoint_id'}]
+    post:
+      tags: [Endpoints]
+      summary: Start an endpoint
+      description: You rarely need this request, because a connection starts the endpoint too.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  endpoint: {$ref: '#/components/schemas/Endpoint'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/endpoints/{endpoint_id}/suspend:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/endpoint_id'}]
+    post:
+      tags: [Endpoints]
+      summary: Suspend an endpoint
+      description: This ends its sessions. The next connection wakes it.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  endpoint: {$ref: '#/components/schemas/Endpoint'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/endpoints/{endpoint_id}/restart:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/endpoint_id'}]
+    post:
+      tags: [Endpoints]
+      summary: Restart an endpoint
+      description: This ends its sessions, and applies changed settings.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  endpoint: {$ref: '#/components/schemas/Endpoint'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/roles:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    get:
+      tags: [Roles]
+      summary: List roles
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {roles: {type: array, items: {$ref: '#/components/schemas/Role'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [Roles]
+      summary: Create a role
+      description: The response has the generated password. This wakes the branch's read-write endpoint.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                role:
+                  type: object
+                  properties:
+                    name: {type: string, description: 'The role''s name, up to 63 bytes.'}
+                    no_login:
+                      type: boolean
+                      default: false
+                      description: Creates a role that cannot log in and has no password.
+                  required: [name]
+              required: [role]
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  role: {$ref: '#/components/schemas/Role'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/roles/{role_name}:
+    parameters:
+      - {$ref: '#/components/parameters/project_id'}
+      - {$ref: '#/components/parameters/branch_id'}
+      - {$ref: '#/components/parameters/role_name'}
+    get:
+      tags: [Roles]
+      summary: Get a role
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {type: object, properties: {role: {$ref: '#/components/schemas/Role'}}}}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Roles]
+      summary: Delete a role
+      description: This wakes the branch's read-write endpoint.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  role: {$ref: '#/components/schemas/Role'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        '204': {description: There was nothing to delete.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/roles/{role_name}/reset_password:
+    parameters:
+      - {$ref: '#/components/parameters/project_id'}
+      - {$ref: '#/components/parameters/branch_id'}
+      - {$ref: '#/components/parameters/role_name'}
+    post:
+      tags: [Roles]
+      summary: Reset a role's password
+      description: The response has the new password. This wakes the branch's read-write endpoint.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  role: {$ref: '#/components/schemas/Role'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/roles/{role_name}/reveal_password:
+    parameters:
+      - {$ref: '#/components/parameters/project_id'}
+      - {$ref: '#/components/parameters/branch_id'}
+      - {$ref: '#/components/parameters/role_name'}
+    get:
+      tags: [Roles]
+      summary: Get a role's password
+      description: The status is 412 if Helium does not store the password, or if it was changed with SQL.
+      x-key: writer
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {type: object, properties: {password: {type: string}}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/databases:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    get:
+      tags: [Databases]
+      summary: List databases
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {databases: {type: array, items: {$ref: '#/components/schemas/Database'}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [Databases]
+      summary: Create a database
+      description: This wakes the branch's read-write endpoint.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                database:
+                  type: object
+                  properties:
+                    name: {type: string, description: 'The database''s name, up to 63 bytes.'}
+                    owner_name: {type: string, description: An existing role.}
+                  required: [name, owner_name]
+              required: [database]
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  database: {$ref: '#/components/schemas/Database'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/databases/{database_name}:
+    parameters:
+      - {$ref: '#/components/parameters/project_id'}
+      - {$ref: '#/components/parameters/branch_id'}
+      - {$ref: '#/components/parameters/database_name'}
+    get:
+      tags: [Databases]
+      summary: Get a database
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json: {schema: {type: object, properties: {database: {$ref: '#/components/schemas/Database'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    patch:
+      tags: [Databases]
+      summary: Change a database
+      description: This wakes the branch's read-write endpoint.
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                database:
+                  type: object
+                  properties:
+                    name: {type: string, description: The new name.}
+                    owner_name: {type: string, description: The new owner.}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  database: {$ref: '#/components/schemas/Database'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Databases]
+      summary: Delete a database
+      description: This wakes the branch's read-write endpoint.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  database: {$ref: '#/components/schemas/Database'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        '204': {description: There was nothing to delete.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/snapshots:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [Snapshots]
+      summary: List snapshots
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {snapshots: {type: array, items: {$ref: '#/components/schemas/Snapshot'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/snapshot:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    post:
+      tags: [Snapshots]
+      summary: Create a snapshot
+      description: >-
+        A snapshot keeps one state of a branch beyond the retention period. It is in the same storage as the branch.
+      parameters:
+        - {name: name, in: query, description: The snapshot's name. The default is its id., schema: {type: string}}
+        - name: lsn
+          in: query
+          description: The LSN of the state to keep. The default is the current state.
+          schema: {type: string}
+        - name: timestamp
+          in: query
+          description: The time of the state to keep. You cannot combine it with `lsn`.
+          schema: {type: string, format: date-time}
+        - name: expires_at
+          in: query
+          description: The time at which the snapshot is deleted automatically.
+          schema: {type: string, format: date-time}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  snapshot: {$ref: '#/components/schemas/Snapshot'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/snapshots/{snapshot_id}:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/snapshot_id'}]
+    patch:
+      tags: [Snapshots]
+      summary: Change a snapshot
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                snapshot:
+                  type: object
+                  properties:
+                    name: {type: string, description: The new name.}
+                    expires_at:
+                      type: string
+                      format: date-time
+                      nullable: true
+                      description: The time at which the snapshot is deleted automatically. Null means never.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  snapshot: {$ref: '#/components/schemas/Snapshot'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Snapshots]
+      summary: Delete a snapshot
+      description: You cannot recover a deleted snapshot.
+      responses:
+        '202':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/snapshots/{snapshot_id}/restore:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/snapshot_id'}]
+    post:
+      tags: [Snapshots]
+      summary: Restore a snapshot
+      description: >-
+        This creates a branch with an endpoint from the snapshot, so that you can check the data before you finalize the
+        restore.
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                name: {type: string, description: The name of the new branch.}
+                target_branch_id:
+                  type: string
+                  description: The branch whose data is to be replaced. The default is the snapshot's source branch.
+                finalize_restore: {type: boolean, default: false, description: Replaces the target's data immediately.}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  branch: {$ref: '#/components/schemas/Branch'}
+                  endpoints: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}
+                  roles: {type: array, items: {$ref: '#/components/schemas/Role'}}
+                  databases: {type: array, items: {$ref: '#/components/schemas/Database'}}
+                  connection_uris: {type: array, items: {$ref: '#/components/schemas/Connection'}}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/finalize_restore:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    post:
+      tags: [Snapshots]
+      summary: Finalize the restore of a snapshot
+      description: >-
+        Send this request for the branch that the restore created. The target branch gets its data, and the previous
+        state is kept as a branch.
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                name:
+                  type: string
+                  description: The name of the branch that keeps the previous state. The default is `NAME_old_TIME`.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/backup_schedule:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    get:
+      tags: [Snapshots]
+      summary: Get the backup schedule
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {schedule: {type: array, items: {$ref: '#/components/schemas/ScheduleItem'}}}
+        default: {$ref: '#/components/responses/Error'}
+    put:
+      tags: [Snapshots]
+      summary: Set the backup schedule
+      description: Helium takes snapshots of the branch at the scheduled times.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                schedule:
+                  type: array
+                  items: {$ref: '#/components/schemas/ScheduleItem'}
+                  description: Up to 10 items. An empty list removes the schedule.
+              required: [schedule]
+      responses:
+        '200': {description: Success., content: {application/json: {schema: {type: object}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/operations:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [Operations]
+      summary: List operations
+      description: Operations are listed from the newest to the oldest.
+      parameters:
+        - name: limit
+          in: query
+          description: The page size.
+          schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+        - {name: cursor, in: query, description: The `pagination.cursor` of the previous page., schema: {type: string}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+                  pagination: {type: object, properties: {cursor: {type: string}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/operations/{operation_id}:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/operation_id'}]
+    get:
+      tags: [Operations]
+      summary: Get an operation
+      description: Poll this route while the status is `running`.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {operation: {$ref: '#/components/schemas/Operation'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/logs/query:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    post:
+      tags: [Logs]
+      summary: Search the logs
+      description: Searches the PostgreSQL logs of the branch's endpoints.
+      x-key: owner
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                since:
+                  type: string
+                  default: 1h
+                  description: The length of the period, such as `30m`, `6h` or `7d`. The maximum is 7 days.
+                start_time:
+                  type: string
+                  format: date-time
+                  description: The start of the period. You cannot combine it with `since`.
+                end_time: {type: string, format: date-time, description: The end of the period. The default is now.}
+                limit:
+                  type: integer
+                  minimum: 1
+                  maximum: 1000
+                  default: 100
+                  description: The maximum number of results.
+                minimum_severity:
+                  type: string
+                  enum: [trace, debug, info, warn, error, fatal]
+                  default: trace
+                  description: Omits less severe records.
+                severity_text: {type: string, description: Returns only records with exactly this `severity_text`.}
+                body_contains: {type: string, description: Returns only records whose message contains this text.}
+                sort_order: {type: string, enum: [desc, asc], default: desc, description: The order by time.}
+                cursor: {type: string, description: The `next_cursor` of the previous page.}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  logs: {type: array, items: {$ref: '#/components/schemas/LogRecord'}}
+                  is_truncated: {type: boolean}
+                  next_cursor: {type: string}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/logs/fields:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    get:
+      tags: [Logs]
+      summary: List the fields of log records
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json: {schema: {type: object, properties: {fields: {type: array, items: {type: string}}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/logs/fields/{field_name}/values:
+    parameters:
+      - {$ref: '#/components/parameters/project_id'}
+      - {$ref: '#/components/parameters/branch_id'}
+      - {$ref: '#/components/parameters/field_name'}
+    get:
+      tags: [Logs]
+      summary: List the values of a log field
+      x-key: owner
+      parameters:
+        - name: since
+          in: query
+          description: The length of the period, such as `30m`, `6h` or `7d`. The maximum is 7 days.
+          schema: {type: string, default: 6h}
+        - name: start_time
+          in: query
+          description: The start of the period. You cannot combine it with `since`.
+          schema: {type: string, format: date-time}
+        - name: end_time
+          in: query
+          description: The end of the period. The default is now.
+          schema: {type: string, format: date-time}
+        - name: limit
+          in: query
+          description: The maximum number of results.
+          schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {values: {type: array, items: {type: string}}, is_truncated: {type: boolean}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /consumption_history/v2/projects:
+    get:
+      tags: [Usage]
+      summary: Get the usage of projects
+      description: The only metric is `compute_unit_seconds`.
+      parameters:
+        - name: from
+          in: query
+          required: true
+          description: The start of the period, at most 200 timeframes before its end.
+          schema: {type: string, format: date-time}
+        - name: to
+          in: query
+          required: true
+          description: The end of the period.
+          schema: {type: string, format: date-time}
+        - name: granularity
+          in: query
+          required: true
+          description: The length of each timeframe.
+          schema: {type: string, enum: [hourly, daily, monthly]}
+        - name: project_ids
+          in: query
+          description: Selects these projects, separated by commas.
+          schema: {type: string}
+        - name: limit
+          in: query
+          description: The page size.
+          schema: {type: integer, minimum: 1, maximum: 1000, default: 10}
+        - {name: cursor, in: query, description: The `pagination.cursor` of the previous page., schema: {type: string}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  projects: {type: array, items: {$ref: '#/components/schemas/Consumption'}}
+                  pagination: {type: object, properties: {cursor: {type: string}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /consumption_history/v2/branches:
+    get:
+      tags: [Usage]
+      summary: Get the usage of branches
+      description: The only metric is `compute_unit_seconds`.
+      parameters:
+        - name: from
+          in: query
+          required: true
+          description: The start of the period, at most 200 timeframes before its end.
+          schema: {type: string, format: date-time}
+        - name: to
+          in: query
+          required: true
+          description: The end of the period.
+          schema: {type: string, format: date-time}
+        - name: granularity
+          in: query
+          required: true
+          description: The length of each timeframe.
+          schema: {type: string, enum: [hourly, daily, monthly]}
+        - name: project_ids
+          in: query
+          description: Selects these projects, separated by commas.
+          schema: {type: string}
+        - name: limit
+          in: query
+          description: The page size.
+          schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+        - {name: cursor, in: query, description: The `pagination.cursor` of the previous page., schema: {type: string}}
+        - name: branch_ids
+          in: query
+          description: Selects these branches, separated by commas.
+          schema: {type: string}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  branches: {type: array, items: {$ref: '#/components/schemas/Consumption'}}
+                  pagination: {type: object, properties: {cursor: {type: string}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /api_keys:
+    get:
+      tags: [API keys]
+      summary: List API keys
+      x-key: owner
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/ApiKey'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [API keys]
+      summary: Create an API key
+      description: Only this response contains the key itself.
+      x-key: owner
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                key_name: {type: string, description: The key's name.}
+                read_only:
+                  type: boolean
+                  default: false
+                  description: Whether the key can only read, and cannot see passwords.
+                project_id: {type: string, description: Limits the key to this project.}
+                expires_at:
+                  type: string
+                  format: date-time
+                  description: >-
+                    The time at which the key stops working. It cannot be later than the expiry of the calling key,
+                    which is also the default.
+              required: [key_name]
+      responses:
+        '200': {description: Success., content: {application/json: {schema: {$ref: '#/components/schemas/ApiKey'}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /api_keys/{key_id}:
+    parameters: [{$ref: '#/components/parameters/key_id'}]
+    delete:
+      tags: [API keys]
+      summary: Revoke an API key
+      x-key: owner
+      responses:
+        '200': {description: Success., content: {application/json: {schema: {$ref: '#/components/schemas/ApiKey'}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /organizations/{org_id}/api_keys:
+    parameters: [{$ref: '#/components/parameters/org_id'}]
+    get:
+      tags: [API keys]
+      summary: List the organization's API keys
+      description: This is the same as `GET /api_keys`.
+      x-key: owner
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/ApiKey'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [API keys]
+      summary: Create an API key for the organization
+      description: This is the same as `POST /api_keys`.
+      x-key: owner
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                key_name: {type: string, description: The key's name.}
+                read_only:
+                  type: boolean
+                  default: false
+                  description: Whether the key can only read, and cannot see passwords.
+                project_id: {type: string, description: Limits the key to this project.}
+                expires_at:
+                  type: string
+                  format: date-time
+                  description: >-
+                    The time at which the key stops working. It cannot be later than the expiry of the calling key,
+                    which is also the default.
+              required: [key_name]
+      responses:
+        '200': {description: Success., content: {application/json: {schema: {$ref: '#/components/schemas/ApiKey'}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /organizations/{org_id}/api_keys/{key_id}:
+    parameters: [{$ref: '#/components/parameters/org_id'}, {$ref: '#/components/parameters/key_id'}]
+    delete:
+      tags: [API keys]
+      summary: Revoke an API key of the organization
+      description: This is the same as `DELETE /api_keys/{key_id}`.
+      x-key: owner
+      responses:
+        '200': {description: Success., content: {application/json: {schema: {$ref: '#/components/schemas/ApiKey'}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/jwks:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [JWKS]
+      summary: List JWKS URLs
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {jwks: {type: array, items: {$ref: '#/components/schemas/JwksEntry'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [JWKS]
+      summary: Add a JWKS URL
+      description: A project can have 20 of them.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                jwks_url: {type: string, description: An `https` URL with a host name.}
+                provider_name: {type: string, description: The name of the identity provider.}
+                branch_id: {type: string, description: Limits the entry to this branch.}
+                jwt_audience: {type: string, description: The audience that tokens must have.}
+              required: [jwks_url, provider_name]
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  jwks: {$ref: '#/components/schemas/JwksEntry'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/jwks/{jwks_id}:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/jwks_id'}]
+    delete:
+      tags: [JWKS]
+      summary: Delete a JWKS URL
+      responses:
+        '200': {description: Success., content: {application/json: {schema: {$ref: '#/components/schemas/JwksEntry'}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /auth:
+    get:
+      tags: [Account]
+      summary: Check an API key
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {account_id: {type: string}, auth_method: {type: string}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /users/me:
+    get:
+      tags: [Account]
+      summary: Get the current user
+      description: The user's name is the name of the API key.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  id: {type: string}
+                  login: {type: string}
+                  name: {type: string}
+                  email: {type: string}
+                  plan: {type: string}
+                  projects_limit: {type: integer}
+                  branches_limit: {type: integer}
+        default: {$ref: '#/components/responses/Error'}
+
+  /users/me/organizations:
+    get:
+      tags: [Account]
+      summary: List organizations
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {organizations: {type: array, items: {$ref: '#/components/schemas/Organization'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /organizations/{org_id}:
+    parameters: [{$ref: '#/components/parameters/org_id'}]
+    get:
+      tags: [Account]
+      summary: Get the organization
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Organization'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /regions:
+    get:
+      tags: [Account]
+      summary: List regions
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json: {schema: {type: object, properties: {regions: {type: array, items: {type: object}}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+components:
+  securitySchemes: {apiKey: {type: http, scheme: bearer}}
+  parameters:
+    project_id: {name: project_id, in: path, required: true, description: The project's id., schema: {type: string}}
+    branch_id: {name: branch_id, in: path, required: true, description: The branch's id., schema: {type: string}}
+    endpoint_id: {name: endpoint_id, in: path, required: true, description: The endpoint's id., schema: {type: string}}
+    role_name: {name: role_name, in: path, required: true, description: The role's name., schema: {type: string}}
+    database_name:
+      name: database_name
+      in: path
+      required: true
+      description: The database's name.
+      schema: {type: string}
+    snapshot_id: {name: snapshot_id, in: path, required: true, description: The snapshot's id., schema: {type: string}}
+    operation_id:
+      name: operation_id
+      in: path
+      required: true
+      description: The operation's id.
+      schema: {type: string}
+    field_name:
+      name: field_name
+      in: path
+      required: true
+      description: The name of a field of log records.
+      schema: {type: string}
+    key_id: {name: key_id, in: path, required: true, description: The API key's id., schema: {type: string}}
+    org_id:
+      name: org_id
+      in: path
+      required: true
+      description: Any value, because there is only one organization.
+      schema: {type: string}
+    jwks_id: {name: jwks_id, in: path, required: true, description: The id of the JWKS entry., schema: {type: string}}
+  responses:
+    Error:
+      description: The request failed.
+      content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
+  schemas:
+    Project:
+      type: object
+      properties:
+        id: {type: string, description: 'The id, which is also the tenant id.'}
+        name: {type: string, description: The name.}
+        pg_version: {type: integer, description: The PostgreSQL major version of the default branch.}
+        proxy_host: {type: string, description: The domain of the endpoints' host names.}
+        store_passwords: {type: boolean, description: Whether Helium stores the passwords of roles.}
+        history_retention_seconds: {type: integer, description: The retention period. The list of projects omits it.}
+        settings: {$ref: '#/components/schemas/ProjectSettings'}
+        default_endpoint_settings: {$ref: '#/components/schemas/EndpointDefaults'}
+        deleted_at: {type: string, format: date-time, description: 'The time of deletion, if the project is deleted.'}
+        recoverable_until:
+          type: string
+          format: date-time
+          description: The time until which you can recover the deleted project.
+        active_time_seconds: {type: integer, description: The time for which endpoints have run in this month.}
+        compute_time_seconds: {type: integer, description: That time multiplied by the smallest compute size.}
+        created_at: {type: string, format: date-time, description: The time of creation.}
+        updated_at: {type: string, format: date-time, description: The time of the last change.}
+    ProjectSettings:
+      type: object
+      properties:
+        allowed_ips:
+          type: object
+          properties:
+            ips:
+              type: array
+              items: {type: string}
+              description: >-
+                Up to 200 addresses, subnets (`10.0.0.0/8`) or ranges (`10.0.0.1-10.0.0.9`) that may connect through the
+                proxy. An empty list allows all.
+            protected_branches_only: {type: boolean, description: Whether the list applies only to protected branches.}
+        quota:
+          type: object
+          properties:
+            active_time_seconds:
+              type: integer
+              minimum: 0
+              description: The monthly limit for the running time of endpoints. 0 means no limit.
+            compute_time_seconds:
+              type: integer
+              minimum: 0
+              description: The monthly limit for the running time multiplied by the compute size. 0 means no limit.
+            logical_size_bytes:
+              type: integer
+              minimum: 0
+              description: The size limit for each branch. 0 means no limit.
+        point_in_time_access:
+          type: string
+          enum: [database_owners, all_roles]
+          default: database_owners
+          description: Which roles may connect to an earlier state of a branch.
+        project_keys_copy_protected_branches:
+          type: boolean
+          default: true
+          description: Whether a key for one project may create branches and snapshots of a protected branch.
+    EndpointDefaults:
+      type: object
+      properties:
+        suspend_timeout_seconds:
+          type: integer
+          minimum: -1
+          maximum: 604800
+          description: The idle time after which the endpoint is suspended. 0 means 5 minutes, and -1 means never.
+        autoscaling_limit_min_cu:
+          type: number
+          minimum: 0.25
+          maximum: 1024
+          description: The smallest compute size. Sizes are only used to calculate usage, and do not set CPU or memory.
+        autoscaling_limit_max_cu: {type: number, minimum: 0.25, maximum: 1024, description: The largest compute size.}
+        pg_settings:
+          type: object
+          additionalProperties: {type: string}
+          description: PostgreSQL settings. They apply to endpoints that you create afterwards.
+    Branch:
+      type: object
+      properties:
+        id: {type: string, description: 'The id, which starts with `br-`.'}
+        project_id: {type: string, description: The project.}
+        name: {type: string, description: The name.}
+        parent_id: {type: string, description: 'The parent, if there is one.'}
+        parent_lsn: {type: string, description: The LSN at which the branch starts.}
+        current_state:
+          type: string
+          enum: [init, ready, resetting, archived]
+          description: The state. Only the request for a single branch reports `archived`.
+        default: {type: boolean, description: Whether this is the project's default branch.}
+        protected: {type: boolean, description: Whether the branch is protected.}
+        logical_size:
+          type: integer
+          description: The size of all databases in bytes. Only the request for a single branch reports it.
+        expires_at:
+          type: string
+          format: date-time
+          description: The time at which the branch is deleted automatically.
+        last_reset_at: {type: string, format: date-time, description: The time of the last reset or restore.}
+        recovery:
+          type: object
+          properties:
+            deleted_at:
+              type: string
+              format: date-time
+              description: The time of deletion, if the branch is deleted.
+            recoverable_until: {type: string, format: date-time, description: The time until which you can recover it.}
+            deletion_method: {type: string, enum: [user, ttl], description: '`ttl` means that the branch expired.'}
+        active_time_seconds: {type: integer, description: The time for which endpoints have run in this month.}
+        compute_time_seconds: {type: integer, description: That time multiplied by the smallest compute size.}
+        created_at: {type: string, format: date-time, description: The time of creation.}
+        updated_at: {type: string, format: date-time, description: The time of the last change.}
+    NewEndpoint:
+      type: object
+      properties:
+        type:
+          type: string
+          enum: [read_write, read_only]
+          default: read_write
+          description: A branch can have one read-write endpoint. A read-only endpoint is a read replica.
+        name: {type: string, description: A name to display.}
+        suspend_timeout_seconds:
+          type: integer
+          minimum: -1
+          maximum: 604800
+          description: The idle time after which the endpoint is suspended. 0 means 5 minutes, and -1 means never.
+        disabled: {type: boolean, description: Whether the endpoint is suspended and refuses to start.}
+        autoscaling_limit_min_cu:
+          type: number
+          minimum: 0.25
+          maximum: 1024
+          description: The smallest compute size. Sizes are only used to calculate usage, and do not set CPU or memory.
+        autoscaling_limit_max_cu: {type: number, minimum: 0.25, maximum: 1024, description: The largest compute size.}
+        settings:
+          type: object
+          properties:
+            pg_settings:
+              type: object
+              additionalProperties: {type: string}
+              description: PostgreSQL settings. They replace the earlier ones, and take effect at the next start.
+    Endpoint:
+      type: object
+      properties:
+        id: {type: string, description: 'The id, which starts with `ep-`.'}
+        project_id: {type: string, description: The project.}
+        branch_id: {type: string, description: The branch.}
+        type:
+          type: string
+          enum: [read_write, read_only]
+          description: A read-only endpoint is a read replica, or shows an earlier state.
+        host: {type: string, description: 'The host name. It includes the proxy''s port, unless that is 5432.'}
+        current_state:
+          type: string
+          enum: [init, active, idle]
+          description: '`init` means starting, and `idle` means not running.'
+        last_active:
+          type: string
+          format: date-time
+          description: The time of the last activity. Only the request for a single running endpoint reports it.
+        name: {type: string, description: A name to display.}
+        suspend_timeout_seconds:
+          type: integer
+          minimum: -1
+          maximum: 604800
+          description: The idle time after which the endpoint is suspended. 0 means 5 minutes, and -1 means never.
+        disabled: {type: boolean, description: Whether the endpoint is suspended and refuses to start.}
+        autoscaling_limit_min_cu:
+          type: number
+          minimum: 0.25
+          maximum: 1024
+          description: The smallest compute size. Sizes are only used to calculate usage, and do not set CPU or memory.
+        autoscaling_limit_max_cu: {type: number, minimum: 0.25, maximum: 1024, description: The largest compute size.}
+        settings:
+          type: object
+          properties:
+            pg_settings:
+              type: object
+              additionalProperties: {type: string}
+              description: PostgreSQL settings. They replace the earlier ones, and take effect at the next start.
+        created_at: {type: string, format: date-time, description: The time of creation.}
+        updated_at: {type: string, format: date-time, description: The time of the last change.}
+    Role:
+      type: object
+      properties:
+        name: {type: string, description: The name.}
+        branch_id: {type: string, description: The branch.}
+        authentication_method: {type: string, enum: [password, no_login], description: Whether the role can log in.}
+        password: {type: string, description: The password. Only the responses to changes have it.}
+        created_at: {type: string, format: date-time, description: The time of creation.}
+        updated_at: {type: string, format: date-time, description: The time of the last change.}
+    Database:
+      type: object
+      properties:
+        id: {type: integer, description: A number that is derived from the branch and the name.}
+        name: {type: string, description: The name.}
+        branch_id: {type: string, description: The branch.}
+        owner_name: {type: string, description: The role that owns the database.}
+        created_at: {type: string, format: date-time, description: The time of creation.}
+        updated_at: {type: string, format: date-time, description: The time of the last change.}
+    Connection:
+      type: object
+      properties:
+        connection_uri: {type: string, description: A connection string with the password.}
+        connection_parameters:
+          type: object
+          properties:
+            host: {type: string, description: 'The host name, without a port.'}
+            port: {type: integer, description: The proxy's port.}
+            database: {type: string, description: The database.}
+            role: {type: string, description: The owner of the database.}
+            password: {type: string, description: The role's password.}
+    Snapshot:
+      type: object
+      properties:
+        id: {type: string, description: The id.}
+        name: {type: string, description: The name.}
+        source_branch_id: {type: string, description: The branch that the snapshot was taken of.}
+        lsn: {type: string, description: The LSN of the state that it keeps.}
+        manual: {type: boolean, description: False if a backup schedule took the snapshot.}
+        expires_at:
+          type: string
+          format: date-time
+          description: The time at which the snapshot is deleted automatically.
+        created_at: {type: string, format: date-time, description: The time of creation.}
+    ScheduleItem:
+      type: object
+      properties:
+        frequency:
+          type: string
+          enum: [hourly, daily, weekly, monthly, yearly]
+          description: How often a snapshot is taken.
+        hour: {type: integer, minimum: 0, maximum: 23, default: 0, description: The hour in UTC.}
+        day:
+          type: integer
+          minimum: 1
+          maximum: 31
+          default: 1
+          description: The day of the month. In a weekly schedule, 1 is Monday and 7 is Sunday.
+        month: {type: integer, minimum: 1, maximum: 12, default: 1, description: The month of a yearly schedule.}
+        retention_seconds:
+          type: integer
+          minimum: 3600
+          description: How long each snapshot is kept. If you omit it, snapshots are kept forever.
+      required: [frequency]
+    Operation:
+      type: object
+      properties:
+        id: {type: string, description: The id.}
+        project_id: {type: string, description: The project.}
+        branch_id: {type: string, description: 'The branch, if the operation concerns one.'}
+        endpoint_id: {type: string, description: 'The endpoint, if the operation concerns one.'}
+        action: {type: string, description: 'The kind of change, such as `create_timeline` or `start_compute`.'}
+        status: {type: string, enum: [running, finished, failed], description: The state.}
+        error: {type: string, description: The reason for the last failure.}
+        failures_count: {type: integer, description: The number of failed attempts.}
+        total_duration_ms: {type: integer, description: The time from the creation to the last change.}
+        created_at: {type: string, format: date-time, description: The time of creation.}
+        updated_at: {type: string, format: date-time, description: The time of the last change.}
+    LogRecord:
+      type: object
+      properties:
+        timestamp: {type: string, format: date-time, description: The time of the record.}
+        entity_id: {type: string, description: The endpoint's id.}
+        severity_text: {type: string, description: The severity as text.}
+        severity_number:
+          type: integer
+          description: The severity on OpenTelemetry's scale, where 9 is information and 17 is an error.
+        message: {type: string, description: 'The message, truncated at 16 kB.'}
+        attributes: {type: object, description: The `pid` of the process.}
+    Consumption:
+      type: object
+      properties:
+        project_id: {type: string, description: The project.}
+        branch_id: {type: string, description: 'The branch, if you requested branches.'}
+        periods:
+          type: array
+          items: {type: object}
+          description: >-
+            One object. Its list `consumption` has `timeframe_start`, `timeframe_end` and `metrics` for each timeframe
+            with usage.
+    ApiKey:
+      type: object
+      properties:
+        id: {type: integer, description: The id.}
+        name: {type: string, description: The name.}
+        key: {type: string, description: The key itself. Only the response to its creation has it.}
+        read_only: {type: boolean, description: Whether the key can only read.}
+        project_id: {type: string, description: The project to which the key is limited.}
+        expires_at: {type: string, format: date-time, description: The time at which the key stops working.}
+        last_used_at: {type: string, format: date-time, description: The time of its last use.}
+        last_used_from_addr: {type: string, description: The client address of its last use.}
+        created_at: {type: string, format: date-time, description: The time of creation.}
+    JwksEntry:
+      type: object
+      properties:
+        id: {type: string, description: The id.}
+        project_id: {type: string, description: The project.}
+        branch_id: {type: string, description: The branch to which the entry is limited.}
+        jwks_url: {type: string, description: The URL.}
+        provider_name: {type: string, description: The name of the identity provider.}
+        jwt_audience: {type: string, description: The audience that tokens must have.}
+        created_at: {type: string, format: date-time, description: The time of creation.}
+        updated_at: {type: string, format: date-time, description: The time of the last change.}
+    Organization:
+      type: object
+      properties:
+        id: {type: string, description: 'The id, which is the same in every cluster.'}
+        name: {type: string, description: Always `Helium`.}
+        plan: {type: string, description: Always `self_hosted`.}
+    Error:
+      type: object
+      properties:
+        message: {type: string, description: 'What failed, often followed by advice.'}
+        request_id:
+          type: string
+          description: The id under which `control.log` has the cause of an error inside the server.
+        code: {type: string, description: Always empty.}
+      required: [message]

@@ -1,0 +1,108 @@
+"""Compares the reference pages and the list of error messages with the programs and their source code."""
+
+import functools
+import json
+import re
+import runpy
+
+import jsonschema
+
+from harness.cluster import BIN, ROOT
+
+DOCS = ROOT / "docs"
+API_REFERENCE = runpy.run_path(ROOT / "tools/docs/api_reference.py")
+CLI_REFERENCE = runpy.run_path(ROOT / "tools/docs/cli_reference.py")
+OUT_OF_DATE = "the page is out of date: run 'scripts/docs generate'"
+
+
+@functools.cache
+def source_text(directory):
+    """Returns the C++ code under `directory` without tests and comment lines. Adjacent string literals are joined."""
+    files = [file for file in sorted((ROOT / directory).rglob("*"))
+             if file.suffix in (".cc", ".h") and not file.stem.endswith(("_test", "_fuzz"))]
+    text = re.sub(r"(?m)^\s*//.*", "", "\n".join(file.read_text() for file in files))
+    return re.sub(r'"\s*\n\s*"', "", text).replace(r"\"", '"')
+
+
+def test_the_command_reference_is_up_to_date():
+    assert CLI_REFERENCE["PAGE"].read_text() == CLI_REFERENCE["render"](BIN / "helium"), OUT_OF_DATE
+
+
+def test_the_api_reference_is_up_to_date():
+    assert API_REFERENCE["PAGE"].read_text() == API_REFERENCE["render"](), OUT_OF_DATE
+
+
+def served_routes():
+    """Returns {(method, path): (success status, x-key)} from the route tables. Path parameters are written as {}."""
+    routes = {}
+    for table in re.findall(r"^Routes \w+\(\) \{(.*?)^\}", source_text("src/control/api"), re.M | re.S):
+        for entry in re.split(r'\{(?="(?:GET|POST|PUT|PATCH|DELETE)",)', table)[1:]:
+            method, pattern = re.match(r'"(\w+)",\s*"(.*?)"', entry).groups()
+            path = re.sub(r":\w+", "{}", re.sub("^P", "/projects/{}", re.sub("^B", "P/branches/{}", pattern)))
+            status = re.search(r",\s*(20\d)\b", entry)
+            key = "owner" if "kAllProjects" in entry else "writer" if "kPasswords" in entry else None
+            routes[method, "/" + path.lstrip("/")] = (status[1] if status else "200", key)
+    return routes
+
+
+def test_the_openapi_file_has_the_routes_of_the_server():
+    described = {(method, re.sub("{.*?}", "{}", path)): (min(operation["responses"]), operation.get("x-key"))
+                 for method, path, operation in API_REFERENCE["operations"](API_REFERENCE["load"]())}
+    assert described == served_routes()
+
+
+def property_names(node):
+    """Yields the names of all fields and query parameters in a part of the OpenAPI file."""
+    if isinstance(node, dict):
+        yield from node.get("properties", ())
+        if node.get("in") == "query":
+            yield node["name"]
+    for child in node.values() if isinstance(node, dict) else node if isinstance(node, list) else ():
+        yield from property_names(child)
+
+
+def test_the_server_knows_every_field_of_the_openapi_file():
+    source = source_text("src/control/api")
+    assert {name for name in property_names(API_REFERENCE["load"]()) if f'"{name}"' not in source} == set()
+
+
+def test_responses_have_the_types_of_the_openapi_file(api):
+    description = API_REFERENCE["load"]()
+
+    def request(method, template, body=None):
+        status, response = api.send(method, template.format(**ids), body)
+        assert status < 300, response
+        content = description["paths"][template][method.lower()]["responses"][str(status)]["content"]
+        schema = content["application/json"]["schema"] | {"components": description["components"]}
+        jsonschema.Draft4Validator(schema).validate(response)
+        return response
+
+    ids = {"org_id": "any", "role_name": "neondb_owner", "database_name": "neondb", "field_name": "source"}
+    created = request("POST", "/projects", {"project": {}})
+    api.finish(created)
+    ids |= {"project_id": created["project"]["id"], "branch_id": created["branch"]["id"],
+            "endpoint_id": created["endpoints"][0]["id"], "operation_id": created["operations"][0]["id"]}
+    api.finish(request("POST", "/projects/{project_id}/branches/{branch_id}/snapshot"))
+    for method, template, operation in API_REFERENCE["operations"](description):
+        if method == "GET" and not any(each.get("required") for each in operation.get("parameters", ())):
+            request(method, template)
+
+
+def test_the_configuration_page_has_every_key_that_init_writes(api):
+    def keys(node, path):
+        if isinstance(node, dict):
+            return {key for name, child in node.items() for key in keys(child, f"{path}.{name}".lstrip("."))}
+        return keys(node[0], path + "[]") if isinstance(node, list) else {path}
+
+    page = (DOCS / "reference/configuration.md").read_text()
+    config = json.loads((api.cluster.repo / "config.json").read_text())
+    assert {key for key in keys(config, "") if f"`{key}`" not in page} == set()
+
+
+def test_the_listed_error_messages_exist():
+    ours, _ = (DOCS / "troubleshooting/errors.md").read_text().split("## Errors from PostgreSQL")
+    messages = re.findall(r"^### (.*)", ours, re.M)
+    assert messages
+    # The parts between the placeholders are compared one by one, because some messages are built from several strings.
+    assert [message for message in messages
+            if not all(part.strip(" '") in source_text("src") for part in re.split(r"\*\w+\*", message))] == []
