@@ -13,7 +13,13 @@ if(NOT CMAKE_BUILD_TYPE)
 endif()
 
 option(HELIUM_FUZZ "build the libFuzzer targets (clang only)" OFF)
-option(HELIUM_UNIT_ONLY "build libraries and unit tests, no daemons (sanitizer builds)" OFF)
+option(HELIUM_UNIT_ONLY "build libraries and unit tests, and daemons only on request (sanitizer builds)" OFF)
+# Warnings are errors only with the compilers that ./check uses, so that a newer compiler cannot break a user's build.
+set(is_tested_compiler OFF)
+if("${CMAKE_CXX_COMPILER_ID} ${CMAKE_CXX_COMPILER_VERSION}" MATCHES "^(GNU 12|Clang 19)\\.")
+  set(is_tested_compiler ON)
+endif()
+option(HELIUM_WERROR "treat warnings as errors" ${is_tested_compiler})
 option(HELIUM_UNITY "compile several sources of a component as one: less time for all, more for a change of one" OFF)
 option(HELIUM_PRECOMPILE "precompile the system's headers, once for all components (clang only)" OFF)
 include(cmake/compile_time.cmake)
@@ -25,7 +31,16 @@ endif()
 
 add_library(project_options INTERFACE)
 target_compile_options(project_options INTERFACE -Wall -Wextra -Wno-missing-field-initializers)
-target_compile_options(project_options INTERFACE $<$<CXX_COMPILER_ID:Clang>:-Wthread-safety>)
+if(CMAKE_CXX_COMPILER_ID STREQUAL Clang)
+  # std::stable_sort of libstdc++ 12 calls a deprecated function, which only clang reports.
+  target_compile_options(project_options INTERFACE -Wthread-safety -Wno-deprecated-declarations)
+else()
+  # g++ 12 reports these wrongly: the first for std::variant and std::string, and the second for Asio's coroutines.
+  target_compile_options(project_options INTERFACE -Wno-maybe-uninitialized -Wno-mismatched-new-delete)
+endif()
+if(HELIUM_WERROR)
+  target_compile_options(project_options INTERFACE -Werror)
+endif()
 target_compile_options(project_options INTERFACE -msse4.2)
 target_include_directories(project_options INTERFACE ${CMAKE_SOURCE_DIR}/src)
 

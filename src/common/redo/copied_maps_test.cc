@@ -36,11 +36,15 @@ class CopiedMapsTest : public ::testing::Test {
     maps_.note(test.record, pg_version, end, is_older);
     for (const pg::BlockRef& ref : test.record.blocks) {
       PageBytes* page = ours(ref.rel, ref.blkno);
-      if (page != nullptr) EXPECT_TRUE(redo_block(test.record, ref, {end, pg_version, false, ref.blkno, ref.rel}, *page));
+      if (page != nullptr) {
+        EXPECT_TRUE(redo_block(test.record, ref, {end, pg_version, false, ref.blkno, ref.rel}, *page));
+      }
     }
     for_each_vm_effect(test.record, pg_version, [&](const VmPage& vm) {
       PageBytes* page = ours(vm.rel, vm.blkno);
-      if (page != nullptr) EXPECT_TRUE(redo_vm_side_effect(test.record, {end, pg_version, false, vm.blkno, vm.rel}, *page));
+      if (page != nullptr) {
+        EXPECT_TRUE(redo_vm_side_effect(test.record, {end, pg_version, false, vm.blkno, vm.rel}, *page));
+      }
     });
   }
   PageBytes* ours(const pg::RelTag& rel, uint32_t blkno) {

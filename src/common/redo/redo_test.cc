@@ -203,7 +203,9 @@ struct DamagedReplay {
         const PageBytes before = page;
         const Status status = redo_block(*decoded, ref, context, page);
         check(status);
-        if (!status) ASSERT_EQ(page, before);
+        if (!status) {
+          ASSERT_EQ(page, before);
+        }
         (void)redo_vm_side_effect(*decoded, context, page);
       }
       (void)for_each_slru_effect(*decoded, version, [&](const SlruEffect& effect) {
