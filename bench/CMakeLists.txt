@@ -1,5 +1,5 @@
 # Built on demand: cmake --build --preset release --target wal_bench. It needs the test support to run real safekeepers.
-if(TARGET safekeeper_bin)
+if(NOT HELIUM_UNIT_ONLY)
   add_executable(wal_bench EXCLUDE_FROM_ALL wal_bench.cc)
   target_link_libraries(wal_bench PRIVATE safekeeper source_dir GTest::gtest nlohmann_json::nlohmann_json)
   target_compile_definitions(wal_bench PRIVATE HELIUM_SAFEKEEPER)

@@ -86,11 +86,9 @@ endfunction()
 # add_daemon(safekeeper main.cc DEPS safekeeper http) builds a program in build/bin.
 function(add_daemon program source)
   cmake_parse_arguments(PARSE_ARGV 2 ARG "" "" "DEPS;LIBS")
-  if(HELIUM_UNIT_ONLY OR NOT EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${source})
-    return()
-  endif()
   add_executable(${program}_bin ${source})
-  set_target_properties(${program}_bin PROPERTIES OUTPUT_NAME ${program})
+  set_target_properties(${program}_bin PROPERTIES OUTPUT_NAME ${program} EXCLUDE_FROM_ALL ${HELIUM_UNIT_ONLY})
+  use_precompiled_header(${program}_bin)
   target_link_libraries(${program}_bin PRIVATE ${ARG_DEPS} ${ARG_LIBS})
   target_compile_options(${program}_bin PRIVATE ${HELIUM_BARELY_OPTIMIZED})  # mostly CLI11
   add_dependencies(programs ${program}_bin)

@@ -1,7 +1,8 @@
 """Builds and runs all tests of the project, counts the test cases, and prints one line per step.
 
-The steps are the unit tests in three builds (release, asan, tsan), every fuzzer for a limited time, and the integration
-tests (pytest) on the release build. ./check installs missing packages and then calls this script.
+The steps are the unit tests in three builds (release, asan, tsan), every fuzzer for a limited time, the integration
+tests and linters (pytest) on the release build, and a core set of the integration tests on sanitized daemons.
+./check installs missing packages and then calls this script.
 """
 
 import argparse
@@ -11,6 +12,7 @@ import itertools
 import json
 import os
 import pathlib
+import shutil
 import signal
 import subprocess
 import sys
@@ -21,7 +23,7 @@ import xml.etree.ElementTree
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 CORES = os.cpu_count() or 1
-PYTEST_FOLDERS = [str(ROOT / "tests" / name) for name in ("integration", "elle", "models")]
+PYTEST_DIRS = [str(ROOT / "tests" / name) for name in ("integration", "elle", "models", "lint")]
 UNIT_TIMEOUT_S = 600
 FUZZ_SECONDS = 4
 OUTPUT_LINES = 60
@@ -43,6 +45,13 @@ SANITIZER_ENV = {
         "UBSAN_OPTIONS": "print_stacktrace=1:halt_on_error=1",
     },
     "tsan": {"TSAN_OPTIONS": f"halt_on_error=1:second_deadlock_stack=1:suppressions={ROOT}/scripts/tsan.supp"},
+}
+
+# The daemons that are built with a sanitizer for integration tests. The other programs come from the release build.
+# ThreadSanitizer cannot analyze gRPC's threads, so it leaves out the daemons that use the broker.
+SANITIZED_DAEMONS = {
+    "asan": ["helium_proxy", "helium_control", "compute_ctl", "pageserver", "safekeeper", "storage_broker"],
+    "tsan": ["helium_proxy", "helium_control", "compute_ctl"],
 }
 
 # Single-threaded searches and bulk work that are many times slower under a sanitizer. They run daily in the release
@@ -157,7 +166,12 @@ def targets(preset):
     components = tested_components()
     if preset == "tsan":
         components -= ONE_THREAD
-    return [f"{component}_test" for component in sorted(components)] + (fuzzers() if preset == "asan" else [])
+    tests = [f"{component}_test" for component in sorted(components)]
+    return tests + daemon_targets(preset) + (fuzzers() if preset == "asan" else [])
+
+
+def daemon_targets(preset):
+    return [f"{daemon}_bin" for daemon in SANITIZED_DAEMONS[preset]]
 
 
 class BuildsAhead:
@@ -198,9 +212,9 @@ def cases_in(program):
     return cases
 
 
-def command_of(preset, program):
+def wrapper_of(preset):
     # ThreadSanitizer's memory layout is incompatible with kernels that use many bits of address randomization.
-    return ["setarch", "-R", str(program)] if preset == "tsan" else [str(program)]
+    return ["setarch", "-R"] if preset == "tsan" else []
 
 
 def matches(case, patterns):
@@ -224,18 +238,18 @@ def gtest_filter(preset, program, names, long):
 def run_unit_program(preset, program, shard, names, long):
     """Returns [(case, ok, output, seconds)]. A crash counts as one failure, named after the case that ran last."""
     timeout = LONG_TIMEOUT_S if long else UNIT_TIMEOUT_S
-    with tempfile.TemporaryDirectory() as folder:
-        report = pathlib.Path(folder) / "report.json"
-        command = command_of(preset, program)
+    with tempfile.TemporaryDirectory() as directory:
+        report = pathlib.Path(directory) / "report.json"
+        command = [*wrapper_of(preset), str(program)]
         command += [f"--gtest_filter={gtest_filter(preset, program, names, long)}", f"--gtest_output=json:{report}"]
         env = os.environ | SANITIZER_ENV.get(preset, {})
         env |= {"GTEST_TOTAL_SHARDS": str(SHARDS), "GTEST_SHARD_INDEX": str(shard)}
         try:
-            result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=env, cwd=folder,
+            result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=env, cwd=directory,
                                     timeout=timeout, text=True, errors="replace")
             output, status = result.stdout, result.returncode
         except subprocess.TimeoutExpired as expired:
-            output, status = (expired.stdout or b"").decode(errors="replace"), f"no end after {timeout} s"
+            output, status = (expired.stdout or b"").decode(errors="replace"), f"timed out after {timeout} s"
         results = []
         if report.exists():
             for suite in json.loads(report.read_text())["testsuites"]:
@@ -267,16 +281,16 @@ def run_unit_tests(preset, names, long=False):
 
 
 def run_fuzzer(program, seconds):
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         corpus = ROOT / "tests" / "corpus" / program.name
-        command = [str(program), f"-max_total_time={seconds}", "-timeout=10", "-rss_limit_mb=2048", folder]
+        command = [str(program), f"-max_total_time={seconds}", "-timeout=10", "-rss_limit_mb=2048", directory]
         if corpus.is_dir():
             command.append(str(corpus))
         try:
             result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                                    errors="replace", timeout=seconds + 60, cwd=folder)
+                                    errors="replace", timeout=seconds + 60, cwd=directory)
         except subprocess.TimeoutExpired:
-            return False, "the fuzzer did not end"
+            return False, "the fuzzer timed out"
         return result.returncode == 0, result.stdout
 
 
@@ -291,19 +305,17 @@ def run_fuzzers(names, seconds=FUZZ_SECONDS):
                 tally.add(program.name, ok, output)
 
 
-def run_integration_tests(names, quick=False, long=False):
-    with step("integration tests") as tally, tempfile.TemporaryDirectory() as folder:
-        if not build("release", tally):
-            return
-        report = pathlib.Path(folder) / "report.xml"
+def run_pytest(tally, names, marks, wrapper=(), env=None, suffix=""):
+    """Runs the tests that match the expression `marks` and one of `names`, and adds each to `tally`."""
+    with tempfile.TemporaryDirectory() as directory:
+        report = pathlib.Path(directory) / "report.xml"
         # These tests mostly wait for disks and timers.
-        command = ["/usr/bin/python3", "-m", "pytest", "-q", "-p", "no:cacheprovider", f"--junitxml={report}",
-                   "-n", str(2 * CORES), *PYTEST_FOLDERS]
+        command = [*wrapper, "/usr/bin/python3", "-m", "pytest", "-q", "-p", "no:cacheprovider", f"--junitxml={report}",
+                   "-n", str(2 * CORES), "-m", marks, *PYTEST_DIRS]
         if names:
             command += ["-k", " or ".join(names)]
-        command += ["-m", "long" if long else "quick" if quick and not names else "not long"]
         result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=ROOT,
-                                errors="replace")
+                                errors="replace", env=env)
         if not report.exists():
             tally.add("pytest", False, result.stdout)
             return
@@ -318,7 +330,42 @@ def run_integration_tests(names, quick=False, long=False):
             output += "".join([f"\n{line}" for line in printed.splitlines() if line.startswith("complaint: ")][:OUTPUT_LINES // 3])
             # Tests print HELIUM_NAME=value lines with the settings that replay them.
             output += "".join(f"\n{line}" for line in printed.splitlines() if line.startswith("HELIUM_"))
-            tally.add(f"{case.get('classname')}::{case.get('name')}", not problems, output, float(case.get("time") or 0))
+            name = f"{case.get('classname')}::{case.get('name')}{suffix}"
+            tally.add(name, not problems, output, float(case.get("time") or 0))
+
+
+def run_integration_tests(names, quick=False, long=False):
+    with step("integration tests and linters") as tally:
+        if build("release", tally):
+            run_pytest(tally, names, "long" if long else "quick" if quick and not names else "not long")
+
+
+def assemble_programs(preset):
+    """Returns a directory with all programs, of which the daemons are sanitized. Programs find each other in it."""
+    programs = build_dir(preset) / "programs"
+    shutil.rmtree(programs, ignore_errors=True)
+    programs.mkdir()
+    for program in (build_dir("release") / "bin").iterdir():
+        source = build_dir(preset) / "bin" / program.name if program.name in SANITIZED_DAEMONS[preset] else program
+        shutil.copy(source, programs)
+    return programs
+
+
+def run_sanitized_daemons(preset, long=False):
+    """Runs the tests marked "sanitized", and with `long` also those marked "sanitized_long", on sanitized daemons."""
+    with step(f"integration tests, {preset} daemons") as tally, tempfile.TemporaryDirectory() as reports:
+        if not build("release", tally) or not build(preset, tally, *daemon_targets(preset)):
+            return
+        # A report goes to a file, because a test may not notice that a daemon has died. The agent runs as another user.
+        os.chmod(reports, 0o1777)
+        # Leaks are not checked, because daemons exit without freeing their state, and tests kill them.
+        env = os.environ | {f"{tool}_OPTIONS": f"halt_on_error=1:log_path={reports}/report:{options}" for tool, options in
+                            {"ASAN": "detect_leaks=0", "UBSAN": "print_stacktrace=1", "TSAN": "second_deadlock_stack=1"}.items()}
+        env["HELIUM_TEST_BIN"] = str(assemble_programs(preset))
+        run_pytest(tally, [], "sanitized or sanitized_long" if long else "sanitized", wrapper_of(preset), env, f" [{preset}]")
+        for report in pathlib.Path(reports).iterdir():
+            lines = report.read_text(errors="replace").splitlines()
+            tally.add(f"a daemon wrote a sanitizer report [{preset}]", False, "\n".join(lines[:OUTPUT_LINES]))
 
 
 def run_simulation(hours):
@@ -329,7 +376,7 @@ def run_simulation(hours):
         failures = ROOT / "sim_failures.txt"
         command = [build_dir("release") / "bin" / "wal_sim", "--hours", str(hours), "--failures", failures]
         status = subprocess.run(command).returncode
-        tally.add("wal_sim", status == 0, f"seeds that failed stand in {failures}; replay one with HELIUM_SIM_SEED=N "
+        tally.add("wal_sim", status == 0, f"The seeds that failed are in {failures}. Replay one with HELIUM_SIM_SEED=N "
                                           "HELIUM_SIM_TRACE=1 build/tests/sim_test --gtest_filter='WalSim.Fixed*'")
 
 
@@ -345,7 +392,7 @@ def list_tests(long):
     for fuzzer in fuzzers():
         print(f"fuzz {fuzzer}")
     subprocess.run(["/usr/bin/python3", "-m", "pytest", "-q", "--collect-only", "-p", "no:cacheprovider",
-                    "-m", "long" if long else "not long", *PYTEST_FOLDERS])
+                    "-m", "long" if long else "not long", *PYTEST_DIRS])
 
 
 def run_all_tests():
@@ -358,10 +405,15 @@ def run_all_tests():
     for preset in ("asan", "tsan"):
         ahead.wait_for(preset)
         run_unit_tests(preset, [])
+        run_sanitized_daemons(preset)
     run_fuzzers([])
 
 
 def run_some_tests(names, quick):
+    if names == ["sanitized"]:
+        for preset in SANITIZED_DAEMONS:
+            run_sanitized_daemons(preset)
+        return
     run_unit_tests("release", names)
     if any("fuzz" in name for name in names):
         run_fuzzers(names)
@@ -375,6 +427,9 @@ def run_long_tests(names):
     if any(gtest_filter("asan", program, names, long=True) != "-*" for program in test_programs("release")):
         run_unit_tests("asan", names, long=True)
     run_integration_tests(names, long=True)
+    if not names or "sanitized" in names:
+        for preset in SANITIZED_DAEMONS:
+            run_sanitized_daemons(preset, long=True)
     if not names or any("fuzz" in name for name in names):
         run_fuzzers(names, LONG_FUZZ_SECONDS)
     if not names or any("sim" in name for name in names):
@@ -383,12 +438,12 @@ def run_long_tests(names):
 
 def main():
     parser = argparse.ArgumentParser(prog="./check", description="Runs the project's tests.")
-    parser.add_argument("--quick", action="store_true", help="release unit tests and the tour only")
-    parser.add_argument("--long", action="store_true", help="only what takes too long for every day (with NAME: of that)")
+    parser.add_argument("--quick", action="store_true", help="run only the linters, the release unit tests and the tour")
+    parser.add_argument("--long", action="store_true", help="run only the slow tests, or those of them that match NAME")
     parser.add_argument("--list", action="store_true", help="print the names of all tests")
-    parser.add_argument("--sim-hours", type=float, metavar="N", help="only the WAL service's simulation, for N hours")
-    parser.add_argument("--fuzz-seconds", type=int, metavar="N", help="only the fuzzers, N seconds each (those with NAME in theirs)")
-    parser.add_argument("names", nargs="*", metavar="NAME", help="only tests whose name contains NAME")
+    parser.add_argument("--sim-hours", type=float, metavar="N", help="run only the simulation of the WAL service, for N hours")
+    parser.add_argument("--fuzz-seconds", type=int, metavar="N", help="run only the fuzzers, or those that match NAME, for N seconds each")
+    parser.add_argument("names", nargs="*", metavar="NAME", help="run only the tests whose name contains NAME")
     options = parser.parse_args()
     # A shell's background job ignores SIGINT, and so would the commands that tests interrupt.
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -406,7 +461,7 @@ def main():
     else:
         run_all_tests()
     if total.passed + total.failed == 0:
-        total.add("no test has such a name: see ./check --list; some are for ./check --long", False)
+        total.add("no test has such a name. ./check --list and ./check --long --list print the names.", False)
     print(f"{total.passed} passed, {total.failed} failed")
     return 1 if total.failed else 0
 

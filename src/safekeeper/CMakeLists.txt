@@ -8,7 +8,7 @@ add_daemon(safekeeper main.cc DEPS safekeeper LIBS CLI11::CLI11)
 target_link_libraries(safekeeper_test PRIVATE broker)  # cluster_test.cc runs a broker in the same process.
 
 # Tests that kill and restart it need the real program.
-if(TARGET safekeeper_bin)
+if(NOT HELIUM_UNIT_ONLY)
   target_compile_definitions(safekeeper_test PRIVATE HELIUM_SAFEKEEPER)
   add_dependencies(safekeeper_test safekeeper_bin)
 endif()

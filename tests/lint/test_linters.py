@@ -1,0 +1,40 @@
+"""Runs the standard linters over the source tree. `./check lint` runs only the tests of this directory."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from sources import ROOT, cpp_files, scripts, texts
+
+pytestmark = pytest.mark.quick
+
+
+def run(*command, advice=""):
+    result = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    if result.returncode != 0:
+        pytest.fail(f"{result.stdout[:4000]}\n{advice}", pytrace=False)
+
+
+def test_cpp_is_formatted():
+    run("clang-format-19", "--dry-run", "--Werror", "--ferror-limit=1", *cpp_files(), advice="Run scripts/format.")
+
+
+def test_shell_scripts_pass_shellcheck():
+    run("shellcheck", "--format=gcc", *scripts(".sh", "sh|bash"))
+
+
+def test_python_passes_flake8():
+    run("/usr/bin/python3", "-m", "flake8", *scripts(".py", "python3"))
+
+
+def test_workflows_pass_actionlint():
+    prefix = ROOT / "build" / "actionlint"
+    program = shutil.which("actionlint", path=f"{os.environ['PATH']}:{prefix}/bin")
+    if program is None:
+        if shutil.which("micromamba") is None:
+            pytest.skip("Debian has no actionlint: install it, or install micromamba to get it from conda-forge")
+        run("micromamba", "create", "--quiet", "--yes", "--prefix", prefix, "--channel", "conda-forge", "actionlint")
+        program = prefix / "bin" / "actionlint"
+    run(program, *[path for path in texts() if path.startswith(".github/workflows/")])

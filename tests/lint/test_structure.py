@@ -1,0 +1,65 @@
+"""Checks the rules of docs/internals/style.md about the source tree that neither the compiler nor the linker checks."""
+
+import collections
+import posixpath
+import re
+
+import pytest
+
+from sources import cpp_files, line_of, texts
+
+pytestmark = pytest.mark.quick
+
+FILES_PER_DIR_MAX = 44  # The guideline is 40. A directory that exceeds it by a tenth must be split.
+
+
+def is_test_code(path):
+    return path.endswith(("_test.cc", "_fuzz.cc")) or "/testing/" in path
+
+
+def test_no_source_directory_is_too_large():
+    sizes = collections.Counter(posixpath.dirname(path) for path in texts() if path.startswith(("src/", "tests/")))
+    assert {directory: size for directory, size in sizes.items() if size > FILES_PER_DIR_MAX} == {}
+
+
+def test_every_library_has_a_readme_and_unit_tests():
+    libraries = [posixpath.dirname(path) for path in texts() if re.fullmatch(r"src/.*/CMakeLists.txt", path)]
+    assert libraries
+    assert [library for library in libraries if f"{library}/README.md" not in texts()] == []
+    tests = [path for path in texts() if path.endswith("_test.cc")]
+    assert [library for library in libraries if not any(test.startswith(library + "/") for test in tests)] == []
+
+
+def test_services_include_only_their_own_and_common_headers():
+    violations = []
+    for path, text in cpp_files().items():
+        if not path.startswith("src/") or is_test_code(path):
+            continue
+        service = path.split("/")[1]
+        allowed = {"common", service} | ({"control"} if service == "cli" else set())
+        violations += [f"{path} includes {header}" for header in re.findall(r'^#include "(.*)"', text, re.M)
+                       if header.split("/")[0] not in allowed and not header.endswith(".pb.h")]
+    assert violations == []
+
+
+def test_no_header_opens_a_namespace_for_its_users():
+    assert [path for path, text in cpp_files().items()
+            if path.endswith(".h") and re.search(r"^using namespace", text, re.M)] == []
+
+
+def test_mutexes_are_of_the_type_that_the_compiler_checks():
+    assert [path for path, text in cpp_files().items()
+            if re.search(r"std::(mutex|lock_guard)\b", text) and not path.endswith("base/threads/mutex.h")] == []
+
+
+def test_every_member_mutex_says_what_it_guards():
+    """A mutex appears in a GUARDED_BY, or the comment at its declaration says which activity it "Serializes"."""
+    undocumented = []
+    for path, text in cpp_files().items():
+        if not path.startswith("src/") or is_test_code(path):
+            continue
+        for found in re.finditer(r"((?:^ *//.*\n)*)^ *(?:mutable )?Mutex (\w+)(.*)", text, re.M):
+            comments, name = found[1] + found[3], found[2]
+            if "Serializes" not in comments and not re.search(rf"GUARDED_BY\([^()]*\b{name}\)", text):
+                undocumented.append(f"{path}:{line_of(text, found.start(2))}: {name}")
+    assert undocumented == []
