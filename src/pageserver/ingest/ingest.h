@@ -33,7 +33,7 @@
 #include "pageserver/ingest/counters.h"
 #include "pageserver/read/hot_pages.h"
 #include "pageserver/read/page_reader.h"
-#include "pageserver/testing/record_writer.h"
+#include "pageserver/ingest/record_writer.h"
 #include "pageserver/ingest/rel_sizes.h"
 #include "pageserver/read/values.h"
 #include "common/pg/files/auxiliary_file.h"

@@ -11,7 +11,7 @@
 
 #include "pageserver/read/lru_map.h"
 #include "pageserver/read/page_reader.h"
-#include "pageserver/testing/record_writer.h"
+#include "pageserver/ingest/record_writer.h"
 #include "pageserver/read/values.h"
 #include "common/pg/rel.h"
 

@@ -12,7 +12,7 @@
 #include <set>
 
 #include "pageserver/read/page_reader.h"
-#include "pageserver/testing/record_writer.h"
+#include "pageserver/ingest/record_writer.h"
 
 namespace helium::pageserver {
 

@@ -23,7 +23,7 @@
 
 #include "common/base/ids.h"
 #include "common/base/threads/mutex.h"
-#include "pageserver/testing/oracle.h"
+#include "pageserver/read/oracle.h"
 #include "pageserver/read/page_check.h"
 #include "pageserver/tenant/tenants.h"
 

@@ -5,7 +5,7 @@
 // HELIUM_BRANCH_SEED=N runs only the schedule with that seed. HELIUM_BRANCH_COUNT=N sets the number of schedules.
 
 #include "common/base/testing/sanitized.h"
-#include "pageserver/tenant/branch_model.h"
+#include "pageserver/testing/branch_model.h"
 
 namespace helium::pageserver {
 namespace {

@@ -32,7 +32,7 @@
 #include "pageserver/tenant/fence.h"
 #include "pageserver/ingest/ingest.h"
 #include "pageserver/read/lsn_waiters.h"
-#include "pageserver/testing/oracle.h"
+#include "pageserver/read/oracle.h"
 #include "pageserver/read/page_interpreter.h"
 #include "pageserver/read/page_reader.h"
 #include "pageserver/ingest/recent_records.h"

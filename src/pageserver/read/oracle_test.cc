@@ -3,7 +3,7 @@
 // Method: handmade inserts whose image is correct, wrong by one byte, missing, or of a page on which redo fails.
 // Visibility map images with extra bits, both in a database that CREATE DATABASE copied and in others.
 
-#include "pageserver/testing/oracle.h"
+#include "pageserver/read/oracle.h"
 
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-#include "pageserver/testing/oracle.h"
+#include "pageserver/read/oracle.h"
 
 #include <algorithm>
 
