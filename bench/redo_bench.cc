@@ -30,14 +30,14 @@ double cpu_us() {
 
 // Returns the microseconds for one call of `work`, as the minimum over several rounds.
 template <typename Work>
-double least_us(int times, const Work& work) {
-  double least = 1e18;
+double min_us(int times, const Work& work) {
+  double minimum = 1e18;
   for (int round = 0; round < 7; ++round) {
     const double start = cpu_us();
     for (int i = 0; i < times; ++i) work();
-    least = std::min(least, (cpu_us() - start) / times);
+    minimum = std::min(minimum, (cpu_us() - start) / times);
   }
-  return least;
+  return minimum;
 }
 
 // A record and the page that it changes. `block` is empty if the record has no blocks.
@@ -46,11 +46,11 @@ struct Sample {
   std::optional<uint8_t> block;
   PageBytes page;
 };
-struct Type {
+struct RecordTypeSamples {
   uint64_t records = 0;
   std::vector<Sample> samples;  // One sample per block, or per record if the type has no blocks.
 };
-using Types = std::map<std::string, Type>;
+using Types = std::map<std::string, RecordTypeSamples>;
 
 constexpr size_t kSamples = 64;
 constexpr int kVersion = 15;
@@ -75,7 +75,7 @@ void collect(const std::string& name, Types& types) {
     if (!*view) break;
     const auto record = pg::decode_record((*view)->bytes, kVersion);
     CHECK(record.has_value());
-    Type& type = types[pg::record_type_name(record->rmgr, record->info, kVersion)];
+    RecordTypeSamples& type = types[pg::record_type_name(record->rmgr, record->info, kVersion)];
     ++type.records;
     const bool has_page = !type.samples.empty() && type.samples.front().block;
     if (has_page || type.samples.size() >= kSamples) continue;
@@ -86,7 +86,7 @@ void collect(const std::string& name, Types& types) {
 // Returns the mean microseconds per sample to decode the record, copy the page and replay the block. For a record
 // without blocks, replays all SLRU pages that it writes.
 double us_per_sample(const std::vector<Sample>& samples) {
-  const double all = least_us(20, [&] {
+  const double all = min_us(20, [&] {
     for (const Sample& sample : samples) {
       const auto record = pg::decode_record(sample.record, kVersion);
       CHECK(record.has_value());
@@ -132,13 +132,13 @@ Bytes heap_insert(uint16_t offset) {
   return wal.take();
 }
 
-double us_of_rebuild() {
+double rebuild_us() {
   constexpr uint16_t kInserts = 128;
   PageBytes image;
   pg::page_init(image, 0);
   std::vector<Bytes> records;
   for (uint16_t i = 1; i <= kInserts; ++i) records.push_back(heap_insert(i));
-  return least_us(200, [&] {
+  return min_us(200, [&] {
     PageBytes page = image;
     pg::DecodedRecord record;
     for (size_t i = 0; i < records.size(); ++i) {
@@ -157,7 +157,7 @@ void run() {
     const bool has_page = type.samples.front().block.has_value();
     fmt::print("{:<28}{:>10}{:>8.2f}{}\n", name, type.records, us_per_sample(type.samples), has_page ? "" : "  (no block)");
   }
-  fmt::print("\nrebuilding a page from an image and 128 heap inserts: {:.1f} us\n", us_of_rebuild());
+  fmt::print("\nrebuilding a page from an image and 128 heap inserts: {:.1f} us\n", rebuild_us());
 }
 
 }  // namespace

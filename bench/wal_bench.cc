@@ -46,8 +46,8 @@ using Samples = std::map<std::string, std::vector<double>>;
 // Writes sequentially into a file that was zero-filled and synced beforehand, with an fdatasync after each write.
 class LocalWrites {
  public:
-  explicit LocalWrites(const std::filesystem::path& folder) : folder_(folder) {
-    auto file = open_file(folder / "local", O_RDWR | O_CREAT);
+  explicit LocalWrites(const std::filesystem::path& dir) : dir_(dir) {
+    auto file = open_file(dir / "local", O_RDWR | O_CREAT);
     CHECK(file.has_value());
     file_ = std::move(*file);
     const Bytes zeros(1 << 20);
@@ -63,7 +63,7 @@ class LocalWrites {
   }
   // Like throughput(), but writes into a new, growing file, as dd does.
   double throughput_into_new_file(size_t batch) {
-    const std::filesystem::path path = folder_ / "new";
+    const std::filesystem::path path = dir_ / "new";
     std::filesystem::remove(path);
     auto file = open_file(path, O_RDWR | O_CREAT);
     CHECK(file.has_value());
@@ -92,7 +92,7 @@ class LocalWrites {
     fdatasync_or_die(file_, "wal_bench");
     at_ += size;
   }
-  const std::filesystem::path folder_;
+  const std::filesystem::path dir_;
   Fd file_;
   size_t at_ = 0;
   const Bytes data_ = Bytes(1 << 20, std::byte{'x'});
@@ -146,9 +146,9 @@ double metric(const HostPort& address, const std::string& name) {
 }
 
 // A set of safekeepers and an elected proposer.
-class Service {
+class WalService {
  public:
-  explicit Service(int safekeepers) : cluster_(safekeepers), proposer_((cluster_.create_timeline(), cluster_.proposer_options())) {
+  explicit WalService(int safekeepers) : cluster_(safekeepers), proposer_((cluster_.create_timeline(), cluster_.proposer_options())) {
     const auto elected = proposer_.elect(10s);
     if (!elected) {
       std::fprintf(stderr, "wal_bench: could not win the election: %s\n", elected.error().message.c_str());
@@ -161,9 +161,9 @@ class Service {
   double throughput(size_t batch, size_t record, bool record_by_record) {
     std::vector<Bytes> records;  // Built before the timing starts, because that is PostgreSQL's work.
     size_t total = 0;
-    const size_t wanted = sample_bytes_[{batch, record}];
-    const Lsn start = maker_.end();
-    while (total < std::max(wanted, 2 * batch)) {
+    const size_t target_bytes = sample_bytes_[{batch, record}];
+    const Lsn start = generator_.end();
+    while (total < std::max(target_bytes, 2 * batch)) {
       records.push_back(record_by_record ? exact_record(record) : exact_records(batch, record));
       total += records.back().size();
     }
@@ -185,25 +185,25 @@ class Service {
   void latencies(size_t size, int count, std::vector<double>& out) {
     const walclient::WalProposer::Loop loop(proposer_, -1);  // as the agent does
     for (int i = 0; i < count; ++i) {
-      const Lsn start = maker_.end();
+      const Lsn start = generator_.end();
       const Bytes wal = exact_record(size);
       const auto begin = Clock::now();
       proposer_.append(start, wal);
-      wait(maker_.end());
+      wait(generator_.end());
       out.push_back(seconds_since(begin));
     }
   }
-  struct Synced {
+  struct SyncStats {
     double bytes, syncs;
   };
-  Synced synced() const {
+  SyncStats sync_stats() const {
     return {metric(cluster_.http(1), "safekeeper_append_bytes_total"), metric(cluster_.http(1), "safekeeper_fsync_seconds_count")};
   }
-  const std::filesystem::path& folder() const { return folder_; }
+  const std::filesystem::path& dir() const { return dir_; }
 
  private:
   // Returns a record that occupies `size` bytes of WAL, not counting page headers.
-  Bytes exact_record(size_t size) { return maker_.record(size - pg::kWalRecordHeader - 5); }
+  Bytes exact_record(size_t size) { return generator_.record(size - pg::kWalRecordHeader - 5); }
   Bytes exact_records(size_t bytes, size_t record) {
     Bytes all;
     while (all.size() < bytes) {
@@ -215,9 +215,9 @@ class Service {
   void wait(Lsn lsn) { CHECK(proposer_.wait_commit(lsn, 60s).has_value()); }
 
   test::Cluster cluster_;
-  const std::filesystem::path folder_ = cluster_.folder();
+  const std::filesystem::path dir_ = cluster_.dir();
   walclient::WalProposer proposer_;
-  test::WalMaker maker_{test::kStart};
+  test::WalGenerator generator_{test::kStart};
   std::map<std::pair<size_t, size_t>, size_t> sample_bytes_;  // Adjusted so that a sample takes about kSample.
 };
 
@@ -225,14 +225,14 @@ class Service {
 
 void run(int rounds, const char* json_file) {
   Echo echo;  // Created first, because it forks.
-  Service one(1), three(3);
-  LocalWrites local(one.folder());
+  WalService one(1), three(3);
+  LocalWrites local(one.dir());
   Samples samples;
-  Service::Synced batches{}, streamed{};
-  const auto count_syncs = [&](Service::Synced& into, auto&& work) {
-    const Service::Synced before = one.synced();
+  WalService::SyncStats batches{}, streamed{};
+  const auto count_syncs = [&](WalService::SyncStats& into, auto&& work) {
+    const WalService::SyncStats before = one.sync_stats();
     work();
-    const Service::Synced after = one.synced();
+    const WalService::SyncStats after = one.sync_stats();
     into.bytes += after.bytes - before.bytes;
     into.syncs += after.syncs - before.syncs;
   };
@@ -252,18 +252,18 @@ void run(int rounds, const char* json_file) {
     three.latencies(kCommitBytes, 100, samples["commit"]);
   }
 
-  std::map<std::string, double> figures;
-  for (const auto& [name, values] : samples) figures[name] = median(values);
+  std::map<std::string, double> medians;
+  for (const auto& [name, values] : samples) medians[name] = median(values);
   const double per_batch = batches.bytes / batches.syncs, per_stream = streamed.bytes / streamed.syncs;
-  const auto mb = [&](const char* name) { return figures[name] / 1e6; };
-  const auto us = [&](const char* name) { return figures[name] * 1e6; };
+  const auto mb = [&](const char* name) { return medians[name] / 1e6; };
+  const auto us = [&](const char* name) { return medians[name] * 1e6; };
   const std::map<std::string, double> ratios{
-      {"append_128k", figures["wal_128k"] / figures["local_new_128k"]},
-      {"append_128k_to_zeroed", figures["wal_128k"] / figures["local_128k"]},
-      {"append_1k_streamed", figures["wal_1k_streamed"] / figures["local_new_128k"]},
-      {"append_1k_streamed_to_zeroed", figures["wal_1k_streamed"] / figures["local_128k"]},
-      {"append_1k_single", figures["local_1k"] / figures["wal_1k"]},
-      {"commit", figures["commit"] / (figures["local_commit"] + figures["echo"])},
+      {"append_128k", medians["wal_128k"] / medians["local_new_128k"]},
+      {"append_128k_to_zeroed", medians["wal_128k"] / medians["local_128k"]},
+      {"append_1k_streamed", medians["wal_1k_streamed"] / medians["local_new_128k"]},
+      {"append_1k_streamed_to_zeroed", medians["wal_1k_streamed"] / medians["local_128k"]},
+      {"append_1k_single", medians["local_1k"] / medians["wal_1k"]},
+      {"commit", medians["commit"] / (medians["local_commit"] + medians["echo"])},
   };
   fmt::print("WAL append, one safekeeper (aim: at least)                 ratio   aim\n");
   fmt::print("  128 kB batches: {:.0f} MB/s, local {:.0f} MB/s into a new file ({:.0f} kB a sync){:>8.2f}  0.80\n",
@@ -278,7 +278,7 @@ void run(int rounds, const char* json_file) {
   fmt::print("  commit {:.0f} us, local write and sync {:.0f} us, round trip {:.0f} us{:>7.2f}  1.30\n", us("commit"),
              us("local_commit"), us("echo"), ratios.at("commit"));
   if (json_file != nullptr) {
-    std::ofstream(json_file) << nlohmann::json{{"figures", figures},
+    std::ofstream(json_file) << nlohmann::json{{"figures", medians},
                                                {"ratios", ratios},
                                                {"bytes_per_sync", {{"wal_128k", per_batch}, {"wal_1k_streamed", per_stream}}}}
                                     .dump(2)

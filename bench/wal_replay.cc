@@ -85,20 +85,20 @@ class Pages {
  public:
   explicit Pages(std::filesystem::path base) : base_(std::move(base)) {}
 
-  MutableByteView get(const RelTag& rel, uint32_t blkno, bool from_nothing) {
+  MutableByteView get(const RelTag& rel, uint32_t blkno, bool will_init) {
     CHECK(blkno < kMaxBlocks);
     Relation& relation = relations_[rel];
     if (blkno >= relation.pages.size()) relation.pages.resize(std::max<size_t>(blkno + 1, relation.pages.size() * 2));
     std::byte*& page = relation.pages[blkno];
     if (page == nullptr) {
       page = arena_.page();
-      if (!from_nothing && blkno < relation.base_limit) read_base(relation, rel, blkno, page);
+      if (!will_init && blkno < relation.base_limit) read_base(relation, rel, blkno, page);
     }
     return {page, pg::kBlockSize};
   }
   std::byte* slru_page(const SlruEffect& effect) {
-    auto [page, fresh] = slru_.try_emplace({effect.segment, effect.page_in_segment});
-    if (fresh) {
+    auto [page, inserted] = slru_.try_emplace({effect.segment, effect.page_in_segment});
+    if (inserted) {
       page->second = arena_.page();
       if (!effect.will_init) {
         if (const auto old = DataDirectory(base_).read_slru_page(effect.segment, effect.page_in_segment)) {
@@ -109,7 +109,7 @@ class Pages {
     return page->second;
   }
   void create(const RelTag& rel) { relations_[rel].base_limit = 0; }
-  void cut(RelTag rel, Fork fork, uint32_t from_block) {
+  void truncate(RelTag rel, Fork fork, uint32_t from_block) {
     rel.forknum = fork;
     Relation& relation = relations_[rel];
     if (relation.pages.size() > from_block) relation.pages.resize(from_block);
@@ -178,10 +178,10 @@ class Replay {
     HELIUM_TRY(pg::decode_record(view.bytes, kVersion, record_));
     const pg::DecodedRecord& record = record_;
     for_each_assigned_xid(record, kVersion, [this](uint32_t xid) { next_xid = advance_next_xid(next_xid, xid); });
-    HELIUM_TRY(follow_files(record));
+    HELIUM_TRY(apply_file_changes(record));
     for (const pg::BlockRef& ref : record.blocks) {
       if (redo_has_no_effect(record, ref)) continue;
-      const MutableByteView page = pages_.get(ref.rel, ref.blkno, redo_starts_from_nothing(record, ref));
+      const MutableByteView page = pages_.get(ref.rel, ref.blkno, redo_initializes_page(record, ref));
       HELIUM_TRY(redo_block_in_place(record, ref, {view.end_lsn, kVersion, hints_, ref.blkno, ref.rel}, page));
     }
     Status status;
@@ -198,21 +198,21 @@ class Replay {
     return status;
   }
 
-  Status follow_files(const pg::DecodedRecord& record) {
+  Status apply_file_changes(const pg::DecodedRecord& record) {
     switch (static_cast<pg::Rmgr>(record.rmgr)) {
       case pg::Rmgr::kSmgr:
         if (const auto created = parse_smgr_create(record)) {
           pages_.create(*created);
-        } else if (const auto cut = parse_smgr_truncate(record)) {
-          pages_.cut(cut->rel, Fork::kMain, cut->nblocks);
-          if (cut->vm) pages_.cut(cut->rel, Fork::kVm, vm_truncation(cut->nblocks).nblocks);
+        } else if (const auto truncation = parse_smgr_truncate(record)) {
+          pages_.truncate(truncation->rel, Fork::kMain, truncation->nblocks);
+          if (truncation->vm) pages_.truncate(truncation->rel, Fork::kVm, vm_truncation(truncation->nblocks).nblocks);
         }
         return {};
       case pg::Rmgr::kXact:
         if (!is_xact_end(record)) return {};
         if (const auto xact = parse_xact_end(record, kVersion)) {
           for (const RelTag& rel : xact->dropped_rels) {
-            for (int fork = 0; fork < pg::kForkCount; ++fork) pages_.cut(rel, static_cast<Fork>(fork), 0);
+            for (int fork = 0; fork < pg::kForkCount; ++fork) pages_.truncate(rel, static_cast<Fork>(fork), 0);
           }
         }
         return {};
@@ -236,11 +236,11 @@ class Replay {
 double seconds_of(const timeval& time) { return static_cast<double>(time.tv_sec) + static_cast<double>(time.tv_usec) / 1e6; }
 
 // Replays all WAL in the directory from replay.next_lsn() on, reading it in small pieces as PostgreSQL does.
-Status replay_folder(Replay& replay, const std::filesystem::path& folder) {
+Status replay_dir(Replay& replay, const std::filesystem::path& dir) {
   Bytes piece(128 * 1024);
   while (true) {
     const uint64_t segno = pg::wal_segment_number(replay.next_lsn());
-    const std::filesystem::path path = folder / pg::wal_segment_name(1, segno);
+    const std::filesystem::path path = dir / pg::wal_segment_name(1, segno);
     if (!std::filesystem::exists(path)) return {};
     HELIUM_ASSIGN(const Fd file, open_file(path, O_RDONLY));
     while (pg::wal_segment_number(replay.next_lsn()) == segno) {
@@ -253,24 +253,24 @@ Status replay_folder(Replay& replay, const std::filesystem::path& folder) {
   }
 }
 
-struct Compared {
+struct Comparison {
   uint64_t pages = 0, different = 0;
   std::string first;
 };
 // Compares the LSN, pd_lower, pd_upper and pd_special of each page. redo_oracle verifies the rest of a page.
-Compared compare(const Pages& pages, const std::filesystem::path& final_directory) {
-  const DataDirectory theirs(final_directory);
-  Compared compared;
-  pages.for_each([&](const RelTag& rel, uint32_t blkno, ByteView ours) {
-    if (rel.forknum == Fork::kFsm || pg::page_is_new(ours)) return;
-    const auto page = theirs.read_block(rel, blkno);
-    ++compared.pages;
-    if (page && pg::page_lsn(*page) == pg::page_lsn(ours) && std::memcmp(page->data() + 12, ours.data() + 12, 6) == 0) return;
-    if (compared.different++ > 0) return;
-    compared.first = fmt::format("{} blk {}: our LSN {}, PostgreSQL's {}", pg::to_string(rel), blkno,
-                                 to_string(pg::page_lsn(ours)), page ? to_string(pg::page_lsn(*page)) : "(no page)");
+Comparison compare(const Pages& pages, const std::filesystem::path& final_directory) {
+  const DataDirectory postgres_dir(final_directory);
+  Comparison comparison;
+  pages.for_each([&](const RelTag& rel, uint32_t blkno, ByteView redo_page) {
+    if (rel.forknum == Fork::kFsm || pg::page_is_new(redo_page)) return;
+    const auto page = postgres_dir.read_block(rel, blkno);
+    ++comparison.pages;
+    if (page && pg::page_lsn(*page) == pg::page_lsn(redo_page) && std::memcmp(page->data() + 12, redo_page.data() + 12, 6) == 0) return;
+    if (comparison.different++ > 0) return;
+    comparison.first = fmt::format("{} blk {}: our LSN {}, PostgreSQL's {}", pg::to_string(rel), blkno,
+                                 to_string(pg::page_lsn(redo_page)), page ? to_string(pg::page_lsn(*page)) : "(no page)");
   });
-  return compared;
+  return comparison;
 }
 
 Result<bool> run(const std::filesystem::path& base, const std::filesystem::path& wal, const std::string& final_directory) {
@@ -281,7 +281,7 @@ Result<bool> run(const std::filesystem::path& base, const std::filesystem::path&
   getrusage(RUSAGE_SELF, &before);
   const auto begin = std::chrono::steady_clock::now();
   Replay replay(base, control);
-  HELIUM_TRY(replay_folder(replay, wal));
+  HELIUM_TRY(replay_dir(replay, wal));
   if (replay.records == 0)
     return fail(ErrorCode::kNotFound, fmt::format("found no WAL record in {} at the base's redo LSN {}", wal.string(), to_string(start)));
   const double elapsed = std::chrono::duration<double>(std::chrono::steady_clock::now() - begin).count();
@@ -299,11 +299,11 @@ Result<bool> run(const std::filesystem::path& base, const std::filesystem::path&
                      {"system_s", seconds_of(after.ru_stime) - seconds_of(before.ru_stime)}};
   bool same = true;
   if (!final_directory.empty()) {
-    const Compared compared = compare(replay.pages(), final_directory);
-    same = compared.different == 0 && compared.pages > 0;
-    out["compared_pages"] = compared.pages;
-    out["different_pages"] = compared.different;
-    out["first_difference"] = compared.first;
+    const Comparison comparison = compare(replay.pages(), final_directory);
+    same = comparison.different == 0 && comparison.pages > 0;
+    out["compared_pages"] = comparison.pages;
+    out["different_pages"] = comparison.different;
+    out["first_difference"] = comparison.first;
   }
   fmt::print("{}\n", out.dump());
   return same;

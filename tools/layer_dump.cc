@@ -46,7 +46,7 @@ Status dump_index(ByteView bytes) {
     }
   };
   print_stack("level 0", index.layout.level0);
-  for (const Column& column : index.layout.columns) print_stack("key partition from " + to_string(column.keys.start), column.stack);
+  for (const KeyPartition& column : index.layout.partitions) print_stack("key partition from " + to_string(column.keys.start), column.stack);
   return {};
 }
 

@@ -84,8 +84,8 @@ Result<std::optional<Error>> dump(const Options& options) {
       auto record = pg::decode_record((*view)->bytes, first.pg_version);
       if (!record) return fail(std::move(record).error().context(to_string((*view)->start_lsn)));
       fmt::print("{}\n", describe(**view, *record, first.pg_version));
-      if (auto good = check_image(*record); !good) {
-        return fail(std::move(good).error().context(to_string((*view)->start_lsn)));
+      if (auto status = check_image(*record); !status) {
+        return fail(std::move(status).error().context(to_string((*view)->start_lsn)));
       }
     }
   }
@@ -103,14 +103,14 @@ int main(int argc, char** argv) {
   app.add_flag("--strict", options.strict, "Exit with status 1 if an invalid record is found, as at the end of the WAL.");
   CLI11_PARSE(app, argc, argv);
 
-  const auto ended = dump(options);
+  const auto result = dump(options);
   std::fflush(stdout);
-  if (!ended) {
-    fmt::print(stderr, "wal_dump: {}\n", ended.error().full_text());
+  if (!result) {
+    fmt::print(stderr, "wal_dump: {}\n", result.error().full_text());
     return 1;
   }
-  if (*ended) {
-    fmt::print(stderr, "end of WAL: {}\n", (*ended)->message);
+  if (*result) {
+    fmt::print(stderr, "end of WAL: {}\n", (*result)->message);
     return options.strict ? 1 : 0;
   }
   return 0;

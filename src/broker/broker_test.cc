@@ -82,7 +82,7 @@ std::unique_ptr<BrokerServer> start_broker(uint16_t port = 0) {
 }
 HostPort address(const BrokerServer& server) { return {"127.0.0.1", server.port()}; }
 
-TEST(Broker, WhatIsPublishedReachesSubscribersOfItsTimelineAndOfAll) {
+TEST(Broker, UpdatesReachFilteredAndUnfilteredSubscribers) {
   Inbox all, one;
   const auto server = start_broker();
   BrokerClient safekeeper(address(*server)), pageserver(address(*server));
@@ -112,7 +112,7 @@ TEST(Broker, LateSubscriberGetsTheLastValues) {
 
 // A restarted broker must recover all values although it stores nothing. No new value is published after the restart,
 // and a new subscriber must still receive all of them.
-TEST(Broker, AfterARestartPublishersSayTheirLastValuesAgain) {
+TEST(Broker, PublishersResendTheirLastValuesAfterARestart) {
   Inbox before;
   Inbox after;
   auto server = start_broker();
@@ -133,7 +133,7 @@ TEST(Broker, AfterARestartPublishersSayTheirLastValuesAgain) {
   EXPECT_TRUE(before.wait_for(progress(1, 1, 11))) << "the old subscription did not come back";
 }
 
-TEST(Broker, ClientsThatCameBeforeTheBrokerConnectWhenItStarts) {
+TEST(Broker, ClientsStartedBeforeTheBrokerConnectLater) {
   Inbox inbox;
   auto placeholder = start_broker();
   const uint16_t port = placeholder->port();
@@ -148,7 +148,7 @@ TEST(Broker, ClientsThatCameBeforeTheBrokerConnectWhenItStarts) {
 }
 
 // A destructor that waited for the broker would hang here, because nothing else ends the streams.
-TEST(Broker, ClientsEndWithTheBrokerThereOrGone) {
+TEST(Broker, ClientsStopWithOrWithoutARunningBroker) {
   auto server = start_broker();
   for (const bool gone : {false, true}) {
     auto client = std::make_unique<BrokerClient>(address(*server));
@@ -213,7 +213,7 @@ TEST(Broker, AnotherClustersProcessIsRefused) {
   const auto stub = v1::Broker::NewStub(channel);
   const auto introduce = [](grpc::ClientContext& context) {
     context.AddMetadata(kClusterIdName, "2222");
-    context.AddMetadata(kClusterFolderName, "/two");
+    context.AddMetadata(kClusterDirName, "/two");
   };
   grpc::ClientContext publisher;
   introduce(publisher);
@@ -241,10 +241,10 @@ TEST(Broker, AnotherClustersProcessIsRefused) {
   set_own_cluster({});
 }
 
-TEST(Broker, OnlyASafekeeperTellsOfItselfAndOnlyDaemonsHearIt) {
+TEST(Broker, SafekeepersPublishOnlyTheirOwnProgressAndOnlyDaemonsSubscribe) {
   using auth::Role;
   const auth::TestKeys keys, foreign;
-  keys.become({Role::kBroker});
+  keys.authenticate_as({Role::kBroker});
   const auto server = start_broker();
   const auto stub = v1::Broker::NewStub(grpc::CreateChannel(to_string(address(*server)), grpc::InsecureChannelCredentials()));
   const auto publish = [&](const std::string& token) {
@@ -258,7 +258,7 @@ TEST(Broker, OnlyASafekeeperTellsOfItselfAndOnlyDaemonsHearIt) {
   const auto hears = [&](const std::string& token) {
     grpc::ClientContext context;
     context.AddMetadata(kTokenMetadata, token);
-    const auto stream = stub->Subscribe(&context, to_request(std::nullopt));
+    const auto stream = stub->Subscribe(&context, make_subscribe_request(std::nullopt));
     v1::TimelineProgress message;
     const bool heard = stream->Read(&message);
     if (heard) keys.rotate();  // The rotation ends the stream.
@@ -315,8 +315,8 @@ TEST(BrokerMessage, RoundTripAndRefusals) {
   auto long_address = to_message(value);
   long_address.set_wal_address(std::string(256, 'a'));
   EXPECT_FALSE(from_message(long_address));
-  EXPECT_EQ(**filter_from(to_request(value.id)), value.id);
-  EXPECT_FALSE(filter_from(to_request(std::nullopt))->has_value());
+  EXPECT_EQ(**parse_subscription_filter(make_subscribe_request(value.id)), value.id);
+  EXPECT_FALSE(parse_subscription_filter(make_subscribe_request(std::nullopt))->has_value());
 }
 
 }  // namespace

@@ -8,7 +8,7 @@ namespace helium::broker {
 
 void Hub::publish(const TimelineProgress& progress) {
   const Key key{progress.id, progress.safekeeper_id};
-  std::vector<std::shared_ptr<Wakeable>> idle;
+  std::vector<std::shared_ptr<Wakeable>> to_wake;
   {
     const MutexLock lock(mutex_);
     store(key, progress);
@@ -18,25 +18,25 @@ void Hub::publish(const TimelineProgress& progress) {
       // The key is already queued, and next_update() will return its newest value.
       if (!subscriber.queued.insert(key).second) continue;
       if (subscriber.queue.empty()) {
-        if (auto waker = subscriber.waker.lock()) idle.push_back(std::move(waker));
+        if (auto waker = subscriber.waker.lock()) to_wake.push_back(std::move(waker));
       }
       subscriber.queue.push_back(key);
     }
   }
-  for (const auto& waker : idle) waker->wake();
+  for (const auto& waker : to_wake) waker->wake();
 }
 
 void Hub::store(const Key& key, const TimelineProgress& progress) {
   if (const auto found = entries_.find(key); found != entries_.end()) {
     found->second.progress = progress;
-    by_age_.splice(by_age_.end(), by_age_, found->second.age);
+    lru_.splice(lru_.end(), lru_, found->second.lru_position);
     return;
   }
   if (entries_.size() >= limits_.entries_max) {
-    entries_.erase(by_age_.front());  // next_update() skips queued keys that have no entry.
-    by_age_.pop_front();
+    entries_.erase(lru_.front());  // next_update() skips queued keys that have no entry.
+    lru_.pop_front();
   }
-  entries_.emplace(key, Entry{progress, by_age_.insert(by_age_.end(), key)});
+  entries_.emplace(key, Entry{progress, lru_.insert(lru_.end(), key)});
 }
 
 Result<Hub::SubscriberId> Hub::subscribe(std::optional<TenantTimelineId> filter, std::weak_ptr<Wakeable> waker) {
@@ -47,16 +47,16 @@ Result<Hub::SubscriberId> Hub::subscribe(std::optional<TenantTimelineId> filter,
   Subscriber& subscriber = subscribers_[++last_id_];
   subscriber.filter = filter;
   subscriber.waker = std::move(waker);
-  const auto add = [&](const Key& key) {
+  const auto enqueue = [&](const Key& key) {
     subscriber.queue.push_back(key);
     subscriber.queued.insert(key);
   };
   if (filter) {
-    for (auto at = entries_.lower_bound({*filter, 0}); at != entries_.end() && at->first.first == *filter; ++at) {
-      add(at->first);
+    for (auto entry = entries_.lower_bound({*filter, 0}); entry != entries_.end() && entry->first.first == *filter; ++entry) {
+      enqueue(entry->first);
     }
   } else {
-    for (const auto& [key, entry] : entries_) add(key);
+    for (const auto& [key, entry] : entries_) enqueue(key);
   }
   return last_id_;
 }
@@ -66,7 +66,7 @@ void Hub::unsubscribe(SubscriberId id) {
   subscribers_.erase(id);
 }
 
-std::optional<TimelineProgress> Hub::take(SubscriberId id) {
+std::optional<TimelineProgress> Hub::next_update(SubscriberId id) {
   const MutexLock lock(mutex_);
   const auto found = subscribers_.find(id);
   if (found == subscribers_.end()) return std::nullopt;

@@ -48,7 +48,7 @@ class Hub {
   Result<SubscriberId> subscribe(std::optional<TenantTimelineId> filter, std::weak_ptr<Wakeable> waker);
   void unsubscribe(SubscriberId id);
   // Returns the subscriber's next value, or nullopt if there is none. In that case wake() signals the next value.
-  std::optional<TimelineProgress> take(SubscriberId id);
+  std::optional<TimelineProgress> next_update(SubscriberId id);
 
   // `entries` and `subscribers` are current numbers. The other two count values since the hub was created.
   struct Counts {
@@ -63,7 +63,7 @@ class Hub {
   using Key = std::pair<TenantTimelineId, uint64_t>;
   struct Entry {
     TimelineProgress progress;
-    std::list<Key>::iterator age;
+    std::list<Key>::iterator lru_position;
   };
   struct Subscriber {
     std::optional<TenantTimelineId> filter;
@@ -76,7 +76,7 @@ class Hub {
   const Limits limits_;
   mutable Mutex mutex_;
   std::map<Key, Entry> entries_ GUARDED_BY(mutex_);
-  std::list<Key> by_age_ GUARDED_BY(mutex_);  // The least recently updated key comes first.
+  std::list<Key> lru_ GUARDED_BY(mutex_);  // The least recently updated key comes first.
   std::map<SubscriberId, Subscriber> subscribers_ GUARDED_BY(mutex_);
   SubscriberId last_id_ GUARDED_BY(mutex_) = 0;
   uint64_t published_ GUARDED_BY(mutex_) = 0;

@@ -20,9 +20,9 @@ TimelineProgress hub_progress(uint8_t timeline_number, uint64_t safekeeper, uint
   value.flush_lsn = Lsn(flush);
   return value;
 }
-std::vector<uint64_t> take_all(Hub& hub, Hub::SubscriberId id) {
+std::vector<uint64_t> drain_updates(Hub& hub, Hub::SubscriberId id) {
   std::vector<uint64_t> flushed;
-  while (const auto value = hub.take(id)) flushed.push_back(value->flush_lsn.bytes());
+  while (const auto value = hub.next_update(id)) flushed.push_back(value->flush_lsn.bytes());
   return flushed;
 }
 
@@ -45,8 +45,8 @@ TEST(Hub, LateSubscriberGetsTheLastValueOfEverySafekeeper) {
   const auto one = hub.subscribe(timeline(1), waker);
   const auto all = hub.subscribe(std::nullopt, waker);
   ASSERT_TRUE(one && all);
-  EXPECT_EQ(take_all(hub, *one), (Flushed{200, 150}));
-  EXPECT_EQ(take_all(hub, *all), (Flushed{200, 150, 900}));
+  EXPECT_EQ(drain_updates(hub, *one), (Flushed{200, 150}));
+  EXPECT_EQ(drain_updates(hub, *all), (Flushed{200, 150, 900}));
   EXPECT_EQ(waker->wakes, 0);
 }
 
@@ -56,10 +56,10 @@ TEST(Hub, SlowSubscriberGetsTheNewestValueOnceAndIsWokenOnce) {
   const auto id = hub.subscribe(std::nullopt, waker);
   for (uint64_t flush = 1; flush <= 1000; ++flush) hub.publish(hub_progress(1, 1, flush));
   EXPECT_EQ(waker->wakes, 1);
-  EXPECT_EQ(take_all(hub, *id), (Flushed{1000}));
+  EXPECT_EQ(drain_updates(hub, *id), (Flushed{1000}));
   hub.publish(hub_progress(1, 1, 1001));
   EXPECT_EQ(waker->wakes, 2);
-  EXPECT_EQ(take_all(hub, *id), (Flushed{1001}));
+  EXPECT_EQ(drain_updates(hub, *id), (Flushed{1001}));
 }
 
 TEST(Hub, SubscriberOfOneTimelineIsNotWokenForAnother) {
@@ -68,11 +68,11 @@ TEST(Hub, SubscriberOfOneTimelineIsNotWokenForAnother) {
   const auto id = hub.subscribe(timeline(1), waker);
   hub.publish(hub_progress(2, 1, 5));
   EXPECT_EQ(waker->wakes, 0);
-  EXPECT_FALSE(hub.take(*id));
+  EXPECT_FALSE(hub.next_update(*id));
 }
 
 // Memory must stay bounded. With more timelines than entries_max, the least recently updated entry is evicted.
-TEST(Hub, ForgetsTheLongestSilentEntryWhenFull) {
+TEST(Hub, EvictsTheLeastRecentlyUpdatedEntryWhenFull) {
   Hub hub({.entries_max = 3, .subscribers_max = 2});
   const auto waker = std::make_shared<CountingWaker>();
   const auto early = hub.subscribe(std::nullopt, waker);
@@ -81,11 +81,11 @@ TEST(Hub, ForgetsTheLongestSilentEntryWhenFull) {
   hub.publish(hub_progress(4, 1, 4));
   EXPECT_EQ(hub.counts().entries, 3u);
   const auto late = hub.subscribe(std::nullopt, waker);
-  EXPECT_EQ(take_all(hub, *late), (Flushed{11, 3, 4}));
-  EXPECT_EQ(take_all(hub, *early), (Flushed{11, 3, 4}));
+  EXPECT_EQ(drain_updates(hub, *late), (Flushed{11, 3, 4}));
+  EXPECT_EQ(drain_updates(hub, *early), (Flushed{11, 3, 4}));
 }
 
-TEST(Hub, RefusesMoreSubscribersThanItsLimitAndTakesThemAgainLater) {
+TEST(Hub, RejectsSubscribersOnlyWhileAtItsLimit) {
   Hub hub({.entries_max = 10, .subscribers_max = 1});
   const auto waker = std::make_shared<CountingWaker>();
   const auto first = hub.subscribe(std::nullopt, waker);
@@ -97,14 +97,14 @@ TEST(Hub, RefusesMoreSubscribersThanItsLimitAndTakesThemAgainLater) {
   EXPECT_TRUE(hub.subscribe(std::nullopt, waker));
 }
 
-TEST(Hub, SurvivesASubscriberThatVanished) {
+TEST(Hub, ToleratesADestroyedWaker) {
   Hub hub({});
   auto waker = std::make_shared<CountingWaker>();
   const auto id = hub.subscribe(std::nullopt, waker);
   waker.reset();
   hub.publish(hub_progress(1, 1, 1));
   hub.unsubscribe(*id);
-  EXPECT_FALSE(hub.take(*id));
+  EXPECT_FALSE(hub.next_update(*id));
 }
 
 }  // namespace

@@ -51,14 +51,14 @@ class Metrics {
   prometheus::Counter& delivered_;
 };
 
-int complain(const Error& error) {
+int report_error(const Error& error) {
   std::fprintf(stderr, "storage_broker: %s\n", error.full_text().c_str());
   return 1;
 }
 
 int run(const HostPort& address, const std::optional<HostPort>& http_address) {
   auto server = broker::BrokerServer::start(address);
-  if (!server) return complain(server.error());
+  if (!server) return report_error(server.error());
 
   const auto registry = std::make_shared<prometheus::Registry>();
   http::Server http(registry);
@@ -68,14 +68,14 @@ int run(const HostPort& address, const std::optional<HostPort>& http_address) {
     return nlohmann::json{{"status", "running"}, {"entries", counts.entries}, {"subscribers", counts.subscribers}}.dump();
   });
   if (http_address) {
-    if (auto started = http.start(*http_address); !started) return complain(started.error());
+    if (auto started = http.start(*http_address); !started) return report_error(started.error());
   }
   log::info("storage broker started", {{"listen", to_string(HostPort{address.host, (*server)->port()})}});
-  const FolderWatch folder(own_cluster().folder);
+  const DirWatch dir(own_cluster().dir);
   int signal = 0;
   while (signal == 0) {
     metrics.update((*server)->counts());
-    signal = wait_for_stop(folder, std::chrono::seconds(1));
+    signal = wait_for_stop(dir, std::chrono::seconds(1));
   }
   log::info("storage broker is stopping", {{"signal", signal}});
   http.stop();
@@ -97,17 +97,17 @@ int main(int argc, char** argv) {
   app.add_option("--listen-http", listen_http, "Address to serve /metrics and /v1/status on, as HOST:PORT");
   app.add_option("--credentials", credentials, auth::kCredentialsHelp);
   app.add_option("--cluster-id", cluster.id, "Id of the cluster. Processes of other clusters are rejected");
-  app.add_option("--cluster-folder", cluster.folder, "Directory of the cluster. The broker exits if it is deleted");
+  app.add_option("--cluster-folder", cluster.dir, "Directory of the cluster. The broker exits if it is deleted");
   CLI11_PARSE(app, argc, argv);
   set_own_cluster(cluster);
-  if (const Status adopted = auth::adopt_credentials(credentials); !adopted) return complain(adopted.error());
+  if (const Status adopted = auth::load_credentials(credentials); !adopted) return report_error(adopted.error());
 
   const auto address = parse_host_port(listen);
-  if (!address) return complain(address.error());
+  if (!address) return report_error(address.error());
   std::optional<HostPort> http_address;
   if (!listen_http.empty()) {
     const auto parsed = parse_host_port(listen_http);
-    if (!parsed) return complain(parsed.error());
+    if (!parsed) return report_error(parsed.error());
     http_address = *parsed;
   }
   return run(*address, http_address);

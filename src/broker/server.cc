@@ -17,23 +17,23 @@ constexpr int kKeepaliveMs = 5000;          // A dead peer is detected within tw
 
 // The result of authenticating the client of a stream. It must not outlive the stream.
 struct StreamPeer {
-  grpc::Status refusal;
+  grpc::Status auth_status;
   std::optional<auth::Claims> claims{};
   std::unique_ptr<auth::TokenWatch> watch{};
 };
 
-StreamPeer check_peer(grpc::CallbackServerContext& context, auth::Action action) {
+StreamPeer authenticate_peer(grpc::CallbackServerContext& context, auth::Action action) {
   const auto& metadata = context.client_metadata();
-  const auto value = [&](const char* key) {
+  const auto metadata_value = [&](const char* key) {
     const auto found = metadata.find(key);
     return found == metadata.end() ? std::string() : std::string(found->second.data(), found->second.size());
   };
-  const ClusterIdentity theirs{value(kClusterIdName), decode_folder(value(kClusterFolderName))};
-  const Status same = check_same_cluster(own_cluster(), theirs, "this storage broker");
+  const ClusterIdentity client_cluster{metadata_value(kClusterIdName), decode_dir(metadata_value(kClusterDirName))};
+  const Status same = check_same_cluster(own_cluster(), client_cluster, "this storage broker");
   if (!same) return {{grpc::StatusCode::FAILED_PRECONDITION, same.error().full_text()}};
-  const Result<auth::Caller> caller = auth::authenticate(value(kTokenMetadata));
+  const Result<auth::Caller> caller = auth::authenticate(metadata_value(kTokenMetadata));
   if (!caller) return {{grpc::StatusCode::UNAUTHENTICATED, caller.error().full_text()}};
-  if (const Status allowed = caller->may(action); !allowed) return {{grpc::StatusCode::PERMISSION_DENIED, allowed.error().full_text()}};
+  if (const Status allowed = caller->authorize(action); !allowed) return {{grpc::StatusCode::PERMISSION_DENIED, allowed.error().full_text()}};
   return {grpc::Status::OK, caller->claims, std::make_unique<auth::TokenWatch>(*caller, [&context] { context.TryCancel(); })};
 }
 
@@ -41,8 +41,8 @@ StreamPeer check_peer(grpc::CallbackServerContext& context, auth::Action action)
 class PublishReactor final : public grpc::ServerBidiReactor<v1::TimelineProgress, v1::PublishReply> {
  public:
   PublishReactor(Hub& hub, StreamPeer peer) : hub_(hub), peer_(std::move(peer)) {
-    if (!peer_.refusal.ok()) {
-      Finish(peer_.refusal);
+    if (!peer_.auth_status.ok()) {
+      Finish(peer_.auth_status);
       return;
     }
     StartSendInitialMetadata();  // This shows the publisher that it is connected.
@@ -83,11 +83,11 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   void start(const v1::SubscribeRequest& request, StreamPeer peer) {
     self_ = shared_from_this();
     watch_ = std::move(peer.watch);
-    if (!peer.refusal.ok()) {
-      finish(peer.refusal);
+    if (!peer.auth_status.ok()) {
+      finish(peer.auth_status);
       return;
     }
-    const auto filter = filter_from(request);
+    const auto filter = parse_subscription_filter(request);
     if (!filter) {
       finish({grpc::StatusCode::INVALID_ARGUMENT, filter.error().message});
       return;
@@ -143,19 +143,19 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   // Starts the next write, or finishes a canceled stream. Only one operation runs at a time. The thread that sets
   // writing_ or finished_ starts it, after releasing the lock.
   void write_next() {
-    bool write = false;
+    bool should_write = false;
     {
       const MutexLock lock(mutex_);
       if (writing_ || finished_) return;
       if (!canceled_) {
         if (id_ == 0) return;
-        const auto progress = hub_.take(id_);
+        const auto progress = hub_.next_update(id_);
         if (!progress) return;
         message_ = to_message(*progress);
-        writing_ = write = true;
+        writing_ = should_write = true;
       }
     }
-    if (write) {
+    if (should_write) {
       StartWrite(&message_);
     } else {
       finish(grpc::Status::CANCELLED);
@@ -178,12 +178,12 @@ class Service final : public v1::Broker::CallbackService {
  public:
   explicit Service(Hub& hub) : hub_(hub) {}
   grpc::ServerBidiReactor<v1::TimelineProgress, v1::PublishReply>* Publish(grpc::CallbackServerContext* context) override {
-    return new PublishReactor(hub_, check_peer(*context, auth::Action::kPublish));
+    return new PublishReactor(hub_, authenticate_peer(*context, auth::Action::kPublish));
   }
   grpc::ServerWriteReactor<v1::TimelineProgress>* Subscribe(grpc::CallbackServerContext* context,
                                                             const v1::SubscribeRequest* request) override {
     const auto reactor = std::make_shared<SubscribeReactor>(hub_);
-    reactor->start(*request, check_peer(*context, auth::Action::kSubscribe));
+    reactor->start(*request, authenticate_peer(*context, auth::Action::kSubscribe));
     return reactor.get();  // The reactor keeps itself alive through self_.
   }
 
@@ -202,7 +202,7 @@ struct BrokerServer::Impl {
 };
 
 Result<std::unique_ptr<BrokerServer>> BrokerServer::start(const HostPort& address, Hub::Limits limits) {
-  route_grpc_log();
+  redirect_grpc_log();
   auto impl = std::make_unique<Impl>(limits);
   grpc::ServerBuilder builder;
   builder.AddChannelArgument(GRPC_ARG_ALLOW_REUSEPORT, 0);  // A second broker must fail instead of sharing the port.

@@ -41,12 +41,12 @@ inline CLI::App* add_group(CLI::App& parent, const std::string& name, const std:
 }
 
 // Opens the cluster, and calls command(cluster, options).
-Status on_the_cluster(auto command, const auto& options) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+Status with_open_cluster(auto command, const auto& options) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   return command(cluster, options);
 }
 
-inline void add_mode(CLI::App* command, StopMode& mode) {
+inline void add_stop_mode_option(CLI::App* command, node::StopMode& mode) {
   command
       ->add_option_function<std::string>(
           "-m,--mode",
@@ -54,18 +54,18 @@ inline void add_mode(CLI::App* command, StopMode& mode) {
             if (text != "fast" && text != "immediate") {
               throw CLI::ValidationError(fmt::format("invalid value '{}' for -m: it must be 'fast' or 'immediate'", text));
             }
-            mode = text == "fast" ? StopMode::kFast : StopMode::kImmediate;
+            mode = text == "fast" ? node::StopMode::kFast : node::StopMode::kImmediate;
           },
           "How to stop. 'fast' shuts down cleanly. 'immediate' stops at once, without losing committed transactions.")
       ->type_name("fast|immediate")
       ->default_str("fast");
 }
 
-inline void add_port(CLI::App* command, const std::string& name, uint16_t& port, const std::string& description) {
+inline void add_port_option(CLI::App* command, const std::string& name, uint16_t& port, const std::string& description) {
   command->add_option(name, port, description)->check(CLI::Range(1, 65535).description("PORT"))->capture_default_str();
 }
 
-inline void add_new_cluster(CLI::App* command, NewCluster& cluster) {
+inline void add_initdb_options(CLI::App* command, state::InitdbOptions& cluster) {
   command->add_option("--pg-version", cluster.pg_version, "Major version of PostgreSQL, from 14 to 18.")->capture_default_str();
   CLI::Option* on = command->add_flag_callback("--data-checksums", [&cluster] { cluster.data_checksums = true; },
                                                "Enable data page checksums. They are enabled by default from "
@@ -80,11 +80,11 @@ inline CLI::Option* not_empty(CLI::Option* option) {
   return option->check([](const std::string& text) { return std::string(text.empty() ? "the value must not be empty" : ""); });
 }
 
-inline void add_tenant_id(CLI::App* command, std::string& tenant_id, const std::string& option = "--tenant-id") {
+inline void add_tenant_id_option(CLI::App* command, std::string& tenant_id, const std::string& option = "--tenant-id") {
   not_empty(command->add_option(option, tenant_id, "ID of the tenant, or name of the project. Default: the default tenant."));
 }
 
-inline void add_moment(CLI::App* command, const std::string& lsn_option, Moment& moment) {
+inline void add_point_in_time_options(CLI::App* command, const std::string& lsn_option, clients::PointInTime& moment) {
   CLI::Option* lsn = command->add_option(lsn_option, moment.lsn,
                                          "WAL position (LSN) to use, for example 0/16F9A00. It is rounded down to "
                                          "the end of a transaction. Default, unless --at is given: the latest commit.");
@@ -92,7 +92,7 @@ inline void add_moment(CLI::App* command, const std::string& lsn_option, Moment&
                                             "06:00:00+00'."))->excludes(not_empty(lsn));
 }
 
-inline void add_budgets(CLI::App* command, PageserverConfig& pageserver, const std::string& default_disk,
+inline void add_budget_options(CLI::App* command, state::PageserverConfig& pageserver, const std::string& default_disk,
                         const std::string& default_memory, const std::string& default_job) {
   command->add_option("--disk-budget", pageserver.disk_budget,
                       "Maximum size of the layer files on a pageserver's local disk, for example 100GB. Other layers "
@@ -123,7 +123,7 @@ void add_cluster_commands(CommandLine& line);
 void add_safekeeper_commands(CommandLine& line);
 void add_pageserver_commands(CommandLine& line);
 void add_broker_commands(CommandLine& line);
-void add_front_options(CLI::App* init, ClusterConfig& config);
+void add_front_options(CLI::App* init, state::ClusterConfig& config);
 void add_front_commands(CommandLine& line);
 
 }  // namespace helium::cli

@@ -13,7 +13,7 @@ void add_tenant_commands(CommandLine& line) {
   command->add_option("--tenant-id", create.tenant_id, "ID of the new tenant, as 32 hex digits. Default: a random ID.");
   command->add_option("--timeline-id", create.timeline_id, "Timeline ID of the initial branch, as 32 hex digits. Default: a "
                                             "random ID.");
-  add_new_cluster(command, create.cluster);
+  add_initdb_options(command, create.cluster);
   command->add_option("--pageserver", create.pageserver, "ID of the pageserver that stores the tenant. Default: the pageserver "
                                             "with the fewest tenants.");
   command->add_flag("--set-default", create.set_default, "Make this the default tenant, which commands use if --tenant-id is "
@@ -41,9 +41,9 @@ void add_timeline_commands(CommandLine& line) {
   CLI::App* command = add_command(*group, "create", "Create a branch that has no parent and contains an empty PostgreSQL "
                                             "cluster.");
   command->add_option("--branch-name", create.branch_name, "Name of the new branch.")->required();
-  add_tenant_id(command, create.tenant_id);
+  add_tenant_id_option(command, create.tenant_id);
   command->add_option("--timeline-id", create.timeline_id, "Timeline ID of the new branch, as 32 hex digits. Default: a random ID.");
-  add_new_cluster(command, create.cluster);
+  add_initdb_options(command, create.cluster);
   command->callback([&line] { line.action = [] { return create_timeline_command(create); }; });
 
   static BranchOptions branch;
@@ -51,58 +51,58 @@ void add_timeline_commands(CommandLine& line) {
                                           "earlier time or LSN.");
   command->add_option("--branch-name", branch.branch_name, "Name of the new branch.")->required();
   command->add_option("--ancestor-branch-name", branch.ancestor_branch_name, "Name of the parent branch.")->capture_default_str();
-  add_moment(command, "--ancestor-start-lsn", branch.moment);
-  add_tenant_id(command, branch.tenant_id);
+  add_point_in_time_options(command, "--ancestor-start-lsn", branch.moment);
+  add_tenant_id_option(command, branch.tenant_id);
   command->add_option("--timeline-id", branch.timeline_id, "Timeline ID of the new branch, as 32 hex digits. Default: a random ID.");
-  command->callback([&line] { line.action = [] { return on_the_cluster(branch_timeline, branch); }; });
+  command->callback([&line] { line.action = [] { return with_open_cluster(branch_timeline, branch); }; });
 
   static std::string tenant_id;
   static bool as_json = false;
   command = add_command(*group, "list", "Show a tenant's branches as a tree.");
-  add_tenant_id(command, tenant_id);
+  add_tenant_id_option(command, tenant_id);
   command->add_flag("--json", as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return list_timelines(tenant_id, as_json); }; });
 
-  static std::string rebuilt;
+  static std::string rebuild_branch_name;
   command = add_command(*group, "rebuild",
                         "Discard the pageserver's data for a branch and its descendants, and rebuild it from WAL. "
                         "See docs/operations/verify.md.");
-  command->add_option("name", rebuilt, "Name of the branch.")->required();
-  add_tenant_id(command, tenant_id);
-  command->callback([&line] { line.action = [] { return rebuild_timeline(rebuilt, tenant_id); }; });
+  command->add_option("name", rebuild_branch_name, "Name of the branch.")->required();
+  add_tenant_id_option(command, tenant_id);
+  command->callback([&line] { line.action = [] { return rebuild_timeline(rebuild_branch_name, tenant_id); }; });
 }
 
 void add_transfer_commands(CommandLine& line) {
   CLI::App& timeline = *line.app.get_subcommand("timeline");
-  static ImportOptions in;
+  static ImportOptions import_options;
   CLI::App* command = add_command(timeline, "import", "Import an existing PostgreSQL cluster as a new branch. See "
                                             "docs/guides/import-export.md.");
-  CLI::Option* from = command->add_option("--from", in.from, "Path of the source: the data directory of a stopped server, or a base "
+  CLI::Option* from = command->add_option("--from", import_options.from, "Path of the source: the data directory of a stopped server, or a base "
                                             "backup (its directory or its base.tar).");
-  not_empty(command->add_option("--from-server", in.from_server, "Connection string of a running server to import: 'host=HOST port=PORT "
+  not_empty(command->add_option("--from-server", import_options.from_server, "Connection string of a running server to import: 'host=HOST port=PORT "
                                             "user=USER', or a URI."))
       ->excludes(not_empty(from));
-  command->add_option("--branch-name,--branch", in.branch_name, "Name of the new branch.")->capture_default_str();
-  add_tenant_id(command, in.tenant_id);
+  command->add_option("--branch-name,--branch", import_options.branch_name, "Name of the new branch.")->capture_default_str();
+  add_tenant_id_option(command, import_options.tenant_id);
   command->callback([&line] {
-    if (in.from.empty() && in.from_server.empty()) throw CLI::RequiredError("--from or --from-server");
-    line.action = [] { return import_timeline(in); };
+    if (import_options.from.empty() && import_options.from_server.empty()) throw CLI::RequiredError("--from or --from-server");
+    line.action = [] { return import_timeline(import_options); };
   });
 
-  static ExportOptions out;
+  static ExportOptions export_options;
   command = add_command(timeline, "export", "Export a branch as a data directory for plain PostgreSQL.");
-  not_empty(command->add_option("--to", out.to, "Directory to write to. It must be empty or not exist yet."))->required();
-  not_empty(command->add_option("--branch-name,--branch", out.branch_name, "Name of the branch to export."))->capture_default_str();
-  add_moment(command, "--lsn", out.moment);
-  add_tenant_id(command, out.tenant_id);
-  command->callback([&line] { line.action = [] { return export_timeline(out); }; });
+  not_empty(command->add_option("--to", export_options.to, "Directory to write to. It must be empty or not exist yet."))->required();
+  not_empty(command->add_option("--branch-name,--branch", export_options.branch_name, "Name of the branch to export."))->capture_default_str();
+  add_point_in_time_options(command, "--lsn", export_options.moment);
+  add_tenant_id_option(command, export_options.tenant_id);
+  command->callback([&line] { line.action = [] { return export_timeline(export_options); }; });
 }
 
 void add_history_commands(CommandLine& line) {
   CLI::App &tenant = *line.app.get_subcommand("tenant"), &timeline = *line.app.get_subcommand("timeline");
   static TenantConfigOptions config;
   CLI::App* command = add_command(tenant, "config", "Show or change a tenant's history retention settings.");
-  add_tenant_id(command, config.tenant_id);
+  add_tenant_id_option(command, config.tenant_id);
   not_empty(command->add_option("--pitr-interval", config.pitr_interval,
                                 "Retention period: how far back you can branch and restore, for example 7d, 36h or "
                                 "0. Older history is deleted permanently."));
@@ -112,52 +112,52 @@ void add_history_commands(CommandLine& line) {
   command->add_flag("--json", config.as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return configure_tenant(config); }; });
 
-  static BranchName which;
+  static BranchSelector selection;
   static bool images = false, as_json = false;
-  const auto add_for_branches = [](CLI::App& group, const std::string& name, const std::string& description) {
+  const auto add_multi_branch_command = [](CLI::App& group, const std::string& name, const std::string& description) {
     CLI::App* added = add_command(group, name, description);
-    added->add_option("--branch-name,name", which.name, "Name of the branch. Default: all branches of the tenant.");
-    add_tenant_id(added, which.tenant_id);
+    added->add_option("--branch-name,name", selection.name, "Name of the branch. Default: all branches of the tenant.");
+    add_tenant_id_option(added, selection.tenant_id);
     return added;
   };
-  command = add_for_branches(tenant, "gc", "Delete history older than the retention period now. This also runs "
+  command = add_multi_branch_command(tenant, "gc", "Delete history older than the retention period now. This also runs "
                                            "automatically.");
-  command->callback([&line] { line.action = [] { return tidy_tenant(which, Tidy::kGc); }; });
-  command = add_for_branches(tenant, "compact", "Compact the newest layer files now. This also runs automatically.");
+  command->callback([&line] { line.action = [] { return run_tenant_maintenance(selection, MaintenanceKind::kGc); }; });
+  command = add_multi_branch_command(tenant, "compact", "Compact the newest layer files now. This also runs automatically.");
   command->add_flag("--images", images,
                     "Also create image layers for all changed key ranges. A branch then has its own copy of those "
                     "pages.");
-  command->callback([&line] { line.action = [] { return tidy_tenant(which, images ? Tidy::kImages : Tidy::kCompact); }; });
-  command = add_for_branches(timeline, "size", "Show the logical size of each branch, and the storage that its layers "
+  command->callback([&line] { line.action = [] { return run_tenant_maintenance(selection, images ? MaintenanceKind::kImages : MaintenanceKind::kCompact); }; });
+  command = add_multi_branch_command(timeline, "size", "Show the logical size of each branch, and the storage that its layers "
                                             "and WAL use.");
   command->add_flag("--json", as_json, "Print the output as JSON.");
-  command->callback([&line] { line.action = [] { return show_sizes(which, as_json); }; });
-  command = add_for_branches(timeline, "evict", "Remove a branch's layer files from the pageserver's local disk. They "
+  command->callback([&line] { line.action = [] { return show_sizes(selection, as_json); }; });
+  command = add_multi_branch_command(timeline, "evict", "Remove a branch's layer files from the pageserver's local disk. They "
                                             "stay in the object store.");
-  command->callback([&line] { line.action = [] { return evict_timeline(which); }; });
+  command->callback([&line] { line.action = [] { return evict_timeline(selection); }; });
 
-  static BranchName one{.name = "main"};
+  static BranchSelector single_branch{.name = "main"};
   static std::string time;
   command = add_command(timeline, "lsn-at", "Print the LSN that a branch had at a point in time.");
   not_empty(command->add_option("time", time, "Point in time, with a time zone, for example '2026-11-22 06:00:00+00'."))->required();
-  not_empty(command->add_option("--branch-name", one.name, "Name of the branch."))->capture_default_str();
-  add_tenant_id(command, one.tenant_id);
-  command->callback([&line] { line.action = [] { return show_lsn_at(one, time); }; });
+  not_empty(command->add_option("--branch-name", single_branch.name, "Name of the branch."))->capture_default_str();
+  add_tenant_id_option(command, single_branch.tenant_id);
+  command->callback([&line] { line.action = [] { return show_lsn_at(single_branch, time); }; });
 }
 
 void add_lifecycle_commands(CommandLine& line) {
   CLI::App &tenant = *line.app.get_subcommand("tenant"), &timeline = *line.app.get_subcommand("timeline");
   static RestoreOptions options;
-  const auto add_for_branch = [&](const std::string& name, const std::string& description,
-                                  const char* which = "Name of the branch. Its endpoints must be stopped.") {
+  const auto add_single_branch_command = [&](const std::string& name, const std::string& description,
+                                  const char* selection = "Name of the branch. Its endpoints must be stopped.") {
     CLI::App* added = add_command(timeline, name, description);
-    added->add_option("--branch-name,name", options.branch.name, which)->required();
-    add_tenant_id(added, options.branch.tenant_id);
+    added->add_option("--branch-name,name", options.branch.name, selection)->required();
+    add_tenant_id_option(added, options.branch.tenant_id);
     return added;
   };
-  CLI::App* command = add_for_branch("restore", "Restore a branch to an earlier time or LSN. The previous state is "
+  CLI::App* command = add_single_branch_command("restore", "Restore a branch to an earlier time or LSN. The previous state is "
                                             "kept as a branch named NAME_old_N.");
-  add_moment(command, "--lsn", options.moment);
+  add_point_in_time_options(command, "--lsn", options.moment);
   not_empty(command->add_option("--from", options.from, "Name of another branch to restore from. Default: the branch's own "
                                             "history."));
   command->callback([&line] {
@@ -165,27 +165,27 @@ void add_lifecycle_commands(CommandLine& line) {
       throw CLI::RequiredError("--at, --lsn or --from");
     line.action = [] { return restore_timeline(options); };
   });
-  command = add_for_branch("reset", "Reset a branch to the current state of its parent. The previous state is kept "
+  command = add_single_branch_command("reset", "Reset a branch to the current state of its parent. The previous state is kept "
                                     "as a branch named NAME_old_N.");
   command->callback([&line] { line.action = [] { return restore_timeline({.branch = options.branch, .to_parent = true}); }; });
-  command = add_for_branch("delete", "Permanently delete a branch and its endpoints.");
+  command = add_single_branch_command("delete", "Permanently delete a branch and its endpoints.");
   command->callback([&line] { line.action = [] { return delete_timeline_command(options.branch); }; });
-  command = add_for_branch("archive", "Archive a branch, so that it and its history are stored only in the object "
+  command = add_single_branch_command("archive", "Archive a branch, so that it and its history are stored only in the object "
                                       "store. Starting an endpoint unarchives it.");
   command->callback([&line] { line.action = [] { return set_timeline_archived(options.branch, true); }; });
-  command = add_for_branch("unarchive", "Load an archived branch back onto the pageserver's local disk.", "Name of the branch.");
+  command = add_single_branch_command("unarchive", "Load an archived branch back onto the pageserver's local disk.", "Name of the branch.");
   command->callback([&line] { line.action = [] { return set_timeline_archived(options.branch, false); }; });
-  command = add_for_branch("promote", "Make a branch independent of its ancestor, so that the ancestor can be "
+  command = add_single_branch_command("promote", "Make a branch independent of its ancestor, so that the ancestor can be "
                                       "deleted.", "Name of the branch.");
   command->callback([&line] { line.action = [] { return promote_timeline(options.branch); }; });
 
   static std::string id;
   command = add_command(tenant, "detach", "Detach a tenant from its pageserver. Its data stays in the object store.");
-  add_tenant_id(command, id, "--tenant-id,tenant_id");
+  add_tenant_id_option(command, id, "--tenant-id,tenant_id");
   command->callback([&line] { line.action = [] { return set_tenant_attached(id, false); }; });
   command = add_command(tenant, "attach", "Attach a tenant to its pageserver from the object store, even if another "
                                           "pageserver had it before.");
-  add_tenant_id(command, id, "--tenant-id,tenant_id");
+  add_tenant_id_option(command, id, "--tenant-id,tenant_id");
   command->callback([&line] { line.action = [] { return set_tenant_attached(id, true); }; });
   command = add_command(tenant, "delete", "Permanently delete a tenant with all of its branches and endpoints.");
   command->add_option("--tenant-id,tenant_id", id, "ID of the tenant.")->required();
@@ -197,7 +197,7 @@ void add_layer_commands(CommandLine& line) {
   CLI::App* command =
       add_command(line.app, "fsck", "Read and check all of a tenant's layer files in the object store. The cluster "
                                     "does not need to be running.");
-  add_tenant_id(command, tenant_id);
+  add_tenant_id_option(command, tenant_id);
   command->callback([&line] { line.action = [] { return fsck_tenant(tenant_id); }; });
 
   static std::vector<std::string> files;

@@ -23,17 +23,17 @@ void add_cluster_commands(CommandLine& line) {
   command->add_option("--pg-distrib-dir", init.config.pg_distrib_dir,
                       "Directory with the PostgreSQL installations. It must contain vNN/bin/postgres for each major "
                       "version (14 to 18) that you use. Default: Debian's installations in /usr/lib/postgresql.");
-  add_port(command, "--pageserver-port", init.pageserver.port, "Page service port of pageserver 1. Further pageservers use the "
+  add_port_option(command, "--pageserver-port", init.pageserver.port, "Page service port of pageserver 1. Further pageservers use the "
                                             "following ports.");
-  add_port(command, "--pageserver-http-port", init.pageserver.http_port, "HTTP port of pageserver 1. Further pageservers use the following "
+  add_port_option(command, "--pageserver-http-port", init.pageserver.http_port, "HTTP port of pageserver 1. Further pageservers use the following "
                                             "ports.");
-  add_port(command, "--safekeeper-port", init.safekeeper_port, "WAL service port of safekeeper 1. Further safekeepers use the "
+  add_port_option(command, "--safekeeper-port", init.safekeeper_port, "WAL service port of safekeeper 1. Further safekeepers use the "
                                             "following ports.");
-  add_port(command, "--safekeeper-http-port", init.safekeeper_http_port, "HTTP port of safekeeper 1. Further safekeepers use the following "
+  add_port_option(command, "--safekeeper-http-port", init.safekeeper_http_port, "HTTP port of safekeeper 1. Further safekeepers use the following "
                                             "ports.");
-  add_port(command, "--storage-broker-port", init.config.broker_port, "Port of the storage broker.");
-  add_port(command, "--storage-broker-http-port", init.config.broker_http_port, "HTTP port of the storage broker, for status and metrics.");
-  add_port(command, "--endpoint-port", init.config.endpoint_port, "PostgreSQL port of the first endpoint. Its HTTP port is the next one. "
+  add_port_option(command, "--storage-broker-port", init.config.broker_port, "Port of the storage broker.");
+  add_port_option(command, "--storage-broker-http-port", init.config.broker_http_port, "HTTP port of the storage broker, for status and metrics.");
+  add_port_option(command, "--endpoint-port", init.config.endpoint_port, "PostgreSQL port of the first endpoint. Its HTTP port is the next one. "
                                             "Further endpoints use the following pairs of ports.");
   command->add_flag("--check-redo", init.config.check_redo,
                     "Make the pageserver compare its WAL replay with the page images that wal_consistency_checking "
@@ -62,7 +62,7 @@ void add_cluster_commands(CommandLine& line) {
       ->transform(CLI::AsSizeValue(false).description(""))
       ->type_name("SIZE");
   add_front_options(command, init.config);
-  add_budgets(command, init.pageserver, "no limit", "1GB", "256MB");
+  add_budget_options(command, init.pageserver, "no limit", "1GB", "256MB");
   command->callback([&line] { line.action = [] { return init_cluster(init); }; });
 
   static bool without_endpoints = false;
@@ -74,23 +74,23 @@ void add_cluster_commands(CommandLine& line) {
                                             "endpoints.");
   command->callback([&line] { line.action = [] { return start_cluster(!without_endpoints); }; });
 
-  static StopMode mode = StopMode::kFast;
+  static node::StopMode mode = node::StopMode::kFast;
   command = add_command(line.app, "stop", "Stop all endpoints and daemons of the cluster.");
-  add_mode(command, mode);
+  add_stop_mode_option(command, mode);
   command->callback([&line] { line.action = [] { return stop_cluster(mode); }; });
 }
 
 void add_safekeeper_commands(CommandLine& line) {
-  static StopMode mode = StopMode::kFast;
+  static node::StopMode mode = node::StopMode::kFast;
   static SafekeeperOptions options;
   CLI::App* group = add_group(line.app, "safekeeper", "Manage and inspect the safekeepers, which store the WAL.");
-  const auto add_id = [](CLI::App* of) { of->add_option("id", options.id, "ID of the safekeeper.")->capture_default_str(); };
-  const auto add_which = [&](CLI::App* of) {
-    add_id(of);
-    of->add_option("--tenant-id", options.tenant_id, "ID of the tenant, if --timeline is a branch name. Default: the "
+  const auto add_id = [](CLI::App* subcommand) { subcommand->add_option("id", options.id, "ID of the safekeeper.")->capture_default_str(); };
+  const auto add_timeline_options = [&](CLI::App* subcommand) {
+    add_id(subcommand);
+    subcommand->add_option("--tenant-id", options.tenant_id, "ID of the tenant, if --timeline is a branch name. Default: the "
                                             "default tenant.");
-    of->add_flag("--json", options.as_json, "Print the output as JSON.");
-    return of->add_option("--timeline", options.timeline, "Timeline to inspect: a timeline ID (32 hex digits) or a branch name.");
+    subcommand->add_flag("--json", options.as_json, "Print the output as JSON.");
+    return subcommand->add_option("--timeline", options.timeline, "Timeline to inspect: a timeline ID (32 hex digits) or a branch name.");
   };
   CLI::App* command = add_command(*group, "start", "Start a safekeeper.");
   add_id(command);
@@ -98,22 +98,22 @@ void add_safekeeper_commands(CommandLine& line) {
   command = add_command(*group, "stop", "Stop a safekeeper. Commits continue as long as a majority of the "
                                         "safekeepers is running.");
   add_id(command);
-  add_mode(command, mode);
+  add_stop_mode_option(command, mode);
   command->callback([&line] { line.action = [] { return stop_safekeeper(options.id, mode); }; });
   command = add_command(*group, "list", "List all safekeepers.");
   command->add_flag("--json", options.as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return list_safekeepers(options.as_json); }; });
   command = add_command(*group, "status", "Show whether a safekeeper is running, and the WAL positions of its "
                                           "timelines.");
-  add_which(command);
+  add_timeline_options(command);
   command->callback([&line] { line.action = [] { return safekeeper_status(options); }; });
   command = add_command(*group, "dump", "Describe the control file and WAL segments of one timeline on a safekeeper. "
                                         "The safekeeper may be running.");
-  add_which(command)->required();
+  add_timeline_options(command)->required();
   command->callback([&line] { line.action = [] { return dump_safekeeper(options); }; });
   command = add_command(*group, "verify", "Read all WAL on a safekeeper, and report the first invalid record of each "
                                           "timeline. The safekeeper may be running.");
-  add_which(command);
+  add_timeline_options(command);
   command->callback([&line] { line.action = [] { return verify_safekeeper(options); }; });
   static SafekeeperAddOptions add;
   command = add_command(*group, "add", "Create and start a spare safekeeper, for use with 'helium safekeeper "
@@ -131,7 +131,7 @@ void add_safekeeper_commands(CommandLine& line) {
 }
 
 void add_pageserver_commands(CommandLine& line) {
-  static StopMode mode = StopMode::kFast;
+  static node::StopMode mode = node::StopMode::kFast;
   static std::optional<uint64_t> id;
   CLI::App* group = add_group(line.app, "pageserver", "Manage the pageservers, which store the pages of all branches.");
   const auto add = [&](const char* name, const char* description, const Action& action) {
@@ -146,19 +146,19 @@ void add_pageserver_commands(CommandLine& line) {
     return start_pageserver(id);
   };
   with_id(add("start", "Start one or all pageservers.", [] { return start_pageserver(id); }));
-  add_mode(with_id(add("stop", "Stop one or all pageservers. Queries that need an uncached page wait until the "
+  add_stop_mode_option(with_id(add("stop", "Stop one or all pageservers. Queries that need an uncached page wait until the "
                                "pageserver is running again.", [] { return stop_pageserver(id, mode); })), mode);
-  add_mode(with_id(add("restart", "Restart one or all pageservers.", restart)), mode);
+  add_stop_mode_option(with_id(add("restart", "Restart one or all pageservers.", restart)), mode);
   with_id(add("status", "Show whether one or all pageservers are running and responding.", [] { return pageserver_status(id); }));
   static bool as_json = false;
   add("list", "List all pageservers.", [] { return list_pageservers(as_json); })->add_flag("--json", as_json, "Print the output as JSON.");
 
-  static PageserverConfig added{.port = 0, .http_port = 0};
+  static state::PageserverConfig added{.port = 0, .http_port = 0};
   CLI::App* command = add("add", "Create and start an additional pageserver.", [] { return add_pageserver(added); });
   command->add_option("--port", added.port, "Page service port of the new pageserver. Default: a free port.");
   command->add_option("--http-port", added.http_port, "HTTP port of the new pageserver. Default: a free port.");
   const std::string inherited = "the value of the most recently added pageserver";
-  add_budgets(command, added, inherited, inherited, inherited);
+  add_budget_options(command, added, inherited, inherited, inherited);
   command = add("remove", "Stop a pageserver and remove it from the cluster. It must not have any tenants.", [] { return remove_pageserver(*id); });
   command->add_option("id", id, "ID of the pageserver.")->required();
 
@@ -170,19 +170,19 @@ void add_pageserver_commands(CommandLine& line) {
                                   "pageserver with the fewest tenants.");
   static std::string tenant_id;
   command = add_command(*line.app.get_subcommand("tenant"), "migrate", "Move a tenant to another pageserver. Its endpoints keep running.");
-  add_tenant_id(command, tenant_id, "--tenant-id,tenant_id");
+  add_tenant_id_option(command, tenant_id, "--tenant-id,tenant_id");
   command->add_option("--to", to, "ID of the pageserver to move the tenant to.")->required();
   command->callback([&line] { line.action = [] { return migrate_tenant_command(tenant_id, *to); }; });
 }
 
 void add_broker_commands(CommandLine& line) {
-  static StopMode mode = StopMode::kFast;
+  static node::StopMode mode = node::StopMode::kFast;
   CLI::App* group = add_group(line.app, "storage_broker", "Manage the storage broker, through which pageservers and safekeepers "
                                             "find each other.");
   add_command(*group, "start", "Start the storage broker.")->callback([&line] { line.action = start_broker; });
   CLI::App* command = add_command(*group, "stop", "Stop the storage broker. Daemons that have already found each other "
                                             "keep exchanging data.");
-  add_mode(command, mode);
+  add_stop_mode_option(command, mode);
   command->callback([&line] { line.action = [] { return stop_broker(mode); }; });
   add_command(*group, "status", "Show whether the storage broker is running and responding.")->callback([&line] { line.action = broker_status; });
 }

@@ -38,7 +38,7 @@ void add_endpoint_commands(CommandLine& line) {
   CLI::App* command = add_command(*group, "create", "Create an endpoint on a branch, without starting it.");
   command->add_option("name", create.name, "Name of the new endpoint.")->required();
   command->add_option("--branch-name", create.branch_name, "Name of the branch that the endpoint runs on.")->capture_default_str();
-  add_tenant_id(command, create.tenant_id);
+  add_tenant_id_option(command, create.tenant_id);
   CLI::Option* at_lsn = not_empty(command->add_option("--lsn", create.moment.lsn, "Create a read-only endpoint that shows the branch as of this LSN, for "
                                             "example 0/16F9A00. The LSN is rounded down to the end of a "
                                             "transaction."));
@@ -57,7 +57,7 @@ void add_endpoint_commands(CommandLine& line) {
   add_backpressure(command, create.backpressure);
   add_cache_size(command, create.cache_size);
   add_temp_limit(command, create.temp_limit);
-  command->callback([&line] { line.action = [] { return on_the_cluster(create_endpoint, create); }; });
+  command->callback([&line] { line.action = [] { return with_open_cluster(create_endpoint, create); }; });
 
   static EndpointSetOptions set;
   command = add_command(*group, "set", "Change an endpoint's settings or ports. The changes take effect when the "
@@ -75,40 +75,40 @@ void add_endpoint_commands(CommandLine& line) {
 
   static bool all = false;
   command = add_command(*group, "start", "Start an endpoint, and wait until it accepts connections.");
-  CLI::Option* which = command->add_option("name", name, "Name of the endpoint.");
-  CLI::Option* every = command->add_flag("--all", all, "Start all read-only endpoints, and one read-write endpoint on each "
-                                            "branch: the one that ran most recently.")->excludes(which);
+  CLI::Option* name_option = command->add_option("name", name, "Name of the endpoint.");
+  CLI::Option* all_flag = command->add_flag("--all", all, "Start all read-only endpoints, and one read-write endpoint on each "
+                                            "branch: the one that ran most recently.")->excludes(name_option);
   static bool take_over = false;
   command->add_flag("--take-over", take_over, "If another read-write endpoint is running on the branch, stop it and "
-                                            "take over.")->excludes(every);
-  static StartWarmth warmth;
-  const auto add_warmth = [](CLI::App* to) {
+                                            "take over.")->excludes(all_flag);
+  static control::CacheStartOptions cache_options;
+  const auto add_cache_flags = [](CLI::App* subcommand) {
     return std::array{
-        to->add_flag("--cold", warmth.cold, "Discard the cache that was saved at the last stop. Unlogged tables "
+        subcommand->add_flag("--cold", cache_options.cold, "Discard the cache that was saved at the last stop. Unlogged tables "
                                             "start empty."),
-        to->add_flag("--prewarm", warmth.prewarm, "Load the blocks that were recently used on this branch or its parent "
+        subcommand->add_flag("--prewarm", cache_options.prewarm, "Load the blocks that were recently used on this branch or its parent "
                                             "into the cache.")};
   };
-  for (CLI::Option* flag : add_warmth(command)) flag->excludes(every);
+  for (CLI::Option* flag : add_cache_flags(command)) flag->excludes(all_flag);
   static bool timing = false;
-  command->add_flag("--timing", timing, "After the start, print when each of its steps finished, in milliseconds.")->excludes(every);
+  command->add_flag("--timing", timing, "After the start, print when each of its steps finished, in milliseconds.")->excludes(all_flag);
   command->callback([&line] {
     if (name.empty() && !all) throw CLI::RequiredError("name");
-    line.action = [] { return all ? start_all_endpoints() : (timing ? time_start : start_endpoint)(name, take_over, warmth); };
+    line.action = [] { return all ? start_all_endpoints() : (timing ? start_endpoint_with_timing : start_endpoint)(name, take_over, cache_options); };
   });
 
-  static StopMode mode = StopMode::kFast;
+  static node::StopMode mode = node::StopMode::kFast;
   command = add_command(*group, "restart", "Restart an endpoint. This applies changes made with 'helium endpoint "
                                            "set'.");
   command->add_option("name", name, "Name of the endpoint.")->required();
-  add_mode(command, mode);
-  add_warmth(command);
-  command->callback([&line] { line.action = [] { return restart_endpoint(name, mode, warmth); }; });
+  add_stop_mode_option(command, mode);
+  add_cache_flags(command);
+  command->callback([&line] { line.action = [] { return restart_endpoint(name, mode, cache_options); }; });
 
   static bool destroy = false;
   command = add_command(*group, "stop", "Stop an endpoint.");
   command->add_option("name", name, "Name of the endpoint.")->required();
-  add_mode(command, mode);
+  add_stop_mode_option(command, mode);
   command->add_flag("--destroy", destroy, "Also delete the endpoint and its local files. The branch and its data are "
                                           "kept.");
   command->callback([&line] { line.action = [] { return stop_endpoint(name, mode, destroy); }; });

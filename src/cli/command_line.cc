@@ -8,7 +8,7 @@
 namespace helium::cli {
 namespace {
 
-std::string error_word() { return paint(Colour::kRed, "error:", STDERR_FILENO); }
+std::string error_prefix() { return paint(Colour::kRed, "error:", STDERR_FILENO); }
 
 // Returns the full path of the deepest command on the command line, for hints like "helium endpoint create --help".
 std::string command_path(const CLI::App& app) {
@@ -47,15 +47,15 @@ std::optional<std::string> describe_unknown_command(const CLI::App& app, const s
     std::string text = fmt::format("unknown command '{}{}'", path, word);
     std::vector<std::string> paths;
     collect_paths(*group, "", paths);
-    std::vector<std::string> meant = similar_commands(word, paths);
-    if (meant.empty() && group != &app) {  // Search all groups, for cases like 'helium endpoint branch'.
+    std::vector<std::string> suggestions = state::similar_commands(word, paths);
+    if (suggestions.empty() && group != &app) {  // Search all groups, for cases like 'helium endpoint branch'.
       paths.clear();
       collect_paths(app, "", paths);
-      meant = similar_commands(word, paths);
+      suggestions = state::similar_commands(word, paths);
       path.clear();
     }
-    for (std::string& each : meant) each = "helium " + path + each;
-    if (!meant.empty()) text += "; did you mean " + join_alternatives(meant) + "?";
+    for (std::string& each : suggestions) each = "helium " + path + each;
+    if (!suggestions.empty()) text += "; did you mean " + state::join_alternatives(suggestions) + "?";
     return text;
   }
   return std::nullopt;
@@ -72,28 +72,28 @@ std::string describe_unknown_option(const CLI::App& app, const std::string& what
   for (const CLI::Option* each : command->get_options()) {
     for (const std::string& name : each->get_lnames()) names.push_back("--" + name);
   }
-  const std::vector<std::string> meant = similar_words(option, names);
-  return meant.empty() ? "" : "; did you mean " + join_alternatives(meant) + "?";
+  const std::vector<std::string> suggestions = state::similar_words(option, names);
+  return suggestions.empty() ? "" : "; did you mean " + state::join_alternatives(suggestions) + "?";
 }
 
 int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::vector<std::string>& arguments) {
   if (error.get_exit_code() == 0) return app.exit(error);  // --help, --version
   if (const std::optional<std::string> unknown = describe_unknown_command(app, arguments)) {
-    fmt::print(stderr, "{} {} See '{} --help'\n", error_word(), unknown->ends_with('?') ? *unknown : *unknown + ".",
+    fmt::print(stderr, "{} {} See '{} --help'\n", error_prefix(), unknown->ends_with('?') ? *unknown : *unknown + ".",
                command_path(app));
     return 2;
   }
   std::string what = error.what();
   if (dynamic_cast<const CLI::ExtrasError*>(&error) != nullptr) what += describe_unknown_option(app, what);
   what = what.substr(0, what.find('\n'));
-  fmt::print(stderr, "{} {}; see '{} --help'\n", error_word(), what, command_path(app));
+  fmt::print(stderr, "{} {}; see '{} --help'\n", error_prefix(), what, command_path(app));
   return 2;
 }
 
 }  // namespace
 
 int run(int argc, char** argv) {
-  Cluster::on_change = publish_changes;
+  state::Cluster::on_change = control::publish_changes;
   CommandLine line;
   line.app.set_help_flag("-h,--help", "Print this help and exit.");
   line.app.set_version_flag("--version", "helium " HELIUM_VERSION, "Print the version and exit.");
@@ -130,7 +130,7 @@ int run(int argc, char** argv) {
   }
   if (status) return 0;
   std::fflush(stdout);
-  fmt::print(stderr, "{} {}\n", error_word(), status.error().description());
+  fmt::print(stderr, "{} {}\n", error_prefix(), status.error().description());
   if (!status.error().hint.empty()) fmt::print(stderr, "hint: {}\n", status.error().hint);
   return 1;
 }

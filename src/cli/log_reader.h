@@ -19,12 +19,12 @@ class LogReader {
   std::vector<std::string> read();
 
  private:
-  void take(const Fd& file);
+  void read_new_bytes(const Fd& file);
 
   std::filesystem::path path_;
   Fd file_;
   off_t offset_ = 0;
-  std::string unfinished_;
+  std::string buffer_;
 };
 
 struct LogLine {
@@ -33,6 +33,6 @@ struct LogLine {
   std::string text;   // The whole line in human-readable form, without control characters.
 };
 // Parses a line of a daemon's JSON log, of PostgreSQL's text log, or of any other format. Does no I/O.
-LogLine read_log_line(const std::string& line);
+LogLine parse_log_line(const std::string& line);
 
 }  // namespace helium::cli

@@ -29,11 +29,11 @@ TEST(LogReader, NoLineIsLostOrRepeatedByARotation) {
   for (const char* ending : {"", ".1", ".2"}) std::filesystem::remove(path + ending);
 }
 
-TEST(LogLine, IsForPeopleAndMovesNoCursor) {
-  const LogLine ours = read_log_line(R"({"ts":"2026-01-31T23:59:59.123456Z","level":"WARN","msg":"full","bytes":7})");
+TEST(LogLine, IsReadableAndHasNoControlCharacters) {
+  const LogLine ours = parse_log_line(R"({"ts":"2026-01-31T23:59:59.123456Z","level":"WARN","msg":"full","bytes":7})");
   EXPECT_EQ(ours.text, "2026-01-31 23:59:59.123 WARN full bytes=7");
-  EXPECT_EQ(read_log_line("2026-01-31 23:59:59.123 UTC [1] LOG:  x").time, ours.time);
-  EXPECT_EQ(read_log_line("\t\033[2J").text, "\t?[2J");
+  EXPECT_EQ(parse_log_line("2026-01-31 23:59:59.123 UTC [1] LOG:  x").time, ours.time);
+  EXPECT_EQ(parse_log_line("\t\033[2J").text, "\t?[2J");
 }
 
 }  // namespace

@@ -50,19 +50,19 @@ struct TenantFindings {
 };
 
 // Runs kFindingsQuery in one database. Returns nullopt if psql fails.
-std::optional<TenantFindings> examine_database(const std::vector<std::string>& words, const std::string& database,
+std::optional<TenantFindings> examine_database(const std::vector<std::string>& arguments, const std::string& database,
                                                int pg_version) {
   // run_program passes no descriptors on, so the socket's directory is named through this process.
-  std::string host = words.at(2);
+  std::string host = arguments.at(2);
   if (host.starts_with("/proc/self/")) host.replace(6, 4, std::to_string(::getpid()));
   std::vector<std::string> probe{"/usr/bin/env", "PGOPTIONS=" + pg::admin_session_options(pg_version),
                                  "PGCLIENTENCODING=SQL_ASCII", "psql", "-XAtqw", "-F", " ", "-h", host,
-                                 "-p", words.at(4), "-U", "cloud_admin", "-c", kFindingsQuery};
+                                 "-p", arguments.at(4), "-U", "cloud_admin", "-c", kFindingsQuery};
   if (!database.empty()) probe.insert(probe.end(), {"-d", database});
-  const Result<cluster::ProgramResult> ran = cluster::run_program(probe, "");
-  if (!ran || ran->status != 0) return std::nullopt;
+  const Result<process::ProgramResult> result = process::run_program(probe, "");
+  if (!result || result->status != 0) return std::nullopt;
   TenantFindings found;
-  std::istringstream columns(ran->output);
+  std::istringstream columns(result->output);
   columns >> found.encoding;
   for (bool* flag : {&found.has_tenants, &found.has_database_limits, &found.has_overloads, &found.has_event_triggers}) {
     std::string value;
@@ -75,7 +75,7 @@ std::optional<TenantFindings> examine_database(const std::vector<std::string>& w
 
 }  // namespace
 
-PsqlTarget parse_psql_target(std::vector<std::string> words) {
+PsqlTarget parse_psql_target(std::vector<std::string> arguments) {
   // The long options that take a value. Others are skipped as unknown.
   std::vector<option> long_options{{"dbname", required_argument, nullptr, 'd'},
                                    {"username", required_argument, nullptr, 'U'}};
@@ -84,7 +84,7 @@ PsqlTarget parse_psql_target(std::vector<std::string> words) {
     long_options.push_back({name, required_argument, nullptr, 'c'});
   long_options.push_back({});
   std::vector<char*> argv;
-  for (std::string& word : words) argv.push_back(word.data());
+  for (std::string& word : arguments) argv.push_back(word.data());
   PsqlTarget target;
   const int count = static_cast<int>(argv.size());
   optind = opterr = 0;
@@ -97,17 +97,17 @@ PsqlTarget parse_psql_target(std::vector<std::string> words) {
   return target;
 }
 
-std::string psql_session_options(const std::vector<std::string>& words, int pg_version) {
-  const PsqlTarget target = parse_psql_target(words);
+std::string psql_session_options(const std::vector<std::string>& arguments, int pg_version) {
+  const PsqlTarget target = parse_psql_target(arguments);
   if (target.user != "cloud_admin") return "";
-  std::optional<TenantFindings> found = examine_database(words, target.database, pg_version);
+  std::optional<TenantFindings> found = examine_database(arguments, target.database, pg_version);
   if (!found) return pg::admin_session_options(pg_version);  // psql itself will report why it cannot connect.
   if (!found->has_tenants) return "";
 
   // \connect keeps the options, so they must also be safe in the other databases.
   for (size_t i = 0; i < found->other_databases.size(); ++i) {
     const std::optional<TenantFindings> other =
-        i < kOtherDatabasesChecked ? examine_database(words, found->other_databases[i], pg_version) : std::nullopt;
+        i < kOtherDatabasesChecked ? examine_database(arguments, found->other_databases[i], pg_version) : std::nullopt;
     found->has_overloads |= other && other->has_overloads;
     found->has_event_triggers |= !other || other->has_event_triggers;
   }

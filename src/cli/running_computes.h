@@ -7,7 +7,7 @@
 
 namespace helium::cli {
 
-inline bool any_compute_runs(const cluster::Cluster& cluster) {
+inline bool is_any_compute_running(const state::Cluster& cluster) {
   return std::ranges::any_of(control::load_endpoints(cluster), [&](const control::Endpoint& each) {
     return control::find_compute(cluster, each).has_value();
   });

@@ -17,49 +17,49 @@ namespace {
 
 using walclient::MembershipChange;
 
-bool has(const std::vector<uint64_t>& ids, uint64_t id) { return std::ranges::find(ids, id) != ids.end(); }
+bool contains_id(const std::vector<uint64_t>& ids, uint64_t id) { return std::ranges::find(ids, id) != ids.end(); }
 
 // Returns the first free port above the ports of this kind that the safekeepers already use.
-uint16_t free_port(const ClusterConfig& config, uint16_t SafekeeperConfig::*port) {
+uint16_t next_free_port(const state::ClusterConfig& config, uint16_t state::SafekeeperConfig::*port) {
   uint16_t candidate = 0;
-  for (const SafekeeperConfig& safekeeper : config.safekeepers) candidate = std::max(candidate, safekeeper.*port);
-  const auto is_ours = [&](uint16_t number) {
-    return std::ranges::any_of(config.safekeepers, [&](const SafekeeperConfig& safekeeper) {
+  for (const state::SafekeeperConfig& safekeeper : config.safekeepers) candidate = std::max(candidate, safekeeper.*port);
+  const auto is_configured = [&](uint16_t number) {
+    return std::ranges::any_of(config.safekeepers, [&](const state::SafekeeperConfig& safekeeper) {
       return safekeeper.pg_port == number || safekeeper.http_port == number;
     });
   };
   do {
     ++candidate;
-  } while (candidate < UINT16_MAX && (is_ours(candidate) || !is_port_free({config.host, candidate})));
+  } while (candidate < UINT16_MAX && (is_configured(candidate) || !process::is_port_free({config.host, candidate})));
   return candidate;
 }
 
 // Adds a spare safekeeper to `config`. The caller must hold the cluster lock and store the configuration afterwards.
-Status enlist(const Cluster& cluster, ClusterConfig& config, uint64_t id, const SafekeeperAddOptions& options) {
-  SafekeeperConfig added;
+Status add_spare_safekeeper(const state::Cluster& cluster, state::ClusterConfig& config, uint64_t id, const SafekeeperAddOptions& options) {
+  state::SafekeeperConfig added;
   added.id = id;
-  added.pg_port = options.pg_port.value_or(free_port(config, &SafekeeperConfig::pg_port));
-  added.http_port = options.http_port.value_or(free_port(config, &SafekeeperConfig::http_port));
-  added.role = SafekeeperRole::kSpare;
+  added.pg_port = options.pg_port.value_or(next_free_port(config, &state::SafekeeperConfig::pg_port));
+  added.http_port = options.http_port.value_or(next_free_port(config, &state::SafekeeperConfig::http_port));
+  added.role = state::SafekeeperRole::kSpare;
   config.safekeepers.push_back(added);
-  HELIUM_TRY(check_ports_differ(config));
-  return make_folders(cluster.safekeeper_files(id).folder);
+  HELIUM_TRY(state::check_ports_differ(config));
+  return make_dirs(cluster.safekeeper_files(id).dir);
 }
 
-Status start_it(const Cluster& cluster, uint64_t id) {
-  HELIUM_ASSIGN(Daemon daemon, safekeeper_daemon(cluster, id));
-  if (find_daemon(daemon)) return {};
-  return start_daemons({std::move(daemon)});
+Status ensure_safekeeper_running(const state::Cluster& cluster, uint64_t id) {
+  HELIUM_ASSIGN(node::Daemon daemon, node::safekeeper_daemon(cluster, id));
+  if (node::find_daemon(daemon)) return {};
+  return node::start_daemons({std::move(daemon)});
 }
 
 // Validates both safekeeper ids and starts the new safekeeper, creating it first if it does not exist.
-Status make_ready(Cluster& cluster, const SafekeeperReplaceOptions& options) {
-  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+Status prepare_replacement(state::Cluster& cluster, const SafekeeperReplaceOptions& options) {
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  const auto name_all = [&] {
+  const auto list_safekeeper_ids = [&] {
     std::string text;
-    for (const SafekeeperConfig& each : cluster.config.safekeepers) {
-      if (each.role != SafekeeperRole::kRetired) text += fmt::format("{}{}", text.empty() ? "" : ", ", each.id);
+    for (const state::SafekeeperConfig& each : cluster.config.safekeepers) {
+      if (each.role != state::SafekeeperRole::kRetired) text += fmt::format("{}{}", text.empty() ? "" : ", ", each.id);
     }
     return text;
   };
@@ -69,35 +69,35 @@ Status make_ready(Cluster& cluster, const SafekeeperReplaceOptions& options) {
                 "The replacement needs its own ID. Create one with 'helium safekeeper add'.");
   }
   if (cluster.config.find_safekeeper(options.old_id) == nullptr) {
-    return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}: this cluster has {}", options.old_id, name_all()));
+    return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}: this cluster has {}", options.old_id, list_safekeeper_ids()));
   }
   if (options.abort) return {};
-  const SafekeeperConfig* added = cluster.config.find_safekeeper(options.new_id);
-  if (added != nullptr && added->role == SafekeeperRole::kRetired) {
+  const state::SafekeeperConfig* added = cluster.config.find_safekeeper(options.new_id);
+  if (added != nullptr && added->role == state::SafekeeperRole::kRetired) {
     return fail(ErrorCode::kInvalid,
                 fmt::format("safekeeper {} was retired and cannot be used again", options.new_id),
                 "Create a new safekeeper with 'helium safekeeper add'.");
   }
-  for (const TenantConfig& tenant : cluster.config.tenants) {
-    for (const TimelineConfig& timeline : tenant.timelines) {
-      if (!has(timeline.members, options.old_id) || !has(timeline.members, options.new_id)) continue;
+  for (const state::TenantConfig& tenant : cluster.config.tenants) {
+    for (const state::TimelineConfig& timeline : tenant.timelines) {
+      if (!contains_id(timeline.members, options.old_id) || !contains_id(timeline.members, options.new_id)) continue;
       return fail(ErrorCode::kInvalid,
                   fmt::format("safekeeper {} is already a member of branch '{}', together with safekeeper {}", options.new_id, timeline.branch_name, options.old_id),
                   "Choose a safekeeper that is not a member, or create one with 'helium safekeeper add'.");
     }
   }
   if (added == nullptr) {
-    HELIUM_TRY(enlist(cluster, cluster.config, options.new_id, {}));
+    HELIUM_TRY(add_spare_safekeeper(cluster, cluster.config, options.new_id, {}));
     HELIUM_TRY(cluster.store());
   }
-  return start_it(cluster, options.new_id);
+  return ensure_safekeeper_running(cluster, options.new_id);
 }
 
 // Records the timeline's new membership in the cluster's state, so that computes can find the members.
-Status remember(Cluster& cluster, const TenantId& tenant, const TimelineId& id, const wire::Membership& membership) {
-  return cluster.update([&](ClusterConfig& config) -> Status {
-    TenantConfig* found = config.find_tenant(tenant);
-    TimelineConfig* timeline = found == nullptr ? nullptr : found->find_timeline(id);
+Status store_membership(state::Cluster& cluster, const TenantId& tenant, const TimelineId& id, const wire::Membership& membership) {
+  return cluster.update([&](state::ClusterConfig& config) -> Status {
+    state::TenantConfig* found = config.find_tenant(tenant);
+    state::TimelineConfig* timeline = found == nullptr ? nullptr : found->find_timeline(id);
     if (timeline == nullptr) return {};
     std::vector<uint64_t> before = std::exchange(timeline->members, {});
     for (const wire::Member& member : membership.members) timeline->members.push_back(member.id);
@@ -106,150 +106,150 @@ Status remember(Cluster& cluster, const TenantId& tenant, const TimelineId& id, 
     for (const wire::Member& member : membership.members) {
       // The membership change gave a new member the timeline, so never send it a request to create the timeline.
       const bool is_new = std::ranges::find(before, member.id) == before.end();
-      const bool is_noted = std::ranges::find(timeline->confirmed_by, member.id) != timeline->confirmed_by.end();
-      if (is_new && !is_noted) timeline->confirmed_by.push_back(member.id);
+      const bool is_confirmed = std::ranges::find(timeline->confirmed_by, member.id) != timeline->confirmed_by.end();
+      if (is_new && !is_confirmed) timeline->confirmed_by.push_back(member.id);
     }
     return {};
   });
 }
 
-bool is_used(const ClusterConfig& config, uint64_t safekeeper_id) {
-  return std::ranges::any_of(config.tenants, [&](const TenantConfig& tenant) {
-    return std::ranges::any_of(tenant.timelines, [&](const auto& each) { return has(each.members, safekeeper_id); });
+bool is_used(const state::ClusterConfig& config, uint64_t safekeeper_id) {
+  return std::ranges::any_of(config.tenants, [&](const state::TenantConfig& tenant) {
+    return std::ranges::any_of(tenant.timelines, [&](const auto& each) { return contains_id(each.members, safekeeper_id); });
   });
 }
 
 // Finishes interrupted timeline creations, because a membership change needs a majority that has the timeline.
-void create_where_it_was_interrupted(Cluster& cluster, uint64_t old_id) {
-  const std::vector<SafekeeperConfig> safekeepers = cluster.config.safekeepers;
-  for (const SafekeeperConfig& each : safekeepers) {
-    if (each.id == old_id || each.role != SafekeeperRole::kActive) continue;
-    if (const Status created = create_missed_timelines(cluster, each.id); !created)
-      say("{}", created.error().full_text());
+void finish_interrupted_creations(state::Cluster& cluster, uint64_t old_id) {
+  const std::vector<state::SafekeeperConfig> safekeepers = cluster.config.safekeepers;
+  for (const state::SafekeeperConfig& each : safekeepers) {
+    if (each.id == old_id || each.role != state::SafekeeperRole::kActive) continue;
+    if (const Status created = clients::create_missed_timelines(cluster, each.id); !created)
+      print_line("{}", created.error().full_text());
   }
 }
 
-struct Outcome {
+struct ReplacementOutcome {
   size_t changed = 0;
   std::vector<std::string> failed;
-  bool is_refused = false;  // True if every timeline rejected the request as invalid.
+  bool all_rejected = false;  // True if every timeline rejected the request as invalid.
 };
 
-Status replace_at(Cluster& cluster, const SafekeeperReplaceOptions& options, const TenantId& tenant,
-                  const TimelineConfig& timeline, const std::string& name) {
-  MembershipChange::Config order;
-  order.id = random_id<ChangerId>();
-  order.abort = options.abort;
-  order.known = known_members(cluster.config);
+Status replace_on_timeline(state::Cluster& cluster, const SafekeeperReplaceOptions& options, const TenantId& tenant,
+                  const state::TimelineConfig& timeline, const std::string& name) {
+  MembershipChange::Config request;
+  request.id = random_id<ChangerId>();
+  request.abort = options.abort;
+  request.known = clients::known_members(cluster.config);
   if (!options.abort) {
-    order.remove = options.old_id;
-    order.add = *wire::find_member(order.known, options.new_id);
+    request.remove = options.old_id;
+    request.add = *wire::find_member(request.known, options.new_id);
   }
   HELIUM_ASSIGN(const wire::Membership membership,
-                run_membership_change(cluster.config, tenant, timeline, std::move(order),
-                                      [&](const std::string& line) { say("{}: {}", name, line); }));
-  return remember(cluster, tenant, timeline.id, membership);
+                clients::run_membership_change(cluster.config, tenant, timeline, std::move(request),
+                                      [&](const std::string& line) { print_line("{}: {}", name, line); }));
+  return store_membership(cluster, tenant, timeline.id, membership);
 }
 
-Outcome replace_everywhere(Cluster& cluster, const SafekeeperReplaceOptions& options) {
-  Outcome outcome{.is_refused = true};
-  const std::vector<TenantConfig> tenants = cluster.config.tenants;
-  for (const TenantConfig& tenant : tenants) {
-    for (const TimelineConfig& timeline : tenant.timelines) {
+ReplacementOutcome replace_on_all_timelines(state::Cluster& cluster, const SafekeeperReplaceOptions& options) {
+  ReplacementOutcome outcome{.all_rejected = true};
+  const std::vector<state::TenantConfig> tenants = cluster.config.tenants;
+  for (const state::TenantConfig& tenant : tenants) {
+    for (const state::TimelineConfig& timeline : tenant.timelines) {
       if (timeline.members.empty()) continue;  // The members are chosen at the branch's first start.
-      if (!has(timeline.members, options.old_id) && !has(timeline.members, options.new_id)) continue;
+      if (!contains_id(timeline.members, options.old_id) && !contains_id(timeline.members, options.new_id)) continue;
       const std::string name = fmt::format("branch '{}' ({})", timeline.branch_name, to_string(timeline.id));
       // Continue after a failure, because the other timelines still need the replacement.
-      if (const Status done = replace_at(cluster, options, tenant.id, timeline, name)) {
+      if (const Status done = replace_on_timeline(cluster, options, tenant.id, timeline, name)) {
         ++outcome.changed;
       } else {
         outcome.failed.push_back(fmt::format("{}: {}", name, done.error().full_text()));
-        if (done.error().code != ErrorCode::kInvalid) outcome.is_refused = false;
+        if (done.error().code != ErrorCode::kInvalid) outcome.all_rejected = false;
       }
     }
   }
-  if (outcome.changed > 0 || outcome.failed.empty()) outcome.is_refused = false;
+  if (outcome.changed > 0 || outcome.failed.empty()) outcome.all_rejected = false;
   return outcome;
 }
 
 // Makes the new safekeeper active and the old one spare. New timelines then use the new one, so the replacement misses
 // none. restore_roles() undoes this if the request is rejected.
-Status switch_roles(Cluster& cluster, const SafekeeperReplaceOptions& options, ClusterConfig& before) {
-  return cluster.update([&](ClusterConfig& config) -> Status {
+Status switch_roles(state::Cluster& cluster, const SafekeeperReplaceOptions& options, state::ClusterConfig& before) {
+  return cluster.update([&](state::ClusterConfig& config) -> Status {
     before = config;
-    config.find_safekeeper(options.new_id)->role = SafekeeperRole::kActive;
-    SafekeeperConfig* old = config.find_safekeeper(options.old_id);
-    if (old->role == SafekeeperRole::kActive) old->role = SafekeeperRole::kSpare;
+    config.find_safekeeper(options.new_id)->role = state::SafekeeperRole::kActive;
+    state::SafekeeperConfig* old = config.find_safekeeper(options.old_id);
+    if (old->role == state::SafekeeperRole::kActive) old->role = state::SafekeeperRole::kSpare;
     return {};
   });
 }
 
-Status restore_roles(Cluster& cluster, const SafekeeperReplaceOptions& options, const ClusterConfig& before) {
-  return cluster.update([&](ClusterConfig& config) -> Status {
+Status restore_roles(state::Cluster& cluster, const SafekeeperReplaceOptions& options, const state::ClusterConfig& before) {
+  return cluster.update([&](state::ClusterConfig& config) -> Status {
     for (const uint64_t id : {options.old_id, options.new_id}) {
-      config.find_safekeeper(id)->role = is_used(config, id) ? SafekeeperRole::kActive : before.find_safekeeper(id)->role;
+      config.find_safekeeper(id)->role = is_used(config, id) ? state::SafekeeperRole::kActive : before.find_safekeeper(id)->role;
     }
     return {};
   });
 }
 
-Status finish_abort(Cluster& cluster, const SafekeeperReplaceOptions& options) {
-  HELIUM_TRY(cluster.update([&](ClusterConfig& config) -> Status {
-    SafekeeperConfig* old = config.find_safekeeper(options.old_id);
-    if (is_used(config, options.old_id)) old->role = SafekeeperRole::kActive;
+Status finish_abort(state::Cluster& cluster, const SafekeeperReplaceOptions& options) {
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    state::SafekeeperConfig* old = config.find_safekeeper(options.old_id);
+    if (is_used(config, options.old_id)) old->role = state::SafekeeperRole::kActive;
     // The new safekeeper's partial copies are useless, so retire it. A later attempt must use a different one.
-    SafekeeperConfig* added = config.find_safekeeper(options.new_id);
-    if (added != nullptr && !is_used(config, options.new_id)) added->role = SafekeeperRole::kRetired;
+    state::SafekeeperConfig* added = config.find_safekeeper(options.new_id);
+    if (added != nullptr && !is_used(config, options.new_id)) added->role = state::SafekeeperRole::kRetired;
     return {};
   }));
-  say("no unfinished replacement remains");
+  print_line("no unfinished replacement remains");
   return {};
 }
 
-Status retire(Cluster& cluster, uint64_t id) {
-  HELIUM_TRY(cluster.update([&](ClusterConfig& config) -> Status {
-    config.find_safekeeper(id)->role = SafekeeperRole::kRetired;
+Status retire_safekeeper(state::Cluster& cluster, uint64_t id) {
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    config.find_safekeeper(id)->role = state::SafekeeperRole::kRetired;
     return {};
   }));
-  HELIUM_ASSIGN(Daemon daemon, safekeeper_daemon(cluster, id));
-  if (running_pid(daemon.files.pid_file)) HELIUM_TRY(stop_daemons({std::move(daemon)}, StopMode::kFast));
-  say("safekeeper {} is retired; its directory '{}' can be removed", id, cluster.safekeeper_files(id).folder.string());
+  HELIUM_ASSIGN(node::Daemon daemon, node::safekeeper_daemon(cluster, id));
+  if (process::running_pid(daemon.files.pid_file)) HELIUM_TRY(node::stop_daemons({std::move(daemon)}, node::StopMode::kFast));
+  print_line("safekeeper {} is retired; its directory '{}' can be removed", id, cluster.safekeeper_files(id).dir.string());
   return {};
 }
 
 }  // namespace
 
 Status add_safekeeper(const SafekeeperAddOptions& options) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   uint64_t id = 0;
-  for (const SafekeeperConfig& each : cluster.config.safekeepers) id = std::max(id, each.id);
+  for (const state::SafekeeperConfig& each : cluster.config.safekeepers) id = std::max(id, each.id);
   ++id;
-  HELIUM_TRY(enlist(cluster, cluster.config, id, options));
+  HELIUM_TRY(add_spare_safekeeper(cluster, cluster.config, id, options));
   HELIUM_TRY(cluster.store());
-  HELIUM_TRY(start_it(cluster, id));
-  say("safekeeper {} was added as a spare. To use it, run 'helium safekeeper replace OLD {}'.", id, id);
+  HELIUM_TRY(ensure_safekeeper_running(cluster, id));
+  print_line("safekeeper {} was added as a spare. To use it, run 'helium safekeeper replace OLD {}'.", id, id);
   return {};
 }
 
 Status replace_safekeeper(const SafekeeperReplaceOptions& options) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_TRY(make_ready(cluster, options));
-  if (!options.abort) create_where_it_was_interrupted(cluster, options.old_id);
-  ClusterConfig before;
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(prepare_replacement(cluster, options));
+  if (!options.abort) finish_interrupted_creations(cluster, options.old_id);
+  state::ClusterConfig before;
   if (!options.abort) HELIUM_TRY(switch_roles(cluster, options, before));
-  const Outcome outcome = replace_everywhere(cluster, options);
+  const ReplacementOutcome outcome = replace_on_all_timelines(cluster, options);
   if (!outcome.failed.empty()) {
-    if (outcome.is_refused && !options.abort) HELIUM_TRY(restore_roles(cluster, options, before));
+    if (outcome.all_rejected && !options.abort) HELIUM_TRY(restore_roles(cluster, options, before));
     std::string text;
     for (const std::string& each : outcome.failed) text += (text.empty() ? "" : "; ") + each;
     return fail(ErrorCode::kUnavailable, std::move(text));
   }
   if (options.abort) return finish_abort(cluster, options);
-  say("safekeeper {} has replaced safekeeper {}, {} timeline{} changed", options.new_id, options.old_id,
+  print_line("safekeeper {} has replaced safekeeper {}, {} timeline{} changed", options.new_id, options.old_id,
       outcome.changed, outcome.changed == 1 ? "" : "s");
-  return retire(cluster, options.old_id);
+  return retire_safekeeper(cluster, options.old_id);
 }
 
 }  // namespace helium::cli

@@ -9,7 +9,7 @@
 namespace helium::cli {
 namespace {
 
-const char* remark_on(const TreeEntry& entry) {
+const char* status_suffix(const TreeEntry& entry) {
   return entry.is_unfinished ? "  (unfinished: 'helium start' completes it)" : entry.is_archived ? "  (archived)" : "";
 }
 
@@ -27,7 +27,7 @@ void print_subtree(const std::vector<TreeEntry>& entries, const TreeEntry& entry
   for (const TreeEntry* child : children) {
     const bool is_last = child == children.back();
     out += fmt::format("(L) {}{} @{}: {} [{}]{}\n", indent, is_last ? "┗━" : "┣━", to_string(child->ancestor_lsn),
-                       child->name, to_string(child->id), remark_on(*child));
+                       child->name, to_string(child->id), status_suffix(*child));
     print_subtree(entries, *child, indent + (is_last ? "   " : "┃  "), out);
   }
 }
@@ -63,7 +63,7 @@ std::string format_timeline_tree(const std::vector<TreeEntry>& entries) {
     const bool has_parent_here =
         entry.ancestor_id && std::ranges::find(entries, *entry.ancestor_id, &TreeEntry::id) != entries.end();
     if (has_parent_here) continue;
-    out += fmt::format("(L) {} [{}]{}\n", entry.name, to_string(entry.id), remark_on(entry));
+    out += fmt::format("(L) {} [{}]{}\n", entry.name, to_string(entry.id), status_suffix(entry));
     print_subtree(entries, entry, "", out);
   }
   return out;

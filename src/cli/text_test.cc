@@ -49,7 +49,7 @@ TEST(TimelineTree, DrawsLinesPastSubtrees) {
                       "(L)    ┗━ @0/50: last [" + zeros_and("06") + "]\n");
 }
 
-TEST(TimelineTree, AnEntryWithoutItsAncestorStandsAsARoot) {
+TEST(TimelineTree, EntryWithoutItsAncestorIsShownAsRoot) {
   EXPECT_EQ(format_timeline_tree({{"orphan", id_of(2), id_of(9), Lsn(0x10)}}), "(L) orphan [" + zeros_and("02") + "]\n");
 }
 

@@ -20,7 +20,7 @@
 #include "pageserver/layer/compaction/background.h"
 #include "pageserver/layer/remote/fsck.h"
 #include "pageserver/layer/files/layer_bytes.h"
-#include "pageserver/layer/compaction/pace.h"
+#include "pageserver/layer/compaction/rate_limiter.h"
 #include "pageserver/layer/files/version_cache.h"
 #include "pageserver/server/api.h"
 #include "pageserver/tenant/imports.h"
@@ -56,7 +56,7 @@ struct Arguments {
   std::string credentials;
 };
 
-int complain(const Error& error) {
+int print_error(const Error& error) {
   std::fprintf(stderr, "pageserver: %s\n", error.full_text().c_str());
   return 1;
 }
@@ -65,28 +65,28 @@ int complain(const Error& error) {
 Result<int> run_fsck(const Arguments& arguments) {
   HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(arguments.fsck_tenant));
   // open_store() would create the directory.
-  std::shared_ptr<ObjectStore> store = DirectoryStore::absent(arguments.object_store.text);
-  if (!arguments.object_store.is_folder()) {
+  std::shared_ptr<ObjectStore> store = DirectoryStore::open_unavailable(arguments.object_store.text);
+  if (!arguments.object_store.is_directory()) {
     HELIUM_ASSIGN(store, open_store(arguments.object_store));
   }
-  auto told = Clock::now();
-  const auto progress = [&](const layer::FsckReport& so_far) {
-    if (Clock::now() - told < std::chrono::seconds(1)) return;
-    told = Clock::now();
-    fmt::print(stderr, "{} layers, {} read\n", so_far.layers, format_size(so_far.layer_bytes));
+  auto last_printed = Clock::now();
+  const auto progress = [&](const layer::FsckReport& partial_report) {
+    if (Clock::now() - last_printed < std::chrono::seconds(1)) return;
+    last_printed = Clock::now();
+    fmt::print(stderr, "{} layers, {} read\n", partial_report.layers, format_size(partial_report.layer_bytes));
   };
   HELIUM_ASSIGN(const layer::FsckReport report, layer::fsck(layer::RemoteTenant(store, tenant), progress));
   if (report.timelines == 0)
     return fail(ErrorCode::kNotFound, fmt::format("{} has no timeline of tenant {}", store->describe(), arguments.fsck_tenant));
   for (const std::string& problem : report.problems) fmt::print("{}\n", problem);
   fmt::print("timelines: {}, layers: {} ({}), not in any index: {} ({}), problems: {}\n", report.timelines, report.layers,
-             format_size(report.layer_bytes), report.unnamed_layers, format_size(report.unnamed_bytes), report.problems.size());
+             format_size(report.layer_bytes), report.unreferenced_layers, format_size(report.unreferenced_bytes), report.problems.size());
   return report.problems.empty() ? 0 : 1;
 }
 
 // Locks the data directory against other pageservers. The lock is held until the descriptor is closed.
 Result<Fd> lock_data_dir(const std::filesystem::path& data_dir) {
-  HELIUM_TRY(make_folders(data_dir));
+  HELIUM_TRY(make_dirs(data_dir));
   HELIUM_ASSIGN(Fd lock, open_file(data_dir / "lock", O_RDWR | O_CREAT | O_CLOEXEC));
   if (flock(lock.get(), LOCK_EX | LOCK_NB) != 0)
     return fail(ErrorCode::kExists, "another pageserver is using " + data_dir.string(), "Stop it first.");
@@ -100,18 +100,18 @@ std::string owner_name(const Arguments& arguments) {
   using Path = std::filesystem::path;
   if (Path(arguments.object_store.text).parent_path() == Path(arguments.data_dir).parent_path())
     return std::to_string(arguments.id);
-  return fmt::format("{}/{} {}", arguments.cluster.id, arguments.id, encode_folder(arguments.cluster.folder));
+  return fmt::format("{}/{} {}", arguments.cluster.id, arguments.id, encode_dir(arguments.cluster.dir));
 }
 
 Status set_storage_options(const Arguments& arguments, TenantsOptions& options) {
   HELIUM_ASSIGN(options.memory_bytes, parse_size(arguments.memory_budget));
   HELIUM_ASSIGN(const uint64_t job_bytes, parse_size(arguments.job_budget));
-  if (job_bytes > 0) options.store.job_pace = std::make_shared<layer::Pace>(job_bytes);
+  if (job_bytes > 0) options.store.job_rate_limiter = std::make_shared<layer::RateLimiter>(job_bytes);
   if (arguments.disk_reserve_bytes > 0)
     options.store.disk = reserving_disk(options.store.disk, arguments.disk_reserve_bytes);
   if (!arguments.disk_budget.empty()) {
     HELIUM_ASSIGN(const uint64_t bytes, parse_size(arguments.disk_budget));
-    options.store.budget = std::make_shared<layer::DiskBudget>(bytes);
+    options.store.disk_budget = std::make_shared<layer::DiskBudget>(bytes);
   }
   if (arguments.object_store.text.empty()) return {};
   options.owner = owner_name(arguments);
@@ -135,7 +135,7 @@ Result<int> run(const Arguments& arguments) {
   HELIUM_ASSIGN(const Fd lock, lock_data_dir(options.data_dir));
 
   const auto metrics = std::make_shared<Metrics>();
-  options.store.versions = std::make_shared<layer::VersionCache>(arguments.page_cache_mb << 20);
+  options.store.version_cache = std::make_shared<layer::VersionCache>(arguments.page_cache_mb << 20);
   options.timeline.checkpoint_distance_bytes = arguments.checkpoint_distance_mb << 20;
   options.timeline.checkpoint_timeout = std::chrono::seconds(arguments.checkpoint_timeout_s);
   options.timeline.check_redo = arguments.check_redo;
@@ -159,7 +159,7 @@ Result<int> run(const Arguments& arguments) {
                                    {"http", to_string(listen_http)},
                                    {"background_nice", arguments.background_nice},
                                    {"check_redo", arguments.check_redo}});
-  const int signal = wait_for_stop(FolderWatch(arguments.data_dir));
+  const int signal = wait_for_stop(DirWatch(arguments.data_dir));
   log::info("pageserver is stopping", {{"signal", signal}});
   metrics->set_source(nullptr);
   if (options.object_store) options.object_store->cancel();
@@ -222,10 +222,10 @@ int main(int argc, char** argv) {
   app.add_option("--credentials", arguments.credentials, auth::kCredentialsHelp);
   app.add_option("--cluster-id", arguments.cluster.id, "Id of the cluster. Connections from processes of other "
                                                       "clusters are refused");
-  app.add_option("--cluster-folder", arguments.cluster.folder, "Directory of the cluster. It is only used in error messages");
+  app.add_option("--cluster-folder", arguments.cluster.dir, "Directory of the cluster. It is only used in error messages");
   CLI11_PARSE(app, argc, argv);
   set_own_cluster(arguments.cluster);
-  if (const Status adopted = auth::adopt_credentials(arguments.credentials); !adopted) return complain(adopted.error());
-  const auto ended = arguments.fsck_tenant.empty() ? run(arguments) : run_fsck(arguments);
-  return ended ? *ended : complain(ended.error());
+  if (const Status adopted = auth::load_credentials(arguments.credentials); !adopted) return print_error(adopted.error());
+  const auto exit_code = arguments.fsck_tenant.empty() ? run(arguments) : run_fsck(arguments);
+  return exit_code ? *exit_code : print_error(exit_code.error());
 }

@@ -15,10 +15,10 @@
 namespace helium::pageserver {
 namespace {
 
-constexpr size_t kRequests = static_cast<size_t>(Metrics::Request::kCount);
-constexpr const char* kRequestNames[kRequests] = {"rel_info", "list_rels", "get_pages", "list_slru", "bootstrap"};
+constexpr size_t kRequestKinds = static_cast<size_t>(Metrics::Request::kCount);
+constexpr const char* kRequestNames[kRequestKinds] = {"rel_info", "list_rels", "get_pages", "list_slru", "bootstrap"};
 
-const prometheus::Histogram::BucketBoundaries kSeconds = {0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025,
+const prometheus::Histogram::BucketBoundaries kLatencyBuckets = {0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025,
                                                           0.005,   0.01,   0.025,   0.05,   0.1,   0.25,
                                                           1,       5,      30};
 
@@ -51,23 +51,23 @@ struct Metrics::Impl {
   // Indexed by resource manager and operation. Custom resource managers share the last row.
   std::array<std::array<std::atomic<prometheus::Counter*>, 16>, pg::kLastBuiltinRmgr + 2> record_counters{};
 
-  std::array<prometheus::Histogram*, kRequests> request_seconds{};
+  std::array<prometheus::Histogram*, kRequestKinds> request_seconds{};
   prometheus::Histogram& wait_seconds = prometheus::BuildHistogram()
                                             .Name("pageserver_wait_lsn_seconds")
                                             .Help("Time that page service requests waited for WAL")
                                             .Register(*registry)
-                                            .Add({}, kSeconds);
+                                            .Add({}, kLatencyBuckets);
   prometheus::Counter& pages = prometheus::BuildCounter()
                                    .Name("pageserver_get_pages_total")
                                    .Help("Pages requested")
                                    .Register(*registry)
                                    .Add({});
-  prometheus::Family<prometheus::Counter>& refused = prometheus::BuildCounter()
+  prometheus::Family<prometheus::Counter>& failed_pages = prometheus::BuildCounter()
                                                          .Name("pageserver_get_pages_refused_total")
                                                          .Help("Requested pages that could not be served, by reason")
                                                          .Register(*registry);
-  prometheus::Counter& refused_by_redo = refused.Add({{"reason", "redo"}});
-  prometheus::Counter& refused_otherwise = refused.Add({{"reason", "other"}});
+  prometheus::Counter& failed_by_redo = failed_pages.Add({{"reason", "redo"}});
+  prometheus::Counter& failed_otherwise = failed_pages.Add({{"reason", "other"}});
   prometheus::Counter& redo_checked = prometheus::BuildCounter()
                                           .Name("pageserver_redo_checked_pages_total")
                                           .Help("Pages compared with the consistency-check image in their WAL record")
@@ -79,7 +79,7 @@ struct Metrics::Impl {
                                                     "reconstructed")
                                               .Register(*registry)
                                               .Add({});
-  prometheus::Family<prometheus::Counter>& refused_messages =
+  prometheus::Family<prometheus::Counter>& rejected_messages =
       prometheus::BuildCounter()
           .Name("pageserver_auxiliary_messages_refused_total")
           .Help("Logical messages that were rejected because they falsely claim to carry a file from the compute, "
@@ -97,8 +97,8 @@ Metrics::Metrics() : impl_(std::make_unique<Impl>()) {
                      .Name("pageserver_request_seconds")
                      .Help("Duration of page service requests, from arrival to response")
                      .Register(*impl_->registry);
-  for (size_t i = 0; i < kRequests; ++i)
-    impl_->request_seconds[i] = &family.Add({{"request", kRequestNames[i]}}, kSeconds);
+  for (size_t i = 0; i < kRequestKinds; ++i)
+    impl_->request_seconds[i] = &family.Add({{"request", kRequestNames[i]}}, kLatencyBuckets);
 }
 
 Metrics::~Metrics() = default;
@@ -126,10 +126,10 @@ void Metrics::count_request(Request request, std::chrono::nanoseconds total, std
   impl_->wait_seconds.Observe(std::chrono::duration<double>(waited).count());
 }
 
-void Metrics::count_pages(uint64_t pages, uint64_t redo_refused, uint64_t failed) {
+void Metrics::count_pages(uint64_t pages, uint64_t redo_failed, uint64_t failed) {
   impl_->pages.Increment(static_cast<double>(pages));
-  if (redo_refused > 0) impl_->refused_by_redo.Increment(static_cast<double>(redo_refused));
-  if (failed > 0) impl_->refused_otherwise.Increment(static_cast<double>(failed));
+  if (redo_failed > 0) impl_->failed_by_redo.Increment(static_cast<double>(redo_failed));
+  if (failed > 0) impl_->failed_otherwise.Increment(static_cast<double>(failed));
 }
 
 void Metrics::count_redo_check(bool differs) {
@@ -137,11 +137,11 @@ void Metrics::count_redo_check(bool differs) {
   if (differs) impl_->redo_differences.Increment();
 }
 
-void Metrics::count_refused_message(std::string_view reason) {
-  impl_->refused_messages.Add({{"reason", std::string(reason)}}).Increment();
+void Metrics::count_rejected_message(std::string_view reason) {
+  impl_->rejected_messages.Add({{"reason", std::string(reason)}}).Increment();
 }
 
-void Metrics::count_connection(int change) { impl_->connections.Increment(change); }
+void Metrics::count_connection(int delta) { impl_->connections.Increment(delta); }
 
 void Metrics::set_source(Source source) {
   ScrapedRegistry& registry = *impl_->registry;

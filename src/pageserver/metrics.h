@@ -37,17 +37,17 @@ class Metrics {
   void count_records(std::span<const RecordType> records, uint64_t bytes);
   // Counts a request. `total` is the time from arrival to response, and `waited` is the part spent waiting for WAL.
   void count_request(Request request, std::chrono::nanoseconds total, std::chrono::nanoseconds waited);
-  // Counts requested pages. Of these, `redo_refused` failed in redo and `failed` failed for other reasons.
-  void count_pages(uint64_t pages, uint64_t redo_refused, uint64_t failed);
+  // Counts requested pages. Of these, `redo_failed` failed in redo and `failed` failed for other reasons.
+  void count_pages(uint64_t pages, uint64_t redo_failed, uint64_t failed);
   // Counts a page read by the number of records replayed for it. The last bucket includes all higher numbers.
   void count_replayed(size_t records) { ++pages_by_records_[std::min(records, pages_by_records_.size() - 1)]; }
   std::span<const std::atomic<uint64_t>> pages_by_records() const { return pages_by_records_; }
   // Counts a page that was compared with the check image in its record.
   void count_redo_check(bool differs);
   // Adds 1 or -1 to the number of open page service connections.
-  void count_connection(int change);
+  void count_connection(int delta);
   // Counts a logical message that falsely claims to come from a compute.
-  void count_refused_message(std::string_view reason);
+  void count_rejected_message(std::string_view reason);
 
   // A callback that appends further metrics at each scrape (scraped_metrics.h). Once set_source() returns, the previous
   // callback is no longer called.

@@ -7,34 +7,34 @@
 namespace helium::proxy {
 
 void spawn(asio::io_context& io, Task<> task) {
-  asio::co_spawn(io, std::move(task), [](const std::exception_ptr& thrown) {
+  asio::co_spawn(io, std::move(task), [](const std::exception_ptr& exception) {
     try {
-      if (thrown) std::rethrow_exception(thrown);
+      if (exception) std::rethrow_exception(exception);
     } catch (const std::exception& error) {
       log::error("closing a connection after an unexpected exception", {{"error", error.what()}});
     }
   });
 }
 
-Task<> rest_for(Clock::duration time) {
-  Signal none;
-  co_await none.wait(Clock::now() + time);
+Task<> sleep_for(Clock::duration duration) {
+  Signal never_notified;
+  co_await never_notified.wait(Clock::now() + duration);
 }
 
 Task<> Signal::wait(Clock::time_point deadline) {
   const auto executor = co_await asio::this_coro::executor;
   asio::steady_timer timer(executor, deadline);
-  const auto place = waiting_.insert(waiting_.end(), &timer);
+  const auto position = waiters_.insert(waiters_.end(), &timer);
   co_await timer.async_wait(kAwait);
-  waiting_.erase(place);
+  waiters_.erase(position);
 }
 
 void Signal::notify_all() {
-  for (asio::steady_timer* timer : waiting_) timer->cancel();
+  for (asio::steady_timer* timer : waiters_) timer->cancel();
 }
 
 bool Signal::notify_oldest() {
-  for (asio::steady_timer* timer : waiting_) {
+  for (asio::steady_timer* timer : waiters_) {
     if (timer->cancel() > 0) return true;
   }
   return false;

@@ -29,7 +29,7 @@ inline constexpr Clock::time_point kNever = Clock::time_point::max();
 
 // Starts a task on `io`. Safe from any thread. An exception is logged and ends only that task.
 void spawn(asio::io_context& io, Task<> task);
-Task<> rest_for(Clock::duration time);
+Task<> sleep_for(Clock::duration duration);
 
 // A condition variable for coroutines. A waiter must check its condition again after it wakes up.
 class Signal {
@@ -39,7 +39,7 @@ class Signal {
   bool notify_oldest();  // returns false if there is no waiter
 
  private:
-  std::list<asio::steady_timer*> waiting_;
+  std::list<asio::steady_timer*> waiters_;
 };
 
 }  // namespace helium::proxy

@@ -9,7 +9,7 @@ namespace helium::proxy {
 namespace {
 
 // A message of one byte that carries one file descriptor.
-struct Envelope {
+struct FdMessage {
   char byte = 0;
   iovec part{&byte, 1};
   alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int))] = {};
@@ -19,7 +19,7 @@ struct Envelope {
 }  // namespace
 
 Status send_listener(const Fd& successor, const Fd& listener) {
-  Envelope envelope;
+  FdMessage envelope;
   cmsghdr* const header = CMSG_FIRSTHDR(&envelope.message);
   header->cmsg_len = CMSG_LEN(sizeof(int));
   header->cmsg_level = SOL_SOCKET;
@@ -31,10 +31,10 @@ Status send_listener(const Fd& successor, const Fd& listener) {
 }
 
 Result<Fd> receive_listener(const Fd& predecessor) {
-  constexpr int kPatienceMs = 20'000;
+  constexpr int kTimeoutMs = 20'000;
   pollfd readable{predecessor.get(), POLLIN, 0};
-  Envelope envelope;
-  if (::poll(&readable, 1, kPatienceMs) != 1 || ::recvmsg(predecessor.get(), &envelope.message, MSG_CMSG_CLOEXEC) != 1 ||
+  FdMessage envelope;
+  if (::poll(&readable, 1, kTimeoutMs) != 1 || ::recvmsg(predecessor.get(), &envelope.message, MSG_CMSG_CLOEXEC) != 1 ||
       CMSG_FIRSTHDR(&envelope.message) == nullptr) {
     return fail(ErrorCode::kUnavailable, "the running proxy did not hand over its listening socket",
                 "Stop the running proxy, then start the new one.");
@@ -42,14 +42,14 @@ Result<Fd> receive_listener(const Fd& predecessor) {
   return Fd(load<int>(CMSG_DATA(CMSG_FIRSTHDR(&envelope.message))));
 }
 
-void send_note(const Fd& predecessor, std::string_view note) {
-  if (predecessor) ::send(predecessor.get(), note.data(), note.size(), MSG_NOSIGNAL);
+void send_handover_message(const Fd& predecessor, std::string_view message) {
+  if (predecessor) ::send(predecessor.get(), message.data(), message.size(), MSG_NOSIGNAL);
 }
 
-std::optional<std::string> receive_note(const Fd& successor) {
-  std::string note(kTakenNote.size(), '\0');
-  if (::recv(successor.get(), note.data(), note.size(), 0) != std::ssize(note)) return std::nullopt;
-  return note;
+std::optional<std::string> receive_handover_message(const Fd& successor) {
+  std::string message(kTakenMessage.size(), '\0');
+  if (::recv(successor.get(), message.data(), message.size(), 0) != std::ssize(message)) return std::nullopt;
+  return message;
 }
 
 }  // namespace helium::proxy

@@ -9,7 +9,7 @@
 //
 // If the successor fails before it sends "taken", the predecessor continues as before. Each message
 // from the successor, has eight bytes. "taken" and "stop" begin with 0xff, and no cancel key does.
-// Errors: kUnavailable. send_note() is safe from any thread. The other functions are for one thread.
+// Errors: kUnavailable. send_handover_message() is safe from any thread. The other functions are for one thread.
 
 #pragma once
 
@@ -23,14 +23,14 @@
 namespace helium::proxy {
 
 inline constexpr const char* kHandoverSocket = "handover.sock";
-inline constexpr std::string_view kTakenNote = "\xfftaken  ", kStopNote = "\xffstop   ";
+inline constexpr std::string_view kTakenMessage = "\xfftaken  ", kStopMessage = "\xffstop   ";
 
 Status send_listener(const Fd& successor, const Fd& listener);
 Result<Fd> receive_listener(const Fd& predecessor);  // waits for up to 20 seconds
 
 // Does nothing if there is no predecessor or its socket buffer is full.
-void send_note(const Fd& predecessor, std::string_view note);
+void send_handover_message(const Fd& predecessor, std::string_view message);
 // Call this when the socket is readable. Returns nullopt if the successor has disconnected.
-std::optional<std::string> receive_note(const Fd& successor);
+std::optional<std::string> receive_handover_message(const Fd& successor);
 
 }  // namespace helium::proxy

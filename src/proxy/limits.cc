@@ -12,13 +12,13 @@ bool is_v4(const wire::IpAddress& address) {
   return std::equal(std::begin(kPrefix), std::end(kPrefix), address.begin());
 }
 
-wire::IpAddress origin_of(wire::IpAddress address) {
+wire::IpAddress network_of(wire::IpAddress address) {
   if (!is_v4(address)) std::fill(address.begin() + 8, address.end(), 0);
   return address;
 }
 
-Guesses::Attempt key_of(const Guesses::Attempt& attempt) {
-  return {origin_of(attempt.address), attempt.endpoint, attempt.role};
+PasswordThrottle::Attempt key_of(const PasswordThrottle::Attempt& attempt) {
+  return {network_of(attempt.address), attempt.endpoint, attempt.role};
 }
 
 }  // namespace
@@ -27,97 +27,97 @@ bool is_loopback(const wire::IpAddress& address) {
   return is_v4(address) ? address[12] == 127 : address == wire::IpAddress{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1};
 }
 
-Lobby::Place::Place(Lobby& lobby, const wire::IpAddress& address, std::function<void()> evict)
-    : lobby_(lobby), origin_(origin_of(address)) {
-  const MutexLock lock(lobby.mutex_);
-  if (lobby.taken_ == lobby.places_) {
-    const auto crowd = std::ranges::max_element(lobby.guests_, {}, [](const auto& each) {
+PendingAuthLimiter::Slot::Slot(PendingAuthLimiter& limiter, const wire::IpAddress& address, std::function<void()> evict)
+    : limiter_(limiter), network_(network_of(address)) {
+  const MutexLock lock(limiter.mutex_);
+  if (limiter.connection_count_ == limiter.max_connections_) {
+    const auto busiest_address = std::ranges::max_element(limiter.connections_, {}, [](const auto& each) {
       return std::pair(each.second.size(), ~each.second.begin()->first);
     });
-    crowd->second.begin()->second();
-    lobby.remove(crowd->first, crowd->second.begin()->first);
+    busiest_address->second.begin()->second();
+    limiter.remove(busiest_address->first, busiest_address->second.begin()->first);
   }
-  number_ = ++lobby.entered_;
-  lobby.guests_[origin_][number_] = std::move(evict);
-  ++lobby.taken_;
+  id_ = ++limiter.last_id_;
+  limiter.connections_[network_][id_] = std::move(evict);
+  ++limiter.connection_count_;
 }
 
-Lobby::Place::~Place() {
-  const MutexLock lock(lobby_.mutex_);
-  lobby_.remove(origin_, number_);
+PendingAuthLimiter::Slot::~Slot() {
+  const MutexLock lock(limiter_.mutex_);
+  limiter_.remove(network_, id_);
 }
 
-void Lobby::remove(wire::IpAddress origin, uint64_t number) {
-  taken_ -= guests_[origin].erase(number);
-  if (guests_[origin].empty()) guests_.erase(origin);
+void PendingAuthLimiter::remove(wire::IpAddress network, uint64_t id) {
+  connection_count_ -= connections_[network].erase(id);
+  if (connections_[network].empty()) connections_.erase(network);
 }
 
-Waiters::Place::Place(Waiters& waiters, std::string endpoint) : waiters_(waiters), endpoint_(std::move(endpoint)) {
-  const MutexLock lock(waiters_.mutex_);
-  is_one_too_many_ = ++waiters_.counts_[endpoint_] > waiters_.per_endpoint_;
+RoleLookupLimiter::Slot::Slot(RoleLookupLimiter& limiter, std::string endpoint) : limiter_(limiter), endpoint_(std::move(endpoint)) {
+  const MutexLock lock(limiter_.mutex_);
+  exceeds_limit_ = ++limiter_.counts_[endpoint_] > limiter_.per_endpoint_;
 }
 
-Waiters::Place::~Place() {
-  const MutexLock lock(waiters_.mutex_);
-  if (--waiters_.counts_[endpoint_] == 0) waiters_.counts_.erase(endpoint_);
+RoleLookupLimiter::Slot::~Slot() {
+  const MutexLock lock(limiter_.mutex_);
+  if (--limiter_.counts_[endpoint_] == 0) limiter_.counts_.erase(endpoint_);
 }
 
-void Guesses::expire(Time now) {
-  if (!counts_.empty() && now - since_ < std::chrono::minutes(1) && counts_.size() < kEntriesMax) return;
+void PasswordThrottle::expire(Time now) {
+  if (!counts_.empty() && now - window_start_ < std::chrono::minutes(1) && counts_.size() < kEntriesMax) return;
   counts_.clear();
-  since_ = now;
+  window_start_ = now;
 }
 
-Guesses::Count* Guesses::slowing_count(const Attempt& key) {
-  if (proved_.contains(key)) return nullptr;
+PasswordThrottle::Count* PasswordThrottle::throttling_count(const Attempt& key) {
+  if (authenticated_.contains(key)) return nullptr;
   const auto address = counts_.find({key.address, "", ""}), endpoint = counts_.find({key.address, key.endpoint, ""});
-  if (address != counts_.end() && address->second.wrong >= kAddressFactor * per_minute_) return &address->second;
-  if (endpoint != counts_.end() && endpoint->second.wrong >= kEndpointFactor * per_minute_) return &endpoint->second;
+  if (address != counts_.end() && address->second.failures >= kAddressFactor * per_minute_) return &address->second;
+  if (endpoint != counts_.end() && endpoint->second.failures >= kEndpointFactor * per_minute_) return &endpoint->second;
   return nullptr;
 }
 
-bool Guesses::are_used_up(Time now, const Attempt& attempt) {
+bool PasswordThrottle::is_locked_out(Time now, const Attempt& attempt) {
   const MutexLock lock(mutex_);
   expire(now);
   const auto found = counts_.find(key_of(attempt));
-  return found != counts_.end() && found->second.wrong >= per_minute_;
+  return found != counts_.end() && found->second.failures >= per_minute_;
 }
 
-Guesses::Time Guesses::take_turn(Time now, const Attempt& attempt, Time since) {
+PasswordThrottle::Time PasswordThrottle::reserve_check(Time now, const Attempt& attempt, Time since) {
   const MutexLock lock(mutex_);
   expire(now);
-  Count* const count = slowing_count(key_of(attempt));
+  Count* const count = throttling_count(key_of(attempt));
   if (count == nullptr) return now;
   count->oldest_waiter = std::min(count->oldest_waiter, since);
   if (now < count->next_check) return count->next_check;
   // The oldest waiter may have disconnected, so the next check is reserved for it only for a limited time.
-  const Time held_until = count->next_check + kPause / 2;
-  if (since > count->oldest_waiter && now < held_until) return held_until;
+  const Time reserved_until = count->next_check + kCheckInterval / 2;
+  if (since > count->oldest_waiter && now < reserved_until) return reserved_until;
   count->oldest_waiter = Time::max();
-  count->next_check = now + kPause;
+  count->next_check = now + kCheckInterval;
   return now;
 }
 
-void Guesses::count_wrong(Time now, const Attempt& attempt) {
+void PasswordThrottle::record_failure(Time now, const Attempt& attempt) {
   const MutexLock lock(mutex_);
   expire(now);
   const Attempt key = key_of(attempt);
-  ++counts_[key].wrong;
-  ++counts_[{key.address, key.endpoint, ""}].wrong;
-  ++counts_[{key.address, "", ""}].wrong;
+  ++counts_[key].failures;
+  ++counts_[{key.address, key.endpoint, ""}].failures;
+  ++counts_[{key.address, "", ""}].failures;
 }
 
-void Guesses::count_right(Time now, const Attempt& attempt) {
+void PasswordThrottle::record_success(Time now, const Attempt& attempt) {
   const MutexLock lock(mutex_);
   const Attempt key = key_of(attempt);
-  if (Count* const count = slowing_count(key)) count->next_check = now;  // a correct password causes no delay
-  if (proved_.size() >= kEntriesMax) proved_.clear();
-  proved_.insert(key);
+  if (Count* const count = throttling_count(key)) count->next_check = now;  // a correct password causes no delay
+  if (authenticated_.size() >= kEntriesMax) authenticated_.clear();
+  authenticated_.insert(key);
 }
 
-size_t Guesses::entries() {
+size_t PasswordThrottle::entry_count() {
   const MutexLock lock(mutex_);
-  return counts_.size() + proved_.size();
+  return counts_.size() + authenticated_.size();
 }
 
 }  // namespace helium::proxy

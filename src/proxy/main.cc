@@ -29,36 +29,36 @@ int main(int argc, char** argv) {
   ::umask(0077);
   proxy::ProxyOptions options;
   options.threads = std::clamp(std::thread::hardware_concurrency() / 2, 1u, 8u);
-  std::string folder, listen, listen_http;
+  std::string dir, listen, listen_http;
   ClusterIdentity cluster;
 
   CLI::App app("Helium's proxy. It terminates TLS, authenticates clients and wakes suspended endpoints.");
-  app.add_option("--dir", folder, "Cluster directory")->required()->check(CLI::ExistingDirectory);
+  app.add_option("--dir", dir, "Cluster directory")->required()->check(CLI::ExistingDirectory);
   app.add_option("--listen", listen, "HOST:PORT on which to accept PostgreSQL clients")->required();
   app.add_option("--listen-http", listen_http, "HOST:PORT on which to serve /metrics and /v1/status")->required();
   app.add_option("--cluster-id", cluster.id, "Cluster id. Processes of other clusters are refused");
-  app.add_option("--cluster-folder", cluster.folder, "Cluster directory to report to other processes");
+  app.add_option("--cluster-folder", cluster.dir, "Cluster directory to report to other processes");
   app.add_flag("--take-over", options.takes_over, "Take over the port of the running proxy, which exits when its sessions have ended");
   app.add_flag("--allow-superusers", options.limits.allows_superusers, "Allow superusers and members of superuser roles to log in");
   app.add_option("--domain", options.domain, "Domain of the endpoints' host names (ID.DOMAIN)")->capture_default_str();
   CLI::Option* key = app.add_option("--tls-key", options.key, "Private key of the TLS certificate (PEM file)");
   key->needs(app.add_option("--tls-cert", options.certificate, "TLS certificate for *.DOMAIN (PEM file). By default, the proxy's own CA issues one")
                  ->needs(key));
-  const auto number = [&app](const std::string& name, uint32_t& value, const char* help) {
+  const auto add_number_option = [&app](const std::string& name, uint32_t& value, const char* help) {
     std::string variable = "HELIUM_PROXY_" + name;
     std::ranges::transform(variable, variable.begin(), [](char c) { return c == '-' ? '_' : std::toupper(c); });
     app.add_option("--" + name, value, help)->capture_default_str()->check(CLI::PositiveNumber)->envname(variable);
   };
-  number("threads", options.threads, "Number of threads that serve clients");
-  number("strangers", options.limits.strangers, "Maximum number of unauthenticated connections");
-  number("sessions-per-endpoint", options.limits.sessions_per_endpoint, "Maximum number of sessions per endpoint, including clients that wait for it to start");
-  number("guesses-per-minute", options.limits.guesses_per_minute, "Maximum number of wrong passwords per minute from one address for one role");
-  number("login-seconds", options.limits.login_seconds, "Timeout for a client's startup packet, and again for its password exchange");
-  number("wait-seconds", options.limits.wait_seconds, "How long a client waits for its endpoint to start or to have a free connection slot");
-  number("drain-seconds", options.drain_seconds, "How long sessions may continue after a new proxy has taken over");
+  add_number_option("threads", options.threads, "Number of threads that serve clients");
+  add_number_option("strangers", options.limits.max_unauthenticated, "Maximum number of unauthenticated connections");
+  add_number_option("sessions-per-endpoint", options.limits.sessions_per_endpoint, "Maximum number of sessions per endpoint, including clients that wait for it to start");
+  add_number_option("guesses-per-minute", options.limits.guesses_per_minute, "Maximum number of wrong passwords per minute from one address for one role");
+  add_number_option("login-seconds", options.limits.login_seconds, "Timeout for a client's startup packet, and again for its password exchange");
+  add_number_option("wait-seconds", options.limits.wait_seconds, "How long a client waits for its endpoint to start or to have a free connection slot");
+  add_number_option("drain-seconds", options.drain_seconds, "How long sessions may continue after a new proxy has taken over");
   CLI11_PARSE(app, argc, argv);
   set_own_cluster(cluster);
-  options.cluster = folder;
+  options.cluster = dir;
 
   std::fprintf(stderr, "helium_proxy: %s\n", run(options, listen, listen_http).error().full_text().c_str());
   return 1;

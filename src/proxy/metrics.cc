@@ -40,7 +40,7 @@ std::shared_ptr<Usage> Metrics::usage(const std::string& id, const wire::Route& 
   return usage;
 }
 
-void Metrics::forget_deleted(const Directory& directory) {
+void Metrics::remove_deleted_endpoints(const Directory& directory) {
   const MutexLock lock(mutex_);
   std::erase_if(usage_, [&](const auto& each) {
     const std::shared_ptr<Usage>& usage = each.second;

@@ -31,7 +31,7 @@ class Metrics {
   // Returns the metrics of the endpoint or branch `id`, and creates them on first use.
   std::shared_ptr<Usage> usage(const std::string& id, const wire::Route& route);
   // Removes the metrics of endpoints that have neither a route nor a session.
-  void forget_deleted(const Directory& directory);
+  void remove_deleted_endpoints(const Directory& directory);
   void count_refusal(const std::string& sqlstate);
 
   const std::shared_ptr<prometheus::Registry> registry = std::make_shared<prometheus::Registry>();

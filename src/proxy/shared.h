@@ -19,13 +19,13 @@ struct Shared {
   const Bytes secret;  // used to derive mock salts for roles that do not exist
   const Directory directory;
   const std::function<void(const std::string&)> on_unknown_cancel_key;
-  Lobby lobby{limits.strangers};
-  Waiters waiters{limits.strangers};
-  Guesses guesses{limits.guesses_per_minute};
+  PendingAuthLimiter pending_auth{limits.max_unauthenticated};
+  RoleLookupLimiter role_lookups{limits.max_unauthenticated};
+  PasswordThrottle password_throttle{limits.guesses_per_minute};
   CancelKeys cancel_keys;
   Metrics metrics;
 
-  std::chrono::seconds patience() const { return std::chrono::seconds(limits.wait_seconds); }
+  std::chrono::seconds wait_timeout() const { return std::chrono::seconds(limits.wait_seconds); }
 };
 
 }  // namespace helium::proxy

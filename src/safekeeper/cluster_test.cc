@@ -21,7 +21,7 @@ using namespace std::chrono_literals;
 using test::Cluster;
 using test::eventually;
 using test::kStart;
-using test::WalMaker;
+using test::WalGenerator;
 using walclient::WalFeed;
 using walclient::WalProposer;
 
@@ -59,7 +59,7 @@ TEST(Cluster, CommittedWalIsReadBackFromEverySafekeeper) {
   EXPECT_EQ(proposer.commit_lsn(), kStart);
 
   // Write more than a segment, in records of many sizes.
-  WalMaker maker(kStart);
+  WalGenerator maker(kStart);
   Bytes all;
   for (int i = 0; i < 200; ++i) {
     const Lsn at = maker.end();
@@ -85,7 +85,7 @@ TEST(Cluster, KilledSafekeepersComeBackAndCatchUp) {
   options.buffer_bytes = 1024 * 1024;  // Small, so that a restarted safekeeper needs a donor.
   WalProposer proposer(options);
   ASSERT_TRUE(proposer.elect(kElection).has_value());
-  WalMaker maker(kStart);
+  WalGenerator maker(kStart);
   Bytes all;
   const auto append = [&](size_t bytes) {
     const Lsn at = maker.end();
@@ -114,7 +114,7 @@ TEST(Cluster, AStoppedMinorityDoesNotStallCommitsAndAStoppedMajorityOnlyDelaysTh
   cluster.create_timeline();
   WalProposer proposer(cluster.proposer_options());
   ASSERT_TRUE(proposer.elect(kElection).has_value());
-  WalMaker maker(kStart);
+  WalGenerator maker(kStart);
   const auto append = [&] {
     const Lsn at = maker.end();
     proposer.append(at, maker.record(1000));
@@ -137,7 +137,7 @@ TEST(Cluster, AStoppedMinorityDoesNotStallCommitsAndAStoppedMajorityOnlyDelaysTh
   cluster.kill(2, SIGCONT);
 }
 
-TEST(Cluster, ASecondProposerTakesOverAndTheFirstIsToldAtOnce) {
+TEST(Cluster, SecondProposerTakesOverAndTheFirstIsFencedAtOnce) {
   Cluster cluster(3);
   cluster.create_timeline();
   std::atomic<uint64_t> fenced_by = 0;
@@ -145,7 +145,7 @@ TEST(Cluster, ASecondProposerTakesOverAndTheFirstIsToldAtOnce) {
   options.on_fenced = [&](uint64_t term) { fenced_by = term; };
   WalProposer first(options);
   ASSERT_TRUE(first.elect(kElection).has_value());
-  WalMaker maker(kStart);
+  WalGenerator maker(kStart);
   Lsn at = maker.end();
   const Bytes committed = maker.record(5000);
   first.append(at, committed);
@@ -161,7 +161,7 @@ TEST(Cluster, ASecondProposerTakesOverAndTheFirstIsToldAtOnce) {
   EXPECT_TRUE(eventually([&] { return fenced_by == 2; }, 500ms));
 
   // The first proposer's late WAL must be rejected. It has the same length as the second's but different bytes.
-  WalMaker late = maker.fork('x'), next = maker.fork('y');
+  WalGenerator late = maker.fork('x'), next = maker.fork('y');
   first.append(x, late.record(3000));
   const Bytes fresh = next.record(3000);
   second.append(x, fresh);
@@ -176,23 +176,23 @@ TEST(Cluster, ASecondProposerTakesOverAndTheFirstIsToldAtOnce) {
 
 // Gets one safekeeper's vote for `term` and then disconnects, like a compute that dies during its election.
 Status take_one_vote(const Cluster& cluster, int n, uint64_t term) {
-  const Timeout patience = 5s;
-  HELIUM_ASSIGN(walclient::PgSocket socket, walclient::connect_wal_service(cluster.pg(n), cluster.id(), patience, "test"));
-  HELIUM_TRY(walclient::start_copy(socket, "START_WAL_PUSH", patience));
+  const Timeout timeout = 5s;
+  HELIUM_ASSIGN(walclient::PgSocket socket, walclient::connect_wal_service(cluster.pg(n), cluster.id(), timeout, "test"));
+  HELIUM_TRY(walclient::start_copy(socket, "START_WAL_PUSH", timeout));
   const auto proposer = random_id<ProposerId>();
   const wire::ProposerMessage messages[] = {
       wire::Greeting{.proposer = proposer, .timeline = cluster.id(), .pg_version = test::kPgVersion, .system_id = test::kSystemId},
       wire::VoteRequest{.generation = 1, .term = term, .proposer = proposer}};
   for (const wire::ProposerMessage& message : messages) {
     HELIUM_TRY(socket.send_copy_data({wire::encode(message)}));
-    HELIUM_ASSIGN(const auto answer, socket.receive(patience));
-    HELIUM_ASSIGN(const wire::AcceptorMessage decoded, wire::decode_acceptor_message(answer->payload));
+    HELIUM_ASSIGN(const auto response, socket.receive(timeout));
+    HELIUM_ASSIGN(const wire::AcceptorMessage decoded, wire::decode_acceptor_message(response->payload));
     if (const auto* vote = std::get_if<wire::VoteReply>(&decoded); vote != nullptr && vote->granted) return {};
   }
   return fail(ErrorCode::kInternal, "no vote");
 }
 
-TEST(Cluster, AVoteForAComputeThatDiesEndsNobody) {
+TEST(Cluster, VoteForAComputeThatDiesFencesNoProposer) {
   Cluster cluster(3);
   cluster.create_timeline();
   std::atomic<uint64_t> fenced_by = 0;
@@ -200,7 +200,7 @@ TEST(Cluster, AVoteForAComputeThatDiesEndsNobody) {
   options.on_fenced = [&](uint64_t term) { fenced_by = term; };
   WalProposer first(options);
   ASSERT_TRUE(first.elect(kElection).has_value());
-  WalMaker maker(kStart);
+  WalGenerator maker(kStart);
   const auto commits = [&] {
     const Lsn at = maker.end();
     first.append(at, maker.record(1000));
@@ -228,7 +228,7 @@ TEST(Cluster, AVoteForAComputeThatDiesEndsNobody) {
 TEST(Cluster, WalOnAMinorityIsCutOffByTheNextTerm) {
   Cluster cluster(3);
   cluster.create_timeline();
-  WalMaker maker(kStart, 'a');
+  WalGenerator maker(kStart, 'a');
   {
     WalProposer first(cluster.proposer_options());
     ASSERT_TRUE(first.elect(kElection).has_value());
@@ -240,7 +240,7 @@ TEST(Cluster, WalOnAMinorityIsCutOffByTheNextTerm) {
     ASSERT_TRUE(eventually([&] { return cluster.field(3, "flush_lsn") == to_string(maker.end()); }));
     cluster.kill(2, SIGKILL);
     cluster.kill(3, SIGKILL);
-    WalMaker alone = maker;
+    WalGenerator alone = maker;
     first.append(maker.end(), alone.records(100'000, 700));
     ASSERT_TRUE(eventually([&] { return cluster.field(1, "flush_lsn") == to_string(alone.end()); }));
     EXPECT_EQ(first.commit_lsn(), maker.end());
@@ -252,7 +252,7 @@ TEST(Cluster, WalOnAMinorityIsCutOffByTheNextTerm) {
   const auto elected = second.elect(kElection);
   ASSERT_TRUE(elected.has_value()) << elected.error().message;
   EXPECT_EQ(elected->start_lsn, maker.end());
-  WalMaker next = maker.fork('b');
+  WalGenerator next = maker.fork('b');
   const Bytes fresh = next.records(5000, 700);
   second.append(maker.end(), fresh);
   ASSERT_TRUE(second.wait_commit(next.end(), 5s));
@@ -270,13 +270,13 @@ TEST(Cluster, StockPgReceivewalFollowsAndItsFilesAreTheSafekeepersBytes) {
   cluster.create_timeline();
   WalProposer proposer(cluster.proposer_options());
   ASSERT_TRUE(proposer.elect(kElection).has_value());
-  const std::filesystem::path target = cluster.folder() / "received";
+  const std::filesystem::path target = cluster.dir() / "received";
   std::filesystem::create_directory(target);
   const std::string connection =
       fmt::format("host=127.0.0.1 port={} user=x options='-c tenant_id={} -c timeline_id={}'", cluster.pg(2).port,
                   to_string(cluster.id().tenant), to_string(cluster.id().timeline));
-  const std::string log = (cluster.folder() / "pg_receivewal.log").string();
-  WalMaker maker(kStart);
+  const std::string log = (cluster.dir() / "pg_receivewal.log").string();
+  WalGenerator maker(kStart);
   const auto run = [&](const std::string& connect) {
     // pg_receivewal exits once it has received WAL past --endpos.
     return std::system(fmt::format("timeout 20 {} -D {} -d \"{}\" --no-loop --endpos={} -v >{} 2>&1", tool,
@@ -294,7 +294,7 @@ TEST(Cluster, StockPgReceivewalFollowsAndItsFilesAreTheSafekeepersBytes) {
   for (const std::string name : {"000000010000000000000001", "000000010000000000000002"}) {
     const bool whole = std::filesystem::exists(target / name);
     const auto received = read_file(target / (whole ? name : name + ".partial"));
-    const auto kept = read_file(cluster.timeline_folder(2) / name);
+    const auto kept = read_file(cluster.timeline_dir(2) / name);
     ASSERT_TRUE(received.has_value()) << *read_text_file(log);
     EXPECT_TRUE(*received == *kept) << name;
   }
@@ -304,10 +304,10 @@ TEST(Cluster, StockPgReceivewalFollowsAndItsFilesAreTheSafekeepersBytes) {
   EXPECT_NE(read_text_file(log)->find("timeline_id"), std::string::npos) << *read_text_file(log);
 }
 
-TEST(Cluster, DamagedSyncedWalRefusesItsTimelineAndNamesThePlace) {
+TEST(Cluster, DamagedSyncedWalFailsItsTimelineAndReportsTheLocation) {
   Cluster cluster(1);
   cluster.create_timeline();
-  WalMaker maker(kStart);
+  WalGenerator maker(kStart);
   {
     WalProposer proposer(cluster.proposer_options());
     ASSERT_TRUE(proposer.elect(kElection).has_value());
@@ -316,7 +316,7 @@ TEST(Cluster, DamagedSyncedWalRefusesItsTimelineAndNamesThePlace) {
   }
   ASSERT_EQ(cluster.kill(1, SIGTERM), 0);
   {
-    std::fstream file(cluster.timeline_folder(1) / "000000010000000000000001", std::ios::in | std::ios::out);
+    std::fstream file(cluster.timeline_dir(1) / "000000010000000000000001", std::ios::in | std::ios::out);
     file.seekp(100'000);
     file.write("damage", 6);
   }
@@ -338,7 +338,7 @@ TEST(Cluster, DamagedSyncedWalRefusesItsTimelineAndNamesThePlace) {
   EXPECT_TRUE(http::expect_ok(http::request(cluster.http(1), "POST", "/v1/tenant/timeline", other)).has_value());
 }
 
-TEST(Cluster, TimelinesAreMadeByOrderOnlyAndDeletedForEver) {
+TEST(Cluster, TimelinesAreCreatedOnlyOnRequestAndDeletedPermanently) {
   Cluster cluster(1);
   WalProposer early(cluster.proposer_options());
   const auto refused = early.elect(3s);
@@ -369,7 +369,7 @@ TEST(Cluster, WithoutAComputeMembersCatchUpFromPeersAndFindTheCommitThemselves) 
   ASSERT_TRUE(broker.has_value());
   Cluster cluster(3, fmt::format("127.0.0.1:{}", (*broker)->port()));
   cluster.create_timeline();
-  WalMaker maker(kStart);
+  WalGenerator maker(kStart);
   {
     WalProposer proposer(cluster.proposer_options());
     ASSERT_TRUE(proposer.elect(kElection).has_value());
@@ -386,8 +386,8 @@ TEST(Cluster, WithoutAComputeMembersCatchUpFromPeersAndFindTheCommitThemselves) 
   const std::string body =
       fmt::format(R"({{"peer":"{}","log_term":1,"term_history":[{{"term":1,"lsn":"{}"}}],"upto_lsn":"{}"}})",
                   to_string(cluster.pg(1)), to_string(kStart), to_string(maker.end()));
-  const auto answer = http::expect_ok(http::request(cluster.http(3), "POST", cluster.timeline_path() + "/catch_up", body));
-  ASSERT_TRUE(answer.has_value()) << answer.error().message;
+  const auto response = http::expect_ok(http::request(cluster.http(3), "POST", cluster.timeline_path() + "/catch_up", body));
+  ASSERT_TRUE(response.has_value()) << response.error().message;
   EXPECT_EQ(cluster.field(3, "flush_lsn"), to_string(maker.end()));
   // Safekeeper 3 can learn what is committed only from its peers' positions, received through the broker.
   EXPECT_TRUE(eventually([&] { return cluster.field(3, "commit_lsn") == to_string(maker.end()); })) << cluster.status(3);
@@ -422,12 +422,12 @@ uint64_t bytes_waiting(uint16_t port) {
 // Goal: WAL that a compute sent to a majority just before it died becomes committed without a proposer.
 // Method: safekeepers 1 and 2 are stopped while the last records are in their sockets. The proposer exits, and then the
 // safekeepers resume.
-TEST(Cluster, TheLastBreathOfAComputeIsFoundCommitted) {
+TEST(Cluster, LastWalOfADeadComputeBecomesCommitted) {
   const auto broker = broker::BrokerServer::start({"127.0.0.1", 0});
   ASSERT_TRUE(broker.has_value());
   Cluster cluster(3, fmt::format("127.0.0.1:{}", (*broker)->port()));
   cluster.create_timeline();
-  WalMaker maker(kStart);
+  WalGenerator maker(kStart);
   {
     WalProposer proposer(cluster.proposer_options());
     ASSERT_TRUE(proposer.elect(kElection).has_value());
@@ -454,18 +454,18 @@ TEST(Cluster, TheLastBreathOfAComputeIsFoundCommitted) {
 
 // Goal: a full disk only suspends a safekeeper's acknowledgements, and the proposer receives an error.
 // Method: at two of three safekeepers, the temporary name of the next segment is a symlink to /dev/full for a while.
-TEST(Cluster, FullDisksDelayCommitsUntilThereIsRoom) {
+TEST(Cluster, FullDisksDelayCommitsUntilThereIsFreeSpace) {
   Cluster cluster(3);
   cluster.create_timeline();
   WalProposer proposer(cluster.proposer_options());
   ASSERT_TRUE(proposer.elect(kElection).has_value());
-  WalMaker maker(kStart);
+  WalGenerator maker(kStart);
   proposer.append(kStart, maker.records(7 << 20, 100'000));
   ASSERT_TRUE(proposer.wait_commit(maker.end(), 10s));
   const auto block = [&] {
     for (int n : {1, 2}) {
       std::error_code exists;
-      std::filesystem::create_symlink("/dev/full", cluster.timeline_folder(n) / "000000010000000000000002.tmp", exists);
+      std::filesystem::create_symlink("/dev/full", cluster.timeline_dir(n) / "000000010000000000000002.tmp", exists);
     }
   };
   block();

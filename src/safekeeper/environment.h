@@ -27,14 +27,14 @@ struct Environment {
 
   // read_peer_wal fetches WAL [start, end) of `term` from a peer with READ_WAL and passes it to `consume` in order, in
   // chunks. It blocks, and stops when `consume` returns an error.
-  struct PeerWal {
+  struct PeerWalRequest {
     HostPort peer;
     TenantTimelineId id;
     uint64_t term = 0;
     Lsn start, end;
   };
-  using Consume = std::function<Status(Lsn start, ByteView bytes)>;
-  std::function<Status(const PeerWal& wanted, const Consume& consume)> read_peer_wal = read_wal_over_network;
+  using WalConsumer = std::function<Status(Lsn start, ByteView bytes)>;
+  std::function<Status(const PeerWalRequest& request, const WalConsumer& consume)> read_peer_wal = read_wal_over_network;
 
   // Fetches the committed part of a peer's term history. May block for seconds.
   std::function<Result<TermHistory>(const HostPort& peer, const TenantTimelineId& id, Lsn at)> read_peer_history =
@@ -43,7 +43,7 @@ struct Environment {
   uint64_t term_step = wire::kTermStep;  // Set to wire::kTermMax when tokens authorize terms.
 
   static Result<TermHistory> read_history_over_network(const HostPort& peer, const TenantTimelineId& id, Lsn at);
-  static Status read_wal_over_network(const PeerWal& wanted, const Consume& consume);
+  static Status read_wal_over_network(const PeerWalRequest& request, const WalConsumer& consume);
 };
 
 }  // namespace helium::safekeeper

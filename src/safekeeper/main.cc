@@ -34,7 +34,7 @@ struct Arguments {
   std::string credentials;
 };
 
-Result<Arguments> parse(int argc, char** argv, int& help_exit) {
+Result<Arguments> parse_arguments(int argc, char** argv, int& help_exit_code) {
   CLI::App app{"Helium safekeeper: stores WAL durably as one member of a quorum, and serves committed WAL"};
   Arguments arguments;
   std::string pg = "127.0.0.1:5454", http = "127.0.0.1:7676", broker, advertised_pg, advertised_http;
@@ -55,12 +55,12 @@ Result<Arguments> parse(int argc, char** argv, int& help_exit) {
       ->capture_default_str();
   app.add_option("--credentials", arguments.credentials, auth::kCredentialsHelp);
   app.add_option("--cluster-id", arguments.cluster.id, "Id of the cluster. Connections from processes of other clusters are refused");
-  app.add_option("--cluster-folder", arguments.cluster.folder, "Directory of the cluster, used only in error messages");
-  help_exit = -1;
+  app.add_option("--cluster-folder", arguments.cluster.dir, "Directory of the cluster, used only in error messages");
+  help_exit_code = -1;
   try {
     app.parse(argc, argv);
   } catch (const CLI::Success& done) {
-    help_exit = app.exit(done);
+    help_exit_code = app.exit(done);
     return arguments;
   } catch (const CLI::ParseError& error) {
     return fail(ErrorCode::kInvalid, error.what());
@@ -85,12 +85,12 @@ Result<Arguments> parse(int argc, char** argv, int& help_exit) {
 
 Status run(const Arguments& arguments) {
   set_own_cluster(arguments.cluster);
-  HELIUM_TRY(auth::adopt_credentials(arguments.credentials));
+  HELIUM_TRY(auth::load_credentials(arguments.credentials));
   Environment environment;
-  if (auth::is_on()) environment.term_step = wire::kTermMax;
+  if (auth::is_enabled()) environment.term_step = wire::kTermMax;
   if (!arguments.object_store.text.empty()) {
-    const auto when_away = [](const Error& error) { log::warn("the object store is unavailable, keeping WAL on the local disk", {{"error", error}}); };
-    HELIUM_ASSIGN(environment.store, open_store(arguments.object_store, when_away));
+    const auto on_unavailable = [](const Error& error) { log::warn("the object store is unavailable, keeping WAL on the local disk", {{"error", error}}); };
+    HELIUM_ASSIGN(environment.store, open_store(arguments.object_store, on_unavailable));
   }
   std::error_code error;
   const std::filesystem::path datadir = std::filesystem::absolute(arguments.datadir, error);
@@ -120,7 +120,7 @@ Status run(const Arguments& arguments) {
                                    {"listen_pg", to_string(HostPort{arguments.pg.host, pg.port()})},
                                    {"listen_http", to_string(HostPort{arguments.http.host, http.port()})},
                                    {"timelines", safekeeper->timelines().size()}});
-  const int signal = wait_for_stop(FolderWatch(arguments.datadir));
+  const int signal = wait_for_stop(DirWatch(arguments.datadir));
   log::info("safekeeper is shutting down", {{"signal", signal}});
   if (environment.store) environment.store->cancel();
   http.stop();
@@ -138,9 +138,9 @@ int main(int argc, char** argv) {
   block_stop_signals();
   raise_descriptor_limit();
   ::umask(0077);  // Other users must not read the safekeeper's files.
-  int help_exit = -1;
-  const auto arguments = safekeeper::parse(argc, argv, help_exit);
-  if (help_exit >= 0) return help_exit;
+  int help_exit_code = -1;
+  const auto arguments = safekeeper::parse_arguments(argc, argv, help_exit_code);
+  if (help_exit_code >= 0) return help_exit_code;
   const Status done = arguments ? safekeeper::run(*arguments) : fail(arguments.error());
   if (done) return 0;
   std::fprintf(stderr, "safekeeper: %s\n", done.error().full_text().c_str());

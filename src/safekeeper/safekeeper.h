@@ -63,12 +63,12 @@ class Safekeeper {
   Status leave_timeline(const TenantTimelineId& id, uint64_t generation);
   // Returns the timeline, recovering it first if necessary. Recovery errors are passed on.
   Result<std::shared_ptr<Timeline>> timeline(const TenantTimelineId& id);
-  struct Listed {
+  struct TimelineListing {
     TenantTimelineId id;
     std::shared_ptr<Timeline> timeline;  // Null if the timeline is broken. It may not be recovered yet.
-    std::string broken;                  // The reason if it is broken.
+    std::string error_text;                  // The reason if it is broken.
   };
-  std::vector<Listed> timelines() const;
+  std::vector<TimelineListing> timelines() const;
 
   uint64_t id() const { return options_.id; }
   Metrics& metrics() { return metrics_; }
@@ -76,57 +76,57 @@ class Safekeeper {
  private:
   explicit Safekeeper(Options options) : options_(std::move(options)) {}
   Status recover() EXCLUDES(mutex_);
-  Status recover_tenant(const std::filesystem::path& folder, TenantId tenant) EXCLUDES(mutex_);
-  std::filesystem::path folder_of(const TenantTimelineId& id) const;
-  std::filesystem::path tombstone_of(const TenantTimelineId& id) const;
-  std::filesystem::path creation_mark_of(const TenantTimelineId& id) const;
-  Status end_creations(const std::filesystem::path& folder, TenantId tenant);
+  Status recover_tenant(const std::filesystem::path& dir, TenantId tenant) EXCLUDES(mutex_);
+  std::filesystem::path timeline_dir(const TenantTimelineId& id) const;
+  std::filesystem::path tombstone_path(const TenantTimelineId& id) const;
+  std::filesystem::path creation_marker_path(const TenantTimelineId& id) const;
+  Status clean_up_creations(const std::filesystem::path& dir, TenantId tenant);
   Status create_files(const ControlFile& initial);
   Status undo_creation(const TenantTimelineId& id);
-  Status remove_creation_mark(const TenantTimelineId& id);
+  Status remove_creation_marker(const TenantTimelineId& id);
   void remove_files(const TenantTimelineId& id);
-  void adopt(const std::shared_ptr<Timeline>& timeline) REQUIRES(mutex_);
-  void note_change(const TenantTimelineId& id);
+  void register_timeline(const std::shared_ptr<Timeline>& timeline) REQUIRES(mutex_);
+  void schedule_publish(const TenantTimelineId& id);
   std::shared_ptr<Timeline> find(const TenantTimelineId& id) const;  // Null if missing or broken.
-  void on_progress(const broker::TimelineProgress& progress);
+  void on_broker_message(const broker::TimelineProgress& progress);
   void publish_loop();
   void publish(const TenantTimelineId& id, const Timeline& timeline);
-  void housekeep_loop();
-  void recover_loop();
+  void housekeeping_loop();
+  void recovery_loop();
   void offload_loop();
-  void follow_loop();
-  std::optional<HostPort> address_of(uint64_t safekeeper_id) const;
-  Offloader::Silence silence() const;
+  void catch_up_loop();
+  std::optional<HostPort> peer_wal_address(uint64_t safekeeper_id) const;
+  Offloader::PeerSilence peer_silence() const;
 
   const Options options_;
-  std::shared_ptr<void> lock_;  // Lock on safekeeper.id, which allows only one process per data directory.
+  std::shared_ptr<void> datadir_lock_;  // Lock on safekeeper.id, which allows only one process per data directory.
   Metrics metrics_;
   HostPort wal_address_, http_address_;
 
   mutable Mutex mutex_;
   struct Entry {
     std::shared_ptr<Timeline> timeline;
-    Error broken;
+    Error load_error;
   };
   std::map<TenantTimelineId, Entry> timelines_ GUARDED_BY(mutex_);
   std::set<TenantTimelineId> being_created_ GUARDED_BY(mutex_);
 
   Mutex work_mutex_;
-  CondVar work_;
-  CondVar news_;  // Wakes the idle publisher thread.
+  CondVar work_cv_;
+  CondVar publish_cv_;  // Wakes the idle publisher thread.
   bool stopping_ GUARDED_BY(work_mutex_) = false;
-  bool housekeep_soon_ GUARDED_BY(work_mutex_) = false;
-  std::set<TenantTimelineId> changed_ GUARDED_BY(work_mutex_);  // Timelines waiting to be published.
+  bool housekeeping_requested_ GUARDED_BY(work_mutex_) = false;
+  std::set<TenantTimelineId> unpublished_ GUARDED_BY(work_mutex_);  // Timelines waiting to be published.
 
   std::unique_ptr<broker::BrokerClient> broker_;
-  std::thread publisher_, housekeeper_, recoverer_, offloader_thread_, follower_;
+  std::thread publish_thread_, housekeeping_thread_, recovery_thread_, offload_thread_, catch_up_thread_;
 
-  mutable Mutex heard_mutex_;
-  struct Heard {
-    TimeSource::TimePoint at;
+  mutable Mutex peer_contacts_mutex_;
+  struct PeerContact {
+    TimeSource::TimePoint received_at;
     std::string wal_address;
   };
-  std::map<uint64_t, Heard> heard_ GUARDED_BY(heard_mutex_);  // The last broker message from each other safekeeper.
+  std::map<uint64_t, PeerContact> peer_contacts_ GUARDED_BY(peer_contacts_mutex_);  // The last broker message from each other safekeeper.
 };
 
 }  // namespace helium::safekeeper

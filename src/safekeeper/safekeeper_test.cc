@@ -18,10 +18,10 @@ namespace {
 namespace fs = std::filesystem;
 
 // Wraps the real disk and fails permanently from the n-th change on.
-class EndingDisk : public Disk {
+class FailingDisk : public Disk {
  public:
-  explicit EndingDisk(int changes) : left_(changes) {}
-  bool has_ended() const { return left_ < 0; }
+  explicit FailingDisk(int changes) : changes_left_(changes) {}
+  bool has_failed() const { return changes_left_ < 0; }
 
   Result<std::unique_ptr<WritableFile>> create_file(const fs::path& path) override {
     HELIUM_TRY(step());
@@ -39,29 +39,29 @@ class EndingDisk : public Disk {
     HELIUM_TRY(step());
     return real_disk()->remove_tree(path);
   }
-  Status make_folder(const fs::path& path) override {
+  Status make_dir(const fs::path& path) override {
     HELIUM_TRY(step());
-    return real_disk()->make_folder(path);
+    return real_disk()->make_dir(path);
   }
-  Status make_folders(const fs::path& path) override {
+  Status make_dirs(const fs::path& path) override {
     HELIUM_TRY(step());
-    return real_disk()->make_folders(path);
+    return real_disk()->make_dirs(path);
   }
-  Status sync_folder(const fs::path& path) override {
+  Status sync_dir(const fs::path& path) override {
     HELIUM_TRY(step());
-    return real_disk()->sync_folder(path);
+    return real_disk()->sync_dir(path);
   }
 
  private:
   Status step() {
-    if (left_ > 0) {
-      --left_;
+    if (changes_left_ > 0) {
+      --changes_left_;
       return {};
     }
-    left_ = -1;
+    changes_left_ = -1;
     return fail(ErrorCode::kIo, "the power is out");
   }
-  int left_;
+  int changes_left_;
 };
 
 class Starting : public ::testing::Test {
@@ -79,25 +79,25 @@ class Starting : public ::testing::Test {
   Result<std::unique_ptr<Safekeeper>> open(std::shared_ptr<Disk> disk = real_disk()) {
     return Safekeeper::open({.id = 1, .datadir = temp_.path(), .environment = {.disk = std::move(disk)}});
   }
-  fs::path folder() const { return temp_.path() / to_string(control_.id.tenant) / to_string(control_.id.timeline); }
+  fs::path dir() const { return temp_.path() / to_string(control_.id.tenant) / to_string(control_.id.timeline); }
   std::set<std::string> all_files() const {
     std::set<std::string> all;
     for (const auto& entry : fs::recursive_directory_iterator(temp_.path())) all.insert(entry.path().string());
     return all;
   }
 
-  test::TempFolder temp_;
+  test::TempDir temp_;
   ControlFile control_;
 };
 
-TEST_F(Starting, AMissingControlFileIsNamedAndTheWalStays) {
+TEST_F(Starting, MissingControlFileIsReportedAndWalIsNotRemoved) {
   {
     auto safekeeper = *open();
     ASSERT_TRUE(safekeeper->create_timeline(control_));
     auto timeline = *safekeeper->timeline(control_.id);
     ASSERT_TRUE(timeline->wal().ensure_open());  // Creates the first segment.
   }
-  const fs::path control = folder() / kControlFileName, away = temp_.path() / "away";
+  const fs::path control = dir() / kControlFileName, away = temp_.path() / "away";
   fs::rename(control, away);
   const auto before = all_files();
   {
@@ -117,7 +117,7 @@ TEST_F(Starting, AMissingControlFileIsNamedAndTheWalStays) {
   EXPECT_TRUE(safekeeper->timeline(control_.id));
 }
 
-TEST_F(Starting, AMissingIdFileIsNamed) {
+TEST_F(Starting, MissingIdFileIsReported) {
   ASSERT_TRUE((*open())->create_timeline(control_));
   fs::remove(temp_.path() / "safekeeper.id");
   const auto opened = open();
@@ -125,28 +125,28 @@ TEST_F(Starting, AMissingIdFileIsNamed) {
   EXPECT_NE(opened.error().message.find("safekeeper.id"), std::string::npos) << opened.error().message;
 }
 
-TEST_F(Starting, ACreationThatEndsAnywhereIsUndoneOrWhole) {
+TEST_F(Starting, InterruptedCreationIsUndoneOrComplete) {
   bool was_whole = false;
   for (int changes = 0; !was_whole; ++changes) {
     ASSERT_LT(changes, 100);
     ASSERT_TRUE(open());  // Creates the id file.
-    const auto disk = std::make_shared<EndingDisk>(changes);
+    const auto disk = std::make_shared<FailingDisk>(changes);
     bool was_told = false;
     if (auto safekeeper = open(disk)) was_told = (*safekeeper)->create_timeline(control_).has_value();
-    was_whole = !disk->has_ended();
+    was_whole = !disk->has_failed();
     auto again = open();
     ASSERT_TRUE(again) << again.error().message;
     const auto found = (*again)->timeline(control_.id);
     EXPECT_TRUE(found || !was_told) << changes;
     if (!found) {
       EXPECT_EQ(found.error().code, ErrorCode::kNotFound) << changes << ": " << found.error().message;
-      EXPECT_FALSE(fs::exists(folder())) << changes;
+      EXPECT_FALSE(fs::exists(dir())) << changes;
     }
     for (const auto& entry : fs::recursive_directory_iterator(temp_.path()))
       EXPECT_NE(entry.path().extension(), ".creating") << changes;
     EXPECT_TRUE((*again)->create_timeline(control_)) << changes;
     again->reset();
-    fs::remove_all(folder().parent_path());
+    fs::remove_all(dir().parent_path());
   }
 }
 

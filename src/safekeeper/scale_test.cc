@@ -22,9 +22,9 @@ double seconds_since(Clock::time_point begin) { return std::chrono::duration<dou
 
 class Process {
  public:
-  Process(const fs::path& folder, const std::vector<std::string>& more) : http_{"127.0.0.1", test::free_port()} {
+  Process(const fs::path& dir, const std::vector<std::string>& more) : http_{"127.0.0.1", test::free_port()} {
     const auto begin = Clock::now();
-    std::vector<std::string> arguments{build_path("bin/safekeeper"), "--id", "1", "--datadir", (folder / "sk1").string(),
+    std::vector<std::string> arguments{build_path("bin/safekeeper"), "--id", "1", "--datadir", (dir / "sk1").string(),
                                        "--listen-pg", fmt::format("127.0.0.1:{}", test::free_port()),
                                        "--listen-http", to_string(http_)};
     arguments.insert(arguments.end(), more.begin(), more.end());
@@ -33,7 +33,7 @@ class Process {
     argv.push_back(nullptr);
     posix_spawn_file_actions_t actions;
     posix_spawn_file_actions_init(&actions);
-    posix_spawn_file_actions_addopen(&actions, 2, (folder / "log").c_str(), O_WRONLY | O_CREAT | O_APPEND, 0644);
+    posix_spawn_file_actions_addopen(&actions, 2, (dir / "log").c_str(), O_WRONLY | O_CREAT | O_APPEND, 0644);
     CHECK(posix_spawn(&pid_, argv[0], &actions, nullptr, argv.data(), environ) == 0);
     posix_spawn_file_actions_destroy(&actions);
     CHECK(test::eventually([&] { return !get("/v1/status").empty(); }, std::chrono::seconds(60)));
@@ -87,27 +87,27 @@ ControlFile new_timeline(size_t history) {
 
 TEST(Scale, AThousandIdleTimelinesCostLittleMemoryAndNoReading) {
   constexpr size_t kTimelines = 1000, kUsed = 20;
-  test::TempFolder temp;
+  test::TempDir temp;
   const fs::path datadir = temp.path() / "sk1", store = temp.path() / "store";
-  ASSERT_TRUE(make_folders(datadir));
+  ASSERT_TRUE(make_dirs(datadir));
   ASSERT_TRUE(write_durable(datadir / "safekeeper.id", as_bytes("1\n")));
   auto begin = Clock::now();
   for (size_t i = 0; i < kTimelines; ++i) {
     const ControlFile control = new_timeline(20);
-    const fs::path folder = datadir / to_string(control.id.tenant) / to_string(control.id.timeline);
-    ASSERT_TRUE(Timeline::create({}, folder, control));
+    const fs::path dir = datadir / to_string(control.id.tenant) / to_string(control.id.timeline);
+    ASSERT_TRUE(Timeline::create({}, dir, control));
     if (i >= kUsed) continue;
     // Some timelines have WAL and are evicted or closed.
     Metrics metrics;
     auto opened = DirectoryStore::open(store);
     ASSERT_TRUE(opened);
-    auto timeline = Timeline::open({.store = std::move(*opened)}, folder, 1, metrics);
+    auto timeline = Timeline::open({.store = std::move(*opened)}, dir, 1, metrics);
     ASSERT_TRUE(timeline);
     const ProposerId proposer = random_id<ProposerId>();
     TermHistory history = control.acceptor.history;
     history.push_back({21, test::kStart});
-    ASSERT_TRUE((*timeline)->acceptor().elected({.generation = 1, .term = 21, .proposer = proposer, .history = history}));
-    test::WalMaker maker(test::kStart);
+    ASSERT_TRUE((*timeline)->acceptor().on_elected({.generation = 1, .term = 21, .proposer = proposer, .history = history}));
+    test::WalGenerator maker(test::kStart);
     const Bytes wal = maker.records(500'000, 5000);
     ASSERT_TRUE((*timeline)->acceptor().append({.generation = 1, .term = 21, .start_lsn = test::kStart, .commit_lsn = maker.end(), .wal = wal}));
     (*timeline)->acceptor().flush();

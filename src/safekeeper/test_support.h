@@ -34,14 +34,14 @@ inline constexpr int kPgVersion = 15;
 inline const Lsn kStart(0x1000028 + 0x100);
 
 // A temporary directory that the destructor removes.
-class TempFolder {
+class TempDir {
  public:
-  TempFolder() {
+  TempDir() {
     std::string name = (std::filesystem::temp_directory_path() / "helium-wal-XXXXXX").string();
     CHECK(mkdtemp(name.data()) != nullptr);
     path_ = name;
   }
-  ~TempFolder() {
+  ~TempDir() {
     std::error_code ignored;
     std::filesystem::remove_all(path_, ignored);
   }
@@ -52,13 +52,13 @@ class TempFolder {
 };
 
 // Generates WAL as a compute would. Each call returns the bytes of the next records.
-class WalMaker {
+class WalGenerator {
  public:
-  explicit WalMaker(Lsn start, uint8_t filler = 'a') : end_(start), filler_(filler) {}
+  explicit WalGenerator(Lsn start, uint8_t filler = 'a') : end_(start), filler_(filler) {}
   Lsn end() const { return end_; }
   // Returns a copy at the same position whose records have the same lengths but different content.
-  WalMaker fork(uint8_t filler) const {
-    WalMaker other = *this;
+  WalGenerator fork(uint8_t filler) const {
+    WalGenerator other = *this;
     other.filler_ = filler;
     return other;
   }
@@ -67,9 +67,9 @@ class WalMaker {
     const Bytes data(data_size, static_cast<std::byte>(filler_));
     const Lsn start = pg::wal_record_start_after(end_);
     const Bytes record = pg::build_record(static_cast<uint8_t>(pg::Rmgr::kLogicalMsg), 0, 0, prev_, data);
-    const Bytes laid = pg::lay_out_record(end_, record, kSystemId, kPgVersion, &end_);
+    const Bytes wal = pg::lay_out_record(end_, record, kSystemId, kPgVersion, &end_);
     prev_ = start;
-    return laid;
+    return wal;
   }
   // Returns records that total at least `bytes`.
   Bytes records(size_t bytes, size_t data_size) {
@@ -125,12 +125,12 @@ class Cluster {
   }
 
   const TenantTimelineId& id() const { return id_; }
-  std::filesystem::path datadir(int n) const { return folder_.path() / fmt::format("sk{}", n); }
-  std::filesystem::path timeline_folder(int n) const {
+  std::filesystem::path datadir(int n) const { return dir_.path() / fmt::format("sk{}", n); }
+  std::filesystem::path timeline_dir(int n) const {
     return datadir(n) / to_string(id_.tenant) / to_string(id_.timeline);
   }
-  std::filesystem::path log(int n) const { return folder_.path() / fmt::format("sk{}.log", n); }
-  std::filesystem::path folder() const { return folder_.path(); }
+  std::filesystem::path log(int n) const { return dir_.path() / fmt::format("sk{}.log", n); }
+  std::filesystem::path dir() const { return dir_.path(); }
   HostPort pg(int n) const { return {"127.0.0.1", nodes_.at(n - 1).pg_port}; }
   HostPort http(int n) const { return {"127.0.0.1", nodes_.at(n - 1).http_port}; }
 
@@ -151,8 +151,8 @@ class Cluster {
     CHECK(posix_spawn(&node.pid, argv[0], &actions, nullptr, argv.data(), environ) == 0);
     posix_spawn_file_actions_destroy(&actions);
     CHECK(eventually([&] {
-      const auto answer = http::request(http(n), "GET", "/v1/status", "", Timeout(1000));
-      return answer && answer->status == 200;
+      const auto response = http::request(http(n), "GET", "/v1/status", "", Timeout(1000));
+      return response && response->status == 200;
     }));
   }
   pid_t pid(int n) const { return nodes_.at(n - 1).pid; }
@@ -183,9 +183,9 @@ class Cluster {
   }
   void create_timeline(Lsn start = kStart) {
     for (const Node& node : nodes_) {
-      const auto answer =
+      const auto response =
           http::expect_ok(http::request(http(node.id), "POST", "/v1/tenant/timeline", create_body(start)));
-      ASSERT_TRUE(answer.has_value()) << answer.error().message;
+      ASSERT_TRUE(response.has_value()) << response.error().message;
     }
   }
   std::string timeline_path() const {
@@ -218,7 +218,7 @@ class Cluster {
     uint16_t pg_port, http_port;
     pid_t pid = -1;
   };
-  TempFolder folder_;
+  TempDir dir_;
   std::string broker_;
   TenantTimelineId id_;
   std::vector<Node> nodes_;

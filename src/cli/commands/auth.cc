@@ -5,134 +5,134 @@
 
 #include "common/auth/identity.h"
 #include "cli/arguments.h"
-#include "cli/doors.h"
+#include "cli/auth_probe.h"
 #include "cli/text.h"
 #include "common/base/failpoint.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
 #include "common/base/output.h"
 #include "control/core/endpoints/endpoint_keys.h"
-#include "control/core/refusals.h"
+#include "control/core/error_codes.h"
 #include "control/clients/timelines.h"
 
 namespace helium::cli {
 namespace {
 
-Result<auth::Keyring> keys_here() {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  return open_keys(cluster);
+Result<auth::Keyring> open_cluster_keys() {
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  return state::open_keys(cluster);
 }
 
-bool is_advertised_elsewhere(const ClusterConfig& config) {
-  std::set<std::string> hosts{config.broker_for_others().host};
-  for (const PageserverConfig& each : config.pageservers) hosts.insert(config.address_for_others(each).host);
-  for (const SafekeeperConfig& each : config.safekeepers) hosts.insert(config.address_for_others(each).host);
+bool is_advertised_elsewhere(const state::ClusterConfig& config) {
+  std::set<std::string> hosts{config.advertised_broker_address().host};
+  for (const state::PageserverConfig& each : config.pageservers) hosts.insert(config.advertised_address(each).host);
+  for (const state::SafekeeperConfig& each : config.safekeepers) hosts.insert(config.advertised_address(each).host);
   return std::ranges::any_of(hosts, [](const std::string& host) { return !tcp_listen({host, 0}); });
 }
 
 // Enables authentication. The cluster is stopped while config.json changes, so no process ever runs without
 // authentication in a cluster that is configured to require it.
 Status enable_auth(bool pgpass) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  const bool was_running = !try_doors(cluster).empty();
-  if (!was_running) tell("The cluster is not running. Run 'helium start' to start it.");
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  const bool was_running = !probe_authentication(cluster).empty();
+  if (!was_running) print_progress("The cluster is not running. Run 'helium start' to start it.");
   if (cluster.config.auth) {
-    const Result<auth::Keyring> keys = open_keys(cluster);
-    if (keys) say("Authentication is already on");
+    const Result<auth::Keyring> keys = state::open_keys(cluster);
+    if (keys) print_line("Authentication is already on");
     if (keys || keys.error().code != ErrorCode::kCorrupt) return keys ? Status() : fail(keys.error());
   }
   if (!cluster.config.auth && is_advertised_elsewhere(cluster.config))
     return fail(ErrorCode::kInvalid,
                 "cannot enable authentication, because config.json advertises a daemon on another host",
                 "Tokens are sent only to this machine. Remove the advertised address first.");
-  const Status stopped = stop_cluster(StopMode::kFast);
-  if (!stopped && stopped.error().code != kUncleanStop) return stopped;
-  if (!stopped) tell("warning: {}", stopped.error().full_text());  // The cluster did stop, although not cleanly.
-  HELIUM_TRY(cluster.update([&](ClusterConfig& config) -> Status {
-    if (!try_doors(cluster).empty()) return fail(ErrorCode::kExists,
+  const Status stopped = stop_cluster(node::StopMode::kFast);
+  if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
+  if (!stopped) print_progress("warning: {}", stopped.error().full_text());  // The cluster did stop, although not cleanly.
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    if (!probe_authentication(cluster).empty()) return fail(ErrorCode::kExists,
                         "the cluster was started while authentication was being enabled",
                         "Run the command again.");
-    HELIUM_TRY(reclaim_registrations(cluster));
+    HELIUM_TRY(control::reclaim_registrations(cluster));
     config.auth = true;
     config.pgpass = pgpass;
-    return create_keys(cluster);
+    return state::create_keys(cluster);
   }));
-  say("Roles without a password can no longer log in. Plain PostgreSQL standbys need a token from 'helium auth token "
+  print_line("Roles without a password can no longer log in. Plain PostgreSQL standbys need a token from 'helium auth token "
       "--replica NAME'.");
   return was_running ? start_cluster(true) : Status();
 }
 
-Status rotation_step(Status (auth::Keyring::*step)()) {
-  HELIUM_ASSIGN(auth::Keyring keys, keys_here());
-  keys.after_write = may_die_here;
+Status run_rotation_step(Status (auth::Keyring::*step)()) {
+  HELIUM_ASSIGN(auth::Keyring keys, open_cluster_keys());
+  keys.after_write = hit_cli_failpoint;
   return (keys.*step)();
 }
 
 Status rotate_keys() {
-  HELIUM_TRY(rotation_step(&auth::Keyring::begin_rotation));
-  say("All processes now have tokens signed with the new key.");
+  HELIUM_TRY(run_rotation_step(&auth::Keyring::begin_rotation));
+  print_line("All processes now have tokens signed with the new key.");
   std::this_thread::sleep_for(std::chrono::seconds(1));  // Let requests in flight finish.
-  HELIUM_TRY(rotation_step(&auth::Keyring::end_rotation));
-  say("The earlier keys are no longer accepted. Passwords and replica tokens are unchanged.");
+  HELIUM_TRY(run_rotation_step(&auth::Keyring::end_rotation));
+  print_line("The earlier keys are no longer accepted. Passwords and replica tokens are unchanged.");
   return {};
 }
 
 Status show_auth(bool as_json) {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   std::vector<std::string> key_ids, replicas;
   if (cluster.config.auth) {
-    HELIUM_ASSIGN(const auth::Keyring keys, open_keys(cluster));
+    HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
     for (const auth::PublicKey& key : keys.state().trust.keys) key_ids.push_back(key.id());
     for (const auto& [name, digest] : keys.state().trust.replicas) replicas.push_back(name);
   }
   nlohmann::json out{
       {"auth", cluster.config.auth}, {"keys", key_ids}, {"replicas", replicas}, {"processes", nlohmann::json::object()}};
   std::vector<std::vector<std::string>> rows;
-  for (const Door& door : try_doors(cluster)) {
-    out["processes"][door.name] = door.describe();
-    rows.push_back({door.name, door.describe()});
+  for (const AuthProbe& probe : probe_authentication(cluster)) {
+    out["processes"][probe.name] = probe.describe();
+    rows.push_back({probe.name, probe.describe()});
   }
   if (as_json) {
-    say("{}", out.dump(2));
+    print_line("{}", out.dump(2));
   } else if (!cluster.config.auth) {
-    say("Authentication is off, so every user of this machine has full access. Run 'helium auth enable' to turn it "
+    print_line("Authentication is off, so every user of this machine has full access. Run 'helium auth enable' to turn it "
         "on.");
   } else {
-    say("Authentication is on\nKey: {}{}\nReplicas: {}", join_names(key_ids),
-        key_ids.size() > 1 ? " (a key rotation was interrupted; run 'helium auth rotate' to finish it)" : "", join_names(replicas));
+    print_line("Authentication is on\nKey: {}{}\nReplicas: {}", state::join_names(key_ids),
+        key_ids.size() > 1 ? " (a key rotation was interrupted; run 'helium auth rotate' to finish it)" : "", state::join_names(replicas));
     if (!rows.empty()) fmt::print("{}", format_table({"PROCESS", "TO STRANGERS"}, rows));
   }
   return {};
 }
 
 Status show_password() {
-  HELIUM_ASSIGN(const auth::Keyring keys, keys_here());
-  say("{}", keys.state().admin_password);
+  HELIUM_ASSIGN(const auth::Keyring keys, open_cluster_keys());
+  print_line("{}", keys.state().admin_password);
   return {};
 }
 
 Status show_control_token() {
-  HELIUM_TRY(keys_here());
-  say("{}", auth::own_pass().token);
+  HELIUM_TRY(open_cluster_keys());
+  print_line("{}", auth::own_client_token().token);
   return {};
 }
 
 Status make_replica_token(const std::string& name, const std::string& tenant_id, const std::string& branch_name) {
-  HELIUM_TRY(check_name("replica", name));
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
-  HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, branch_name));
-  HELIUM_ASSIGN(auth::Keyring keys, open_keys(cluster));
+  HELIUM_TRY(state::check_name("replica", name));
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
+  HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, branch_name));
+  HELIUM_ASSIGN(auth::Keyring keys, state::open_keys(cluster));
   HELIUM_ASSIGN(const std::string token, keys.add_replica(name, {tenant->id, branch->id}));
-  tell("Use this password to read the WAL of branch '{}' from its safekeepers. It is shown only once:", branch_name);
-  say("{}", token);
+  print_progress("Use this password to read the WAL of branch '{}' from its safekeepers. It is shown only once:", branch_name);
+  print_line("{}", token);
   return {};
 }
 
 Status revoke_replica(const std::string& name) {
-  HELIUM_ASSIGN(auth::Keyring keys, keys_here());
+  HELIUM_ASSIGN(auth::Keyring keys, open_cluster_keys());
   HELIUM_TRY(keys.remove_replica(name));
-  say("Revoked the token of replica {}", name);
+  print_line("Revoked the token of replica {}", name);
   return {};
 }
 
@@ -156,11 +156,11 @@ void add_auth_commands(CommandLine& line) {
       add_action(line, group, "token", "Print the token for the daemons' HTTP APIs (Authorization: Bearer), or "
                                        "create a token for an external replica.",
                  [] { return replica.empty() ? show_control_token() : make_replica_token(replica, tenant_id, branch); });
-  CLI::Option* named = not_empty(token->add_option("--replica", replica, "Create a token with this name, with which a plain PostgreSQL standby "
+  CLI::Option* replica_option = not_empty(token->add_option("--replica", replica, "Create a token with this name, with which a plain PostgreSQL standby "
                                             "or pg_receivewal can read WAL."));
-  token->add_option("--branch-name", branch, "Name of the branch whose WAL the replica may read.")->capture_default_str()->needs(named);
-  add_tenant_id(token, tenant_id);
-  token->get_option("--tenant-id")->needs(named);
+  token->add_option("--branch-name", branch, "Name of the branch whose WAL the replica may read.")->capture_default_str()->needs(replica_option);
+  add_tenant_id_option(token, tenant_id);
+  token->get_option("--tenant-id")->needs(replica_option);
   add_action(line, group, "revoke", "Revoke a replica's token and close its connections.", [] { return revoke_replica(replica); })
       ->add_option("replica", replica, "Name of the replica, as given to 'helium auth token --replica'.")
       ->required();

@@ -13,7 +13,7 @@
 #include "control/core/operations/migration.h"
 #include "common/io/durable_file.h"
 #include "common/io/pg_distribution.h"
-#include "control/clients/broken.h"
+#include "control/clients/load_status.h"
 #include "control/clients/history_check.h"
 #include "control/clients/timelines.h"
 #include "common/object_store/open_store.h"
@@ -28,21 +28,21 @@ constexpr Timeout kImmediateStopTimeout = std::chrono::seconds(10);
 
 // Checks that init may use the cluster directory. It must be absent, empty, or hold only leftovers of an interrupted
 // init.
-Status check_place(const Cluster& cluster) {
+Status check_init_directory(const state::Cluster& cluster) {
   if (cluster.exists()) {
     return fail(ErrorCode::kExists,
-                fmt::format("a cluster already exists in '{}'", cluster.shown()),
+                fmt::format("a cluster already exists in '{}'", cluster.display_path()),
                 "Nothing was changed. Run 'helium start' to start it, or remove the directory to create a new "
                 "cluster.");
   }
   std::error_code error;
-  for (fs::directory_iterator entry(cluster.folder(), error), end; !error && entry != end; entry.increment(error)) {
+  for (fs::directory_iterator entry(cluster.dir(), error), end; !error && entry != end; entry.increment(error)) {
     const std::string name = entry->path().filename();
-    const bool is_ours = name == "safekeepers" || name == "object_store" || name == "endpoints" || name == "lock" || name == "config.json.tmp" ||
+    const bool is_init_leftover = name == "safekeepers" || name == "object_store" || name == "endpoints" || name == "lock" || name == "config.json.tmp" ||
                          name == "keys" || name.starts_with("pageserver_") || name.starts_with("control.db");
-    if (!is_ours) {
+    if (!is_init_leftover) {
       return fail(ErrorCode::kExists,
-                  fmt::format("directory '{}' is not empty (it contains '{}') and is not a cluster", cluster.shown(), name),
+                  fmt::format("directory '{}' is not empty (it contains '{}') and is not a cluster", cluster.display_path(), name),
                   "Set HELIUM_REPO_DIR to another directory.");
     }
   }
@@ -51,37 +51,37 @@ Status check_place(const Cluster& cluster) {
 
 // Makes the configured paths absolute, because daemons run in a different working directory. Also opens or creates the
 // object store to report mistakes now, because daemons only log a warning if the store rejects them.
-Status prepare_object_store(ClusterConfig& config) {
+Status prepare_object_store(state::ClusterConfig& config) {
   for (std::string* file : {&config.s3.keys_file, &config.s3.ca_file, &config.proxy.tls_cert, &config.proxy.tls_key}) {
     if (!file->empty()) *file = fs::absolute(*file).lexically_normal();
   }
-  if (const StoreLocation location{config.object_store, config.s3}; !location.is_folder() || config.s3 != S3Access()) {
+  if (const StoreLocation location{config.object_store, config.s3}; !location.is_directory() || config.s3 != S3Access()) {
     HELIUM_TRY(open_store(location));
     return {};
   }
   if (config.object_store.empty() || config.object_store == "none") return {};
   config.object_store = fs::absolute(config.object_store).lexically_normal();
-  return make_folders(config.object_store);
+  return make_dirs(config.object_store);
 }
 
-Status start_one(Result<Daemon> daemon) {
+Status start_one(Result<node::Daemon> daemon) {
   if (!daemon) return fail(std::move(daemon).error());
-  return start_daemons({std::move(*daemon)});
+  return node::start_daemons({std::move(*daemon)});
 }
 
-Status stop_one(Result<Daemon> daemon, StopMode mode) {
+Status stop_one(Result<node::Daemon> daemon, node::StopMode mode) {
   if (!daemon) return fail(std::move(daemon).error());
-  return stop_daemons({std::move(*daemon)}, mode);
+  return node::stop_daemons({std::move(*daemon)}, mode);
 }
 
 // Prints a note if a configured port is in use. This is not an error, because the port may be free by the time the
 // cluster starts, but it can mean that two clusters were given the same ports.
-void warn_of_taken_ports(const Cluster& cluster) {
-  for (const Daemon& daemon : storage_daemons(cluster)) {
+void warn_of_taken_ports(const state::Cluster& cluster) {
+  for (const node::Daemon& daemon : node::storage_daemons(cluster)) {
     for (const auto& [address, purpose] : daemon.ports) {
-      if (is_port_free(address)) continue;
-      tell("note: port {} for {} is taken by {}, so this cluster cannot start. Stop that program, or remove '{}' and "
-           "choose other ports (see 'helium init --help').", address.port, purpose, describe(find_port_user(address.port)), cluster.shown());
+      if (process::is_port_free(address)) continue;
+      print_progress("note: port {} for {} is taken by {}, so this cluster cannot start. Stop that program, or remove '{}' and "
+           "choose other ports (see 'helium init --help').", address.port, purpose, process::describe(process::find_port_user(address.port)), cluster.display_path());
       return;
     }
   }
@@ -90,21 +90,21 @@ void warn_of_taken_ports(const Cluster& cluster) {
 // Moves the broker to free ports if its default ports are in use. They lie in the ephemeral range, where an outgoing
 // connection can hold one for hours. A port is moved only if it has the default value and no storage daemon is running.
 // The ports of the other daemons lie outside that range, and are recorded in memberships.
-Status move_taken_broker_ports(Cluster& cluster) {
-  ClusterConfig& config = cluster.config;
-  const ClusterConfig defaults;
-  for (const Daemon& daemon : storage_daemons(cluster)) {
-    if (find_daemon(daemon)) return {};
+Status move_taken_broker_ports(state::Cluster& cluster) {
+  state::ClusterConfig& config = cluster.config;
+  const state::ClusterConfig defaults;
+  for (const node::Daemon& daemon : node::storage_daemons(cluster)) {
+    if (node::find_daemon(daemon)) return {};
   }
-  const auto move = [&](uint16_t& port, uint16_t standard, const char* what) -> Status {
-    if (port != standard) return {};
-    const Status free = wait_for_port({config.host, port}, what, broker_daemon(cluster).remedy);
-    if (free) return {};
+  const auto move = [&](uint16_t& port, uint16_t default_port, const char* what) -> Status {
+    if (port != default_port) return {};
+    const Status port_status = process::wait_for_port({config.host, port}, what, node::broker_daemon(cluster).port_conflict_hint);
+    if (port_status) return {};
     // Another cluster uses the port.
-    if (const std::optional<PortUser> user = find_port_user(port); user && !user->folder.empty()) return free;
+    if (const std::optional<process::PortUser> user = process::find_port_user(port); user && !user->dir.empty()) return port_status;
     uint16_t candidate = port;
-    while (candidate < UINT16_MAX && (port_owner(config, candidate) || !is_port_free({config.host, candidate}))) ++candidate;
-    say("{}; using port {} instead", free.error().message, candidate);
+    while (candidate < UINT16_MAX && (state::port_owner(config, candidate) || !process::is_port_free({config.host, candidate}))) ++candidate;
+    print_line("{}; using port {} instead", port_status.error().message, candidate);
     port = candidate;
     return cluster.store();
   };
@@ -115,10 +115,10 @@ Status move_taken_broker_ports(Cluster& cluster) {
 }  // namespace
 
 Status init_cluster(InitOptions options) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::at_default_place());
-  HELIUM_TRY(check_place(cluster));
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::locate());
+  HELIUM_TRY(check_init_directory(cluster));
 
-  ClusterConfig& config = options.config;
+  state::ClusterConfig& config = options.config;
   if (options.safekeeper_count == 0 || options.safekeeper_count > 9) {
     return fail(ErrorCode::kInvalid,
                 fmt::format("invalid value {} for --num-safekeepers", options.safekeeper_count),
@@ -133,7 +133,7 @@ Status init_cluster(InitOptions options) {
   config.pageservers.clear();
   config.last_pageserver_id = 0;
   for (uint64_t i = 0; i < options.pageserver_count; ++i) {
-    PageserverConfig pageserver = options.pageserver;
+    state::PageserverConfig pageserver = options.pageserver;
     if (std::max(pageserver.port, pageserver.http_port) + i > UINT16_MAX)
       return fail(ErrorCode::kInvalid,
                   "the ports of the pageservers would exceed 65535",
@@ -142,109 +142,109 @@ Status init_cluster(InitOptions options) {
     pageserver.http_port += i;
     HELIUM_TRY(config.add_pageserver(std::move(pageserver)));
   }
-  config.safekeepers = make_safekeepers(options.safekeeper_count, options.safekeeper_port, options.safekeeper_http_port);
-  HELIUM_TRY(check_ports_differ(config));
+  config.safekeepers = state::make_safekeepers(options.safekeeper_count, options.safekeeper_port, options.safekeeper_http_port);
+  HELIUM_TRY(state::check_ports_differ(config));
   if (!config.pg_distrib_dir.empty()) config.pg_distrib_dir = fs::absolute(config.pg_distrib_dir).lexically_normal();
   HELIUM_TRY(prepare_object_store(config));
   if (installed_pg_versions(config.pg_distrib_dir).empty()) {
-    HELIUM_ASSIGN([[maybe_unused]] const fs::path bin, find_pg_bin_dir(config.pg_distrib_dir, kDefaultPgVersion));
+    HELIUM_ASSIGN([[maybe_unused]] const fs::path bin, find_pg_bin_dir(config.pg_distrib_dir, state::kDefaultPgVersion));
   }
 
-  config.cluster_id = new_cluster_id();
+  config.cluster_id = state::new_cluster_id();
   cluster.config = std::move(config);
-  for (const PageserverConfig& pageserver : cluster.config.pageservers) {
-    say("Initializing pageserver node {} at '{}' in \"{}\".", pageserver.id, to_string(HostPort{cluster.config.host, pageserver.port}),
-        cluster.shown());
-    HELIUM_TRY(make_folders(cluster.pageserver_files(pageserver.id).folder));
+  for (const state::PageserverConfig& pageserver : cluster.config.pageservers) {
+    print_line("Initializing pageserver node {} at '{}' in \"{}\".", pageserver.id, to_string(HostPort{cluster.config.host, pageserver.port}),
+        cluster.display_path());
+    HELIUM_TRY(make_dirs(cluster.pageserver_files(pageserver.id).dir));
   }
-  for (const SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
-    HELIUM_TRY(make_folders(cluster.safekeeper_files(safekeeper.id).folder));
+  for (const state::SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
+    HELIUM_TRY(make_dirs(cluster.safekeeper_files(safekeeper.id).dir));
   }
-  HELIUM_TRY(make_folders(cluster.endpoints_folder()));
-  if (cluster.config.auth) HELIUM_TRY(create_keys(cluster));
+  HELIUM_TRY(make_dirs(cluster.endpoints_dir()));
+  if (cluster.config.auth) HELIUM_TRY(state::create_keys(cluster));
   HELIUM_TRY(cluster.store());  // This comes last, because it turns the directory into a cluster.
   warn_of_taken_ports(cluster);
   return {};
 }
 
 Status start_cluster(bool with_endpoints) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   // Remember the first error and continue. A pageserver that fails to start, or unfinished work of an interrupted
   // command, must not prevent unrelated endpoints from starting.
-  Status first;
+  Status first_error;
   {
-    HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
     HELIUM_TRY(cluster.ensure_id());
     HELIUM_TRY(move_taken_broker_ports(cluster));
-    HELIUM_TRY(start_daemons(storage_daemons(cluster), &first));
-    HELIUM_TRY(forget_moved_tenants(cluster));
+    HELIUM_TRY(node::start_daemons(node::storage_daemons(cluster), &first_error));
+    HELIUM_TRY(control::clean_up_moved_tenants(cluster));
   }
-  const std::vector<SafekeeperConfig> safekeepers = cluster.config.safekeepers;
-  for (const SafekeeperConfig& safekeeper : safekeepers) {
-    if (safekeeper.role == SafekeeperRole::kRetired) continue;
-    keep_first(first, create_missed_timelines(cluster, safekeeper.id));
+  const std::vector<state::SafekeeperConfig> safekeepers = cluster.config.safekeepers;
+  for (const state::SafekeeperConfig& safekeeper : safekeepers) {
+    if (safekeeper.role == state::SafekeeperRole::kRetired) continue;
+    keep_first_error(first_error, clients::create_missed_timelines(cluster, safekeeper.id));
   }
-  keep_first(first, finish_migrations(cluster));
-  keep_first(first, finish_all_creations(cluster));
-  for (const auto& [id, trouble] : troubled_tenants(cluster.config)) {
-    if (trouble.state != "detached") tell("tenant {} is {}: {}", to_string(id), trouble.state, trouble.why);
+  keep_first_error(first_error, control::finish_migrations(cluster));
+  keep_first_error(first_error, clients::finish_all_creations(cluster));
+  for (const auto& [id, problem] : clients::find_tenant_problems(cluster.config)) {
+    if (problem.state != "detached") print_progress("tenant {} is {}: {}", to_string(id), problem.state, problem.reason);
   }
-  clear_dead_imports(cluster);
-  for (const std::string& message : find_unmatched_timelines(cluster.config)) tell("warning: {}", message);
-  if (!with_endpoints) return first;
-  keep_first(first, start_front(cluster));
-  std::vector<std::string> wanted;
-  for (const Endpoint& endpoint : load_endpoints(cluster)) {
+  clean_up_abandoned_imports(cluster);
+  for (const std::string& message : clients::find_unmatched_timelines(cluster.config)) print_progress("warning: {}", message);
+  if (!with_endpoints) return first_error;
+  keep_first_error(first_error, start_front(cluster));
+  std::vector<std::string> autostart_names;
+  for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
     // Skip endpoints that may not start, and auto-suspending ones, which the next client wakes.
-    if (endpoint.service.sleeps_after_seconds() > 0 || !check_may_start(cluster, endpoint)) continue;
-    if (endpoint.wanted && !find_compute(cluster, endpoint)) wanted.push_back(endpoint.name);
+    if (endpoint.api_settings.effective_suspend_timeout_seconds() > 0 || !control::check_may_start(cluster, endpoint)) continue;
+    if (endpoint.autostart && !control::find_compute(cluster, endpoint)) autostart_names.push_back(endpoint.name);
   }
-  keep_first(first, start_endpoints(cluster, wanted));
-  return first;
+  keep_first_error(first_error, control::start_endpoints(cluster, autostart_names));
+  return first_error;
 }
 
-Status stop_cluster(StopMode mode) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+Status stop_cluster(node::StopMode mode) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   // Stop the control plane and the proxy first, because they would wake endpoints and may hold the cluster lock.
-  std::vector<Daemon> front = front_daemons(cluster);
-  std::erase_if(front, [](const Daemon& each) { return !find_daemon(each); });
-  HELIUM_TRY(stop_daemons(front, mode));
-  if (mode == StopMode::kFast) {
-    for (const Endpoint& endpoint : running_among(cluster, load_endpoints(cluster)))
-      (void)remember_catalog(cluster, endpoint);
+  std::vector<node::Daemon> front = node::front_daemons(cluster);
+  std::erase_if(front, [](const node::Daemon& each) { return !node::find_daemon(each); });
+  HELIUM_TRY(node::stop_daemons(front, mode));
+  if (mode == node::StopMode::kFast) {
+    for (const control::Endpoint& endpoint : control::running_among(cluster, control::load_endpoints(cluster)))
+      (void)control::save_observed_catalog(cluster, endpoint);
   }
-  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
-  const std::vector<Endpoint> endpoints = load_endpoints(cluster);
-  const std::vector<Endpoint> running = running_among(cluster, endpoints);
-  Status computes = stop_computes(cluster, endpoints, mode, mode == StopMode::kFast ? kFastStopTimeout : kImmediateStopTimeout);
-  if (!computes && mode == StopMode::kFast) {
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  const std::vector<control::Endpoint> endpoints = control::load_endpoints(cluster);
+  const std::vector<control::Endpoint> running = control::running_among(cluster, endpoints);
+  Status computes = control::stop_computes(cluster, endpoints, mode, mode == node::StopMode::kFast ? kFastStopTimeout : kImmediateStopTimeout);
+  if (!computes && mode == node::StopMode::kFast) {
     // Without a majority of safekeepers, a compute cannot write its final WAL record. It is safe to stop without it.
-    say("{}", computes.error().full_text());
-    computes = stop_computes(cluster, endpoints, StopMode::kImmediate, kImmediateStopTimeout);
+    print_line("{}", computes.error().full_text());
+    computes = control::stop_computes(cluster, endpoints, node::StopMode::kImmediate, kImmediateStopTimeout);
   }
   HELIUM_TRY(std::move(computes));
   // Signal all daemons together, but signal and wait for the broker last.
-  std::vector<Daemon> daemons = storage_daemons(cluster);
+  std::vector<node::Daemon> daemons = node::storage_daemons(cluster);
   std::rotate(daemons.begin(), daemons.begin() + 1, daemons.end());
-  HELIUM_TRY(stop_daemons(daemons, mode));
-  return mode == StopMode::kFast ? check_stopped_cleanly(cluster, running) : Status();
+  HELIUM_TRY(node::stop_daemons(daemons, mode));
+  return mode == node::StopMode::kFast ? control::check_stopped_cleanly(cluster, running) : Status();
 }
 
 Status start_broker() {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
-  return start_one(broker_daemon(cluster));
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  return start_one(node::broker_daemon(cluster));
 }
 
-Status stop_broker(StopMode mode) {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  return stop_one(broker_daemon(cluster), mode);
+Status stop_broker(node::StopMode mode) {
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  return stop_one(node::broker_daemon(cluster), mode);
 }
 
 Status broker_status() {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  return print_daemon_status(broker_daemon(cluster));
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  return node::print_daemon_status(node::broker_daemon(cluster));
 }
 
 }  // namespace helium::cli

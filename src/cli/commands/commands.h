@@ -16,12 +16,10 @@
 
 namespace helium::cli {
 
-using namespace control;
-
 struct InitOptions {
-  ClusterConfig config;  // Ports and PostgreSQL distribution. The fields below define pageservers and safekeepers.
+  state::ClusterConfig config;  // Ports and PostgreSQL distribution. The fields below define pageservers and safekeepers.
   uint64_t pageserver_count = 1;
-  PageserverConfig pageserver;  // The first pageserver. The others use the following ports.
+  state::PageserverConfig pageserver;  // The first pageserver. The others use the following ports.
   uint64_t safekeeper_count = 3;
   uint16_t safekeeper_port = 5454;
   uint16_t safekeeper_http_port = 7676;
@@ -30,15 +28,15 @@ Status init_cluster(InitOptions options);
 // Starts the storage daemons. If `with_endpoints` is set, also starts the control plane, the proxy, and the endpoints
 // that were running when the cluster stopped.
 Status start_cluster(bool with_endpoints);
-Status stop_cluster(StopMode mode);
+Status stop_cluster(node::StopMode mode);
 Status cluster_status(bool as_json);
 // Starts the control plane and the proxy, or only the one named by `only`.
-Status start_front(Cluster& cluster, std::string_view only = "");
+Status start_front(state::Cluster& cluster, std::string_view only = "");
 
 struct TenantCreateOptions {
   std::string tenant_id;    // Empty to generate an id.
   std::string timeline_id;  // Empty to generate an id.
-  NewCluster cluster;
+  state::InitdbOptions cluster;
   bool set_default = false;
   std::optional<uint64_t> pageserver;  // If unset, the pageserver with the fewest tenants.
 };
@@ -50,7 +48,7 @@ struct TimelineCreateOptions {
   std::string tenant_id;  // Empty for the default tenant.
   std::string timeline_id;
   std::string branch_name;
-  NewCluster cluster;
+  state::InitdbOptions cluster;
 };
 Status create_timeline_command(const TimelineCreateOptions& options);
 
@@ -59,30 +57,30 @@ struct BranchOptions {
   std::string timeline_id;
   std::string branch_name;
   std::string ancestor_branch_name = "main";
-  Moment moment;
+  clients::PointInTime moment;
 };
-Status branch_timeline(Cluster& cluster, const BranchOptions& options);
+Status branch_timeline(state::Cluster& cluster, const BranchOptions& options);
 // Records a branch with its ancestor's roles in control.db, then creates it in storage. The caller must hold the
 // cluster lock.
-Status add_branch(Cluster& cluster, const TenantTimelineId& id, const std::string& name, const BranchPoint& point,
+Status add_branch(state::Cluster& cluster, const TenantTimelineId& id, const std::string& name, const clients::BranchPoint& point,
                   std::optional<TimelineId> replaced = std::nullopt);
 Status list_timelines(const std::string& tenant_id, bool as_json);
 Status rebuild_timeline(const std::string& branch_name, const std::string& tenant_id);
 
-struct BranchName {
+struct BranchSelector {
   std::string tenant_id;  // Empty for the default tenant.
   std::string name;       // Empty for all branches, in commands that accept several.
 };
-Status delete_timeline_command(const BranchName& which);
-Status promote_timeline(const BranchName& which);
-Status set_timeline_archived(const BranchName& which, bool archived);
+Status delete_timeline_command(const BranchSelector& selector);
+Status promote_timeline(const BranchSelector& selector);
+Status set_timeline_archived(const BranchSelector& selector, bool archived);
 Status delete_tenant_command(const std::string& tenant_id);
 Status set_tenant_attached(const std::string& tenant_id, bool attached);
 struct RestoreOptions {
-  BranchName branch;
+  BranchSelector branch;
   bool to_parent = false;  // True for a reset to the parent branch.
   std::string from;        // For a restore, the source branch. Empty for the branch's own history.
-  Moment moment;
+  clients::PointInTime moment;
 };
 Status restore_timeline(const RestoreOptions& options);
 
@@ -92,11 +90,11 @@ struct TenantConfigOptions {
   bool as_json = false;
 };
 Status configure_tenant(const TenantConfigOptions& options);
-enum class Tidy { kGc, kCompact, kImages };
-Status tidy_tenant(const BranchName& which, Tidy tidy);
-Status show_lsn_at(const BranchName& which, const std::string& time);
-Status show_sizes(const BranchName& which, bool as_json);
-Status evict_timeline(const BranchName& which);
+enum class MaintenanceKind { kGc, kCompact, kImages };
+Status run_tenant_maintenance(const BranchSelector& selector, MaintenanceKind kind);
+Status show_lsn_at(const BranchSelector& selector, const std::string& time);
+Status show_sizes(const BranchSelector& selector, bool as_json);
+Status evict_timeline(const BranchSelector& selector);
 // These two functions exec another program, so they return only on failure.
 Status fsck_tenant(const std::string& tenant_id);
 Status dump_layers(std::vector<std::string> files, bool with_entries);
@@ -105,7 +103,7 @@ struct EndpointCreateOptions {
   std::string name;
   std::string tenant_id;
   std::string branch_name = "main";
-  Moment moment;  // The point in history that a static endpoint reads.
+  clients::PointInTime moment;  // The point in history that a static endpoint reads.
   bool hot_standby = false;
   std::optional<int> pg_version;  // If unset, the version of the branch.
   std::optional<uint16_t> pg_port;
@@ -115,7 +113,7 @@ struct EndpointCreateOptions {
   std::string cache_size;                 // "1GB", "auto"
   std::string temp_limit{};               // Same format as cache_size.
 };
-Status create_endpoint(Cluster& cluster, const EndpointCreateOptions& options);
+Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& options);
 struct EndpointSetOptions {
   std::string name;
   std::vector<std::string> settings;  // "name=value"
@@ -129,14 +127,14 @@ struct EndpointSetOptions {
 // Changes the endpoint's stored configuration. The changes take effect at its next start.
 Status set_endpoint(const EndpointSetOptions& options);
 // Starts an endpoint. With `take_over`, it starts even if another endpoint serves the branch, and ends that one.
-Status start_endpoint(const std::string& name, bool take_over, StartWarmth warmth);
+Status start_endpoint(const std::string& name, bool take_over, control::CacheStartOptions cache_options);
 // Like start_endpoint(), but also prints when each step of the start finished.
-Status time_start(const std::string& name, bool take_over, StartWarmth warmth);
+Status start_endpoint_with_timing(const std::string& name, bool take_over, control::CacheStartOptions cache_options);
 // Starts one endpoint for each branch: the one that ran last, or else the first by name. Skips branches that a running
 // endpoint already serves.
 Status start_all_endpoints();
-Status restart_endpoint(const std::string& name, StopMode mode, StartWarmth warmth);
-Status stop_endpoint(const std::string& name, StopMode mode, bool destroy);
+Status restart_endpoint(const std::string& name, node::StopMode mode, control::CacheStartOptions cache_options);
+Status stop_endpoint(const std::string& name, node::StopMode mode, bool destroy);
 Status endpoint_status(const std::string& name, bool as_json);
 Status list_endpoints(const std::string& tenant_id, bool as_json);
 
@@ -154,11 +152,11 @@ Status verify_command(const VerifyOptions& options);
 
 // These three functions act on all pageservers if `id` is unset.
 Status start_pageserver(std::optional<uint64_t> id);
-Status stop_pageserver(std::optional<uint64_t> id, StopMode mode);
+Status stop_pageserver(std::optional<uint64_t> id, node::StopMode mode);
 Status pageserver_status(std::optional<uint64_t> id);
 Status list_pageservers(bool as_json);
 // Adds and starts a pageserver. A port of 0 selects a free port. Empty budgets are copied from the newest pageserver.
-Status add_pageserver(PageserverConfig wanted);
+Status add_pageserver(state::PageserverConfig requested);
 Status remove_pageserver(uint64_t id);
 // Moves all tenants off a pageserver. If `to` is unset, each tenant goes to the reachable pageserver with the fewest
 // tenants.
@@ -166,7 +164,7 @@ Status drain_pageserver(uint64_t id, std::optional<uint64_t> to);
 Status migrate_tenant_command(const std::string& tenant_id, uint64_t to);
 
 Status start_safekeeper(uint64_t id);
-Status stop_safekeeper(uint64_t id, StopMode mode);
+Status stop_safekeeper(uint64_t id, node::StopMode mode);
 Status list_safekeepers(bool as_json);
 struct SafekeeperOptions {
   uint64_t id = 1;
@@ -179,7 +177,7 @@ Status safekeeper_status(const SafekeeperOptions& options);
 Status dump_safekeeper(const SafekeeperOptions& options);
 Status verify_safekeeper(const SafekeeperOptions& options);
 Status start_broker();
-Status stop_broker(StopMode mode);
+Status stop_broker(node::StopMode mode);
 Status broker_status();
 
 }  // namespace helium::cli

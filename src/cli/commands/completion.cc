@@ -32,24 +32,24 @@ end
 complete -c helium -f -a '(__helium_words)')sh"},
 };
 
-enum class NamesOf { kTenants, kBranches, kEndpoints };
+enum class NameKind { kTenants, kBranches, kEndpoints };
 
-void offer_names(NamesOf kind) {
-  Result<Cluster> cluster = Cluster::open();
+void print_name_completions(NameKind kind) {
+  Result<state::Cluster> cluster = state::Cluster::open();
   if (!cluster) return;
-  if (kind == NamesOf::kEndpoints) {
-    for (const Endpoint& endpoint : load_endpoints(*cluster)) say("{}", endpoint.name);
-  } else if (kind == NamesOf::kTenants) {
-    for (const TenantConfig& tenant : cluster->config.tenants) say("{}", to_string(tenant.id));
-  } else if (const auto tenant = find_tenant(cluster->config, "")) {
-    for (const TimelineConfig& timeline : (*tenant)->timelines) {
-      if ((*tenant)->find_branch(timeline.branch_name) == &timeline) say("{}", timeline.branch_name);
+  if (kind == NameKind::kEndpoints) {
+    for (const control::Endpoint& endpoint : control::load_endpoints(*cluster)) print_line("{}", endpoint.name);
+  } else if (kind == NameKind::kTenants) {
+    for (const state::TenantConfig& tenant : cluster->config.tenants) print_line("{}", to_string(tenant.id));
+  } else if (const auto tenant = clients::find_tenant(cluster->config, "")) {
+    for (const state::TimelineConfig& timeline : (*tenant)->timelines) {
+      if ((*tenant)->find_branch(timeline.branch_name) == &timeline) print_line("{}", timeline.branch_name);
     }
   }
 }
 
 // Prints the completion candidates. `typed` is the command line before the word that is being completed.
-void offer_words(const CLI::App& app, const std::string& typed) {
+void print_completions(const CLI::App& app, const std::string& typed) {
   const CLI::App* command = &app;
   std::string group, last;
   std::istringstream words(typed);
@@ -59,21 +59,21 @@ void offer_words(const CLI::App& app, const std::string& typed) {
     if (command == &app) group = word;
     command = named.front();
   }
-  if (last.ends_with("-branch-name") || (group == "branch" && last == "--from")) return offer_names(NamesOf::kBranches);
-  if (last == "--tenant-id") return offer_names(NamesOf::kTenants);
+  if (last.ends_with("-branch-name") || (group == "branch" && last == "--from")) return print_name_completions(NameKind::kBranches);
+  if (last == "--tenant-id") return print_name_completions(NameKind::kTenants);
   if (const CLI::Option* option = command->get_option_no_throw(last);
       last.starts_with('-') && option && option->get_expected_min() > 0)
     return;
-  for (const CLI::App* each : command->get_subcommands([](const CLI::App*) { return true; })) say("{}", each->get_name());
+  for (const CLI::App* each : command->get_subcommands([](const CLI::App*) { return true; })) print_line("{}", each->get_name());
   bool takes_name = group == "psql";
   for (const CLI::Option* option : command->get_options([](const CLI::Option* each) { return !each->get_group().empty(); })) {
     takes_name |= option->get_positional() && command->get_name() != "create";
-    for (const std::string& name : option->get_lnames()) say("--{}", name);
+    for (const std::string& name : option->get_lnames()) print_line("--{}", name);
   }
   if (!takes_name) return;
-  if (group == "endpoint" || group == "logs" || group == "verify") offer_names(NamesOf::kEndpoints);
-  if (group == "timeline" || group == "psql" || group == "connection-string") offer_names(NamesOf::kBranches);
-  if (group == "tenant") offer_names(NamesOf::kTenants);
+  if (group == "endpoint" || group == "logs" || group == "verify") print_name_completions(NameKind::kEndpoints);
+  if (group == "timeline" || group == "psql" || group == "connection-string") print_name_completions(NameKind::kBranches);
+  if (group == "tenant") print_name_completions(NameKind::kTenants);
 }
 
 }  // namespace
@@ -82,8 +82,8 @@ void add_completion_command(CommandLine& line) {
   static std::string shell, typed;
   CLI::App* command = add_action(line, line.app, "completion",
                                  "Print a shell completion script. For example, run 'source <(helium completion bash)'.", [&line] {
-                                   if (typed.empty()) say("{}", kCompletionScripts.at(shell));
-                                   else offer_words(line.app, typed);
+                                   if (typed.empty()) print_line("{}", kCompletionScripts.at(shell));
+                                   else print_completions(line.app, typed);
                                    return Status();
                                  });
   command->add_option("shell", shell, "Shell to print the script for.")->required()->check(CLI::IsMember({"bash", "zsh", "fish"}));

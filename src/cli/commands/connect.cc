@@ -25,79 +25,79 @@ struct ConnectTarget {
 };
 
 // Returns the endpoint to connect to. Creates a primary endpoint if the branch has none.
-Result<Endpoint> endpoint_for(Cluster& cluster, const ConnectTarget& target) {
-  const Result<TenantConfig*> tenant = find_tenant(cluster.config, target.tenant_id);
+Result<control::Endpoint> endpoint_for(state::Cluster& cluster, const ConnectTarget& target) {
+  const Result<state::TenantConfig*> tenant = clients::find_tenant(cluster.config, target.tenant_id);
   if ((!tenant || !(*tenant)->find_branch(target.name)) && target.tenant_id.empty()) {
-    if (Result<Endpoint> named = load_endpoint(cluster, target.name)) return named;
+    if (Result<control::Endpoint> named = control::load_endpoint(cluster, target.name)) return named;
     const auto& all = cluster.config.tenants;
-    const auto other = std::ranges::find_if(all, [&](const TenantConfig& each) { return each.find_branch(target.name) != nullptr; });
+    const auto other = std::ranges::find_if(all, [&](const state::TenantConfig& each) { return each.find_branch(target.name) != nullptr; });
     if (tenant && other != all.end())
       return fail(ErrorCode::kNotFound,
                   fmt::format("branch '{}' does not belong to the default tenant", target.name),
                   fmt::format("Add --tenant-id {}.", to_string(other->id)));
   }
   if (!tenant) return fail(tenant.error());
-  const bool wants_default = target.name.empty() && !(*tenant)->timelines.empty();
-  HELIUM_ASSIGN(const TimelineConfig* branch,
-                find_branch(**tenant, wants_default ? default_branch(**tenant).branch_name : target.name));
-  const std::vector<Endpoint> endpoints = endpoints_on(cluster, {(*tenant)->id, branch->id});
-  if (const Endpoint* primary = primary_among(endpoints, branch->id)) return *primary;
+  const bool uses_default_branch = target.name.empty() && !(*tenant)->timelines.empty();
+  HELIUM_ASSIGN(const state::TimelineConfig* branch,
+                clients::find_branch(**tenant, uses_default_branch ? control::default_branch(**tenant).branch_name : target.name));
+  const std::vector<control::Endpoint> endpoints = control::endpoints_on(cluster, {(*tenant)->id, branch->id});
+  if (const control::Endpoint* primary = control::primary_among(endpoints, branch->id)) return *primary;
   EndpointCreateOptions options;
-  const bool name_is_free = check_name("endpoint", branch->branch_name) && !load_endpoint(cluster, branch->branch_name);
+  const bool name_is_free = state::check_name("endpoint", branch->branch_name) && !control::load_endpoint(cluster, branch->branch_name);
   options.name = name_is_free ? branch->branch_name : branch->branch.id;
   options.branch_name = branch->branch_name;
   options.tenant_id = to_string((*tenant)->id);
   HELIUM_TRY(create_endpoint(cluster, options));
-  return load_endpoint(cluster, options.name);
+  return control::load_endpoint(cluster, options.name);
 }
 
-Result<Endpoint> running_endpoint_for(Cluster& cluster, const ConnectTarget& target) {
-  HELIUM_ASSIGN(const Endpoint endpoint, endpoint_for(cluster, target));
-  if (compute_state(cluster, endpoint) == ComputeState::kRunning) return endpoint;
+Result<control::Endpoint> running_endpoint_for(state::Cluster& cluster, const ConnectTarget& target) {
+  HELIUM_ASSIGN(const control::Endpoint endpoint, endpoint_for(cluster, target));
+  if (control::compute_state(cluster, endpoint) == control::ComputeState::kRunning) return endpoint;
   // Redirect the start's progress messages to stderr, so that stdout carries only the command's result.
-  const Fd answer(::fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0));
+  const Fd saved_stdout(::fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0));
   ::dup2(STDERR_FILENO, STDOUT_FILENO);
-  const Status started = start_one_endpoint(cluster, endpoint.name, WhenServed::kRefuse);
-  ::dup2(answer.get(), STDOUT_FILENO);
+  const Status started = control::start_one_endpoint(cluster, endpoint.name, control::IfBranchInUse::kRefuse);
+  ::dup2(saved_stdout.get(), STDOUT_FILENO);
   HELIUM_TRY(started);
-  return load_endpoint(cluster, endpoint.name);  // The start may have changed its ports.
+  return control::load_endpoint(cluster, endpoint.name);  // The start may have changed its ports.
 }
 
 // Returns the port that the running compute listens on. `endpoint set` may have changed the stored port since the
 // start.
-uint16_t port_in_use(const Cluster& cluster, const Endpoint& endpoint) {
-  const auto status = nlohmann::json::parse(ask_compute(cluster, endpoint).value_or(""), nullptr, false);
+uint16_t listening_port(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+  const auto status = nlohmann::json::parse(control::fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
   return status.is_object() ? status.value("pg_port", endpoint.pg_port) : endpoint.pg_port;
 }
 
-Status become_psql(ConnectTarget target, std::vector<std::string> words) {
-  if (!words.empty() && !words.front().starts_with('-')) {
-    if (words.front().empty()) return fail(ErrorCode::kInvalid, "the branch name is empty");
-    target.name = words.front();
-    words.erase(words.begin());
+Status exec_psql(ConnectTarget target, std::vector<std::string> arguments) {
+  if (!arguments.empty() && !arguments.front().starts_with('-')) {
+    if (arguments.front().empty()) return fail(ErrorCode::kInvalid, "the branch name is empty");
+    target.name = arguments.front();
+    arguments.erase(arguments.begin());
   }
   // The parser stops at the branch name, so handle a --tenant-id that follows it here.
-  if (const auto option = std::ranges::find(words, "--tenant-id"); words.end() - option >= 2) {
+  if (const auto option = std::ranges::find(arguments, "--tenant-id"); arguments.end() - option >= 2) {
     target.tenant_id = option[1];
-    words.erase(option, option + 2);
+    arguments.erase(option, option + 2);
   }
-  if (!words.empty() && words.front() == "--") words.erase(words.begin());
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const Endpoint endpoint, running_endpoint_for(cluster, target));
+  if (!arguments.empty() && arguments.front() == "--") arguments.erase(arguments.begin());
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const control::Endpoint endpoint, running_endpoint_for(cluster, target));
   // Refer to the socket directory by a file descriptor, because its path may be too long for a socket address.
   HELIUM_ASSIGN(const Fd sockets,
-                open_file(cluster.endpoint_files(endpoint.name).folder / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
+                open_file(cluster.endpoint_files(endpoint.name).dir / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
   ::fcntl(sockets.get(), F_SETFD, 0);
-  words.insert(words.begin(), {"psql", "-h", fmt::format("/proc/self/fd/{}", sockets.get()), "-p",
-                               std::to_string(port_in_use(cluster, endpoint)), "-U", "cloud_admin"});
+  arguments.insert(arguments.begin(), {"psql", "-h", fmt::format("/proc/self/fd/{}", sockets.get()), "-p",
+                               std::to_string(listening_port(cluster, endpoint)), "-U", "cloud_admin"});
   ::setenv("PGDATABASE", "postgres", 0);
-  for (const char* leads_elsewhere : {"PGHOSTADDR", "PGSERVICE"}) ::unsetenv(leads_elsewhere);
-  const char* own_options = std::getenv("PGOPTIONS");  // the operator's come last, and so take precedence
-  const std::string options = psql_session_options(words, endpoint.pg_version) + " " + (own_options ? own_options : "");
+  for (const char* variable : {"PGHOSTADDR", "PGSERVICE"}) ::unsetenv(variable);
+  const char* user_options = std::getenv("PGOPTIONS");  // the operator's come last, and so take precedence
+  const std::string options = psql_session_options(arguments, endpoint.pg_version) + " " + (user_options ? user_options : "");
   ::setenv("PGOPTIONS", options.c_str(), 1);
   std::signal(SIGPIPE, SIG_DFL);
   std::vector<char*> argv;
-  for (std::string& word : words) argv.push_back(word.data());
+  for (std::string& word : arguments) argv.push_back(word.data());
   argv.push_back(nullptr);
   ::execvp(argv[0], argv.data());
   return fail_errno("could not run psql (from the Debian package postgresql-client)", errno);
@@ -106,14 +106,14 @@ Status become_psql(ConnectTarget target, std::vector<std::string> words) {
 std::string uri_part(std::string_view text) { return percent_encode(text, "-_"); }
 
 Status print_connection_string(const ConnectTarget& target, const std::string& database) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const Endpoint endpoint, running_endpoint_for(cluster, target));
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const control::Endpoint endpoint, running_endpoint_for(cluster, target));
   std::string user = "cloud_admin";
   if (cluster.config.auth) {
-    HELIUM_ASSIGN(const auth::Keyring keys, open_keys(cluster));
+    HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
     user += ":" + uri_part(keys.state().admin_password);
   }
-  say("postgresql://{}@{}:{}/{}", user, cluster.config.host, port_in_use(cluster, endpoint), uri_part(database));
+  print_line("postgresql://{}@{}:{}/{}", user, cluster.config.host, listening_port(cluster, endpoint), uri_part(database));
   return {};
 }
 
@@ -125,9 +125,9 @@ void add_connect_commands(CommandLine& line) {
   CLI::App* command =
       add_action(line, line.app, "psql", "Run psql as cloud_admin on a branch. Creates and starts the branch's "
                                          "endpoint if necessary.",
-                 [&line] { return become_psql(target, line.app.get_subcommand("psql")->remaining()); });
+                 [&line] { return exec_psql(target, line.app.get_subcommand("psql")->remaining()); });
   command->prefix_command()->footer("Full syntax: helium psql [--tenant-id ID] [BRANCH or ENDPOINT] [psql options]");
-  add_tenant_id(command, target.tenant_id);
+  add_tenant_id_option(command, target.tenant_id);
 
   command = add_action(line, line.app, "connection-string",
                        "Print the connection URI of a branch, with the password of cloud_admin. Creates and starts "
@@ -135,7 +135,7 @@ void add_connect_commands(CommandLine& line) {
                        [] { return print_connection_string(target, database); });
   not_empty(command->add_option("branch", target.name, "Name of a branch or an endpoint. Default: the default branch."));
   command->add_option("-d,--database", database, "Name of the database.")->capture_default_str();
-  add_tenant_id(command, target.tenant_id);
+  add_tenant_id_option(command, target.tenant_id);
 }
 
 }  // namespace helium::cli

@@ -20,14 +20,14 @@ namespace helium::cli {
 namespace {
 
 // Appends the audit line to the control plane's log, where the API writes its own. Log lines go to stderr.
-void log_key_command(const Cluster& cluster, std::string_view event, const ApiKey& key) {
-  const std::vector<Daemon> daemons = front_daemons(cluster);
-  const Result<Fd> log = open_file(std::ranges::find(daemons, "control", &Daemon::name)->files.log_file,
+void log_key_command(const state::Cluster& cluster, std::string_view event, const control::ApiKey& key) {
+  const std::vector<node::Daemon> daemons = node::front_daemons(cluster);
+  const Result<Fd> log = open_file(std::ranges::find(daemons, "control", &node::Daemon::name)->files.log_file,
                                    O_CREAT | O_WRONLY | O_APPEND);
-  if (!log) return tell("warning: could not write this action to the control plane's log: {}", log.error().full_text());
+  if (!log) return print_progress("warning: could not write this action to the control plane's log: {}", log.error().full_text());
   const Fd terminal(::dup(STDERR_FILENO));
   ::dup2(log->get(), STDERR_FILENO);
-  log_key_event(event, key, fmt::format("user {}", ::getuid()), "the command line");
+  control::log_key_event(event, key, fmt::format("user {}", ::getuid()), "the command line");
   ::dup2(terminal.get(), STDERR_FILENO);
 }
 
@@ -35,62 +35,62 @@ struct KeyExpiry {
   std::string duration, time;  // at most one is given
 };
 
-Result<UnixMillis> parse_key_expiry(const KeyExpiry& expiry) {
+Result<state::UnixMillis> parse_key_expiry(const KeyExpiry& expiry) {
   constexpr uint64_t kSecondsMax = uint64_t{100} * 365 * 86400;
   if (!expiry.time.empty()) {
     HELIUM_ASSIGN(const Timestamp time, parse_timestamp(expiry.time));
-    return std::max<UnixMillis>(1, time.time_since_epoch().count() / 1000);
+    return std::max<state::UnixMillis>(1, time.time_since_epoch().count() / 1000);
   }
   if (expiry.duration.empty()) return 0;
   HELIUM_ASSIGN(const uint64_t seconds, parse_duration(expiry.duration));
-  return unix_millis() + 1000 * static_cast<UnixMillis>(std::min(seconds, kSecondsMax));
+  return state::unix_millis() + 1000 * static_cast<state::UnixMillis>(std::min(seconds, kSecondsMax));
 }
 
-Status create_key_command(ApiKey key, const KeyExpiry& expiry) {
+Status create_key_command(control::ApiKey key, const KeyExpiry& expiry) {
   HELIUM_ASSIGN(key.expires_at, parse_key_expiry(expiry));
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   if (!key.project.empty()) {
-    HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, key.project));
+    HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, key.project));
     key.project = to_string(tenant->id);
   }
-  HELIUM_ASSIGN(const std::string text, create_api_key(cluster, key));
+  HELIUM_ASSIGN(const std::string text, control::create_api_key(cluster, key));
   log_key_command(cluster, "created", key);
-  tell("Created API key {} for {}. It is shown only once:", key.id, api_url(cluster.config));
-  say("{}", text);
+  print_progress("Created API key {} for {}. It is shown only once:", key.id, node::api_url(cluster.config));
+  print_line("{}", text);
   return {};
 }
 
 Status list_keys_command(bool as_json) {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const std::vector<ApiKey> keys, list_api_keys(cluster));
-  const auto when = [](UnixMillis time) {
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const std::vector<control::ApiKey> keys, control::list_api_keys(cluster));
+  const auto format_time = [](state::UnixMillis time) {
     return time == 0 ? "never" : format_timestamp(Timestamp(Timeout(time))).substr(0, 19) + "+00";
   };
   nlohmann::json list = nlohmann::json::array();
   std::vector<std::vector<std::string>> rows;
-  for (const ApiKey& key : keys) {
+  for (const control::ApiKey& key : keys) {
     rows.push_back({std::to_string(key.id), key.name, key.is_read_only ? "read" : "all", key.project.empty() ? "all" : key.project,
-                    when(key.created_at), when(key.used_at),
-                    key.has_expired(unix_millis()) ? "expired" : when(key.expires_at)});
+                    format_time(key.created_at), format_time(key.used_at),
+                    key.has_expired(state::unix_millis()) ? "expired" : format_time(key.expires_at)});
     list.push_back({{"id", key.id}, {"name", key.name}, {"read_only", key.is_read_only}, {"project", key.project},
-                    {"created_at", when(key.created_at)}, {"last_used_at", when(key.used_at)},
-                    {"expires_at", when(key.expires_at)}, {"expired", key.has_expired(unix_millis())}});
+                    {"created_at", format_time(key.created_at)}, {"last_used_at", format_time(key.used_at)},
+                    {"expires_at", format_time(key.expires_at)}, {"expired", key.has_expired(state::unix_millis())}});
   }
-  if (as_json) say("{}", list.dump(2));
+  if (as_json) print_line("{}", list.dump(2));
   else fmt::print("{}", format_table({"ID", "NAME", "MAY", "PROJECT", "CREATED", "USED", "EXPIRES"}, rows));
   return {};
 }
 
 Status revoke_key_command(const std::string& id) {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const ApiKey key, revoke_api_key(cluster, id));
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const control::ApiKey key, control::revoke_api_key(cluster, id));
   log_key_command(cluster, "revoked", key);
-  say("Revoked API key {} ('{}')", key.id, key.name);
+  print_line("Revoked API key {} ('{}')", key.id, key.name);
   return {};
 }
 
 void add_key_commands(CommandLine& line) {
-  static ApiKey key;
+  static control::ApiKey key;
   static KeyExpiry expiry;
   static bool as_json = false;
   static std::string id;
@@ -111,42 +111,42 @@ void add_key_commands(CommandLine& line) {
   add_action(line, group, "revoke", "Revoke an API key.", [] { return revoke_key_command(id); })->add_option("id", id, "ID of the key, as shown by 'helium api-key list'.")->required();
 }
 
-Status branch_and_start(BranchOptions options, bool starts) {
+Status branch_and_start(BranchOptions options, bool should_start) {
   const std::string& name = options.branch_name;
   if (name == "list" || name == "ls" || name == "create" || name == "delete") {
     return fail(ErrorCode::kInvalid,
                 fmt::format("'helium branch' creates a branch, and does not accept '{}' as its name", name),
                 "To list or delete branches, run 'helium timeline list' or 'helium timeline delete NAME'.");
   }
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
-  if (options.ancestor_branch_name.empty()) options.ancestor_branch_name = default_branch(*tenant).branch_name;
-  if (const Result<Endpoint> taken = find_endpoint(cluster, name); starts && taken) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
+  if (options.ancestor_branch_name.empty()) options.ancestor_branch_name = control::default_branch(*tenant).branch_name;
+  if (const Result<control::Endpoint> taken = control::find_endpoint(cluster, name); should_start && taken) {
     return fail(ErrorCode::kExists,
                 fmt::format("endpoint '{}' already exists in tenant {}", name, to_string(taken->tenant)),
                 fmt::format("Choose another name, or run 'helium endpoint start {}'.", name));
   }
   HELIUM_TRY(branch_timeline(cluster, options));
-  if (!starts) return {};
+  if (!should_start) return {};
   HELIUM_TRY(create_endpoint(cluster, {.name = name, .tenant_id = options.tenant_id, .branch_name = name}));
-  return start_one_endpoint(cluster, name, WhenServed::kRefuse);
+  return control::start_one_endpoint(cluster, name, control::IfBranchInUse::kRefuse);
 }
 
 void add_branch_command(CommandLine& line) {
   static BranchOptions options{.ancestor_branch_name = ""};
-  static bool starts = false;
+  static bool should_start = false;
   CLI::App* command = add_action(line, line.app, "branch", "Create a branch, and optionally start an endpoint on it.",
-                                 [] { return branch_and_start(options, starts); });
+                                 [] { return branch_and_start(options, should_start); });
   command->add_option("name", options.branch_name, "Name of the new branch and of its endpoint.")->required();
   not_empty(command->add_option("--from", options.ancestor_branch_name, "Name of the parent branch. Default: the default branch."));
-  command->add_flag("--start", starts, "Also create and start an endpoint, and wait until it accepts connections.");
-  add_moment(command, "--lsn", options.moment);
-  add_tenant_id(command, options.tenant_id);
+  command->add_flag("--start", should_start, "Also create and start an endpoint, and wait until it accepts connections.");
+  add_point_in_time_options(command, "--lsn", options.moment);
+  add_tenant_id_option(command, options.tenant_id);
 }
 
 Status back_up_state(const std::filesystem::path& file) {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  if (cluster.has_earlier_format()) return fail(ErrorCode::kInvalid,
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  if (cluster.has_legacy_format()) return fail(ErrorCode::kInvalid,
                         "this cluster has an earlier format, which stores all of its state in config.json",
                         "Copy config.json instead.");
   if (std::error_code ignored; std::filesystem::exists(file, ignored))
@@ -156,25 +156,25 @@ Status back_up_state(const std::filesystem::path& file) {
   HELIUM_ASSIGN(const Bytes image, cluster.state().image());
   if (const Status written = write_durable(std::filesystem::absolute(file), image); !written)
     return fail(written.error().code, written.error().message, "Choose a file in a directory that you can write to.");
-  say("Copied the state to '{}'. Store it together with config.json and keys/ from '{}'.", file.string(), cluster.shown());
+  print_line("Copied the state to '{}'. Store it together with config.json and keys/ from '{}'.", file.string(), cluster.display_path());
   return {};
 }
 
 void add_front_daemon_commands(CommandLine& line, const std::string& name, const std::string& description) {
-  static StopMode mode = StopMode::kFast;
+  static node::StopMode mode = node::StopMode::kFast;
   CLI::App& group = *add_group(line.app, name, description);
   const std::string title = name == "control" ? "the control plane" : "the proxy";
-  const auto add = [&](const char* word, const std::string& help, Status (*act)(Cluster&, const Daemon&)) {
-    return add_action(line, group, word, help, [name, act]() -> Status {
-      HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-      const std::vector<Daemon> daemons = front_daemons(cluster);
-      return act(cluster, *std::ranges::find(daemons, name, &Daemon::name));
+  const auto add = [&](const char* word, const std::string& help, Status (*action)(state::Cluster&, const node::Daemon&)) {
+    return add_action(line, group, word, help, [name, action]() -> Status {
+      HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+      const std::vector<node::Daemon> daemons = node::front_daemons(cluster);
+      return action(cluster, *std::ranges::find(daemons, name, &node::Daemon::name));
     });
   };
-  add("start", "Start " + title + ".", [](Cluster& cluster, const Daemon& daemon) { return start_front(cluster, daemon.name); });
-  add_mode(add("stop", "Stop " + title + ". Endpoints keep running.", [](Cluster&, const Daemon& daemon) { return stop_daemons({daemon}, mode); }),
+  add("start", "Start " + title + ".", [](state::Cluster& cluster, const node::Daemon& daemon) { return start_front(cluster, daemon.name); });
+  add_stop_mode_option(add("stop", "Stop " + title + ". Endpoints keep running.", [](state::Cluster&, const node::Daemon& daemon) { return node::stop_daemons({daemon}, mode); }),
            mode);
-  add("status", "Show whether " + title + " is running and responding.", [](Cluster&, const Daemon& daemon) { return print_daemon_status(daemon); });
+  add("status", "Show whether " + title + " is running and responding.", [](state::Cluster&, const node::Daemon& daemon) { return node::print_daemon_status(daemon); });
   if (name == "control") {
     static std::string file;
     CLI::App* backup = add_action(line, group, "backup", "Write a consistent copy of control.db to a file. The cluster may be "
@@ -182,35 +182,35 @@ void add_front_daemon_commands(CommandLine& line, const std::string& name, const
     not_empty(backup->add_option("file", file, "Path of the backup file. It must not exist yet.")->required());
     return;
   }
-  add("restart", "Restart the proxy without closing any client session.", [](Cluster& cluster, const Daemon& daemon) -> Status {
-    if (!find_daemon(daemon)) return start_front(cluster, daemon.name);
-    HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
-    return replace_daemon(daemon);
+  add("restart", "Restart the proxy without closing any client session.", [](state::Cluster& cluster, const node::Daemon& daemon) -> Status {
+    if (!node::find_daemon(daemon)) return start_front(cluster, daemon.name);
+    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+    return node::replace_daemon(daemon);
   });
 }
 
 }  // namespace
 
-Status start_front(Cluster& cluster, std::string_view only) {
-  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+Status start_front(state::Cluster& cluster, std::string_view only) {
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_TRY(cluster.ensure_id());
   // Rewrite the routes before the proxy reads them, because a power loss may have left stale ones.
-  HELIUM_TRY(publish_all_routes(cluster));
+  HELIUM_TRY(control::publish_all_routes(cluster));
   Status started;
   do {  // Retry if another cluster took the same ports at the same moment.
     const auto before = std::pair(cluster.config.control, cluster.config.proxy);
-    HELIUM_TRY(move_taken_front_ports(cluster));
+    HELIUM_TRY(node::move_taken_front_ports(cluster));
     if (!started && before == std::pair(cluster.config.control, cluster.config.proxy)) break;
-    std::vector<Daemon> daemons = front_daemons(cluster);
-    std::erase_if(daemons, [&](const Daemon& each) { return !only.empty() && each.name != only; });
-    started = start_daemons(daemons);
+    std::vector<node::Daemon> daemons = node::front_daemons(cluster);
+    std::erase_if(daemons, [&](const node::Daemon& each) { return !only.empty() && each.name != only; });
+    started = node::start_daemons(daemons);
   } while (!started);
   return started;
 }
 
-void add_front_options(CLI::App* init, ClusterConfig& config) {
-  const auto add = [&](const std::string& prefix, FrontPorts& front, const std::string& what) {
+void add_front_options(CLI::App* init, state::ClusterConfig& config) {
+  const auto add = [&](const std::string& prefix, state::FrontPorts& front, const std::string& what) {
     init->add_option(prefix + "-host", front.host, "Address on which " + what + " listens. Use 0.0.0.0 to accept connections from other machines.")
         ->capture_default_str();
     init->add_option_function<uint16_t>(

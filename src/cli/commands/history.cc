@@ -14,55 +14,55 @@ namespace {
 
 using nlohmann::json;
 
-// Calls `act` for the named branch or, without a name, for all fully created branches, ancestors first.
-Status for_branches(const BranchName& which,
-                    const std::function<Status(const ClusterConfig&, const TenantTimelineId&, const TimelineConfig&)>& act) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, which.tenant_id));
-  if (!which.name.empty()) HELIUM_TRY(find_branch(*tenant, which.name));
-  HELIUM_TRY(check_pageserver(cluster.config, tenant->id));
-  Status first;
-  for (const TimelineConfig& timeline : tenant->timelines) {
-    if (which.name.empty() ? !timeline.creation : timeline.branch_name == which.name)
-      keep_first(first, act(cluster.config, {tenant->id, timeline.id}, timeline));
+// Calls `action` for the named branch or, without a name, for all fully created branches, ancestors first.
+Status for_each_branch(const BranchSelector& selector,
+                    const std::function<Status(const state::ClusterConfig&, const TenantTimelineId&, const state::TimelineConfig&)>& action) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, selector.tenant_id));
+  if (!selector.name.empty()) HELIUM_TRY(clients::find_branch(*tenant, selector.name));
+  HELIUM_TRY(clients::check_pageserver(cluster.config, tenant->id));
+  Status first_error;
+  for (const state::TimelineConfig& timeline : tenant->timelines) {
+    if (selector.name.empty() ? !timeline.creation : timeline.branch_name == selector.name)
+      keep_first_error(first_error, action(cluster.config, {tenant->id, timeline.id}, timeline));
   }
-  return first;
+  return first_error;
 }
 
 // Flushes all acknowledged WAL of the branch into layer files. Returns the resulting disk_consistent_lsn.
-Result<Lsn> flush_branch(const ClusterConfig& config, const TenantTimelineId& id, const TimelineConfig& timeline) {
-  HELIUM_TRY(wait_until_current(config, id.tenant, timeline));
-  const Notice notice(fmt::format("the pageserver to write the layers of branch '{}'", timeline.branch_name));
-  HELIUM_ASSIGN(const json flushed, call_pageserver(config, "PUT", timeline_path(id) + "/checkpoint"));
-  return lsn_field(flushed, "disk_consistent_lsn");
+Result<Lsn> flush_branch(const state::ClusterConfig& config, const TenantTimelineId& id, const state::TimelineConfig& timeline) {
+  HELIUM_TRY(clients::wait_until_current(config, id.tenant, timeline));
+  const state::WaitNotice notice(fmt::format("the pageserver to write the layers of branch '{}'", timeline.branch_name));
+  HELIUM_ASSIGN(const json flushed, clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/checkpoint"));
+  return clients::lsn_field(flushed, "disk_consistent_lsn");
 }
 
-Result<json> stored_wal(const ClusterConfig& config, const TenantTimelineId& id) {
-  return call_pageserver(config, "GET", timeline_path(id) + "/wal", nullptr, std::chrono::seconds(20));
+Result<json> stored_wal(const state::ClusterConfig& config, const TenantTimelineId& id) {
+  return clients::call_pageserver(config, "GET", clients::timeline_path(id) + "/wal", nullptr, std::chrono::seconds(20));
 }
 
-Status tidy_branch(const ClusterConfig& config, const TenantTimelineId& id, const TimelineConfig& timeline, Tidy tidy) {
+Status run_branch_maintenance(const state::ClusterConfig& config, const TenantTimelineId& id, const state::TimelineConfig& timeline, MaintenanceKind kind) {
   HELIUM_ASSIGN(const Lsn flushed, flush_branch(config, id, timeline));
-  HELIUM_ASSIGN(const json before, call_pageserver(config, "GET", timeline_path(id) + "/size"));
-  const json wal_before = tidy == Tidy::kGc ? stored_wal(config, id).value_or(json()) : json();
-  HELIUM_ASSIGN(const json window, tidy == Tidy::kGc ? call_pageserver(config, "PUT", timeline_path(id) + "/gc") : before);
-  HELIUM_ASSIGN(const Lsn oldest, lsn_field(window, "oldest_lsn"));
-  const std::string order =
-      tidy == Tidy::kGc ? "" : (tidy == Tidy::kImages ? "?images_upto_lsn=" : "?upto_lsn=") + to_string(flushed);
+  HELIUM_ASSIGN(const json before, clients::call_pageserver(config, "GET", clients::timeline_path(id) + "/size"));
+  const json wal_before = kind == MaintenanceKind::kGc ? stored_wal(config, id).value_or(json()) : json();
+  HELIUM_ASSIGN(const json gc_result, kind == MaintenanceKind::kGc ? clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/gc") : before);
+  HELIUM_ASSIGN(const Lsn oldest, clients::lsn_field(gc_result, "oldest_lsn"));
+  const std::string query =
+      kind == MaintenanceKind::kGc ? "" : (kind == MaintenanceKind::kImages ? "?images_upto_lsn=" : "?upto_lsn=") + to_string(flushed);
   while (true) {
-    HELIUM_ASSIGN(const json now, call_pageserver(config, "PUT", timeline_path(id) + "/compact" + order, nullptr, kBulkTimeout));
-    const std::string size = format_size(number_field(now, "physical_bytes"));
-    if (now.contains("done") && now["done"] == false) {
-      tell("branch '{}': {} of layers ...", timeline.branch_name, size);
+    HELIUM_ASSIGN(const json response, clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/compact" + query, nullptr, clients::kBulkTimeout));
+    const std::string size = format_size(clients::number_field(response, "physical_bytes"));
+    if (response.contains("done") && response["done"] == false) {
+      print_progress("branch '{}': {} of layers ...", timeline.branch_name, size);
       continue;
     }
-    say("branch '{}': {} of layers (previously {}); its history begins at {}", timeline.branch_name, size,
-        format_size(number_field(before, "physical_bytes")), to_string(oldest));
+    print_line("branch '{}': {} of layers (previously {}); its history begins at {}", timeline.branch_name, size,
+        format_size(clients::number_field(before, "physical_bytes")), to_string(oldest));
     break;
   }
-  if (const uint64_t had_bytes = number_field(wal_before, "wal_bytes"); had_bytes > 0) {
+  if (const uint64_t wal_bytes_before = clients::number_field(wal_before, "wal_bytes"); wal_bytes_before > 0) {
     HELIUM_ASSIGN(const json wal, stored_wal(config, id));
-    say("branch '{}': {} of WAL (previously {})", timeline.branch_name, format_size(number_field(wal, "wal_bytes")), format_size(had_bytes));
+    print_line("branch '{}': {} of WAL (previously {})", timeline.branch_name, format_size(clients::number_field(wal, "wal_bytes")), format_size(wal_bytes_before));
   }
   return {};
 }
@@ -77,50 +77,50 @@ Status configure_tenant(const TenantConfigOptions& options) {
   if (options.pitr_max_size) {
     HELIUM_ASSIGN(changes["pitr_max_bytes"], parse_size(*options.pitr_max_size));
   }
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
-  const std::string path = tenant_path(tenant->id) + "/config";
-  HELIUM_ASSIGN(const json now, changes.empty() ? call_pageserver(cluster.config, "GET", path)
-                                                : call_pageserver(cluster.config, "PUT", path, changes));
-  const uint64_t max_bytes = number_field(now, "pitr_max_bytes");
-  if (options.as_json) say("{}", now.dump(2));
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
+  const std::string path = clients::tenant_path(tenant->id) + "/config";
+  HELIUM_ASSIGN(const json response, changes.empty() ? clients::call_pageserver(cluster.config, "GET", path)
+                                                : clients::call_pageserver(cluster.config, "PUT", path, changes));
+  const uint64_t max_bytes = clients::number_field(response, "pitr_max_bytes");
+  if (options.as_json) print_line("{}", response.dump(2));
   else
-    say("pitr-interval  {}\npitr-max-size  {}", format_duration(number_field(now, "pitr_interval_seconds")),
+    print_line("pitr-interval  {}\npitr-max-size  {}", format_duration(clients::number_field(response, "pitr_interval_seconds")),
         max_bytes == 0 ? "no limit" : format_size(max_bytes));
   return {};
 }
 
-Status tidy_tenant(const BranchName& which, Tidy tidy) {
-  return for_branches(
-      which, [&](const auto& config, const auto& id, const auto& timeline) { return tidy_branch(config, id, timeline, tidy); });
+Status run_tenant_maintenance(const BranchSelector& selector, MaintenanceKind kind) {
+  return for_each_branch(
+      selector, [&](const auto& config, const auto& id, const auto& timeline) { return run_branch_maintenance(config, id, timeline, kind); });
 }
 
-Status show_lsn_at(const BranchName& which, const std::string& time) {
-  return for_branches(which,
-                      [&](const ClusterConfig& config, const TenantTimelineId& id, const TimelineConfig& timeline) -> Status {
-                        HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(config, id.tenant, timeline, {.time = time}));
-                        say("{}", to_string(point.lsn));
+Status show_lsn_at(const BranchSelector& selector, const std::string& time) {
+  return for_each_branch(selector,
+                      [&](const state::ClusterConfig& config, const TenantTimelineId& id, const state::TimelineConfig& timeline) -> Status {
+                        HELIUM_ASSIGN(const clients::BranchPoint point, clients::choose_branch_point(config, id.tenant, timeline, {.time = time}));
+                        print_line("{}", to_string(point.lsn));
                         return {};
                       });
 }
 
-Status show_sizes(const BranchName& which, bool as_json) {
+Status show_sizes(const BranchSelector& selector, bool as_json) {
   json list = json::array();
   std::vector<std::vector<std::string>> rows;
   // After one failure, stop requesting WAL sizes, so an unreachable object store times out only once.
   Result<json> wal = json::object();
   Status done =
-      for_branches(which, [&](const ClusterConfig& config, const TenantTimelineId& id, const TimelineConfig& timeline) -> Status {
-        HELIUM_ASSIGN(json size, call_pageserver(config, "GET", timeline_path(id) + "/size"));
-        HELIUM_ASSIGN(const Lsn oldest, lsn_field(size, "oldest_lsn"));
+      for_each_branch(selector, [&](const state::ClusterConfig& config, const TenantTimelineId& id, const state::TimelineConfig& timeline) -> Status {
+        HELIUM_ASSIGN(json size, clients::call_pageserver(config, "GET", clients::timeline_path(id) + "/size"));
+        HELIUM_ASSIGN(const Lsn oldest, clients::lsn_field(size, "oldest_lsn"));
         std::vector<std::string>& row = rows.emplace_back(1, timeline.branch_name);
         for (const char* name : {"logical_bytes", "physical_bytes", "history_bytes", "resident_bytes"})
-          row.push_back(format_size(number_field(size, name)));
+          row.push_back(format_size(clients::number_field(size, name)));
         if (size.value("is_archived", false)) row[0] += " (archived)";
         row.push_back(to_string(oldest));
         if (wal) wal = stored_wal(config, id);
         if (wal && wal->is_object()) size.update(*wal);
-        row.push_back(wal ? format_size(number_field(size, "wal_bytes")) : "?");
+        row.push_back(wal ? format_size(clients::number_field(size, "wal_bytes")) : "?");
         row.push_back(size["wal_held_by"].is_string() ? size["wal_held_by"].get<std::string>() : "?");
         size["branch_name"] = timeline.branch_name;
         size["timeline_id"] = to_string(id.timeline);
@@ -128,40 +128,40 @@ Status show_sizes(const BranchName& which, bool as_json) {
         return {};
       });
   if (!done && rows.empty()) return done;
-  if (!wal) tell("could not determine how much WAL is retained: {}", wal.error().full_text());
-  if (as_json) say("{}", list.dump(2));
+  if (!wal) print_progress("could not determine how much WAL is retained: {}", wal.error().full_text());
+  if (as_json) print_line("{}", list.dump(2));
   else fmt::print("{}", format_table({"BRANCH", "LOGICAL", "PHYSICAL", "HISTORY", "ON DISK", "OLDEST LSN", "WAL", "HELD BY"}, rows));
   return done;
 }
 
-Status evict_timeline(const BranchName& which) {
-  return for_branches(
-      which, [&](const ClusterConfig& config, const TenantTimelineId& id, const TimelineConfig& timeline) -> Status {
-        const Notice notice("all layers to be uploaded to the object store");
-        HELIUM_TRY(call_pageserver(config, "PUT", timeline_path(id) + "/evict", nullptr, kBulkTimeout));
-        say("evicted the layers of branch '{}' from the pageserver's disk; they are downloaded again when they are "
+Status evict_timeline(const BranchSelector& selector) {
+  return for_each_branch(
+      selector, [&](const state::ClusterConfig& config, const TenantTimelineId& id, const state::TimelineConfig& timeline) -> Status {
+        const state::WaitNotice notice("all layers to be uploaded to the object store");
+        HELIUM_TRY(clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/evict", nullptr, clients::kBulkTimeout));
+        print_line("evicted the layers of branch '{}' from the pageserver's disk; they are downloaded again when they are "
             "read", timeline.branch_name);
         return {};
       });
 }
 
 Status fsck_tenant(const std::string& tenant_id) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
   const auto store = cluster.object_store();
   if (!store)
     return fail(ErrorCode::kInvalid,
                 "this cluster has no object store",
                 "Run 'helium layer dump FILE...' to check the files on the pageserver's disk.");
-  std::vector<std::string> arguments{"--datadir", cluster.pageserver_files(tenant->pageserver).folder.string(), "--fsck",
+  std::vector<std::string> arguments{"--datadir", cluster.pageserver_files(tenant->pageserver).dir.string(), "--fsck",
                                      to_string(tenant->id)};
   append_arguments(*store, arguments);
-  return become_sibling("pageserver", std::move(arguments));
+  return state::exec_sibling_program("pageserver", std::move(arguments));
 }
 
 Status dump_layers(std::vector<std::string> files, bool with_entries) {
   if (with_entries) files.emplace_back("--entries");
-  return become_sibling("layer_dump", std::move(files));
+  return state::exec_sibling_program("layer_dump", std::move(files));
 }
 
 }  // namespace helium::cli

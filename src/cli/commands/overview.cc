@@ -7,7 +7,7 @@
 #include "common/base/output.h"
 #include "control/core/operations/operation_store.h"
 #include "common/http/client.h"
-#include "control/clients/broken.h"
+#include "control/clients/load_status.h"
 #include "control/clients/health_check.h"
 #include "control/clients/history_check.h"
 #include "control/clients/pageserver_call.h"
@@ -18,58 +18,58 @@ namespace {
 
 using nlohmann::json;
 
-json daemon_overview(const Daemon& daemon) {
-  const std::optional<pid_t> pid = find_daemon(daemon);
-  const bool answers = pid && http::expect_ok(http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(2)));
+json daemon_overview(const node::Daemon& daemon) {
+  const std::optional<pid_t> pid = node::find_daemon(daemon);
+  const bool is_responding = pid && http::expect_ok(http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(2)));
   return {{"name", daemon.name},
           {"address", to_string(daemon.ports.front().first)},
           {"http_address", to_string(daemon.status)},
           {"pid", pid ? json(*pid) : json()},
-          {"status", answers ? "running" : pid ? "not answering" : "stopped"}};
+          {"status", is_responding ? "running" : pid ? "not answering" : "stopped"}};
 }
 
 // Returns the status of one endpoint. For a primary, the lag is the WAL that the pageserver has not received. For a
 // standby, it is the WAL that the standby has not replayed.
-json endpoint_overview(const Cluster& cluster, const Endpoint& endpoint) {
-  const ComputeState state = compute_state(cluster, endpoint);
-  const json told = json::parse(state == ComputeState::kRunning ? ask_compute(cluster, endpoint).value_or("") : "", nullptr, false);
-  const json::json_pointer lag(endpoint.writes() ? "/backpressure/received/lag_bytes" : "/standby/lag_bytes");
+json endpoint_overview(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+  const control::ComputeState state = control::compute_state(cluster, endpoint);
+  const json agent_status = json::parse(state == control::ComputeState::kRunning ? control::fetch_agent_status(cluster, endpoint).value_or("") : "", nullptr, false);
+  const json::json_pointer lag(endpoint.is_primary() ? "/backpressure/received/lag_bytes" : "/standby/lag_bytes");
   return {{"name", endpoint.name},
-          {"project", project_label(cluster.config, endpoint.tenant)},
+          {"project", clients::project_label(cluster.config, endpoint.tenant)},
           {"id", endpoint.id()},
           {"tenant_id", to_string(endpoint.tenant)},
           {"branch_name", endpoint.branch_name},
           {"mode", mode_name(endpoint.mode)},
           {"address", to_string(HostPort{cluster.config.host, endpoint.pg_port})},
-          {"lag_bytes", told.contains(lag) ? told[lag] : json()},
-          {"status", describe_state(cluster, endpoint, state)}};
+          {"lag_bytes", agent_status.contains(lag) ? agent_status[lag] : json()},
+          {"status", control::describe_state(cluster, endpoint, state)}};
 }
 
 // Returns one entry for each finding on a branch. A cluster that is stopped as a whole has none.
-json branch_findings(const Cluster& cluster) {
-  const ClusterConfig& config = cluster.config;
+json branch_findings(const state::Cluster& cluster) {
+  const state::ClusterConfig& config = cluster.config;
   json findings = json::array();
-  const StorageHealth storage = check_storage_health(config);
-  if (storage.is_all_down() && !any_compute_runs(cluster)) return findings;
+  const clients::StorageHealth storage = clients::check_storage_health(config);
+  if (storage.is_all_down() && !is_any_compute_running(cluster)) return findings;
   std::set<TimelineId> has_endpoints;
-  for (const Endpoint& endpoint : load_endpoints(cluster)) has_endpoints.insert(endpoint.timeline);
-  for (const BranchHealth& branch : storage.branches) {
+  for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) has_endpoints.insert(endpoint.timeline);
+  for (const clients::BranchHealth& branch : storage.branches) {
     const auto add = [&](bool is_problem, std::string_view kind, const std::string& message) {
       findings.push_back({{"severity", is_problem ? "problem" : "warning"},
                           {"kind", kind},
-                          {"project", project_label(config, branch.id.tenant)},
+                          {"project", clients::project_label(config, branch.id.tenant)},
                           {"tenant_id", to_string(branch.id.tenant)},
                           {"timeline_id", to_string(branch.id.timeline)},
                           {"branch_name", branch.branch_name},
                           {"wal_copies", branch.has_wal ? json(branch.health.wal_copies) : json()},
                           {"message", message}});
     };
-    for (const HealthFinding& each : branch.health.findings) add(each.is_problem, to_string(each.kind), each.text);
+    for (const clients::HealthFinding& each : branch.health.findings) add(each.is_problem, clients::to_string(each.kind), each.text);
     // The comparison needs more requests, which would each wait for a daemon that does not respond.
-    const bool can_compare = !branch.health.has(HealthFinding::Kind::kNoQuorum) &&
-                             !branch.health.has(HealthFinding::Kind::kPageserverDown);
+    const bool can_compare = !branch.health.has(clients::HealthFinding::Kind::kNoQuorum) &&
+                             !branch.health.has(clients::HealthFinding::Kind::kPageserverDown);
     if (!can_compare || !has_endpoints.contains(branch.id.timeline)) continue;
-    const std::string conflict = describe_history_conflict(config, branch.id.tenant, *config.find_timeline(branch.id));
+    const std::string conflict = clients::describe_history_conflict(config, branch.id.tenant, *config.find_timeline(branch.id));
     if (!conflict.empty()) add(true, "history conflict", conflict);
   }
   return findings;
@@ -84,32 +84,32 @@ std::string summarize_findings(const json& findings, const TenantId& tenant) {
   return fmt::format("{}", fmt::join(kinds, ", "));
 }
 
-Result<json> overview(const Cluster& cluster) {
-  const ClusterConfig& config = cluster.config;
+Result<json> overview(const state::Cluster& cluster) {
+  const state::ClusterConfig& config = cluster.config;
   std::error_code ignored;
-  const std::filesystem::space_info disk = std::filesystem::space(cluster.folder(), ignored);
-  json page{{"folder", cluster.folder().string()},
-            {"api", api_url(config)},
-            {"proxy", to_string(local_address(config.proxy.listen))},
+  const std::filesystem::space_info disk = std::filesystem::space(cluster.dir(), ignored);
+  json page{{"folder", cluster.dir().string()},
+            {"api", node::api_url(config)},
+            {"proxy", to_string(node::local_address(config.proxy.listen))},
             {"domain", config.proxy.domain},
             {"disk", {{"free_bytes", disk.available}, {"total_bytes", disk.capacity}}}};
   for (const char* list : {"daemons", "projects", "endpoints", "operations"}) page[list] = json::array();
-  for (const std::vector<Daemon>& daemons : {storage_daemons(cluster), front_daemons(cluster)}) {
-    for (const Daemon& daemon : daemons) page["daemons"].push_back(daemon_overview(daemon));
+  for (const std::vector<node::Daemon>& daemons : {node::storage_daemons(cluster), node::front_daemons(cluster)}) {
+    for (const node::Daemon& daemon : daemons) page["daemons"].push_back(daemon_overview(daemon));
   }
-  for (const Endpoint& endpoint : load_endpoints(cluster)) page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
-  auto troubled = troubled_tenants(config);
+  for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
+  auto tenant_problems = clients::find_tenant_problems(config);
   page["findings"] = branch_findings(cluster);
-  for (const TenantConfig& tenant : config.tenants) {
-    if (troubled[tenant.id].state.empty()) troubled[tenant.id].state = summarize_findings(page["findings"], tenant.id);
+  for (const state::TenantConfig& tenant : config.tenants) {
+    if (tenant_problems[tenant.id].state.empty()) tenant_problems[tenant.id].state = summarize_findings(page["findings"], tenant.id);
     page["projects"].push_back({{"id", to_string(tenant.id)},
                                 {"name", tenant.project.name},
-                                {"branches", std::ranges::count_if(tenant.timelines, &Branch::is_listed, &TimelineConfig::branch)},
-                                {"trouble", tenant.project.deleted ? "deleted" : troubled[tenant.id].state}});
-    HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant.id));
-    for (const Operation& each : open)
+                                {"branches", std::ranges::count_if(tenant.timelines, &state::Branch::is_listed, &state::TimelineConfig::branch)},
+                                {"trouble", tenant.project.deleted ? "deleted" : tenant_problems[tenant.id].state}});
+    HELIUM_ASSIGN(const std::vector<control::Operation> open, control::open_operations(cluster, tenant.id));
+    for (const control::Operation& each : open)
       page["operations"].push_back({{"id", each.id},
-                                    {"step", step_name(each.steps.at(each.next_step).kind)},
+                                    {"step", control::step_name(each.steps.at(each.next_step).kind)},
                                     {"error", each.error.full_text()}});
   }
   return page;
@@ -131,15 +131,15 @@ void print_overview_table(const json& list, const std::vector<std::string>& head
 }  // namespace
 
 Status cluster_status(bool as_json) {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const json page, overview(cluster));
   if (as_json) {
-    say("{}", page.dump(2, ' ', false, json::error_handler_t::replace));
+    print_line("{}", page.dump(2, ' ', false, json::error_handler_t::replace));
     return {};
   }
-  say("cluster  {}\napi      {}\nproxy    {}, for *.{}\ndisk     {} free of {}", cluster.folder().string(), page.value("api", ""),
-      page.value("proxy", ""), page.value("domain", ""), format_size(number_field(page["disk"], "free_bytes")),
-      format_size(number_field(page["disk"], "total_bytes")));
+  print_line("cluster  {}\napi      {}\nproxy    {}, for *.{}\ndisk     {} free of {}", cluster.dir().string(), page.value("api", ""),
+      page.value("proxy", ""), page.value("domain", ""), format_size(clients::number_field(page["disk"], "free_bytes")),
+      format_size(clients::number_field(page["disk"], "total_bytes")));
   print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
   print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "TROUBLE"}, {"id", "name", "branches", "trouble"});
   print_overview_table(page["endpoints"], {"ENDPOINT", "ID", "PROJECT", "BRANCH", "MODE", "ADDRESS", "LAG", "STATUS"},

@@ -14,35 +14,35 @@
 namespace helium::cli {
 namespace {
 
-Result<std::vector<Daemon>> pageserver_daemons(const Cluster& cluster, std::optional<uint64_t> only) {
+Result<std::vector<node::Daemon>> pageserver_daemons(const state::Cluster& cluster, std::optional<uint64_t> only) {
   if (only) HELIUM_TRY(cluster.config.find_pageserver(*only));
-  std::vector<Daemon> daemons;
-  for (const PageserverConfig& pageserver : cluster.config.pageservers) {
-    if (!only || pageserver.id == only) daemons.push_back(pageserver_daemon(cluster, pageserver));
+  std::vector<node::Daemon> daemons;
+  for (const state::PageserverConfig& pageserver : cluster.config.pageservers) {
+    if (!only || pageserver.id == only) daemons.push_back(node::pageserver_daemon(cluster, pageserver));
   }
   return daemons;
 }
 
-// Returns `wanted` if that port is free. If `wanted` is 0, returns the first free port above `last` other than
-// `besides`, which is about to be used.
-Result<uint16_t> choose_pageserver_port(const Cluster& cluster, uint16_t wanted, uint16_t last, uint16_t besides) {
-  const std::vector<Endpoint> endpoints = load_endpoints(cluster);
+// Returns `requested` if that port is free. If `requested` is 0, returns the first free port above `last` other than
+// `excluded_port`, which is about to be used.
+Result<uint16_t> choose_pageserver_port(const state::Cluster& cluster, uint16_t requested, uint16_t last, uint16_t excluded_port) {
+  const std::vector<control::Endpoint> endpoints = control::load_endpoints(cluster);
   const auto user_of = [&](uint16_t port) -> std::optional<std::string> {
-    for (const Endpoint& endpoint : endpoints) {
+    for (const control::Endpoint& endpoint : endpoints) {
       if (port == endpoint.pg_port || port == endpoint.http_port) return "endpoint " + endpoint.name;
     }
-    if (auto owner = port_owner(cluster.config, port)) return owner;
-    return is_port_free({cluster.config.host, port}) ? std::nullopt : std::optional(describe(find_port_user(port)));
+    if (auto owner = state::port_owner(cluster.config, port)) return owner;
+    return process::is_port_free({cluster.config.host, port}) ? std::nullopt : std::optional(process::describe(process::find_port_user(port)));
   };
-  if (wanted != 0) {
-    const std::optional<std::string> user = user_of(wanted);
+  if (requested != 0) {
+    const std::optional<std::string> user = user_of(requested);
     if (user) return fail(ErrorCode::kExists,
-                        fmt::format("port {} is taken by {}", wanted, *user),
+                        fmt::format("port {} is taken by {}", requested, *user),
                         "Choose another port.");
-    return wanted;
+    return requested;
   }
   for (uint16_t port = last + 1; port != 0; ++port) {
-    if (port != besides && port != cluster.config.endpoint_port && !user_of(port)) return port;
+    if (port != excluded_port && port != cluster.config.endpoint_port && !user_of(port)) return port;
   }
   return fail(ErrorCode::kNotFound,
               fmt::format("there is no free port above {}", last),
@@ -51,48 +51,48 @@ Result<uint16_t> choose_pageserver_port(const Cluster& cluster, uint16_t wanted,
 
 // Migrates a tenant off the pageserver `drained`. Without `to`, an interrupted migration continues to its original
 // target if that pageserver responds.
-Status move_away(Cluster& cluster, const TenantConfig& tenant, uint64_t drained, std::optional<uint64_t> to) {
-  const uint64_t heading = tenant.moving_to.value_or(drained) != drained ? *tenant.moving_to : tenant.pageserver;
-  if (!to && heading != drained && check_pageserver(cluster.config, heading)) to = heading;
-  HELIUM_ASSIGN(const uint64_t target, to ? *to : choose_pageserver(cluster.config, drained));
-  return migrate_tenant(cluster, tenant.id, target);
+Status migrate_off_pageserver(state::Cluster& cluster, const state::TenantConfig& tenant, uint64_t drained, std::optional<uint64_t> to) {
+  const uint64_t pending_target = tenant.moving_to.value_or(drained) != drained ? *tenant.moving_to : tenant.pageserver;
+  if (!to && pending_target != drained && clients::check_pageserver(cluster.config, pending_target)) to = pending_target;
+  HELIUM_ASSIGN(const uint64_t target, to ? *to : clients::choose_pageserver(cluster.config, drained));
+  return control::migrate_tenant(cluster, tenant.id, target);
 }
 
 }  // namespace
 
 Status start_pageserver(std::optional<uint64_t> id) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(const std::vector<Daemon> daemons, pageserver_daemons(cluster, id));
-  HELIUM_TRY(start_daemons(daemons));
-  return forget_moved_tenants(cluster);
+  HELIUM_ASSIGN(const std::vector<node::Daemon> daemons, pageserver_daemons(cluster, id));
+  HELIUM_TRY(node::start_daemons(daemons));
+  return control::clean_up_moved_tenants(cluster);
 }
 
-Status stop_pageserver(std::optional<uint64_t> id, StopMode mode) {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const std::vector<Daemon> daemons, pageserver_daemons(cluster, id));
-  return stop_daemons(daemons, mode);
+Status stop_pageserver(std::optional<uint64_t> id, node::StopMode mode) {
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const std::vector<node::Daemon> daemons, pageserver_daemons(cluster, id));
+  return node::stop_daemons(daemons, mode);
 }
 
 Status pageserver_status(std::optional<uint64_t> id) {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const std::vector<Daemon> daemons, pageserver_daemons(cluster, id));
-  Status first;
-  for (const Daemon& daemon : daemons) keep_first(first, print_daemon_status(daemon));
-  return first;
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const std::vector<node::Daemon> daemons, pageserver_daemons(cluster, id));
+  Status first_error;
+  for (const node::Daemon& daemon : daemons) keep_first_error(first_error, node::print_daemon_status(daemon));
+  return first_error;
 }
 
 Status list_pageservers(bool as_json) {
   using nlohmann::json;
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   json list = json::array();
   std::vector<std::vector<std::string>> rows;
-  for (const PageserverConfig& pageserver : cluster.config.pageservers) {
-    const Daemon daemon = pageserver_daemon(cluster, pageserver);
-    const std::optional<pid_t> pid = find_daemon(daemon);
+  for (const state::PageserverConfig& pageserver : cluster.config.pageservers) {
+    const node::Daemon daemon = node::pageserver_daemon(cluster, pageserver);
+    const std::optional<pid_t> pid = node::find_daemon(daemon);
     const std::string address = to_string(daemon.ports.front().first), http = to_string(daemon.status);
-    const char* status = check_pageserver(cluster.config, pageserver.id) ? "running" : pid ? "silent" : "stopped";
+    const char* status = clients::check_pageserver(cluster.config, pageserver.id) ? "running" : pid ? "silent" : "stopped";
     std::vector<std::string> tenants;
     for (const TenantId& tenant : cluster.config.tenants_at(pageserver.id)) tenants.push_back(to_string(tenant));
     rows.push_back(
@@ -104,37 +104,37 @@ Status list_pageservers(bool as_json) {
                     {"tenants", tenants},
                     {"status", status}});
   }
-  if (as_json) say("{}", list.dump(2));
+  if (as_json) print_line("{}", list.dump(2));
   else fmt::print("{}", format_table({"ID", "ADDRESS", "HTTP", "PID", "TENANTS", "STATUS"}, rows));
   return {};
 }
 
-Status add_pageserver(PageserverConfig wanted) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+Status add_pageserver(state::PageserverConfig requested) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  const PageserverConfig last = cluster.config.pageservers.back();
-  HELIUM_ASSIGN(wanted.port, choose_pageserver_port(cluster, wanted.port, last.port, wanted.http_port));
-  HELIUM_ASSIGN(wanted.http_port, choose_pageserver_port(cluster, wanted.http_port, last.http_port, wanted.port));
-  if (wanted.disk_budget.empty()) wanted.disk_budget = last.disk_budget;
-  if (wanted.memory_budget.empty()) wanted.memory_budget = last.memory_budget;
-  if (wanted.job_budget.empty()) wanted.job_budget = last.job_budget;
-  HELIUM_TRY(cluster.config.add_pageserver(std::move(wanted)));
-  HELIUM_TRY(check_ports_differ(cluster.config));
+  const state::PageserverConfig last = cluster.config.pageservers.back();
+  HELIUM_ASSIGN(requested.port, choose_pageserver_port(cluster, requested.port, last.port, requested.http_port));
+  HELIUM_ASSIGN(requested.http_port, choose_pageserver_port(cluster, requested.http_port, last.http_port, requested.port));
+  if (requested.disk_budget.empty()) requested.disk_budget = last.disk_budget;
+  if (requested.memory_budget.empty()) requested.memory_budget = last.memory_budget;
+  if (requested.job_budget.empty()) requested.job_budget = last.job_budget;
+  HELIUM_TRY(cluster.config.add_pageserver(std::move(requested)));
+  HELIUM_TRY(state::check_ports_differ(cluster.config));
   HELIUM_TRY(cluster.store());
-  return start_daemons({pageserver_daemon(cluster, cluster.config.pageservers.back())});
+  return node::start_daemons({node::pageserver_daemon(cluster, cluster.config.pageservers.back())});
 }
 
 Status remove_pageserver(uint64_t id) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(const PageserverConfig pageserver, cluster.config.find_pageserver(id));
+  HELIUM_ASSIGN(const state::PageserverConfig pageserver, cluster.config.find_pageserver(id));
   if (cluster.config.pageservers.size() == 1)
     return fail(ErrorCode::kInvalid,
                 "cannot remove the cluster's only pageserver",
                 "Add another one first with 'helium pageserver add'.");
-  for (TenantConfig& tenant : cluster.config.tenants) {
+  for (state::TenantConfig& tenant : cluster.config.tenants) {
     if (tenant.needs_pageserver(id)) {
       return fail(ErrorCode::kInvalid,
                   fmt::format("pageserver {} still has tenant {}", id, to_string(tenant.id)),
@@ -142,34 +142,34 @@ Status remove_pageserver(uint64_t id) {
     }
     tenant.left_at.erase(id);
   }
-  const Daemon daemon = pageserver_daemon(cluster, pageserver);
-  HELIUM_TRY(stop_daemons({daemon}, StopMode::kImmediate));
+  const node::Daemon daemon = node::pageserver_daemon(cluster, pageserver);
+  HELIUM_TRY(node::stop_daemons({daemon}, node::StopMode::kImmediate));
   std::erase(cluster.config.pageservers, pageserver);
   HELIUM_TRY(cluster.store());
-  say("pageserver {} was removed from the cluster; its directory '{}' can be deleted", id, daemon.files.folder.string());
+  print_line("pageserver {} was removed from the cluster; its directory '{}' can be deleted", id, daemon.files.dir.string());
   return {};
 }
 
 Status drain_pageserver(uint64_t id, std::optional<uint64_t> to) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_TRY(cluster.config.find_pageserver(id));
   if (to == id) return fail(ErrorCode::kInvalid,
                         fmt::format("cannot drain pageserver {} to itself", id),
                         "Pass another pageserver to --to.");
-  if (to) HELIUM_TRY(check_pageserver(cluster.config, *to));
-  else HELIUM_TRY(choose_pageserver(cluster.config, id));
-  Status first;
-  for (const TenantConfig& tenant : std::vector(cluster.config.tenants)) {
-    if (tenant.needs_pageserver(id)) keep_first(first, move_away(cluster, tenant, id, to));
+  if (to) HELIUM_TRY(clients::check_pageserver(cluster.config, *to));
+  else HELIUM_TRY(clients::choose_pageserver(cluster.config, id));
+  Status first_error;
+  for (const state::TenantConfig& tenant : std::vector(cluster.config.tenants)) {
+    if (tenant.needs_pageserver(id)) keep_first_error(first_error, migrate_off_pageserver(cluster, tenant, id, to));
   }
-  if (first) say("pageserver {0} has no tenants. Run 'helium pageserver remove {0}' to remove it from the cluster.", id);
-  return first;
+  if (first_error) print_line("pageserver {0} has no tenants. Run 'helium pageserver remove {0}' to remove it from the cluster.", id);
+  return first_error;
 }
 
 Status migrate_tenant_command(const std::string& tenant_id, uint64_t to) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
-  return migrate_tenant(cluster, tenant->id, to);
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
+  return control::migrate_tenant(cluster, tenant->id, to);
 }
 
 }  // namespace helium::cli

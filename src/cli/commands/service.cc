@@ -19,39 +19,39 @@ namespace fs = std::filesystem;
 // Restarts daemons that appear crashed in two consecutive checks. One check is not enough, because a daemon that is
 // being stopped briefly appears crashed. `suspects` carries the names from one check to the next.
 Status restart_crashed(std::set<std::string>& suspects) {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   const std::set<std::string> before = std::exchange(suspects, {});
-  Status first;
-  for (const Daemon& daemon : all_daemons(cluster)) {
-    if (!has_crashed(daemon)) continue;
+  Status first_error;
+  for (const node::Daemon& daemon : node::all_daemons(cluster)) {
+    if (!node::has_crashed(daemon)) continue;
     suspects.insert(daemon.name);
     if (!before.contains(daemon.name)) continue;
     HELIUM_TRY(cluster.take_lock());  // Wait for a concurrent 'helium stop' to finish.
-    if (has_crashed(daemon)) keep_first(first, start_daemons({daemon}));
+    if (node::has_crashed(daemon)) keep_first_error(first_error, node::start_daemons({daemon}));
   }
-  return first;
+  return first_error;
 }
 
 Status run_service() {
-  constexpr Timeout kLook{500}, kAfterFailure{10'000};
+  constexpr Timeout kPollInterval{500}, kFailureBackoff{10'000};
   block_stop_signals();
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  const FolderWatch folder(cluster.folder());
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  const DirWatch dir(cluster.dir());
   Status last = start_cluster(true);
-  const auto runs = [](const Daemon& daemon) { return daemon.is_dispensable || find_daemon(daemon); };
+  const auto is_running_or_optional = [](const node::Daemon& daemon) { return daemon.is_optional || node::find_daemon(daemon); };
   // Fail only if a required storage daemon is down. A failed endpoint does not fail the service.
-  if (!last && !std::ranges::all_of(storage_daemons(cluster), runs)) return last;
-  say("Helium runs");
+  if (!last && !std::ranges::all_of(node::storage_daemons(cluster), is_running_or_optional)) return last;
+  print_line("Helium runs");
   for (std::set<std::string> suspects;; last = restart_crashed(suspects)) {
-    if (!last) tell("warning: {}", last.error().full_text());
-    if (wait_for_stop(folder, last ? kLook : kAfterFailure) != 0) return stop_cluster(StopMode::kFast);
+    if (!last) print_progress("warning: {}", last.error().full_text());
+    if (wait_for_stop(dir, last ? kPollInterval : kFailureBackoff) != 0) return stop_cluster(node::StopMode::kFast);
     while (::waitpid(-1, nullptr, WNOHANG) > 0) {
     }
   }
 }
 
 // Quotes a word for a unit file according to systemd.syntax(7), and escapes "%" according to systemd.unit(5).
-std::string unit_word(std::string_view text) {
+std::string quote_unit_word(std::string_view text) {
   std::string word;
   for (const unsigned char c : text)
     word += c == '%' ? "%%" : c < ' ' || c == '"' || c == '\\' ? fmt::format("\\x{:02x}", c) : std::string(1, c);
@@ -60,11 +60,11 @@ std::string unit_word(std::string_view text) {
 
 constexpr std::string_view kUnitHead = "# Written by 'helium service install' for ";
 
-Result<std::string> make_unit(const Cluster& cluster) {
-  HELIUM_ASSIGN(const fs::path program, sibling_program("helium"));
-  std::string environment = unit_word("HELIUM_REPO_DIR=" + cluster.folder().string());
+Result<std::string> make_unit(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const fs::path program, state::sibling_program("helium"));
+  std::string environment = quote_unit_word("HELIUM_REPO_DIR=" + cluster.dir().string());
   for (const char* name : {"HELIUM_PG_USER", "PGPASSFILE"}) {
-    if (const char* value = std::getenv(name)) environment += " " + unit_word(fmt::format("{}={}", name, value));
+    if (const char* value = std::getenv(name)) environment += " " + quote_unit_word(fmt::format("{}={}", name, value));
   }
   return fmt::format(R"({}{}
 [Unit]
@@ -86,11 +86,11 @@ TasksMax=infinity
 [Install]
 WantedBy={}.target
 )",
-                     kUnitHead, unit_word(cluster.folder().string()), environment, unit_word(program.string()),
+                     kUnitHead, quote_unit_word(cluster.dir().string()), environment, quote_unit_word(program.string()),
                      ::geteuid() == 0 ? "multi-user" : "default");
 }
 
-Result<fs::path> usual_unit_folder() {
+Result<fs::path> default_unit_dir() {
   if (::geteuid() == 0) return "/etc/systemd/system";
   if (const char* config = std::getenv("XDG_CONFIG_HOME"); config && *config) return fs::path(config) / "systemd/user";
   if (const char* home = std::getenv("HOME")) return fs::path(home) / ".config/systemd/user";
@@ -99,26 +99,26 @@ Result<fs::path> usual_unit_folder() {
               "Specify the directory with --dir.");
 }
 
-Status install_service(const std::string& name, const std::string& chosen_folder) {
-  HELIUM_TRY(check_name("service", name));
-  HELIUM_ASSIGN(const Cluster place, Cluster::at_default_place());
-  if (struct stat status {}; ::stat(place.folder().c_str(), &status) == 0 && status.st_uid != ::geteuid())
+Status install_service(const std::string& name, const std::string& chosen_dir) {
+  HELIUM_TRY(state::check_name("service", name));
+  HELIUM_ASSIGN(const state::Cluster unopened_cluster, state::Cluster::locate());
+  if (struct stat status {}; ::stat(unopened_cluster.dir().c_str(), &status) == 0 && status.st_uid != ::geteuid())
     return fail(ErrorCode::kInvalid,
-                fmt::format("'{}' belongs to another user", place.shown()),
+                fmt::format("'{}' belongs to another user", unopened_cluster.display_path()),
                 "Run this command as that user.");
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const std::string unit, make_unit(cluster));
-  HELIUM_ASSIGN(const fs::path folder, chosen_folder.empty() ? usual_unit_folder() : fs::absolute(chosen_folder));
-  const fs::path file = folder / (name + ".service");
+  HELIUM_ASSIGN(const fs::path dir, chosen_dir.empty() ? default_unit_dir() : fs::absolute(chosen_dir));
+  const fs::path file = dir / (name + ".service");
   if (!read_text_file(file).value_or(unit).starts_with(unit.substr(0, unit.find('\n'))))
     return fail(ErrorCode::kExists,
                 fmt::format("unit file '{}' exists and does not belong to this cluster", file.string()),
                 "Choose another --name, or remove the file.");
   ::umask(0022);
-  HELIUM_TRY(make_folders(folder));
+  HELIUM_TRY(make_dirs(dir));
   HELIUM_TRY(write_durable(file, as_bytes(unit)));
   const bool is_root = ::geteuid() == 0;
-  say("Wrote '{0}'. To run the cluster as this service, now and after each boot:\n  helium stop && {1} daemon-reload "
+  print_line("Wrote '{0}'. To run the cluster as this service, now and after each boot:\n  helium stop && {1} daemon-reload "
       "&& {1} enable --now {2}{3}",
       file.string(), is_root ? "systemctl" : "systemctl --user", name, is_root ? "" : " && loginctl enable-linger");
   return {};
@@ -127,13 +127,13 @@ Status install_service(const std::string& name, const std::string& chosen_folder
 }  // namespace
 
 void add_service_commands(CommandLine& line) {
-  static std::string name = "helium", folder;
+  static std::string name = "helium", dir;
   CLI::App& group = *add_group(line.app, "service", "Run the cluster under systemd or in a container.");
   CLI::App* install = add_action(line, group, "install", "Write a systemd unit file for the cluster: a system unit if run as "
                                             "root, and a user unit otherwise.",
-                                 [] { return install_service(name, folder); });
+                                 [] { return install_service(name, dir); });
   install->add_option("--name", name, "Name of the unit, without '.service'.")->capture_default_str();
-  install->add_option("--dir", folder, "Directory for the unit file. Default: /etc/systemd/system for root, and "
+  install->add_option("--dir", dir, "Directory for the unit file. Default: /etc/systemd/system for root, and "
                                        "~/.config/systemd/user for other users.");
   add_action(line, group, "run", "Run the cluster in the foreground: start it, restart daemons that crash, and stop "
                                  "it on SIGTERM.", run_service);

@@ -8,29 +8,29 @@
 
 namespace helium::cli {
 
-Status time_start(const std::string& name, bool take_over, StartWarmth warmth) {
+Status start_endpoint_with_timing(const std::string& name, bool take_over, control::CacheStartOptions cache_options) {
   using namespace std::chrono;
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  HELIUM_TRY(load_endpoint(cluster, name));
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(control::load_endpoint(cluster, name));
   const auto files = cluster.endpoint_files(name);
   std::array<std::pair<const char*, LogReader>, 2> logs{
-      {{"agent", LogReader(files.log_file)}, {"postgres", LogReader(files.folder / "postgres.log")}}};
-  for (auto& [whose, log] : logs) log.read();
+      {{"agent", LogReader(files.log_file)}, {"postgres", LogReader(files.dir / "postgres.log")}}};
+  for (auto& [source, log] : logs) log.read();
 
-  const auto begun = floor<milliseconds>(system_clock::now());
-  const Status started = start_endpoint(name, take_over, warmth);
-  const Timestamp answered = floor<microseconds>(system_clock::now());
-  std::multimap<Timestamp, std::string> steps{{answered, "helium    received the response"}};
-  for (auto& [whose, log] : logs) {
+  const auto start_time = floor<milliseconds>(system_clock::now());
+  const Status started = start_endpoint(name, take_over, cache_options);
+  const Timestamp end_time = floor<microseconds>(system_clock::now());
+  std::multimap<Timestamp, std::string> steps{{end_time, "helium    received the response"}};
+  for (auto& [source, log] : logs) {
     for (const std::string& each : log.read()) {
-      const LogLine line = read_log_line(each);
+      const LogLine line = parse_log_line(each);
       const Result<Timestamp> time = parse_timestamp(line.time + "Z");
       // This can happen with a custom log_line_prefix or log_timezone.
-      if (!time || *time < begun || *time > answered) continue;
-      steps.emplace(*time, fmt::format("{:9}{}", whose, line.text.substr(line.time.size())));
+      if (!time || *time < start_time || *time > end_time) continue;
+      steps.emplace(*time, fmt::format("{:9}{}", source, line.text.substr(line.time.size())));
     }
   }
-  for (const auto& [time, step] : steps) say("{:5} ms  {}", floor<milliseconds>(time - begun).count(), step);
+  for (const auto& [time, step] : steps) print_line("{:5} ms  {}", floor<milliseconds>(time - start_time).count(), step);
   return started;
 }
 

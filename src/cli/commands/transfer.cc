@@ -34,39 +34,39 @@ constexpr int kImportPollsPerLine = 40, kPollsForCancel = 200;
 
 std::atomic<bool> import_interrupted{false};
 
-struct ImportFolder {
+struct ImportDir {
   TenantTimelineId id;
   fs::path path;
   Fd lock;
 };
 
-fs::path imports_at(const Cluster& cluster, uint64_t pageserver) { return cluster.pageserver_files(pageserver).folder / "imports"; }
-std::string import_path(const TenantTimelineId& id) { return timeline_path(id) + "/import"; }
+fs::path imports_at(const state::Cluster& cluster, uint64_t pageserver) { return cluster.pageserver_files(pageserver).dir / "imports"; }
+std::string import_path(const TenantTimelineId& id) { return clients::timeline_path(id) + "/import"; }
 
 // Locks an import directory. Fails if the command that owns it is still running. The caller must hold the cluster lock.
-Result<ImportFolder> lock_import(const fs::path& path) {
+Result<ImportDir> lock_import(const fs::path& path) {
   const std::string name = path.filename().string();
-  ImportFolder folder{{}, path, {}};
-  HELIUM_ASSIGN(folder.id.tenant, parse_tenant_id(name.substr(0, name.find('-'))));
-  HELIUM_ASSIGN(folder.id.timeline, parse_timeline_id(name.substr(name.find('-') + 1)));
-  HELIUM_ASSIGN(folder.lock, open_file(path, O_RDONLY | O_DIRECTORY));
-  if (::flock(folder.lock.get(), LOCK_EX | LOCK_NB) != 0) return fail_errno(fmt::format("lock '{}'", path.string()), errno);
-  return folder;
+  ImportDir dir{{}, path, {}};
+  HELIUM_ASSIGN(dir.id.tenant, parse_tenant_id(name.substr(0, name.find('-'))));
+  HELIUM_ASSIGN(dir.id.timeline, parse_timeline_id(name.substr(name.find('-') + 1)));
+  HELIUM_ASSIGN(dir.lock, open_file(path, O_RDONLY | O_DIRECTORY));
+  if (::flock(dir.lock.get(), LOCK_EX | LOCK_NB) != 0) return fail_errno(fmt::format("lock '{}'", path.string()), errno);
+  return dir;
 }
 
-Result<ImportFolder> begin_import(Cluster& cluster, const ImportOptions& options) {
-  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+Result<ImportDir> begin_import(state::Cluster& cluster, const ImportOptions& options) {
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
-  HELIUM_TRY(check_new_branch_name(*tenant, options.branch_name));
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
+  HELIUM_TRY(clients::check_new_branch_name(*tenant, options.branch_name));
   // Check that the tenant is attached.
-  HELIUM_TRY(call_pageserver(cluster.config, "GET", tenant_path(tenant->id) + "/config"));
+  HELIUM_TRY(clients::call_pageserver(cluster.config, "GET", clients::tenant_path(tenant->id) + "/config"));
   const fs::path path = imports_at(cluster, tenant->pageserver) / (to_string(tenant->id) + "-" + to_string(random_id<TimelineId>()));
-  HELIUM_TRY(make_folders(path / "pgdata"));
+  HELIUM_TRY(make_dirs(path / "pgdata"));
   return lock_import(path);
 }
 
-Status pause_import() {
+Status sleep_unless_interrupted() {
   std::this_thread::sleep_for(kImportPoll);
   if (import_interrupted) return fail(ErrorCode::kCanceled, "the import was interrupted");
   return {};
@@ -74,10 +74,10 @@ Status pause_import() {
 
 // Copies the source and prepares the copy for the pageserver. Returns one line with its roles and databases, followed
 // by the report for the user.
-Result<std::string> stage_import(const ClusterConfig& config, const ImportFolder& folder, const ImportOptions& options) {
-  HELIUM_ASSIGN(const fs::path program, sibling_program(kTransferProgram));
-  HELIUM_ASSIGN(const Fd report, open_file(folder.path / "report", O_CREAT | O_WRONLY));
-  const std::string source = options.from + options.from_server, pgdata = (folder.path / "pgdata").string();
+Result<std::string> stage_import(const state::ClusterConfig& config, const ImportDir& dir, const ImportOptions& options) {
+  HELIUM_ASSIGN(const fs::path program, state::sibling_program(kTransferProgram));
+  HELIUM_ASSIGN(const Fd report, open_file(dir.path / "report", O_CREAT | O_WRONLY));
+  const std::string source = options.from + options.from_server, pgdata = (dir.path / "pgdata").string();
   const process::SpawnOptions command{
       .argv = {program.string(), "stage", options.from.empty() ? "server" : "path", source, pgdata, config.pg_distrib_dir},
       .stdout_fd = report.get(),
@@ -85,9 +85,9 @@ Result<std::string> stage_import(const ClusterConfig& config, const ImportFolder
   HELIUM_ASSIGN(const pid_t child, process::spawn(command));
   int status = -1;
   while (::waitpid(child, &status, WNOHANG) == 0)
-    if (!pause_import()) ::kill(child, SIGKILL);
-  HELIUM_TRY(pause_import());
-  HELIUM_ASSIGN(std::string text, read_text_file(folder.path / "report"));
+    if (!sleep_unless_interrupted()) ::kill(child, SIGKILL);
+  HELIUM_TRY(sleep_unless_interrupted());
+  HELIUM_ASSIGN(std::string text, read_text_file(dir.path / "report"));
   if (status == 0) return text;
   return fail(ErrorCode::kInvalid, text.empty() ? fmt::format("{} was killed or ran out of disk space", kTransferProgram) : text);
 }
@@ -96,7 +96,7 @@ Result<std::string> stage_import(const ClusterConfig& config, const ImportFolder
 // does not own. Code from the source has run in the copy as PostgreSQL's user and may still be running, and it must not
 // trick the pageserver into reading root's files. Each directory changes owner before it is listed, so its entries
 // cannot change after the check.
-Status take_copy_back(const fs::path& path) {
+Status secure_staged_copy(const fs::path& path) {
   struct stat status {};
   if (::lstat(path.c_str(), &status) != 0) return fail_errno(fmt::format("stat '{}'", path.string()), errno);
   if (S_ISREG(status.st_mode) && status.st_uid != 0 && status.st_nlink == 1) return {};
@@ -108,134 +108,134 @@ Status take_copy_back(const fs::path& path) {
   if (::chown(path.c_str(), 0, 0) != 0 || ::chmod(path.c_str(), 0700) != 0)
     return fail_errno(fmt::format("change the owner of '{}'", path.string()), errno);
   std::error_code error;
-  for (fs::directory_iterator it(path, error), end; !error && it != end; it.increment(error)) HELIUM_TRY(take_copy_back(it->path()));
+  for (fs::directory_iterator it(path, error), end; !error && it != end; it.increment(error)) HELIUM_TRY(secure_staged_copy(it->path()));
   if (error) return fail_errno(fmt::format("list '{}'", path.string()), error.value());
   return {};
 }
 
-Status store_import(const ClusterConfig& config, const TenantTimelineId& id) {
-  HELIUM_TRY(call_pageserver(config, "POST", import_path(id)));
+Status store_import(const state::ClusterConfig& config, const TenantTimelineId& id) {
+  HELIUM_TRY(clients::call_pageserver(config, "POST", import_path(id)));
   for (int polls = 1;; ++polls) {
-    HELIUM_TRY(pause_import());
-    const Result<json> state = call_pageserver(config, "GET", import_path(id));
-    if (!state) return fail(add_hint(state.error(), "Run the import again."));
+    HELIUM_TRY(sleep_unless_interrupted());
+    const Result<json> state = clients::call_pageserver(config, "GET", import_path(id));
+    if (!state) return fail(clients::add_hint(state.error(), "Run the import again."));
     if (state->value("state", "") == "done") return {};
     if (state->contains("error")) return fail(ErrorCode::kInvalid, state->value("error", ""));
     if (polls % kImportPollsPerLine != 0) continue;
-    const uint64_t done = number_field(*state, "done_bytes"), all = number_field(*state, "all_bytes");
-    if (done < all || all == 0) tell("Writing layers: {} of {} ...", format_size(done), format_size(all));
-    else tell("Finishing and uploading the layers of {} ...", format_size(all));
+    const uint64_t done = clients::number_field(*state, "done_bytes"), all = clients::number_field(*state, "all_bytes");
+    if (done < all || all == 0) print_progress("Writing layers: {} of {} ...", format_size(done), format_size(all));
+    else print_progress("Finishing and uploading the layers of {} ...", format_size(all));
   }
 }
 
 // Commits the import by recording it as a branch in control.db. As with any branch, the safekeepers create the timeline
 // when its first endpoint starts.
-Result<TimelineConfig> name_import(Cluster& cluster, const TenantTimelineId& id, const std::string& name,
+Result<state::TimelineConfig> register_import(state::Cluster& cluster, const TenantTimelineId& id, const std::string& name,
                                    const control::Catalog& catalog) {
-  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, to_string(id.tenant)));
-  HELIUM_ASSIGN(const json made, call_pageserver(cluster.config, "GET", timeline_path(id)));
-  TimelineConfig timeline;
+  HELIUM_ASSIGN(state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id.tenant)));
+  HELIUM_ASSIGN(const json timeline_info, clients::call_pageserver(cluster.config, "GET", clients::timeline_path(id)));
+  state::TimelineConfig timeline;
   timeline.id = id.timeline;
   // Use a fallback name if the requested one was taken during the import.
   timeline.branch_name = tenant->find_branch(name) ? "imported_" + to_string(id.timeline).substr(0, 8) : name;
-  HELIUM_ASSIGN(timeline.start_lsn, lsn_field(made, "initdb_lsn"));
-  timeline.pg_version = static_cast<int>(number_field(made, "pg_version"));
-  timeline.system_id = made.value("system_identifier", "");
+  HELIUM_ASSIGN(timeline.start_lsn, clients::lsn_field(timeline_info, "initdb_lsn"));
+  timeline.pg_version = static_cast<int>(clients::number_field(timeline_info, "pg_version"));
+  timeline.system_id = timeline_info.value("system_identifier", "");
   tenant->timelines.push_back(timeline);
   control::stage_catalog(cluster, id.tenant, tenant->timelines.back(), catalog);
   HELIUM_TRY(cluster.store());
   return timeline;
 }
 
-Status run_import(Cluster& cluster, const ImportFolder& folder, const ImportOptions& options) {
-  HELIUM_ASSIGN(const std::string staged, stage_import(cluster.config, folder, options));
+Status run_import(state::Cluster& cluster, const ImportDir& dir, const ImportOptions& options) {
+  HELIUM_ASSIGN(const std::string staged, stage_import(cluster.config, dir, options));
   const size_t line_end = staged.find('\n');
-  HELIUM_ASSIGN(const control::Catalog catalog, control::merge_catalog({}, staged.substr(0, line_end), unix_millis()));
+  HELIUM_ASSIGN(const control::Catalog catalog, control::merge_catalog({}, staged.substr(0, line_end), state::unix_millis()));
   const std::string notes = "Check the following before you use the branch:\n" + staged.substr(line_end + 1);
-  if (::geteuid() == 0) HELIUM_TRY(take_copy_back(folder.path / "pgdata"));
-  HELIUM_TRY(store_import(cluster.config, folder.id));
-  HELIUM_ASSIGN(const TimelineConfig timeline, name_import(cluster, folder.id, options.branch_name, catalog));
-  say("Imported timeline '{}' (PostgreSQL {}) at Lsn {} for tenant: {}, as branch '{}'", to_string(timeline.id), timeline.pg_version,
-      to_string(timeline.start_lsn), to_string(folder.id.tenant), timeline.branch_name);
-  say("{1}Settings were not imported. Pass them as -c name=value to 'helium endpoint create {0} --branch-name "
+  if (::geteuid() == 0) HELIUM_TRY(secure_staged_copy(dir.path / "pgdata"));
+  HELIUM_TRY(store_import(cluster.config, dir.id));
+  HELIUM_ASSIGN(const state::TimelineConfig timeline, register_import(cluster, dir.id, options.branch_name, catalog));
+  print_line("Imported timeline '{}' (PostgreSQL {}) at Lsn {} for tenant: {}, as branch '{}'", to_string(timeline.id), timeline.pg_version,
+      to_string(timeline.start_lsn), to_string(dir.id.tenant), timeline.branch_name);
+  print_line("{1}Settings were not imported. Pass them as -c name=value to 'helium endpoint create {0} --branch-name "
       "{0}{2}'.", timeline.branch_name,
       notes, options.tenant_id.empty() ? "" : " --tenant-id " + options.tenant_id);
   return {};
 }
 
 // Ends the import at the pageserver, and deletes its timeline unless it was recorded as a branch.
-Status end_import_at_pageserver(Cluster& cluster, const TenantTimelineId& id) {
+Status end_import_at_pageserver(state::Cluster& cluster, const TenantTimelineId& id) {
   HELIUM_TRY(cluster.load());
-  const TenantConfig* tenant = cluster.config.find_tenant(id.tenant);
+  const state::TenantConfig* tenant = cluster.config.find_tenant(id.tenant);
   if (tenant == nullptr) return {};
   for (int polls = 0;; ++polls) {
-    const Result<json> known = call_pageserver(cluster.config, "DELETE", import_path(id));
-    if (!known && known.error().code == ErrorCode::kNotFound) break;
-    HELIUM_TRY(known);
+    const Result<json> response = clients::call_pageserver(cluster.config, "DELETE", import_path(id));
+    if (!response && response.error().code == ErrorCode::kNotFound) break;
+    HELIUM_TRY(response);
     if (polls == kPollsForCancel) return fail(ErrorCode::kTimeout, "the pageserver is still uploading the import");
     if (polls > 0) std::this_thread::sleep_for(kImportPoll);
   }
   if (tenant->find_timeline(id.timeline) != nullptr) return {};
   // Check that the tenant is attached, so that kNotFound below refers to the timeline.
-  HELIUM_TRY(call_pageserver(cluster.config, "GET", tenant_path(id.tenant) + "/config"));
-  const Result<json> made = call_pageserver(cluster.config, "GET", timeline_path(id));
-  if (made || made.error().code != ErrorCode::kNotFound) HELIUM_TRY(call_pageserver(cluster.config, "DELETE", timeline_path(id)));
+  HELIUM_TRY(clients::call_pageserver(cluster.config, "GET", clients::tenant_path(id.tenant) + "/config"));
+  const Result<json> timeline_info = clients::call_pageserver(cluster.config, "GET", clients::timeline_path(id));
+  if (timeline_info || timeline_info.error().code != ErrorCode::kNotFound) HELIUM_TRY(clients::call_pageserver(cluster.config, "DELETE", clients::timeline_path(id)));
   return {};
 }
 
-void clear_import(Cluster& cluster, const ImportFolder& folder) {
-  const Notice notice("the copy of the source to be removed");
-  const Status ended = end_import_at_pageserver(cluster, folder.id);
+void clean_up_import(state::Cluster& cluster, const ImportDir& dir) {
+  const state::WaitNotice notice("the copy of the source to be removed");
+  const Status ended = end_import_at_pageserver(cluster, dir.id);
   std::error_code error;
-  fs::remove_all(ended ? folder.path : folder.path / "pgdata", error);
+  fs::remove_all(ended ? dir.path : dir.path / "pgdata", error);
   if (ended && !error) return;
-  tell("Could not clean up import {} ({}). The next import or 'helium start' will retry ...", to_string(folder.id.timeline),
+  print_progress("Could not clean up import {} ({}). The next import or 'helium start' will retry ...", to_string(dir.id.timeline),
        ended ? error.message() : ended.error().full_text());
 }
 
 }  // namespace
 
-void clear_dead_imports(Cluster& cluster) {
-  std::vector<ImportFolder> dead;
-  for (const PageserverConfig& pageserver : cluster.config.pageservers) {
+void clean_up_abandoned_imports(state::Cluster& cluster) {
+  std::vector<ImportDir> abandoned;
+  for (const state::PageserverConfig& pageserver : cluster.config.pageservers) {
     std::error_code error;
     for (fs::directory_iterator it(imports_at(cluster, pageserver.id), error), end; !error && it != end; it.increment(error)) {
-      const Result<ClusterLock> lock = cluster.take_lock();
+      const Result<state::ClusterLock> lock = cluster.take_lock();
       if (!lock) return;
-      if (Result<ImportFolder> folder = lock_import(it->path())) dead.push_back(std::move(*folder));
+      if (Result<ImportDir> dir = lock_import(it->path())) abandoned.push_back(std::move(*dir));
     }
   }
-  for (const ImportFolder& folder : dead) clear_import(cluster, folder);
+  for (const ImportDir& dir : abandoned) clean_up_import(cluster, dir);
 }
 
 Status import_timeline(const ImportOptions& options) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  clear_dead_imports(cluster);
-  HELIUM_ASSIGN(const ImportFolder folder, begin_import(cluster, options));
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  clean_up_abandoned_imports(cluster);
+  HELIUM_ASSIGN(const ImportDir dir, begin_import(cluster, options));
   for (const int number : {SIGINT, SIGTERM}) {
     std::signal(number, [](int caught) {
       import_interrupted = true;
       std::signal(caught, SIG_DFL);  // A second signal exits without waiting for the cleanup.
     });
   }
-  Status done = run_import(cluster, folder, options);
-  clear_import(cluster, folder);
+  Status done = run_import(cluster, dir, options);
+  clean_up_import(cluster, dir);
   return done;
 }
 
 Status export_timeline(const ExportOptions& options) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  const ClusterConfig& config = cluster.config;
-  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
-  HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, options.branch_name));
-  HELIUM_ASSIGN(const LeasedPoint point, lease_moment(config, tenant->id, *branch, options.moment));
-  const PageserverConfig pageserver = config.pageserver_of(tenant->id);
-  return become_sibling(kTransferProgram, {"export", options.to, to_string(HostPort{config.host, pageserver.port}),
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  const state::ClusterConfig& config = cluster.config;
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
+  HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, options.branch_name));
+  HELIUM_ASSIGN(const clients::LeasedPoint point, clients::lease_point_in_time(config, tenant->id, *branch, options.moment));
+  const state::PageserverConfig pageserver = config.pageserver_of(tenant->id);
+  return state::exec_sibling_program(kTransferProgram, {"export", options.to, to_string(HostPort{config.host, pageserver.port}),
                                            to_string(HostPort{config.host, pageserver.http_port}), to_string(tenant->id),
                                            to_string(branch->id), std::to_string(branch->pg_version), to_string(point.lsn),
-                                           to_string(point.renewal_lsn), credentials_file(cluster, auth::kControlHolder).string()});
+                                           to_string(point.renewal_lsn), state::credentials_file(cluster, auth::kControlCredentialsName).string()});
 }
 
 }  // namespace helium::cli

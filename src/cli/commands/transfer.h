@@ -16,12 +16,12 @@ Status import_timeline(const ImportOptions& options);
 
 // Removes what killed imports left: their staged copies, and timelines that never got a branch name. Prints errors
 // instead of returning them. Takes the cluster lock.
-void clear_dead_imports(Cluster& cluster);
+void clean_up_abandoned_imports(state::Cluster& cluster);
 
 struct ExportOptions {
   std::string tenant_id;
   std::string branch_name = "main";
-  Moment moment;
+  clients::PointInTime moment;
   std::string to;
 };
 // Execs helium_transfer, so it returns only on failure.

@@ -28,7 +28,7 @@ using Rows = std::vector<std::vector<std::string>>;
 
 constexpr auto kPoll = std::chrono::milliseconds(100);
 constexpr int kPollsPerLine = 10;                        // Polls between two progress lines.
-constexpr Timeout kComputePatience = std::chrono::hours(24);  // Every cached page is transferred once.
+constexpr Timeout kComputeTimeout = std::chrono::hours(24);  // Every cached page is transferred once.
 constexpr size_t kDifferencesShown = 10;
 
 std::atomic<bool> interrupted{false};
@@ -36,17 +36,17 @@ std::atomic<bool> interrupted{false};
 // The branch or endpoint that the name on the command line refers to.
 struct Target {
   TenantTimelineId id;
-  TimelineConfig branch;
-  std::optional<Endpoint> running;  // Set if the name refers to a running primary endpoint.
+  state::TimelineConfig branch;
+  std::optional<control::Endpoint> running;  // Set if the name refers to a running primary endpoint.
 };
 
-Result<Target> find_target(Cluster& cluster, const VerifyOptions& options) {
+Result<Target> find_target(state::Cluster& cluster, const VerifyOptions& options) {
   Target target;
-  std::optional<Endpoint> endpoint;
-  for (const Endpoint& each : load_endpoints(cluster))
+  std::optional<control::Endpoint> endpoint;
+  for (const control::Endpoint& each : control::load_endpoints(cluster))
     if (each.name == options.name && options.tenant_id.empty()) endpoint = each;
-  const TenantConfig* tenant = nullptr;
-  const TimelineConfig* timeline = nullptr;
+  const state::TenantConfig* tenant = nullptr;
+  const state::TimelineConfig* timeline = nullptr;
   if (endpoint) {
     tenant = cluster.config.find_tenant(endpoint->tenant);
     timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint->timeline);
@@ -54,12 +54,12 @@ Result<Target> find_target(Cluster& cluster, const VerifyOptions& options) {
       return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' belongs to timeline {}, which does not exist in this "
                                             "cluster",
                                                     endpoint->name, to_string(endpoint->timeline)));
-    if (!endpoint->writes()) tell("endpoint '{}' is read-only, so only the storage of its branch is verified, and "
+    if (!endpoint->is_primary()) print_progress("endpoint '{}' is read-only, so only the storage of its branch is verified, and "
                                   "not its cache", endpoint->name);
-    else if (compute_state(cluster, *endpoint) == ComputeState::kRunning) target.running = endpoint;
+    else if (control::compute_state(cluster, *endpoint) == control::ComputeState::kRunning) target.running = endpoint;
   } else {
-    HELIUM_ASSIGN(tenant, find_tenant(cluster.config, options.tenant_id));
-    auto branch = find_branch(*tenant, options.name);
+    HELIUM_ASSIGN(tenant, clients::find_tenant(cluster.config, options.tenant_id));
+    auto branch = clients::find_branch(*tenant, options.name);
     if (!branch) return fail(std::move(branch).error().context("there is no endpoint or branch of that name"));
     timeline = *branch;
   }
@@ -70,20 +70,20 @@ Result<Target> find_target(Cluster& cluster, const VerifyOptions& options) {
 
 // Waits until the pageserver has ingested all acknowledged WAL in the requested range, because it verifies only what it
 // has.
-Status await_range(const ClusterConfig& config, const Target& target, const VerifyOptions& options) {
-  HELIUM_ASSIGN(const Lsn wanted, options.to_lsn.empty() ? Lsn::max() : parse_lsn(options.to_lsn));
-  HELIUM_ASSIGN(const PageserverTimeline seen, pageserver_timeline(config, target.id));
-  if (wanted <= seen.readable_lsn) return {};
+Status wait_for_wal_range(const state::ClusterConfig& config, const Target& target, const VerifyOptions& options) {
+  HELIUM_ASSIGN(const Lsn requested, options.to_lsn.empty() ? Lsn::max() : parse_lsn(options.to_lsn));
+  HELIUM_ASSIGN(const clients::PageserverTimeline timeline, clients::pageserver_timeline(config, target.id));
+  if (requested <= timeline.readable_lsn) return {};
   const std::string& name = target.branch.branch_name;
-  const Result<Lsn> now = resolve_now(config, target.id.tenant, target.branch);
-  if (!now) {
-    tell("could not get the end of branch '{}' from the safekeepers (see 'helium status'). Only the WAL that the "
+  const Result<Lsn> end_lsn = clients::resolve_now(config, target.id.tenant, target.branch);
+  if (!end_lsn) {
+    print_progress("could not get the end of branch '{}' from the safekeepers (see 'helium status'). Only the WAL that the "
          "pageserver has is verified, so later commits may be left out", name);
     return {};
   }
-  Status arrived = follow_ingest(config, target.id, name, std::min(wanted, *now));
-  if (!arrived && arrived.error().code == ErrorCode::kTimeout) return fail(add_hint(arrived.error(), "Use --to LSN to verify a part of the branch."));
-  return arrived;
+  Status ingested = clients::wait_for_ingest_with_progress(config, target.id, name, std::min(requested, *end_lsn));
+  if (!ingested && ingested.error().code == ErrorCode::kTimeout) return fail(clients::add_hint(ingested.error(), "Use --to LSN to verify a part of the branch."));
+  return ingested;
 }
 
 void show_progress(const json& state) {
@@ -96,89 +96,89 @@ void show_progress(const json& state) {
 }
 
 // Starts the verification at the pageserver and waits for it to finish.
-Result<json> verify_storage(const ClusterConfig& config, const Target& target, const VerifyOptions& options) {
-  json wish{{"records", options.records}, {"pages", options.pages}, {"safekeepers", json::array()}};
-  if (!options.from_lsn.empty()) wish["from_lsn"] = options.from_lsn;
-  if (!options.to_lsn.empty()) wish["to_lsn"] = options.to_lsn;
+Result<json> verify_storage(const state::ClusterConfig& config, const Target& target, const VerifyOptions& options) {
+  json request{{"records", options.records}, {"pages", options.pages}, {"safekeepers", json::array()}};
+  if (!options.from_lsn.empty()) request["from_lsn"] = options.from_lsn;
+  if (!options.to_lsn.empty()) request["to_lsn"] = options.to_lsn;
   for (const uint64_t member : target.branch.members)
-    if (const SafekeeperConfig* safekeeper = config.find_safekeeper(member))
-      wish["safekeepers"].push_back(to_string(config.address_for_others(*safekeeper).pg()));
-  HELIUM_ASSIGN(std::string text, start_verification(config, target.id, wish.dump()));
+    if (const state::SafekeeperConfig* safekeeper = config.find_safekeeper(member))
+      request["safekeepers"].push_back(to_string(config.advertised_address(*safekeeper).pg()));
+  HELIUM_ASSIGN(std::string text, clients::start_verification(config, target.id, request.dump()));
   std::signal(SIGINT, [](int) { interrupted = true; });
   for (int polls = 1;; ++polls) {
     const json state = json::parse(text);
     const std::string phase = state.value("state", "");
     if (phase == "canceled") return fail(ErrorCode::kCanceled, "the verification was canceled");
     if (phase == "done" || phase == "failed") return state;
-    if (interrupted.exchange(false)) HELIUM_TRY(cancel_verification(config, target.id));
+    if (interrupted.exchange(false)) HELIUM_TRY(clients::cancel_verification(config, target.id));
     if (polls % kPollsPerLine == 0) show_progress(state);
     std::this_thread::sleep_for(kPoll);
-    HELIUM_ASSIGN(text, verification_state(config, target.id));
+    HELIUM_ASSIGN(text, clients::verification_state(config, target.id));
   }
 }
 
 // Runs the verification at the agent. The response arrives only at the end, so a second thread polls the progress.
-Result<json> verify_compute(const Cluster& cluster, const Endpoint& endpoint) {
+Result<json> verify_compute(const state::Cluster& cluster, const control::Endpoint& endpoint) {
   std::atomic<bool> ended{false};
   std::thread watcher([&] {
     for (int polls = 1; !ended; ++polls) {
       std::this_thread::sleep_for(kPoll);
       if (ended || polls % kPollsPerLine != 0) continue;
-      const auto answer = http::expect_ok(call_agent(cluster, endpoint, "GET", "/v1/verify", "", std::chrono::seconds(2)));
-      const json progress = answer ? json::parse(*answer, nullptr, false) : json();
+      const auto response = http::expect_ok(control::call_agent(cluster, endpoint, "GET", "/v1/verify", "", std::chrono::seconds(2)));
+      const json progress = response ? json::parse(*response, nullptr, false) : json();
       if (!progress.is_object()) continue;
       fmt::print(stderr, "compute: {} of at most {} blocks compared, round {}\n", progress.value("blocks_done", uint64_t{0}),
                  progress.value("blocks_all", uint64_t{0}), progress.value("round", uint64_t{0}));
     }
   });
-  const auto answer = http::expect_ok(call_agent(cluster, endpoint, "POST", "/v1/verify", "{}", kComputePatience));
+  const auto response = http::expect_ok(control::call_agent(cluster, endpoint, "POST", "/v1/verify", "{}", kComputeTimeout));
   ended = true;
   watcher.join();
-  if (!answer) return fail(Error(answer.error()).context(fmt::format("verify endpoint '{}'", endpoint.name)));
-  json report = json::parse(*answer, nullptr, false);
+  if (!response) return fail(Error(response.error()).context(fmt::format("verify endpoint '{}'", endpoint.name)));
+  json report = json::parse(*response, nullptr, false);
   if (!report.is_object()) return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' returned an invalid verification report", endpoint.name));
   return report;
 }
 
-std::string number(const json& object, const char* name) { return std::to_string(object.value(name, uint64_t{0})); }
+std::string count_text(const json& object, const char* name) { return std::to_string(object.value(name, uint64_t{0})); }
 
 void print_records(const json& state) {
   const json& records = state["records"];
   Rows rows;
   for (const auto& [type, count] : records["records"].items())
-    rows.push_back({type, number(count, "compared"), number(count, "differences"), number(count, "refused"),
-                    number(count, "unchecked")});
-  rows.push_back({"all", number(records, "compared"), number(records, "differences"), number(records, "refused"),
-                  number(records, "unchecked")});
-  say("Read {} records of WAL from {} to {}. Replayed pages compared with the page images in the records:", number(records, "records_read"),
+    rows.push_back({type, count_text(count, "compared"), count_text(count, "differences"), count_text(count, "refused"),
+                    count_text(count, "unchecked")});
+  rows.push_back({"all", count_text(records, "compared"), count_text(records, "differences"), count_text(records, "refused"),
+                  count_text(records, "unchecked")});
+  print_line("Read {} records of WAL from {} to {}. Replayed pages compared with the page images in the records:", count_text(records, "records_read"),
       state["from_lsn"].get<std::string>(), state["to_lsn"].get<std::string>());
   fmt::print("{}", format_table({"RECORD TYPE", "COMPARED", "DIFFER", "REFUSED", "WITHOUT IMAGE"}, rows));
   if (records.value("compared", uint64_t{0}) == 0)
-    say("This WAL has no images to compare with. Run the endpoint with -c wal_consistency_checking=all to log them.");
-  say("");
+    print_line("This WAL has no images to compare with. Run the endpoint with -c wal_consistency_checking=all to log them.");
+  print_line("");
 }
 
 void print_pages(const json& state) {
   const json& pages = state["pages"];
   Rows rows;
   for (const auto& [fork, count] : pages["by_fork"].items()) rows.push_back({fork, count.dump()});
-  for (const auto& [folder, count] : pages["slru"].items()) rows.push_back({folder, count.dump()});
-  say("Stored pages rebuilt and checked at {}, {} differ:", state["to_lsn"].get<std::string>(), number(pages, "differences"));
+  for (const auto& [dir, count] : pages["slru"].items()) rows.push_back({dir, count.dump()});
+  print_line("Stored pages rebuilt and checked at {}, {} differ:", state["to_lsn"].get<std::string>(), count_text(pages, "differences"));
   fmt::print("{}", format_table({"FORK", "PAGES"}, rows));
-  say("");
+  print_line("");
 }
 
 void print_compute(const json& report, const std::string& name) {
   Rows rows;
   for (const auto& [fork, count] : report["by_fork"].items()) rows.push_back({fork, count.dump()});
-  rows.push_back({"SLRU", number(report, "slru_pages_compared")});
-  say("Pages of compute '{}' compared with storage at {}, {} differ; {} sizes compared:", name, report["lsn"].get<std::string>(),
-      number(report, "differences"), number(report, "fork_sizes_compared"));
+  rows.push_back({"SLRU", count_text(report, "slru_pages_compared")});
+  print_line("Pages of compute '{}' compared with storage at {}, {} differ; {} sizes compared:", name, report["lsn"].get<std::string>(),
+      count_text(report, "differences"), count_text(report, "fork_sizes_compared"));
   fmt::print("{}", format_table({"FORK", "PAGES"}, rows));
-  say("");
+  print_line("");
 }
 
-std::string one_line(const json& difference) {
+std::string describe_difference(const json& difference) {
   std::string line = difference.value("what", "");
   if (difference.contains("lsn")) line += " at " + difference["lsn"].get<std::string>();
   for (const char* field : {"record", "kind"})
@@ -191,9 +191,9 @@ std::string one_line(const json& difference) {
 Status verify_command(const VerifyOptions& options) {
   for (const std::string& lsn : {options.from_lsn, options.to_lsn})
     if (!lsn.empty()) HELIUM_TRY(parse_lsn(lsn));
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const Target target, find_target(cluster, options));
-  HELIUM_TRY(await_range(cluster.config, target, options));
+  HELIUM_TRY(wait_for_wal_range(cluster.config, target, options));
   HELIUM_ASSIGN(const json storage, verify_storage(cluster.config, target, options));
   const bool failed = storage.value("state", "") == "failed";
   const bool with_compute = target.running && options.pages && !failed;
@@ -207,7 +207,7 @@ Status verify_command(const VerifyOptions& options) {
   if (options.as_json) {
     json report{{"branch", target.branch.branch_name}, {"differences", differences}, {"storage", storage}};
     if (with_compute) report["compute"] = compute;
-    say("{}", report.dump(2));
+    print_line("{}", report.dump(2));
   } else {
     if (options.records) print_records(storage);
     if (options.pages && !failed) print_pages(storage);
@@ -216,9 +216,9 @@ Status verify_command(const VerifyOptions& options) {
     for (const json* part : {&storage, static_cast<const json*>(with_compute ? &compute : nullptr)}) {
       if (part == nullptr) continue;
       for (const json& difference : part->value("first_differences", json::array()))
-        if (shown++ < kDifferencesShown) say("DIFFERS {}", one_line(difference));
+        if (shown++ < kDifferencesShown) print_line("DIFFERS {}", describe_difference(difference));
     }
-    if (!failed && differences == 0) say("{}: no differences", options.name);
+    if (!failed && differences == 0) print_line("{}: no differences", options.name);
   }
   if (failed) return fail(ErrorCode::kIo, fmt::format("verify branch '{}': {}", target.branch.branch_name, storage.value("error", "")));
   if (differences == 0) return {};

@@ -32,7 +32,7 @@ struct Claims {
 
 enum class Action {
   kManage,       // Make any HTTP call that the next two actions do not cover.
-  kSeeTimeline,  // Read a timeline's WAL positions and members from a safekeeper.
+  kReadTimelineStatus,  // Read a timeline's WAL positions and members from a safekeeper.
   kLease,        // Take or renew a lease on an LSN.
   kReadPages,
   kStreamWal,  // Stream committed WAL.

@@ -27,12 +27,12 @@ std::string encode_lines(std::string_view kind, const Trust& trust, std::string_
   return text + checksum_line(text);
 }
 
-std::pair<std::string_view, std::string_view> cut_at(std::string_view text, char mark) {
-  const size_t at = text.find(mark);
+std::pair<std::string_view, std::string_view> split_at(std::string_view text, char separator) {
+  const size_t at = text.find(separator);
   return {text.substr(0, at), at == text.npos ? "" : text.substr(at + 1)};
 }
 
-std::string line_named(const NamedLines& lines, std::string_view name) {
+std::string value_of(const NamedLines& lines, std::string_view name) {
   const auto found = lines.find(name);
   return found == lines.end() ? "" : std::string(found->second);
 }
@@ -42,12 +42,12 @@ Result<NamedLines> decode_lines(std::string_view kind, std::string_view text) {
   if (last == text.npos || !text.substr(last + 1).starts_with(checksum_line(text.substr(0, last + 1))))
     return fail(ErrorCode::kCorrupt, "the checksum is missing or wrong");
   NamedLines lines;
-  for (std::string_view line, rest = text.substr(0, last); !rest.empty();) {
-    std::tie(line, rest) = cut_at(rest, '\n');
-    lines.insert(cut_at(line, ' '));
+  for (std::string_view line, remaining = text.substr(0, last); !remaining.empty();) {
+    std::tie(line, remaining) = split_at(remaining, '\n');
+    lines.insert(split_at(line, ' '));
   }
   if (!lines.contains(kind)) return fail(ErrorCode::kCorrupt, fmt::format("the file is not a {} file", kind));
-  if (line_named(lines, kind) != "1") return fail(ErrorCode::kTooNew, "the file was written by a newer release of Helium", "Use that release.");
+  if (value_of(lines, kind) != "1") return fail(ErrorCode::kTooNew, "the file was written by a newer release of Helium", "Use that release.");
   return lines;
 }
 
@@ -60,7 +60,7 @@ Result<RawKey> decode_key(std::string_view text) {
 Result<Trust> decode_trust(const NamedLines& lines) {
   Trust trust;
   for (const auto& [name, value] : lines) {
-    if (name == "replica") trust.replicas.emplace(cut_at(value, ' '));
+    if (name == "replica") trust.replicas.emplace(split_at(value, ' '));
     if (name == "safekeeper") trust.safekeepers.emplace(value);
     if (name != "key") continue;
     HELIUM_ASSIGN(const RawKey key, decode_key(value));
@@ -73,11 +73,11 @@ Result<Trust> decode_trust(const NamedLines& lines) {
 
 std::string token_digest(std::string_view token) { return to_base64(Sha256().add(as_bytes(token)).finish()); }
 
-std::optional<Claims> judge_token(const Trust& trust, std::string_view token) {
-  const std::optional<Claims> said = unverified_claims(token);
-  if (!said || said->role != Role::kReplica) return verify_token(token, trust.keys);
+std::optional<Claims> check_token(const Trust& trust, std::string_view token) {
+  const std::optional<Claims> claimed = unverified_claims(token);
+  if (!claimed || claimed->role != Role::kReplica) return verify_token(token, trust.keys);
   const std::string digest = token_digest(token);
-  return std::ranges::any_of(trust.replicas, [&](const auto& replica) { return replica.second == digest; }) ? said : std::nullopt;
+  return std::ranges::any_of(trust.replicas, [&](const auto& replica) { return replica.second == digest; }) ? claimed : std::nullopt;
 }
 
 std::string encode_credentials(const Credentials& credentials) {
@@ -89,8 +89,8 @@ std::string encode_credentials(const Credentials& credentials) {
 Result<Credentials> decode_credentials(std::string_view text) {
   HELIUM_ASSIGN(const NamedLines lines, decode_lines(kCredentialsKind, text));
   HELIUM_ASSIGN(Trust trust, decode_trust(lines));
-  if (!unverified_claims(line_named(lines, "token"))) return fail(ErrorCode::kCorrupt, "the token is malformed");
-  return Credentials{std::move(trust), line_named(lines, "token"), line_named(lines, "verifier")};
+  if (!unverified_claims(value_of(lines, "token"))) return fail(ErrorCode::kCorrupt, "the token is malformed");
+  return Credentials{std::move(trust), value_of(lines, "token"), value_of(lines, "verifier")};
 }
 
 std::string encode_keyring(const KeyringState& state) {
@@ -102,8 +102,8 @@ std::string encode_keyring(const KeyringState& state) {
 Result<KeyringState> decode_keyring(std::string_view text) {
   HELIUM_ASSIGN(const NamedLines lines, decode_lines(kKeyringKind, text));
   HELIUM_ASSIGN(Trust trust, decode_trust(lines));
-  HELIUM_ASSIGN(const RawKey signer, decode_key(line_named(lines, "signer")));
-  return KeyringState{std::move(trust), {signer}, line_named(lines, "password"), line_named(lines, "verifier")};
+  HELIUM_ASSIGN(const RawKey signer, decode_key(value_of(lines, "signer")));
+  return KeyringState{std::move(trust), {signer}, value_of(lines, "password"), value_of(lines, "verifier")};
 }
 
 }  // namespace helium::auth

@@ -30,7 +30,7 @@ struct Trust {
 // Returns the SHA-256 of a token in base64.
 std::string token_digest(std::string_view token);
 // Returns the claims of a token, or nullopt if `trust` does not accept it.
-std::optional<Claims> judge_token(const Trust& trust, std::string_view token);
+std::optional<Claims> check_token(const Trust& trust, std::string_view token);
 
 struct Credentials {
   Trust trust;

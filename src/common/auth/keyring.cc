@@ -29,60 +29,60 @@ Result<Fd> write_in_place(const fs::path& path, const std::string& text) {
   return file;
 }
 
-Status close_to_others(const fs::path& path, mode_t mode) {
+Status restrict_permissions(const fs::path& path, mode_t mode) {
   if (::chmod(path.c_str(), mode) != 0) return fail_errno(fmt::format("could not set the permissions of '{}'", path.string()), errno);
   return {};
 }
 
 }  // namespace
 
-Result<Keyring> Keyring::lock(const fs::path& folder) {
-  HELIUM_ASSIGN(Fd lock, open_file(folder, O_RDONLY | O_DIRECTORY));
+Result<Keyring> Keyring::lock(const fs::path& dir) {
+  HELIUM_ASSIGN(Fd lock, open_file(dir, O_RDONLY | O_DIRECTORY));
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(30);
   while (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
-    if (errno != EWOULDBLOCK) return fail_errno(fmt::format("could not lock '{}'", folder.string()), errno);
+    if (errno != EWOULDBLOCK) return fail_errno(fmt::format("could not lock '{}'", dir.string()), errno);
     if (std::chrono::steady_clock::now() > deadline)
       return fail(ErrorCode::kTimeout,
-                  fmt::format("timed out waiting for the lock on '{}'", folder.string()),
+                  fmt::format("timed out waiting for the lock on '{}'", dir.string()),
                   "Another helium command holds the lock. Wait for it to finish, or stop it.");
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }
-  return Keyring(folder, std::move(lock));
+  return Keyring(dir, std::move(lock));
 }
 
-Result<Keyring> Keyring::create(const fs::path& folder, const std::string& admin_password) {
-  for (const fs::path& each : {folder, folder / "holders"}) {
-    HELIUM_TRY(make_folders(each));
-    HELIUM_TRY(close_to_others(each, 0700));
+Result<Keyring> Keyring::create(const fs::path& dir, const std::string& admin_password) {
+  for (const fs::path& each : {dir, dir / "holders"}) {
+    HELIUM_TRY(make_dirs(each));
+    HELIUM_TRY(restrict_permissions(each, 0700));
   }
-  HELIUM_ASSIGN(Keyring keyring, lock(folder));
+  HELIUM_ASSIGN(Keyring keyring, lock(dir));
   const SecretKey key = new_key();
   keyring.state_ = {{.keys = {key.public_key()}}, key, admin_password, make_verifier(admin_password)};
-  HELIUM_TRY(keyring.tell_holders());
+  HELIUM_TRY(keyring.reissue_all_credentials());
   HELIUM_TRY(keyring.store());
   return keyring;
 }
 
-Result<Keyring> Keyring::open(const fs::path& folder) {
-  HELIUM_ASSIGN(Keyring keyring, lock(folder));
-  HELIUM_ASSIGN(const std::string text, read_text_file(folder / "keyring"));
+Result<Keyring> Keyring::open(const fs::path& dir) {
+  HELIUM_ASSIGN(Keyring keyring, lock(dir));
+  HELIUM_ASSIGN(const std::string text, read_text_file(dir / "keyring"));
   Result<KeyringState> state = decode_keyring(text);
-  if (!state) return fail(std::move(state).error().context(fmt::format("read '{}/keyring'", folder.string())));
+  if (!state) return fail(std::move(state).error().context(fmt::format("read '{}/keyring'", dir.string())));
   keyring.state_ = std::move(*state);
   return keyring;
 }
 
 Status Keyring::store() const {
-  HELIUM_TRY(write_durable(folder_ / "keyring", as_bytes(encode_keyring(state_))));
+  HELIUM_TRY(write_durable(dir_ / "keyring", as_bytes(encode_keyring(state_))));
   after_write();
-  return close_to_others(folder_ / "keyring", 0600);
+  return restrict_permissions(dir_ / "keyring", 0600);
 }
 
-Result<fs::path> Keyring::issue(const std::string& holder, const Claims& claims) const {
+Result<fs::path> Keyring::issue(const std::string& process_name, const Claims& claims) const {
   Credentials credentials{state_.trust, sign_token(state_.signer, claims), ""};
   if (claims.role == Role::kCompute) credentials.admin_verifier = state_.admin_verifier;
   if (claims.role != Role::kSafekeeper) credentials.trust.replicas.clear();
-  fs::path path = holder_file(folder_, holder);
+  fs::path path = credentials_path(dir_, process_name);
   HELIUM_ASSIGN(const Fd file, write_in_place(path, encode_credentials(credentials)));
   // The control plane's credentials must be durable, because no launch rewrites them.
   if (claims.role == Role::kControl) fdatasync_or_die(file, "credentials");
@@ -90,28 +90,28 @@ Result<fs::path> Keyring::issue(const std::string& holder, const Claims& claims)
   return path;
 }
 
-Status Keyring::tell_holders() const {
+Status Keyring::reissue_all_credentials() const {
   std::error_code error;
-  for (fs::directory_iterator it(folder_ / "holders", error), end; !error && it != end; it.increment(error)) {
-    const std::string holder = it->path().filename();
+  for (fs::directory_iterator it(dir_ / "holders", error), end; !error && it != end; it.increment(error)) {
+    const std::string process_name = it->path().filename();
     const Result<std::string> text = read_text_file(it->path());
     if (!text && text.error().code != ErrorCode::kNotFound) return fail(text.error());
     // A damaged file is left over from a power failure, so its process is no longer running and it can be skipped.
     const Result<Credentials> present = decode_credentials(text.value_or(""));
-    if (present && holder != kControlHolder) HELIUM_TRY(issue(holder, *unverified_claims(present->token)));
+    if (present && process_name != kControlCredentialsName) HELIUM_TRY(issue(process_name, *unverified_claims(present->token)));
   }
-  if (error) return fail_errno(fmt::format("could not list directory '{}/holders'", folder_.string()), error.value());
-  HELIUM_TRY(issue(kControlHolder, {.role = Role::kControl}));
+  if (error) return fail_errno(fmt::format("could not list directory '{}/holders'", dir_.string()), error.value());
+  HELIUM_TRY(issue(kControlCredentialsName, {.role = Role::kControl}));
   return {};
 }
 
-Result<uint64_t> Keyring::next_start(uint64_t seen) const {
-  const Result<std::string> text = read_text_file(folder_ / "last_start");
+Result<uint64_t> Keyring::next_start_number(uint64_t highest_known) const {
+  const Result<std::string> text = read_text_file(dir_ / "last_start");
   if (!text && text.error().code != ErrorCode::kNotFound) return fail(text.error());
   uint64_t last = 0;
   if (text) std::from_chars(text->data(), text->data() + text->size(), last);
-  const uint64_t next = std::max(last, seen) + 1;
-  HELIUM_ASSIGN(const Fd file, write_in_place(folder_ / "last_start", fmt::format("{}\n", next)));
+  const uint64_t next = std::max(last, highest_known) + 1;
+  HELIUM_ASSIGN(const Fd file, write_in_place(dir_ / "last_start", fmt::format("{}\n", next)));
   fdatasync_or_die(file, "last_start");
   return next;
 }
@@ -122,7 +122,7 @@ Result<uint64_t> Keyring::next_start(uint64_t seen) const {
 Status Keyring::set_safekeepers(std::set<std::string> addresses) {
   if (state_.trust.safekeepers == addresses) return {};
   state_.trust.safekeepers = std::move(addresses);
-  HELIUM_TRY(tell_holders());
+  HELIUM_TRY(reissue_all_credentials());
   return store();
 }
 
@@ -131,7 +131,7 @@ Result<std::string> Keyring::add_replica(const std::string& name, const TenantTi
   if (!state_.trust.replicas.emplace(name, token_digest(token)).second)
     return fail(ErrorCode::kExists, fmt::format("replica '{}' already has a token", name),
                 fmt::format("Run 'helium auth revoke {}' to revoke it.", name));
-  HELIUM_TRY(tell_holders());
+  HELIUM_TRY(reissue_all_credentials());
   HELIUM_TRY(store());
   return token;
 }
@@ -140,23 +140,23 @@ Status Keyring::remove_replica(const std::string& name) {
   if (state_.trust.replicas.erase(name) == 0)
     return fail(ErrorCode::kNotFound, fmt::format("there is no replica '{}'", name),
                 "Run 'helium auth status' to list the replicas.");
-  HELIUM_TRY(tell_holders());
+  HELIUM_TRY(reissue_all_credentials());
   return store();
 }
 
 Status Keyring::begin_rotation() {
   const SecretKey key = new_key();
   state_.trust.keys.push_back(key.public_key());
-  HELIUM_TRY(tell_holders());
+  HELIUM_TRY(reissue_all_credentials());
   state_.signer = key;
   HELIUM_TRY(store());
-  return tell_holders();
+  return reissue_all_credentials();
 }
 
 Status Keyring::end_rotation() {
-  HELIUM_TRY(tell_holders());  // Another rotation may have been interrupted in the meantime.
+  HELIUM_TRY(reissue_all_credentials());  // Another rotation may have been interrupted in the meantime.
   state_.trust.keys = {state_.signer.public_key()};
-  HELIUM_TRY(tell_holders());
+  HELIUM_TRY(reissue_all_credentials());
   return store();
 }
 

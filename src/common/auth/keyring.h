@@ -19,25 +19,25 @@
 
 namespace helium::auth {
 
-inline constexpr const char* kControlHolder = "control";
+inline constexpr const char* kControlCredentialsName = "control";
 
 class Keyring {
  public:
   // Creates a new keyring, replacing any existing one. `admin_password` must be printable ASCII.
-  static Result<Keyring> create(const std::filesystem::path& folder, const std::string& admin_password);
+  static Result<Keyring> create(const std::filesystem::path& dir, const std::string& admin_password);
   // Opens an existing keyring. Waits up to 30 seconds for its lock, and then returns kTimeout.
-  static Result<Keyring> open(const std::filesystem::path& folder);
-  static std::filesystem::path holder_file(const std::filesystem::path& folder, const std::string& holder) {
-    return folder / "holders" / holder;
+  static Result<Keyring> open(const std::filesystem::path& dir);
+  static std::filesystem::path credentials_path(const std::filesystem::path& dir, const std::string& process_name) {
+    return dir / "holders" / process_name;
   }
 
   const KeyringState& state() const { return state_; }
 
   // Writes the credentials file of the named process and returns its path.
-  Result<std::filesystem::path> issue(const std::string& holder, const Claims& claims) const;
-  // Issues a start number that is greater than all earlier ones of this cluster and greater than `seen`. `seen` is
+  Result<std::filesystem::path> issue(const std::string& process_name, const Claims& claims) const;
+  // Issues a start number that is greater than all earlier ones of this cluster and greater than `highest_known`. `highest_known` is
   // needed because storage may know of later starts than a keys directory that was restored from a backup.
-  Result<uint64_t> next_start(uint64_t seen) const;
+  Result<uint64_t> next_start_number(uint64_t highest_known) const;
 
   // Stores the safekeepers' addresses (see Trust), and rewrites all credentials files if they have changed.
   Status set_safekeepers(std::set<std::string> addresses);
@@ -56,12 +56,12 @@ class Keyring {
   std::function<void()> after_write = [] {};  // A hook for tests, called after writing the keyring or a credentials file.
 
  private:
-  Keyring(std::filesystem::path folder, Fd lock) : folder_(std::move(folder)), lock_(std::move(lock)) {}
-  static Result<Keyring> lock(const std::filesystem::path& folder);
+  Keyring(std::filesystem::path dir, Fd lock) : dir_(std::move(dir)), lock_(std::move(lock)) {}
+  static Result<Keyring> lock(const std::filesystem::path& dir);
   Status store() const;
-  Status tell_holders() const;
+  Status reissue_all_credentials() const;
 
-  std::filesystem::path folder_;
+  std::filesystem::path dir_;
   Fd lock_;
   KeyringState state_;
 };

@@ -10,18 +10,18 @@ namespace {
 
 void expect_all_take_all(const TestKeys& keys) {
   std::vector<Credentials> all;
-  for (const auto& file : std::filesystem::directory_iterator(keys.folder / "holders"))
+  for (const auto& file : std::filesystem::directory_iterator(keys.dir / "holders"))
     all.push_back(decode_credentials(read_text_file(file).value()).value());
   for (const Credentials& server : all) {
-    for (const Credentials& client : all) EXPECT_TRUE(judge_token(server.trust, client.token));
+    for (const Credentials& client : all) EXPECT_TRUE(check_token(server.trust, client.token));
   }
 }
 
-TEST(Keyring, ARotationThatIsKilledAnywhereShutsNobodyOut) {
+TEST(Keyring, AnInterruptedRotationLocksNoProcessOut) {
   struct Killed {};
   const TestKeys keys;
-  keys.become({Role::kSafekeeper, 1});
-  const std::string first = own_pass().token;
+  keys.authenticate_as({Role::kSafekeeper, 1});
+  const std::string first = own_client_token().token;
   for (int writes = 1;; ++writes) {
     SCOPED_TRACE(writes);
     ASSERT_TRUE(keys.open().issue("launched meanwhile", {Role::kPageserver, 1}));
@@ -42,24 +42,24 @@ TEST(Keyring, ARotationThatIsKilledAnywhereShutsNobodyOut) {
   EXPECT_EQ(own_claims(), (Claims{Role::kSafekeeper, 1}));
 }
 
-TEST(Keyring, StartsRiseAboveAllThatWasGivenOrSeen) {
+TEST(Keyring, StartNumbersExceedAllIssuedAndKnownOnes) {
   const TestKeys keys;
-  EXPECT_EQ(keys.open().next_start(0).value(), 1u);
-  EXPECT_EQ(keys.open().next_start(99).value(), 100u);
-  EXPECT_EQ(keys.open().next_start(5).value(), 101u);
+  EXPECT_EQ(keys.open().next_start_number(0).value(), 1u);
+  EXPECT_EQ(keys.open().next_start_number(99).value(), 100u);
+  EXPECT_EQ(keys.open().next_start_number(5).value(), 101u);
 }
 
-TEST(Identity, ADamagedOrRemovedFileOpensNoDoor) {
+TEST(Identity, ADamagedOrRemovedFileDoesNotDisableAuthentication) {
   const TestKeys keys;
-  keys.become({Role::kSafekeeper, 1});
-  const std::filesystem::path file = Keyring::holder_file(keys.folder, "test");
+  keys.authenticate_as({Role::kSafekeeper, 1});
+  const std::filesystem::path file = Keyring::credentials_path(keys.dir, "test");
   std::ofstream(file) << "";
-  EXPECT_FALSE(adopt_credentials(file));
+  EXPECT_FALSE(load_credentials(file));
   std::filesystem::remove(file);
-  EXPECT_FALSE(adopt_credentials(file));
+  EXPECT_FALSE(load_credentials(file));
   EXPECT_FALSE(authenticate(""));
   EXPECT_TRUE(authenticate(keys.token({Role::kControl})));
-  EXPECT_FALSE(Caller().may(Action::kStreamWal));
+  EXPECT_FALSE(Caller().authorize(Action::kStreamWal));
 }
 
 }  // namespace

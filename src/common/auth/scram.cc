@@ -51,8 +51,8 @@ bool is_nonce_attribute(std::string_view text) {
   return text.size() > 2 && text.starts_with("r=") && std::ranges::all_of(text, [](char c) { return c > ' ' && c <= '~'; });
 }
 
-std::unexpected<Error> malformed_scram(std::string_view why) {
-  return fail(ErrorCode::kCorrupt, fmt::format("malformed SCRAM message: {}", why));
+std::unexpected<Error> malformed_scram(std::string_view reason) {
+  return fail(ErrorCode::kCorrupt, fmt::format("malformed SCRAM message: {}", reason));
 }
 
 }  // namespace
@@ -110,9 +110,9 @@ Result<std::string> ScramServer::first(std::string_view mechanism, std::string_v
 
   const std::string channel = fmt::format("{},,{}", flag, binds ? as_text(binding_) : "");
   expected_ = fmt::format("c={},{}{},", to_base64(as_bytes(channel)), nonce, nonce_);
-  std::string answer = fmt::format("{}{},s={},i={}", nonce, nonce_, to_base64(verifier_.salt), verifier_.iterations);
-  transcript_ = fmt::format("{},{},", bare, answer);
-  return answer;
+  std::string response = fmt::format("{}{},s={},i={}", nonce, nonce_, to_base64(verifier_.salt), verifier_.iterations);
+  transcript_ = fmt::format("{},{},", bare, response);
+  return response;
 }
 
 Result<std::string> ScramServer::last(std::string_view client_final) {

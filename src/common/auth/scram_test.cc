@@ -17,14 +17,14 @@ const ScramVerifier& pencil() {
 }
 ScramServer rfc_server(Bytes binding = {}) { return {pencil(), std::move(binding), "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"}; }
 
-TEST(Scram, TheServerAnswersAsTheRfcAndLearnsTheClientKey) {
+TEST(Scram, TheServerMatchesTheRfcExampleAndLearnsTheClientKey) {
   ScramServer server = rfc_server();
   ASSERT_TRUE(server.first(kScram, kRfcFirst));
   EXPECT_EQ(server.last(kRfcFinal).value(), "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
   EXPECT_EQ(server.client_key(), check_password(pencil(), "pencil"));
 }
 
-TEST(Scram, NoChangedCutOrReplayedProofIsAccepted) {
+TEST(Scram, NoModifiedTruncatedOrReplayedProofIsAccepted) {
   for (size_t i = 0; i < kRfcFinal.size(); ++i) {
     std::string changed(kRfcFinal);
     changed[i] ^= 1;
@@ -39,7 +39,7 @@ TEST(Scram, NoChangedCutOrReplayedProofIsAccepted) {
   EXPECT_FALSE(later.last(kRfcFinal));
 }
 
-TEST(Scram, ChannelBindingCannotBeStrippedOrBeOfAnotherCertificate) {
+TEST(Scram, RejectsStrippedChannelBindingAndAnotherCertificate) {
   const Bytes ours(32, std::byte{'a'});
   EXPECT_FALSE(rfc_server(ours).first(kScram, "y,,n=,r=x"));
   EXPECT_FALSE(rfc_server(ours).first(kScramPlus, "n,,n=,r=x"));
@@ -54,17 +54,17 @@ TEST(Scram, ChannelBindingCannotBeStrippedOrBeOfAnotherCertificate) {
   }
 }
 
-TEST(Scram, AClientKeyOpensItsOwnVerifierOnly) {
+TEST(Scram, AClientKeyMatchesOnlyItsOwnVerifier) {
   for (const ScramVerifier& stored : {pencil(), *parse_verifier(make_verifier("pencil")), mock_verifier(as_bytes("s"), "x")}) {
     ScramClient client(pencil(), *check_password(pencil(), "pencil"), "abc");
     ScramServer server(stored, {}, "def");
-    const Result<std::string> answer = server.last(client.last(server.first(kScram, client.first()).value()).value());
-    EXPECT_EQ(answer.has_value(), stored == pencil());
-    EXPECT_EQ(client.verify(answer.value_or("v=")).has_value(), stored == pencil());
+    const Result<std::string> response = server.last(client.last(server.first(kScram, client.first()).value()).value());
+    EXPECT_EQ(response.has_value(), stored == pencil());
+    EXPECT_EQ(client.verify(response.value_or("v=")).has_value(), stored == pencil());
   }
 }
 
-TEST(Scram, VerifiersAreReadWholeOrNotAtAll) {
+TEST(Scram, MalformedVerifiersAreRejected) {
   const std::string text = format_verifier(pencil());
   EXPECT_EQ(parse_verifier(text), pencil());
   for (size_t size = 0; size < text.size(); ++size) EXPECT_FALSE(parse_verifier(text.substr(0, size)));

@@ -8,20 +8,20 @@
 namespace helium::auth {
 
 struct TestKeys {
-  TestKeys() { Keyring::create(folder, "password").value(); }
+  TestKeys() { Keyring::create(dir, "password").value(); }
   ~TestKeys() {
-    adopt_credentials("").value();
-    std::filesystem::remove_all(folder);
+    load_credentials("").value();
+    std::filesystem::remove_all(dir);
   }
-  Keyring open() const { return Keyring::open(folder).value(); }
-  void become(const Claims& claims) const { adopt_credentials(open().issue("test", claims).value()).value(); }
+  Keyring open() const { return Keyring::open(dir).value(); }
+  void authenticate_as(const Claims& claims) const { load_credentials(open().issue("test", claims).value()).value(); }
   std::string token(const Claims& claims) const { return sign_token(open().state().signer, claims); }
   void rotate() const {
     open().begin_rotation().value();
     open().end_rotation().value();
   }
 
-  const std::filesystem::path folder = std::filesystem::temp_directory_path() / ("helium-keys-" + std::to_string(random_u64()));
+  const std::filesystem::path dir = std::filesystem::temp_directory_path() / ("helium-keys-" + std::to_string(random_u64()));
 };
 
 }  // namespace helium::auth

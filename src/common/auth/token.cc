@@ -37,16 +37,16 @@ std::optional<Bytes> token_bytes(std::string_view token) {
   return bytes && bytes->size() == kSignedSize + kSignatureSize ? bytes : std::nullopt;
 }
 
-bool has_signed(const PublicKey& key, ByteView token) {
+bool is_signed_by(const PublicKey& key, ByteView token) {
   if (std::memcmp(key.bytes.data(), token.data(), kKeyIdSize) != 0) return false;
   const Evp<EVP_PKEY> verifier(EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, nullptr, key.bytes.data(), key.bytes.size()));
   const Evp<EVP_MD_CTX> context(EVP_MD_CTX_new());
   const std::string text = signed_part(token);
-  const bool fits =
+  const bool is_valid =
       verifier && context && EVP_DigestVerifyInit(context.get(), nullptr, nullptr, nullptr, verifier.get()) == 1 &&
       EVP_DigestVerify(context.get(), octets(&token[kSignedSize]), kSignatureSize, octets(text.data()), text.size()) == 1;
   ERR_clear_error();
-  return fits;
+  return is_valid;
 }
 
 }  // namespace
@@ -88,7 +88,7 @@ std::optional<Claims> unverified_claims(std::string_view token) {
 std::optional<Claims> verify_token(std::string_view token, std::span<const PublicKey> keys) {
   const std::optional<Bytes> bytes = token_bytes(token);
   for (const PublicKey& key : keys) {
-    if (bytes && has_signed(key, *bytes)) return unverified_claims(token);
+    if (bytes && is_signed_by(key, *bytes)) return unverified_claims(token);
   }
   return std::nullopt;
 }

@@ -15,11 +15,11 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   static const Trust trust{.keys = {key.public_key()}};
   static const std::string good = sign_token(key, {.role = Role::kControl});
   const std::string text(reinterpret_cast<const char*>(data), size);
-  CHECK(judge_token(trust, text).has_value() == (text == good));
+  CHECK(check_token(trust, text).has_value() == (text == good));
 
   std::string changed = good;
   for (size_t i = 0; i + 1 < size; i += 2) changed[data[i] % changed.size()] = text[i + 1];
-  CHECK(judge_token(trust, changed).has_value() == (changed == good));
+  CHECK(check_token(trust, changed).has_value() == (changed == good));
 
   std::string file = fmt::format("helium-credentials 1\nhelium-keyring 1\ntoken {}\n{}\n", good, text);
   file += fmt::format("crc32c {:08x}\n", crc32c(as_bytes(file)));

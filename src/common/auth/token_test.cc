@@ -13,19 +13,19 @@ const Claims kSeventhStart{Role::kCompute, 7, kOwnTimeline};
 std::string released(const std::string& name) { return read_text_file(source_path("tests/compat/" + name)).value(); }
 
 // The golden files were generated independently of this code, with the key from the first example in RFC 8032.
-TEST(Token, ReleasedFilesAreReadAndWrittenAsEver) {
+TEST(Token, TheReleasedFileFormatsAreUnchanged) {
   const KeyringState keyring = decode_keyring(released("keyring_v1")).value();
   const Credentials credentials = decode_credentials(released("credentials_v1")).value();
   EXPECT_EQ(keyring.signer.public_key().id(), "d75a980182b10ab7");
   EXPECT_EQ(keyring.admin_password, "two words");
   EXPECT_EQ(credentials.token, sign_token(keyring.signer, kSeventhStart));
-  EXPECT_EQ(judge_token(credentials.trust, credentials.token), kSeventhStart);
+  EXPECT_EQ(check_token(credentials.trust, credentials.token), kSeventhStart);
   EXPECT_EQ(encode_keyring(keyring), released("keyring_v1"));
   EXPECT_EQ(encode_credentials(credentials), released("credentials_v1"));
   EXPECT_FALSE(decode_keyring(released("credentials_v1")));
 }
 
-TEST(Token, NoCutAndNoFlippedBitIsTaken) {
+TEST(Token, ATruncatedOrModifiedTokenIsRejected) {
   const auto each_damage = [](const std::string& good, const auto& is_taken) {
     ASSERT_TRUE(is_taken(good));
     for (size_t at = 0; at < good.size(); ++at) {
@@ -38,20 +38,20 @@ TEST(Token, NoCutAndNoFlippedBitIsTaken) {
     }
   };
   const Credentials good = decode_credentials(released("credentials_v1") + "the rest of a longer one").value();
-  each_damage(good.token, [&](const std::string& token) { return judge_token(good.trust, token).has_value(); });
+  each_damage(good.token, [&](const std::string& token) { return check_token(good.trust, token).has_value(); });
   each_damage(encode_credentials(good), [](const std::string& text) { return decode_credentials(text).has_value(); });
 }
 
-TEST(Token, AReplicasCountsByTheListAndAllOthersByTheKey) {
+TEST(Token, ReplicaTokensAreCheckedByTheListAndOthersByTheKey) {
   const SecretKey key{{1}}, later{{2}};
   const std::string replica = sign_token(key, {Role::kReplica, 1, kOwnTimeline}), compute = sign_token(key, kSeventhStart);
-  EXPECT_FALSE(judge_token({.keys = {key.public_key()}}, replica));
+  EXPECT_FALSE(check_token({.keys = {key.public_key()}}, replica));
   const Trust rotated{{later.public_key()}, {{"a", token_digest(replica)}, {"b", token_digest(compute)}}};
-  EXPECT_TRUE(judge_token(rotated, replica));
-  EXPECT_FALSE(judge_token(rotated, compute));
+  EXPECT_TRUE(check_token(rotated, replica));
+  EXPECT_FALSE(check_token(rotated, compute));
 }
 
-TEST(Claims, OfATimelineOpenNoOtherAndEachPowerHasOneRole) {
+TEST(Claims, AreLimitedToTheirTimelineAndRole) {
   const std::optional<TenantTimelineId> others[] = {std::nullopt, TenantTimelineId{{{1}}, {{3}}}, TenantTimelineId{{{3}}, {{2}}}};
   for (uint8_t number = 1; number <= 7; ++number) {
     const Claims claims{static_cast<Role>(number), 1, kOwnTimeline};

@@ -27,7 +27,7 @@ TEST(Ids, RoundTripThroughText) {
   EXPECT_EQ(known->bytes[1], 0x11);
 }
 
-TEST(Ids, TextThatIsNoIdIsRefusedByName) {
+TEST(Ids, InvalidTextIsQuotedInTheError) {
   for (const char* text : {"", "0011", "00112233445566778899aabbccddeef", "00112233445566778899aabbccddeeff0",
                            "00112233445566778899aabbccddeegg"}) {
     const auto id = parse_tenant_id(text);
@@ -70,7 +70,7 @@ TEST(Bytes, WhatIsWrittenIsRead) {
   EXPECT_TRUE(reader.done());
 }
 
-TEST(Bytes, ReadingPastTheEndFailsOnceAndForAll) {
+TEST(Bytes, AReadPastTheEndFailsAllLaterReads) {
   ByteWriter writer;
   writer.u32(1000);  // This length exceeds the data that follows.
   writer.u64(5);
@@ -93,7 +93,7 @@ TEST(Crc32c, KnownVectors) {
   EXPECT_EQ(crc32c(counting), 0x46DD794Eu);
 }
 
-TEST(Crc32c, PartsAddUpWhereverTheyAreCutAndAligned) {
+TEST(Crc32c, DoesNotDependOnSplitOrAlignment) {
   Bytes bytes(3000);
   for (size_t i = 0; i < bytes.size(); ++i) bytes[i] = static_cast<std::byte>(i * 31);
   const uint32_t whole = crc32c(bytes);
@@ -112,7 +112,7 @@ Result<int> quarter(int value) {
   return half(first);
 }
 
-TEST(Result, ErrorsTravelUpAndGainContext) {
+TEST(Result, ErrorsPropagateAndGainContext) {
   EXPECT_EQ(quarter(12), 3);
   ASSERT_FALSE(quarter(6));
   Error error = quarter(6).error();
@@ -168,10 +168,10 @@ TEST(Daemon, RaisesTheLimitOfDescriptors) {
   setrlimit(RLIMIT_NOFILE, &before);
 }
 
-TEST(Thread, ThatCannotBeHadIsAnError) {
-  no_threads_left = true;
+TEST(Thread, AFailedStartIsAnError) {
+  simulate_thread_limit = true;
   EXPECT_EQ(start_thread([] {}).error().code, ErrorCode::kUnavailable);
-  no_threads_left = false;
+  simulate_thread_limit = false;
   auto thread = start_thread([] {});
   ASSERT_TRUE(thread);
   thread->join();

@@ -75,7 +75,7 @@ class ByteWriter {
 
 class ByteReader {
  public:
-  explicit ByteReader(ByteView bytes) : rest_(bytes) {}
+  explicit ByteReader(ByteView bytes) : remaining_(bytes) {}
 
   uint8_t u8() { return get<uint8_t>(); }
   uint16_t u16() { return get<uint16_t>(); }
@@ -83,13 +83,13 @@ class ByteReader {
   uint64_t u64() { return get<uint64_t>(); }
   Lsn lsn() { return Lsn(u64()); }
   ByteView raw(size_t size) {
-    if (size > rest_.size()) {
+    if (size > remaining_.size()) {
       failed_ = true;
-      rest_ = {};
+      remaining_ = {};
       return {};
     }
-    const ByteView taken = rest_.first(size);
-    rest_ = rest_.subspan(size);
+    const ByteView taken = remaining_.first(size);
+    remaining_ = remaining_.subspan(size);
     return taken;
   }
   ByteView blob() { return raw(u32()); }
@@ -102,10 +102,10 @@ class ByteReader {
     return value;
   }
 
-  size_t remaining() const { return rest_.size(); }
+  size_t remaining() const { return remaining_.size(); }
   bool failed() const { return failed_; }
   // Returns true if all input was consumed and no read failed.
-  bool done() const { return !failed_ && rest_.empty(); }
+  bool done() const { return !failed_ && remaining_.empty(); }
 
  private:
   template <typename T>
@@ -113,7 +113,7 @@ class ByteReader {
     const ByteView taken = raw(sizeof(T));
     return taken.empty() ? T{} : load<T>(taken.data());
   }
-  ByteView rest_;
+  ByteView remaining_;
   bool failed_ = false;
 };
 

@@ -12,19 +12,19 @@ ClusterIdentity& identity_of_this_process() {
   return identity;
 }
 
-bool is_elsewhere(const std::string& ours, const std::string& theirs) {
-  if (ours == theirs || ours.empty() || theirs.empty()) return false;
+bool is_different_dir(const std::string& local, const std::string& peer) {
+  if (local == peer || local.empty() || peer.empty()) return false;
   // A directory that this process cannot see may be the same directory under another name.
   std::error_code error;
-  for (const std::string& folder : {ours, theirs}) {
-    if (!std::filesystem::exists(folder, error) || error) return false;
+  for (const std::string& dir : {local, peer}) {
+    if (!std::filesystem::exists(dir, error) || error) return false;
   }
-  const bool is_same = std::filesystem::equivalent(ours, theirs, error);
+  const bool is_same = std::filesystem::equivalent(local, peer, error);
   return !error && !is_same;
 }
 
 std::string describe_cluster(const ClusterIdentity& cluster) {
-  return "cluster " + cluster.id + " in '" + cluster.folder + "'";
+  return "cluster " + cluster.id + " in '" + cluster.dir + "'";
 }
 
 }  // namespace
@@ -34,18 +34,18 @@ void set_own_cluster(ClusterIdentity identity) {
   if (own_cluster() != identity) identity_of_this_process() = std::move(identity);
 }
 
-Status check_same_cluster(const ClusterIdentity& ours, const ClusterIdentity& theirs, std::string_view ours_is) {
-  if (!ours.is_known() || !theirs.is_known()) return {};
-  if (ours.id == theirs.id && !is_elsewhere(ours.folder, theirs.folder)) return {};
-  return fail(ErrorCode::kInvalid, std::string(ours_is) + " belongs to " + describe_cluster(ours) + ", not to " +
-                                       describe_cluster(theirs),
+Status check_same_cluster(const ClusterIdentity& local, const ClusterIdentity& peer, std::string_view local_description) {
+  if (!local.is_known() || !peer.is_known()) return {};
+  if (local.id == peer.id && !is_different_dir(local.dir, peer.dir)) return {};
+  return fail(ErrorCode::kInvalid, std::string(local_description) + " belongs to " + describe_cluster(local) + ", not to " +
+                                       describe_cluster(peer),
               "The two clusters use the same ports. Stop one of them, or change its ports.");
 }
 
-std::string encode_folder(std::string_view folder) {
-  return percent_encode(folder, R"(!"#$&'()*+,-./:;<=>?@[\]^_`{|}~)");
+std::string encode_dir(std::string_view dir) {
+  return percent_encode(dir, R"(!"#$&'()*+,-./:;<=>?@[\]^_`{|}~)");
 }
 
-std::string decode_folder(std::string_view text) { return percent_decode(text).value_or(std::string(text)); }
+std::string decode_dir(std::string_view text) { return percent_decode(text).value_or(std::string(text)); }
 
 }  // namespace helium

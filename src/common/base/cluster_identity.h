@@ -20,7 +20,7 @@ namespace helium {
 struct ClusterIdentity {
   std::string id;      // 32 hex digits, or empty if the cluster is unknown.
   // The cluster's directory. It appears in messages and distinguishes a copied cluster from its original.
-  std::string folder;
+  std::string dir;
   bool is_known() const { return !id.empty(); }
   friend bool operator==(const ClusterIdentity&, const ClusterIdentity&) = default;
 };
@@ -30,15 +30,15 @@ void set_own_cluster(ClusterIdentity identity);
 
 // The names under which the identity is sent in HTTP headers, startup parameters and gRPC metadata.
 inline constexpr const char* kClusterIdName = "helium-cluster";
-inline constexpr const char* kClusterFolderName = "helium-cluster-folder";
+inline constexpr const char* kClusterDirName = "helium-cluster-folder";
 
-// Returns kInvalid, with a message that names both clusters, if `theirs` is a different cluster from `ours`. `ours_is`
+// Returns kInvalid, with a message that names both clusters, if `peer` is a different cluster from `local`. `local_description`
 // describes the local process in that message, for example "this pageserver". Identities with the same id count as
 // different clusters (an original and its copy) if both directories exist and are not the same directory.
-Status check_same_cluster(const ClusterIdentity& ours, const ClusterIdentity& theirs, std::string_view ours_is);
+Status check_same_cluster(const ClusterIdentity& local, const ClusterIdentity& peer, std::string_view local_description);
 
 // Encodes a directory path for use in a header. Spaces, '%' and all bytes other than printable ASCII become %XX.
-std::string encode_folder(std::string_view folder);
-std::string decode_folder(std::string_view text);
+std::string encode_dir(std::string_view dir);
+std::string decode_dir(std::string_view text);
 
 }  // namespace helium

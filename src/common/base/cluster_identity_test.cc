@@ -25,13 +25,13 @@ TEST(ClusterIdentity, TwoClustersRefuseEachOtherAndBothAreNamed) {
   EXPECT_TRUE(check_same_cluster(kHere, kHere, "x"));
 }
 
-TEST(ClusterIdentity, WhoWasToldNoClusterTalksWithEverybody) {
+TEST(ClusterIdentity, AnUnknownIdentityMatchesEveryCluster) {
   EXPECT_TRUE(check_same_cluster({}, kThere, "x"));
   EXPECT_TRUE(check_same_cluster(kHere, {}, "x"));
   EXPECT_TRUE(check_same_cluster({}, {}, "x"));
 }
 
-TEST(ClusterIdentity, ACopiedClusterIsAnotherOneAndAnotherNameOfTheFolderIsNot) {
+TEST(ClusterIdentity, ACopiedDirectoryIsAnotherClusterButASecondPathIsNot) {
   std::string pattern = (std::filesystem::temp_directory_path() / "helium identity XXXXXX").string();
   const std::filesystem::path root = mkdtemp(pattern.data());
   std::filesystem::create_directory(root / "original");
@@ -44,12 +44,12 @@ TEST(ClusterIdentity, ACopiedClusterIsAnotherOneAndAnotherNameOfTheFolderIsNot) 
   std::filesystem::remove_all(root);
 }
 
-TEST(ClusterIdentity, AFolderOfAnyNameTravels) {
-  for (const std::string folder : {"", "/a/.helium", "/a b/ü\n%41%", "%", "%4", "%zz"}) {
-    EXPECT_EQ(decode_folder(encode_folder(folder)), folder);
+TEST(ClusterIdentity, AnyDirectoryNameSurvivesEncoding) {
+  for (const std::string dir : {"", "/a/.helium", "/a b/ü\n%41%", "%", "%4", "%zz"}) {
+    EXPECT_EQ(decode_dir(encode_dir(dir)), dir);
   }
-  EXPECT_EQ(encode_folder("/a b"), "/a%20b");
-  EXPECT_EQ(decode_folder("%4"), "%4");
+  EXPECT_EQ(encode_dir("/a b"), "/a%20b");
+  EXPECT_EQ(decode_dir("%4"), "%4");
 }
 
 }  // namespace

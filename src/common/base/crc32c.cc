@@ -16,15 +16,15 @@ constexpr size_t kStripeBytes = 448;
 
 // Returns the CRC state that results from appending one stripe of zeros to `state`. The operation is linear, so it uses
 // one lookup table for each byte of the state.
-uint32_t behind_stripe(uint64_t state) {
+uint32_t advance_by_stripe(uint64_t state) {
   static const auto tables = [] {
-    std::array<std::array<uint32_t, 256>, 4> made;
+    std::array<std::array<uint32_t, 256>, 4> result;
     for (uint64_t i = 0; i < 4 * 256; ++i) {
       uint64_t sum = i % 256 << (i / 256 * 8);
       for (size_t at = 0; at < kStripeBytes; at += 8) sum = _mm_crc32_u64(sum, 0);
-      made[i / 256][i % 256] = static_cast<uint32_t>(sum);
+      result[i / 256][i % 256] = static_cast<uint32_t>(sum);
     }
-    return made;
+    return result;
   }();
   return tables[0][state & 255] ^ tables[1][state >> 8 & 255] ^ tables[2][state >> 16 & 255] ^ tables[3][state >> 24];
 }
@@ -36,7 +36,7 @@ uint32_t behind_stripe(uint64_t state) {
     second = _mm_crc32_u64(second, load<uint64_t>(p + kStripeBytes));
     third = _mm_crc32_u64(third, load<uint64_t>(p + 2 * kStripeBytes));
   }
-  return behind_stripe(behind_stripe(first) ^ second) ^ third;
+  return advance_by_stripe(advance_by_stripe(first) ^ second) ^ third;
 }
 
 }  // namespace

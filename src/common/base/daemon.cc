@@ -39,26 +39,26 @@ void raise_descriptor_limit() {
   setrlimit(RLIMIT_NOFILE, &limit);
 }
 
-FolderWatch::FolderWatch(std::string folder)
-    : folder_(std::move(folder)), descriptor_(::open(folder_.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC)) {}
+DirWatch::DirWatch(std::string dir)
+    : dir_(std::move(dir)), descriptor_(::open(dir_.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC)) {}
 
-FolderWatch::~FolderWatch() {
+DirWatch::~DirWatch() {
   if (descriptor_ >= 0) ::close(descriptor_);
 }
 
-bool FolderWatch::is_gone() const {
-  struct stat then {};
-  struct stat now {};
-  if (descriptor_ < 0 || ::fstat(descriptor_, &then) != 0) return false;
-  if (then.st_nlink == 0) return true;
+bool DirWatch::was_removed() const {
+  struct stat opened {};
+  struct stat current {};
+  if (descriptor_ < 0 || ::fstat(descriptor_, &opened) != 0) return false;
+  if (opened.st_nlink == 0) return true;
   // Other errors indicate missing permissions or a disk error.
-  if (::stat(folder_.c_str(), &now) != 0) return errno == ENOENT || errno == ENOTDIR;
-  return now.st_dev != then.st_dev || now.st_ino != then.st_ino;
+  if (::stat(dir_.c_str(), &current) != 0) return errno == ENOENT || errno == ENOTDIR;
+  return current.st_dev != opened.st_dev || current.st_ino != opened.st_ino;
 }
 
-int wait_for_stop(const FolderWatch& folder, std::chrono::milliseconds timeout) {
-  if (folder.is_gone()) {
-    log::error("exiting because the daemon's directory was deleted or replaced", {{"folder", folder.folder()}});
+int wait_for_stop(const DirWatch& dir, std::chrono::milliseconds timeout) {
+  if (dir.was_removed()) {
+    log::error("exiting because the daemon's directory was deleted or replaced", {{"folder", dir.dir()}});
     std::_Exit(EXIT_FAILURE);
   }
   return wait_for_stop(timeout);
@@ -71,9 +71,9 @@ int wait_for_stop(std::chrono::milliseconds timeout) {
   return number > 0 ? number : 0;
 }
 
-int wait_for_stop(const FolderWatch& folder) {
+int wait_for_stop(const DirWatch& dir) {
   while (true) {
-    if (const int number = wait_for_stop(folder, std::chrono::seconds(1)); number != 0) return number;
+    if (const int number = wait_for_stop(dir, std::chrono::seconds(1)); number != 0) return number;
   }
 }
 

@@ -12,18 +12,18 @@
 namespace helium {
 
 // Detects that a directory was deleted or replaced by another one. Not thread safe.
-class FolderWatch {
+class DirWatch {
  public:
-  explicit FolderWatch(std::string folder);  // If the directory cannot be opened now, is_gone() always returns false.
-  ~FolderWatch();
-  FolderWatch(const FolderWatch&) = delete;
-  FolderWatch& operator=(const FolderWatch&) = delete;
+  explicit DirWatch(std::string dir);  // If the directory cannot be opened now, was_removed() always returns false.
+  ~DirWatch();
+  DirWatch(const DirWatch&) = delete;
+  DirWatch& operator=(const DirWatch&) = delete;
 
-  bool is_gone() const;
-  const std::string& folder() const { return folder_; }
+  bool was_removed() const;
+  const std::string& dir() const { return dir_; }
 
  private:
-  const std::string folder_;
+  const std::string dir_;
   int descriptor_;  // Holding the directory open prevents its inode number from being reused.
 };
 
@@ -34,10 +34,10 @@ void raise_descriptor_limit();
 
 // Waits for SIGTERM, SIGINT or SIGQUIT and returns the signal number. If the watched directory disappears, logs an
 // error and exits immediately without cleanup, because there is nothing left to save.
-int wait_for_stop(const FolderWatch& folder);
+int wait_for_stop(const DirWatch& dir);
 // These overloads return 0 if `timeout` expires before a signal arrives. The first one checks the directory once,
 // before it waits.
-int wait_for_stop(const FolderWatch& folder, std::chrono::milliseconds timeout);
+int wait_for_stop(const DirWatch& dir, std::chrono::milliseconds timeout);
 int wait_for_stop(std::chrono::milliseconds timeout);
 
 }  // namespace helium

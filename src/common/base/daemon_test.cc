@@ -15,49 +15,49 @@ namespace {
 
 namespace fs = std::filesystem;
 
-class FolderWatchTest : public testing::Test {
+class DirWatchTest : public testing::Test {
  protected:
-  FolderWatchTest() {
+  DirWatchTest() {
     std::string pattern = (fs::temp_directory_path() / "helium watch XXXXXX").string();
     root_ = mkdtemp(pattern.data());
     fs::create_directory(root_ / "data");
   }
-  ~FolderWatchTest() override { fs::remove_all(root_); }
+  ~DirWatchTest() override { fs::remove_all(root_); }
   fs::path root_;
 };
 
-TEST_F(FolderWatchTest, ADeletedOrMovedOrReplacedFolderIsGone) {
-  const FolderWatch watch(root_ / "data");
-  EXPECT_FALSE(watch.is_gone());
+TEST_F(DirWatchTest, DetectsADeletedMovedOrReplacedDirectory) {
+  const DirWatch watch(root_ / "data");
+  EXPECT_FALSE(watch.was_removed());
   fs::rename(root_ / "data", root_ / "elsewhere");
-  EXPECT_TRUE(watch.is_gone());
+  EXPECT_TRUE(watch.was_removed());
   fs::create_directory(root_ / "data");
-  EXPECT_TRUE(watch.is_gone());
+  EXPECT_TRUE(watch.was_removed());
   fs::remove(root_ / "data");
   fs::rename(root_ / "elsewhere", root_ / "data");
-  EXPECT_FALSE(watch.is_gone());
+  EXPECT_FALSE(watch.was_removed());
   fs::remove_all(root_ / "data");
-  EXPECT_TRUE(watch.is_gone());
+  EXPECT_TRUE(watch.was_removed());
   fs::create_directory(root_ / "data");
-  EXPECT_TRUE(watch.is_gone());
+  EXPECT_TRUE(watch.was_removed());
 }
 
 // A process that has dropped root may know its directory only as ".", because it cannot access the full path. Deletion
 // is then detected by the directory's link count.
-TEST_F(FolderWatchTest, AFolderThatIsKnownAsDotIsWatchedToo) {
+TEST_F(DirWatchTest, WatchesTheCurrentDirectory) {
   const fs::path before = fs::current_path();
   fs::current_path(root_ / "data");
-  const FolderWatch watch(".");
-  EXPECT_FALSE(watch.is_gone());
+  const DirWatch watch(".");
+  EXPECT_FALSE(watch.was_removed());
   fs::remove_all(root_ / "data");
-  EXPECT_TRUE(watch.is_gone());
+  EXPECT_TRUE(watch.was_removed());
   fs::current_path(before);
 }
 
-TEST_F(FolderWatchTest, WhatCannotBeLookedAtIsNeverGone) { EXPECT_FALSE(FolderWatch(root_ / "none").is_gone()); }
+TEST_F(DirWatchTest, ADirectoryThatCouldNotBeOpenedIsNeverReported) { EXPECT_FALSE(DirWatch(root_ / "none").was_removed()); }
 
-TEST_F(FolderWatchTest, TheDaemonEndsWithALogLine) {
-  const FolderWatch watch(root_ / "data");
+TEST_F(DirWatchTest, TheDaemonExitsWhenItsDirectoryIsRemoved) {
+  const DirWatch watch(root_ / "data");
   fs::remove_all(root_ / "data");
   EXPECT_EXIT(wait_for_stop(watch), testing::ExitedWithCode(1), "");
 }

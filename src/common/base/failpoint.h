@@ -41,13 +41,13 @@ inline constexpr const char* kCliFailpointVariable = "HELIUM_CLI_DIES_AT_STEP";
 
 }  // namespace helium
 
-namespace helium::cluster {
+namespace helium {
 
 // Counts one step for HELIUM_CLI_DIES_AT_STEP=N. Each request to a daemon, start of a daemon, and write to .helium
 // counts twice, once before and once after it.
-inline void may_die_here() {
+inline void hit_cli_failpoint() {
   static auto* const failpoint = new Failpoint(kCliFailpointVariable);  // Threads may use it after main() returns.
   failpoint->hit();
 }
 
-}  // namespace helium::cluster
+}  // namespace helium

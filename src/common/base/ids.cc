@@ -38,14 +38,14 @@ Result<std::array<uint8_t, 16>> parse_id_bytes(std::string_view what, std::strin
     if (c >= 'A' && c <= 'F') return c - 'A' + 10;
     return -1;
   };
-  bool good = text.size() == 32;
-  for (size_t i = 0; good && i < 16; ++i) {
+  bool is_valid = text.size() == 32;
+  for (size_t i = 0; is_valid && i < 16; ++i) {
     const int high = digit(text[2 * i]);
     const int low = digit(text[2 * i + 1]);
-    good = high >= 0 && low >= 0;
-    if (good) bytes[i] = static_cast<uint8_t>(high << 4 | low);
+    is_valid = high >= 0 && low >= 0;
+    if (is_valid) bytes[i] = static_cast<uint8_t>(high << 4 | low);
   }
-  if (!good) return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a {}: expected 32 hex digits", text, what));
+  if (!is_valid) return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a {}: expected 32 hex digits", text, what));
   return bytes;
 }
 

@@ -39,14 +39,14 @@ spdlog::level::level_enum to_spdlog(Level level) {
 // different threads and processes do not interleave. The logger is never destroyed, because threads may log while the
 // process exits.
 spdlog::logger& logger() {
-  static spdlog::logger* const made = [] {
+  static spdlog::logger* const instance = [] {
     auto sink = std::make_shared<spdlog::sinks::stderr_sink_mt>();
     sink->set_formatter(std::make_unique<spdlog::pattern_formatter>("%v", spdlog::pattern_time_type::utc, "\n"));
     auto* created = new spdlog::logger("helium", std::move(sink));
     created->set_level(to_spdlog(level_from_environment()));
     return created;
   }();
-  return *made;
+  return *instance;
 }
 
 void append_quoted(std::string& line, std::string_view text) {
@@ -69,16 +69,16 @@ void append_quoted(std::string& line, std::string_view text) {
 }
 
 // Checks the size of this process's log file after every 256 kB written, and rotates the file if necessary.
-void keep_log_small(size_t written) {
+void rotate_log_if_needed(size_t written) {
   static const char* const path = std::getenv(kLogFileVariable);
   if (path == nullptr) return;
-  constexpr size_t kEvery = 256 << 10;
-  static std::atomic<size_t> unseen{kEvery};
-  if (unseen.fetch_add(written, std::memory_order_relaxed) + written < kEvery) return;
+  constexpr size_t kCheckIntervalBytes = 256 << 10;
+  static std::atomic<size_t> unchecked_bytes{kCheckIntervalBytes};
+  if (unchecked_bytes.fetch_add(written, std::memory_order_relaxed) + written < kCheckIntervalBytes) return;
   static Mutex* const mutex = new Mutex;  // Serializes rotations.
   const MutexLock lock(*mutex, std::try_to_lock);
   if (!lock.owns_lock()) return;
-  unseen.store(0, std::memory_order_relaxed);
+  unchecked_bytes.store(0, std::memory_order_relaxed);
   rotate_own_log(path);
 }
 
@@ -86,7 +86,7 @@ constexpr std::string_view kNames[] = {"DEBUG", "INFO", "WARN", "ERROR"};
 
 }  // namespace
 
-void set_level(Level least) { logger().set_level(to_spdlog(least)); }
+void set_level(Level min_level) { logger().set_level(to_spdlog(min_level)); }
 
 void write(Level level, std::string_view message, std::initializer_list<Field> fields) {
   if (!logger().should_log(to_spdlog(level))) return;
@@ -110,7 +110,7 @@ void write(Level level, std::string_view message, std::initializer_list<Field> f
   }
   line.push_back('}');
   logger().log(to_spdlog(level), spdlog::string_view_t(line));
-  keep_log_small(line.size() + 1);
+  rotate_log_if_needed(line.size() + 1);
 }
 
 }  // namespace helium::log

@@ -38,7 +38,7 @@ struct Field {
 };
 
 // Sets the lowest level that is logged. The initial level is kInfo, unless HELIUM_LOG=debug|info|warn|error is set.
-void set_level(Level least);
+void set_level(Level min_level);
 void write(Level level, std::string_view message, std::initializer_list<Field> fields = {});
 
 inline void debug(std::string_view message, std::initializer_list<Field> fields = {}) {

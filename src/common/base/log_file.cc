@@ -12,12 +12,12 @@
 namespace helium {
 namespace {
 
-std::string older_log(const std::string& path, int age) { return age == 0 ? path : path + "." + std::to_string(age); }
+std::string rotated_log_path(const std::string& path, int age) { return age == 0 ? path : path + "." + std::to_string(age); }
 
 // Deletes the oldest file and renames FILE.1 to FILE.2, and so on. Afterwards the name FILE.1 is unused.
-void shift_older_logs(const std::string& path) {
-  ::unlink(older_log(path, kLogFiles - 1).c_str());
-  for (int age = kLogFiles - 2; age >= 1; --age) ::rename(older_log(path, age).c_str(), older_log(path, age + 1).c_str());
+void shift_rotated_logs(const std::string& path) {
+  ::unlink(rotated_log_path(path, kLogFiles - 1).c_str());
+  for (int age = kLogFiles - 2; age >= 1; --age) ::rename(rotated_log_path(path, age).c_str(), rotated_log_path(path, age + 1).c_str());
 }
 
 bool same_log_file(const struct stat& a, const struct stat& b) { return a.st_dev == b.st_dev && a.st_ino == b.st_ino; }
@@ -26,14 +26,14 @@ bool same_log_file(const struct stat& a, const struct stat& b) { return a.st_dev
 bool copy_log_range(int in, int out, off_t from, off_t to) {
   std::vector<char> buffer(256 << 10);
   while (from < to) {
-    const ssize_t got = ::pread(in, buffer.data(), std::min<size_t>(buffer.size(), static_cast<size_t>(to - from)), from);
-    if (got <= 0) return false;
-    for (ssize_t done = 0; done < got;) {
-      const ssize_t put = ::write(out, buffer.data() + done, static_cast<size_t>(got - done));
-      if (put <= 0) return false;
-      done += put;
+    const ssize_t bytes_read = ::pread(in, buffer.data(), std::min<size_t>(buffer.size(), static_cast<size_t>(to - from)), from);
+    if (bytes_read <= 0) return false;
+    for (ssize_t done = 0; done < bytes_read;) {
+      const ssize_t bytes_written = ::write(out, buffer.data() + done, static_cast<size_t>(bytes_read - done));
+      if (bytes_written <= 0) return false;
+      done += bytes_written;
     }
-    from += got;
+    from += bytes_read;
   }
   return true;
 }
@@ -41,18 +41,18 @@ bool copy_log_range(int in, int out, off_t from, off_t to) {
 }  // namespace
 
 bool rotate_own_log(const std::string& path, uint64_t bytes_max) {
-  struct stat mine {}, named {}, out {};
-  if (::fstat(STDERR_FILENO, &mine) != 0 || !S_ISREG(mine.st_mode) || static_cast<uint64_t>(mine.st_size) < bytes_max) return false;
+  struct stat stderr_stat {}, path_stat {}, stdout_stat {};
+  if (::fstat(STDERR_FILENO, &stderr_stat) != 0 || !S_ISREG(stderr_stat.st_mode) || static_cast<uint64_t>(stderr_stat.st_size) < bytes_max) return false;
   // The path no longer refers to our stderr, so another program is rotating the log.
-  if (::stat(path.c_str(), &named) != 0 || !same_log_file(mine, named)) return false;
+  if (::stat(path.c_str(), &path_stat) != 0 || !same_log_file(stderr_stat, path_stat)) return false;
   const std::string next = path + ".new";
   ::unlink(next.c_str());  // In another user's directory, an existing file could be a link.
-  const int fd = ::open(next.c_str(), O_CREAT | O_EXCL | O_WRONLY | O_APPEND | O_CLOEXEC, mine.st_mode & 0777);
+  const int fd = ::open(next.c_str(), O_CREAT | O_EXCL | O_WRONLY | O_APPEND | O_CLOEXEC, stderr_stat.st_mode & 0777);
   if (fd < 0) return false;
-  shift_older_logs(path);
-  const bool renamed = ::rename(path.c_str(), older_log(path, 1).c_str()) == 0 && ::rename(next.c_str(), path.c_str()) == 0;
+  shift_rotated_logs(path);
+  const bool renamed = ::rename(path.c_str(), rotated_log_path(path, 1).c_str()) == 0 && ::rename(next.c_str(), path.c_str()) == 0;
   if (renamed) {
-    const bool stdout_too = ::fstat(STDOUT_FILENO, &out) == 0 && same_log_file(mine, out);
+    const bool stdout_too = ::fstat(STDOUT_FILENO, &stdout_stat) == 0 && same_log_file(stderr_stat, stdout_stat);
     ::dup2(fd, STDERR_FILENO);
     if (stdout_too) ::dup2(fd, STDOUT_FILENO);
   }
@@ -69,13 +69,13 @@ bool rotate_shared_log(const std::string& path, uint64_t bytes_max) {
   }
   // The range removed from the beginning must be a whole number of file system blocks, and must not be the entire file.
   const off_t block = status.st_blksize > 0 ? status.st_blksize : 4096;
-  const off_t cut = (status.st_size - 1) / block * block;
-  ::unlink(older_log(path, kLogFiles - 1).c_str());  // On a full disk, this frees space for the copy.
+  const off_t prefix_bytes = (status.st_size - 1) / block * block;
+  ::unlink(rotated_log_path(path, kLogFiles - 1).c_str());  // On a full disk, this frees space for the copy.
   const std::string copy = path + ".new";
   const int to = ::open(copy.c_str(), O_CREAT | O_TRUNC | O_WRONLY | O_APPEND | O_CLOEXEC, status.st_mode & 0777);
-  bool moved = to >= 0 && copy_log_range(log, to, 0, cut);
-  if (moved && ::fallocate(log, FALLOC_FL_COLLAPSE_RANGE, 0, cut) != 0) {
-    off_t copied = cut;
+  bool moved = to >= 0 && copy_log_range(log, to, 0, prefix_bytes);
+  if (moved && ::fallocate(log, FALLOC_FL_COLLAPSE_RANGE, 0, prefix_bytes) != 0) {
+    off_t copied = prefix_bytes;
     for (int round = 0; moved && round < 1000 && ::fstat(log, &status) == 0 && copied < status.st_size; ++round) {
       moved = copy_log_range(log, to, copied, status.st_size);
       copied = status.st_size;
@@ -83,8 +83,8 @@ bool rotate_shared_log(const std::string& path, uint64_t bytes_max) {
     moved = moved && ::ftruncate(log, 0) == 0;
   }
   if (moved) {
-    shift_older_logs(path);
-    moved = ::rename(copy.c_str(), older_log(path, 1).c_str()) == 0;
+    shift_rotated_logs(path);
+    moved = ::rename(copy.c_str(), rotated_log_path(path, 1).c_str()) == 0;
   } else {
     ::unlink(copy.c_str());
   }

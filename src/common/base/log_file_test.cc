@@ -23,10 +23,10 @@ class LogFileTest : public testing::Test {
  protected:
   LogFileTest() {
     char name[] = "/tmp/helium-logfile-XXXXXX";
-    folder_ = ::mkdtemp(name);
-    path_ = folder_ / "a.log";
+    dir_ = ::mkdtemp(name);
+    path_ = dir_ / "a.log";
   }
-  ~LogFileTest() override { fs::remove_all(folder_); }
+  ~LogFileTest() override { fs::remove_all(dir_); }
 
   static std::string content(const fs::path& path) {
     std::ifstream in(path, std::ios::binary);
@@ -37,12 +37,12 @@ class LogFileTest : public testing::Test {
   std::string whole_log() { return content(path_.string() + ".2") + content(path_.string() + ".1") + content(path_); }
   static std::string line(int number) { return "line " + std::to_string(number) + std::string(90, '.') + "\n"; }
 
-  fs::path folder_, path_;
+  fs::path dir_, path_;
 };
 
 constexpr uint64_t kSmall = 20'000;
 
-TEST_F(LogFileTest, OurOwnLogIsBegunAnew) {
+TEST_F(LogFileTest, TheOwnLogIsRotated) {
   const pid_t child = ::fork();
   if (child == 0) {
     const int fd = ::open(path_.c_str(), O_CREAT | O_WRONLY | O_APPEND, 0640);
@@ -60,9 +60,9 @@ TEST_F(LogFileTest, OurOwnLogIsBegunAnew) {
   int status = 0;
   ASSERT_EQ(::waitpid(child, &status, 0), child);
   EXPECT_EQ(WEXITSTATUS(status), 2);
-  std::string wanted;
-  for (int i = 0; i < 500; ++i) wanted += line(i);
-  EXPECT_EQ(whole_log(), wanted);
+  std::string expected;
+  for (int i = 0; i < 500; ++i) expected += line(i);
+  EXPECT_EQ(whole_log(), expected);
   EXPECT_LT(fs::file_size(path_), kSmall);
   EXPECT_EQ(fs::status(path_).permissions(), static_cast<fs::perms>(0640));
 }
@@ -75,22 +75,22 @@ TEST_F(LogFileTest, AFileThatSomebodyElseMovedAwayIsLeftAlone) {
 
 TEST_F(LogFileTest, ALogThatOthersAppendToIsEmptied) {
   const int fd = ::open(path_.c_str(), O_CREAT | O_WRONLY | O_APPEND, 0600);
-  std::string wanted;
+  std::string expected;
   for (int i = 0; i < 500; ++i) {
     const std::string text = line(i);
     ASSERT_EQ(::write(fd, text.data(), text.size()), static_cast<ssize_t>(text.size()));
-    wanted += text;
+    expected += text;
     rotate_shared_log(path_, kSmall);
     ASSERT_LT(fs::file_size(path_), kSmall);
   }
   ::close(fd);
-  EXPECT_EQ(whole_log(), wanted);
+  EXPECT_EQ(whole_log(), expected);
   EXPECT_GT(fs::file_size(path_.string() + ".2"), 0u);
   EXPECT_FALSE(fs::exists(path_.string() + ".3"));
   EXPECT_FALSE(fs::exists(path_.string() + ".new"));
 }
 
-TEST_F(LogFileTest, TheOldestGoes) {
+TEST_F(LogFileTest, TheOldestFileIsDeleted) {
   const int fd = ::open(path_.c_str(), O_CREAT | O_WRONLY | O_APPEND, 0600);
   for (int i = 0; i < 2000; ++i) {
     const std::string text = line(i);

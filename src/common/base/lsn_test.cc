@@ -15,7 +15,7 @@ TEST(Lsn, IsPrintedAndReadAsPostgresqlDoes) {
   EXPECT_EQ(parse_lsn("00000001/00000002"), Lsn(0x100000002));
 }
 
-TEST(Lsn, OtherTextIsRefusedByName) {
+TEST(Lsn, MalformedTextIsQuotedInTheError) {
   for (const char* text : {"", "/", "0", "0/", "/0", "0/0/0", "0x1/0", "0/-1", "0/+1", "0/ 1", " 0/1", "0/1 ", "0/123456789",
                            "123456789/0", "0/g"}) {
     const auto lsn = parse_lsn(text);
@@ -35,7 +35,7 @@ TEST(Lsn, DistancesAndRanges) {
   EXPECT_FALSE(range.contains(Lsn(20)) || range.contains(Lsn(9)));
 }
 
-TEST(LsnDeathTest, NegativeDistancesAndEmptyRangesEndTheProcess) {
+TEST(LsnDeathTest, NegativeDistancesAndEmptyRangesAbort) {
   EXPECT_DEATH(static_cast<void>(Lsn(1) - Lsn(2)), "CHECK failed");
   EXPECT_DEATH(LsnRange(Lsn(5), Lsn(5)), "CHECK failed");
 }

@@ -7,7 +7,7 @@
 namespace helium {
 namespace {
 
-TEST(CountWhile, FindsTheBorderWhereverItIs) {
+TEST(CountWhile, FindsEveryPartitionPoint) {
   for (size_t count = 0; count <= 20; ++count) {
     for (size_t border = 0; border <= count; ++border) {
       SCOPED_TRACE(testing::Message() << count << " indices, border at " << border);

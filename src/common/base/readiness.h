@@ -22,11 +22,11 @@ inline void take_ready_pipe() {
 
 // Notifies the parent that the daemon is ready. Any thread may call it, and only the first call has an effect. SIGPIPE
 // must be ignored.
-inline void announce_ready() {
-  const int end = ready_pipe.exchange(-1);
-  if (end < 0) return;
-  [[maybe_unused]] const ssize_t written = ::write(end, "\n", 1);
-  ::close(end);
+inline void notify_ready() {
+  const int write_end = ready_pipe.exchange(-1);
+  if (write_end < 0) return;
+  [[maybe_unused]] const ssize_t written = ::write(write_end, "\n", 1);
+  ::close(write_end);
 }
 
 }  // namespace helium

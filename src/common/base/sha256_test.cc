@@ -22,7 +22,7 @@ std::string hex(ByteView bytes) {
 std::string sha256(std::string_view text) { return hex(Sha256().add(as_bytes(text)).finish()); }
 
 // FIPS 180-4 examples.
-TEST(Sha256, GivesTheStandardsDigests) {
+TEST(Sha256, MatchesTheFipsTestVectors) {
   EXPECT_EQ(sha256(""), "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
   EXPECT_EQ(sha256("abc"), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
   EXPECT_EQ(sha256("abcdbcdecdefdefgefghfghighijhijkijkljklmklmnlmnomnopnopq"),
@@ -30,7 +30,7 @@ TEST(Sha256, GivesTheStandardsDigests) {
   EXPECT_EQ(sha256(std::string(1'000'000, 'a')), "cdc76e5c9914fb9281a1c7e284d73e67f1809a48a497200e046d39ccc7112cd0");
 }
 
-TEST(Sha256, DoesNotCareHowBytesAreCut) {
+TEST(Sha256, DoesNotDependOnHowTheInputIsSplit) {
   const std::string text(300, 'x');
   for (size_t size = 0; size <= text.size(); ++size) {
     const std::string whole = text.substr(0, size);
@@ -41,7 +41,7 @@ TEST(Sha256, DoesNotCareHowBytesAreCut) {
 }
 
 // RFC 4231 test cases 2 and 6.
-TEST(HmacSha256, GivesTheStandardsCodes) {
+TEST(HmacSha256, MatchesTheRfcTestVectors) {
   EXPECT_EQ(hex(hmac_sha256(as_bytes("Jefe"), {as_bytes("what do ya want "), as_bytes("for nothing?")})),
             "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843");
   EXPECT_EQ(hex(hmac_sha256(Bytes(131, std::byte{0xaa}),
@@ -60,7 +60,7 @@ TEST(Pbkdf2, AcceptsAnEmptyPassword) {
   EXPECT_EQ(pbkdf2_sha256({}, as_bytes("s"), 1), hmac_sha256({}, {as_bytes(std::string_view("s\0\0\0\1", 5))}));
 }
 
-TEST(HmacSha256, SecretsAreEqualOnlyWhole) {
+TEST(HmacSha256, SecretsMustMatchInContentAndLength) {
   EXPECT_TRUE(equal_secrets(as_bytes("abc"), as_bytes("abc")));
   EXPECT_FALSE(equal_secrets(as_bytes("abc"), as_bytes("abd")));
   EXPECT_FALSE(equal_secrets(as_bytes("abc"), as_bytes("ab")));

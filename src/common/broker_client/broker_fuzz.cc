@@ -11,6 +11,6 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     if (const auto progress = from_message(message)) CHECK(*from_message(to_message(*progress)) == *progress);
   }
   v1::SubscribeRequest request;
-  if (request.ParseFromArray(data, static_cast<int>(size))) static_cast<void>(filter_from(request));
+  if (request.ParseFromArray(data, static_cast<int>(size))) static_cast<void>(parse_subscription_filter(request));
   return 0;
 }

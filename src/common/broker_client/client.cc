@@ -24,25 +24,25 @@ namespace {
 
 using std::chrono::milliseconds;
 constexpr Backoff kReconnectBackoff{milliseconds(50), milliseconds(1000)};
-constexpr int kPingMs = 5000;
-constexpr milliseconds kConnectPatience{500};  // This also limits how long stop() can take.
+constexpr int kKeepaliveIntervalMs = 5000;
+constexpr milliseconds kConnectTimeout{500};  // This also limits how long stop() can take.
 
-using UseStream = std::function<grpc::Status(v1::Broker::Stub&, grpc::ClientContext&)>;
+using StreamFunction = std::function<grpc::Status(v1::Broker::Stub&, grpc::ClientContext&)>;
 
-// Opens a connection and runs `use` on it. The socket is connected here and not by gRPC, so that the server's user can
+// Opens a connection and runs `run_stream` on it. The socket is connected here and not by gRPC, so that the server's user can
 // be checked before the token is sent.
-grpc::Status with_connection(const HostPort& broker, grpc::ClientContext& context, const UseStream& use) {
-  const auth::Pass pass = auth::own_pass();
-  Result<Fd> socket = auth::connect_to_daemon(broker, pass, kConnectPatience);
+grpc::Status with_connection(const HostPort& broker, grpc::ClientContext& context, const StreamFunction& run_stream) {
+  const auth::ClientToken pass = auth::own_client_token();
+  Result<Fd> socket = auth::connect_to_daemon(broker, pass, kConnectTimeout);
   if (!socket) return {grpc::StatusCode::UNAVAILABLE, socket.error().full_text()};
   if (!pass.token.empty()) context.AddMetadata(kTokenMetadata, pass.token);
   ::fcntl(socket->get(), F_SETFL, O_NONBLOCK);
   grpc::ChannelArguments arguments;
-  arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, kPingMs);
-  arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, kPingMs);
+  arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, kKeepaliveIntervalMs);
+  arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, kKeepaliveIntervalMs);
   arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);  // 0 removes the limit on keepalive pings.
   v1::Broker::Stub stub(grpc::CreateCustomInsecureChannelFromFd(to_string(broker), socket->release(), arguments));
-  return use(stub, context);
+  return run_stream(stub, context);
 }
 
 }  // namespace
@@ -52,7 +52,7 @@ struct BrokerClient::Impl {
   using Key = std::pair<TenantTimelineId, uint64_t>;
 
   explicit Impl(const HostPort& broker) : address(broker) {
-    route_grpc_log();
+    redirect_grpc_log();
     grpc_init();  // Otherwise gRPC would initialize and shut down for every connection.
   }
   ~Impl() { grpc_shutdown(); }
@@ -63,7 +63,7 @@ struct BrokerClient::Impl {
   CondVar changed;
   bool stopping GUARDED_BY(mutex) = false;
   // The contexts of the open streams, which stop() cancels.
-  std::set<grpc::ClientContext*> open GUARDED_BY(mutex);
+  std::set<grpc::ClientContext*> open_contexts GUARDED_BY(mutex);
   // The last value of each key, which is resent after a reconnect.
   std::map<Key, TimelineProgress> published GUARDED_BY(mutex);
   std::set<Key> unsent GUARDED_BY(mutex);
@@ -74,38 +74,38 @@ struct BrokerClient::Impl {
   void subscribe(std::optional<TenantTimelineId> id, std::function<void(const TimelineProgress&)> on_progress);
   void stop();
 
-  // Calls `use` with a new connection and a context registered in `open`, repeatedly until stop(). `use` returns the
+  // Calls `run_stream` with a new connection and a context registered in `open_contexts`, repeatedly until stop(). `run_stream` returns the
   // final status of its stream.
-  void keep_connected(const char* purpose, const UseStream& use);
+  void keep_connected(const char* purpose, const StreamFunction& run_stream);
   grpc::Status publish_stream(v1::Broker::Stub& stub, grpc::ClientContext& context);
 };
 
-void BrokerClient::Impl::keep_connected(const char* purpose, const UseStream& use) {
+void BrokerClient::Impl::keep_connected(const char* purpose, const StreamFunction& run_stream) {
   milliseconds backoff = kReconnectBackoff.first;
-  bool reported = false;  // Log once per outage, not once per attempt.
+  bool outage_logged = false;  // Log once per outage, not once per attempt.
   MutexLock lock(mutex);
   while (!stopping) {
     grpc::ClientContext context;
-    if (const ClusterIdentity& ours = own_cluster(); ours.is_known()) {
-      context.AddMetadata(kClusterIdName, ours.id);
-      context.AddMetadata(kClusterFolderName, encode_folder(ours.folder));
+    if (const ClusterIdentity& cluster = own_cluster(); cluster.is_known()) {
+      context.AddMetadata(kClusterIdName, cluster.id);
+      context.AddMetadata(kClusterDirName, encode_dir(cluster.dir));
     }
-    open.insert(&context);
+    open_contexts.insert(&context);
     lock.unlock();
-    const auto began = std::chrono::steady_clock::now();
-    const grpc::Status status = with_connection(address, context, use);
-    const bool worked = std::chrono::steady_clock::now() - began > kReconnectBackoff.max;
+    const auto start_time = std::chrono::steady_clock::now();
+    const grpc::Status status = with_connection(address, context, run_stream);
+    const bool was_stable = std::chrono::steady_clock::now() - start_time > kReconnectBackoff.max;
     lock.lock();
-    open.erase(&context);
+    open_contexts.erase(&context);
     if (stopping) return;
-    if (worked) {
+    if (was_stable) {
       backoff = kReconnectBackoff.first;
-      reported = false;
+      outage_logged = false;
     }
-    if (!reported) {
+    if (!outage_logged) {
       log::info("not connected to the storage broker, retrying",
                 {{"purpose", purpose}, {"broker", to_string(address)}, {"reason", status.error_message()}});
-      reported = true;
+      outage_logged = true;
     }
     changed.wait_for(lock, backoff, [&]() REQUIRES(mutex) { return stopping; });
     backoff = kReconnectBackoff.next(backoff);
@@ -171,7 +171,7 @@ void BrokerClient::Impl::subscribe(std::optional<TenantTimelineId> id,
   if (stopping) return;
   threads.emplace_back([this, id, on_progress = std::move(on_progress)] {
     keep_connected("subscribe", [&](v1::Broker::Stub& stub, grpc::ClientContext& context) {
-      const auto stream = stub.Subscribe(&context, to_request(id));
+      const auto stream = stub.Subscribe(&context, make_subscribe_request(id));
       v1::TimelineProgress message;
       while (stream->Read(&message)) {
         if (const auto progress = from_message(message)) on_progress(*progress);
@@ -182,15 +182,15 @@ void BrokerClient::Impl::subscribe(std::optional<TenantTimelineId> id,
 }
 
 void BrokerClient::Impl::stop() {
-  std::list<std::thread> ending;
+  std::list<std::thread> threads_to_join;
   {
     const MutexLock lock(mutex);
     stopping = true;
-    for (grpc::ClientContext* context : open) context->TryCancel();
-    ending = std::move(threads);
+    for (grpc::ClientContext* context : open_contexts) context->TryCancel();
+    threads_to_join = std::move(threads);
   }
   changed.notify_all();
-  for (std::thread& thread : ending) thread.join();
+  for (std::thread& thread : threads_to_join) thread.join();
 }
 
 BrokerClient::BrokerClient(HostPort broker) : impl_(std::make_unique<Impl>(broker)) {}

@@ -13,7 +13,7 @@ namespace {
 constexpr size_t kAddressMax = 255;
 
 template <typename IdType>
-Result<IdType> id_from(std::string_view what, const std::string& bytes) {
+Result<IdType> parse_id_field(std::string_view what, const std::string& bytes) {
   IdType id;
   if (bytes.size() != id.bytes.size()) {
     return fail(ErrorCode::kInvalid, fmt::format("{} has {} bytes instead of {}", what, bytes.size(), id.bytes.size()));
@@ -28,14 +28,14 @@ std::string id_bytes(const IdType& id) {
   return {id.bytes.begin(), id.bytes.end()};
 }
 
-Result<TenantTimelineId> ids_from(const std::string& tenant, const std::string& timeline) {
+Result<TenantTimelineId> parse_timeline_fields(const std::string& tenant, const std::string& timeline) {
   TenantTimelineId id;
-  HELIUM_ASSIGN(id.tenant, id_from<TenantId>("tenant id", tenant));
-  HELIUM_ASSIGN(id.timeline, id_from<TimelineId>("timeline id", timeline));
+  HELIUM_ASSIGN(id.tenant, parse_id_field<TenantId>("tenant id", tenant));
+  HELIUM_ASSIGN(id.timeline, parse_id_field<TimelineId>("timeline id", timeline));
   return id;
 }
 
-void log_line(gpr_log_func_args* args) { log::debug("grpc", {{"text", args->message}}); }
+void log_grpc_line(gpr_log_func_args* args) { log::debug("grpc", {{"text", args->message}}); }
 
 }  // namespace
 
@@ -60,7 +60,7 @@ v1::TimelineProgress to_message(const TimelineProgress& progress) {
 
 Result<TimelineProgress> from_message(const v1::TimelineProgress& message) {
   TimelineProgress progress;
-  HELIUM_ASSIGN(progress.id, ids_from(message.tenant_id(), message.timeline_id()));
+  HELIUM_ASSIGN(progress.id, parse_timeline_fields(message.tenant_id(), message.timeline_id()));
   if (message.wal_address().size() > kAddressMax || message.http_address().size() > kAddressMax) {
     return fail(ErrorCode::kInvalid, fmt::format("safekeeper address is longer than {} bytes", kAddressMax));
   }
@@ -79,13 +79,13 @@ Result<TimelineProgress> from_message(const v1::TimelineProgress& message) {
   return progress;
 }
 
-Result<std::optional<TenantTimelineId>> filter_from(const v1::SubscribeRequest& request) {
+Result<std::optional<TenantTimelineId>> parse_subscription_filter(const v1::SubscribeRequest& request) {
   if (request.tenant_id().empty() && request.timeline_id().empty()) return std::nullopt;
-  HELIUM_ASSIGN(const TenantTimelineId id, ids_from(request.tenant_id(), request.timeline_id()));
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_timeline_fields(request.tenant_id(), request.timeline_id()));
   return id;
 }
 
-v1::SubscribeRequest to_request(const std::optional<TenantTimelineId>& filter) {
+v1::SubscribeRequest make_subscribe_request(const std::optional<TenantTimelineId>& filter) {
   v1::SubscribeRequest request;
   if (filter) {
     request.set_tenant_id(id_bytes(filter->tenant));
@@ -94,6 +94,6 @@ v1::SubscribeRequest to_request(const std::optional<TenantTimelineId>& filter) {
   return request;
 }
 
-void route_grpc_log() { gpr_set_log_function(log_line); }
+void redirect_grpc_log() { gpr_set_log_function(log_grpc_line); }
 
 }  // namespace helium::broker

@@ -18,12 +18,12 @@ v1::TimelineProgress to_message(const TimelineProgress& progress);
 Result<TimelineProgress> from_message(const v1::TimelineProgress& message);
 
 // Returns the timeline that a subscription is limited to, or nullopt for all timelines. Malformed ids give kInvalid.
-Result<std::optional<TenantTimelineId>> filter_from(const v1::SubscribeRequest& request);
+Result<std::optional<TenantTimelineId>> parse_subscription_filter(const v1::SubscribeRequest& request);
 // Builds the request for a subscription to one timeline, or to all timelines if `filter` is nullopt.
-v1::SubscribeRequest to_request(const std::optional<TenantTimelineId>& filter);
+v1::SubscribeRequest make_subscribe_request(const std::optional<TenantTimelineId>& filter);
 
 // Redirects gRPC's log to Helium's log at debug level. Otherwise gRPC would write to stderr in its own format.
 // Idempotent.
-void route_grpc_log();
+void redirect_grpc_log();
 
 }  // namespace helium::broker

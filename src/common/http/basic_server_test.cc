@@ -158,7 +158,7 @@ TEST_F(BasicServerTest, AClientThatTricklesBytesTimesOut) {
   options_.limits.transfer_timeout = 100ms;
   start();
   const Fd socket = send("GET /");
-  while (!readable_now(socket) && send_all(socket, as_bytes("x"))) std::this_thread::sleep_for(5ms);
+  while (!is_readable(socket) && send_all(socket, as_bytes("x"))) std::this_thread::sleep_for(5ms);
   EXPECT_EQ(receive(socket), "");
 }
 
@@ -166,10 +166,10 @@ TEST_F(BasicServerTest, WithoutFreeThreadsOnlyAServerWithReservedWorkersHandlesR
   for (const size_t reserved_workers : {0, 1}) {
     options_.limits.reserved_workers = reserved_workers;
     start();
-    no_threads_left = true;
+    simulate_thread_limit = true;
     EXPECT_THAT(receive(send(kLastRequest)), StartsWith(reserved_workers == 0 ? "HTTP/1.1 503" : "HTTP/1.1 200"));
     EXPECT_FALSE(BasicServer::start(tcp_listen({"127.0.0.1", 0}).value(), options_));
-    no_threads_left = false;
+    simulate_thread_limit = false;
     EXPECT_THAT(receive(send(kLastRequest)), StartsWith("HTTP/1.1 200"));
   }
 }

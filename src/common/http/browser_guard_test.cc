@@ -5,7 +5,7 @@
 namespace helium::http {
 namespace {
 
-TEST(BrowserGuard, AnAddressOrAnOwnNameIsTakenAnyOtherNameIsNot) {
+TEST(BrowserGuard, OnlyIpAddressesAndTheServersOwnNamesAreAccepted) {
   for (const char* own : {"", "127.0.0.1", "127.0.0.1:9898", "[::1]:9898", "[::1]", "10.1.2.3:80", "localhost", "LocalHost:9898",
                           "store.example:9898", "Box7", "box7:1"}) {
     EXPECT_TRUE(is_own_host(own, "store.example", "box7")) << own;
@@ -17,7 +17,7 @@ TEST(BrowserGuard, AnAddressOrAnOwnNameIsTakenAnyOtherNameIsNot) {
   EXPECT_FALSE(is_own_host(":80", "127.0.0.1", "")) << "no name is not the name of a machine without one";
 }
 
-TEST(BrowserGuard, OnlyAPageOfThisServerIsNotForeign) {
+TEST(BrowserGuard, OnlyTheServersOwnOriginIsAccepted) {
   EXPECT_FALSE(is_foreign_origin("", "127.0.0.1:9898"));
   EXPECT_FALSE(is_foreign_origin("http://127.0.0.1:9898", "127.0.0.1:9898"));
   EXPECT_FALSE(is_foreign_origin("http://LOCALHOST:9898", "localhost:9898"));

@@ -20,15 +20,15 @@ constexpr uint64_t kMaxTrustedBodyBytes = 1 << 30;
 // PostgreSQL's user can impersonate an agent, and any user can listen on a free port.
 constexpr uint64_t kMaxUntrustedBodyBytes = 16 << 20;
 
-std::string format_headers(const auth::Pass& pass, std::string_view method, const std::string& path, size_t body_bytes) {
+std::string format_headers(const auth::ClientToken& pass, std::string_view method, const std::string& path, size_t body_bytes) {
   // A server accepts only its own host names (see browser_guard.h), and may not know the name under which it is
   // advertised.
   std::string headers = fmt::format("{} {} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n", method,
                                     percent_encode(path, "-._~/?&=:%"));
   if (!pass.token.empty()) headers += fmt::format("Authorization: Bearer {}\r\n", pass.token);
   if (const ClusterIdentity& cluster = own_cluster(); cluster.is_known()) {
-    headers += fmt::format("{}: {}\r\n{}: {}\r\n", kClusterIdName, cluster.id, kClusterFolderName,
-                           encode_folder(cluster.folder));
+    headers += fmt::format("{}: {}\r\n{}: {}\r\n", kClusterIdName, cluster.id, kClusterDirName,
+                           encode_dir(cluster.dir));
   }
   if (body_bytes > 0) headers += "Content-Type: application/json\r\n";
   // Servers of earlier releases wait for the body of a POST or PUT that has no Content-Length.
@@ -69,10 +69,10 @@ Result<Response> receive_response(const Fd& socket, uint64_t max_body_bytes, Tim
   return Response{static_cast<int>(message.result_int()),
                   std::move(message.body()),
                   std::string(message["Content-Type"]),
-                  {std::string(message[kClusterIdName]), decode_folder(message[kClusterFolderName])}};
+                  {std::string(message[kClusterIdName]), decode_dir(message[kClusterDirName])}};
 }
 
-Result<Response> send_and_receive(const auth::Pass& pass, const HostPort& server, std::string_view method,
+Result<Response> send_and_receive(const auth::ClientToken& pass, const HostPort& server, std::string_view method,
                                   const std::string& path, const std::string& body, Timeout timeout) {
   const Result<Fd> socket = tcp_connect(server, std::min(timeout, kMaxConnectTimeout));
   // Even after a timeout the code is kUnavailable, because the server cannot have received the request.
@@ -83,7 +83,7 @@ Result<Response> send_and_receive(const auth::Pass& pass, const HostPort& server
   if (const Status sent = send_all(*socket, {as_bytes(headers), as_bytes(body)}); !sent) {
     return fail(ErrorCode::kUnavailable, sent.error().message);
   }
-  const bool is_trusted = pass.server == ::geteuid() || (!pass.server && path != "/v1/status");
+  const bool is_trusted = pass.server_uid == ::geteuid() || (!pass.server_uid && path != "/v1/status");
   return receive_response(*socket, is_trusted ? kMaxTrustedBodyBytes : kMaxUntrustedBodyBytes, timeout);
 }
 
@@ -114,16 +114,16 @@ std::optional<Error> decode_error(const Response& response) {
 
 Result<Response> request(const HostPort& server, std::string_view method, const std::string& path,
                          const std::string& json_body, Timeout timeout) {
-  if (path == "/v1/status" || path == "/metrics") return request(auth::Pass(), server, method, path, json_body, timeout);
+  if (path == "/v1/status" || path == "/metrics") return request(auth::ClientToken(), server, method, path, json_body, timeout);
   while (true) {
-    const auth::Pass pass = auth::own_pass();
+    const auth::ClientToken pass = auth::own_client_token();
     Result<Response> response = request(pass, server, method, path, json_body, timeout);
-    const bool was_rotated_out = response && response->status == 401 && auth::own_pass().token != pass.token;
+    const bool was_rotated_out = response && response->status == 401 && auth::own_client_token().token != pass.token;
     if (!was_rotated_out) return response;
   }
 }
 
-Result<Response> request(const auth::Pass& pass, const HostPort& server, std::string_view method, const std::string& path,
+Result<Response> request(const auth::ClientToken& pass, const HostPort& server, std::string_view method, const std::string& path,
                          const std::string& json_body, Timeout timeout) {
   Result<Response> response = send_and_receive(pass, server, method, path, json_body, timeout);
   if (response) return response;

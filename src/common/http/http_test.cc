@@ -89,9 +89,9 @@ TEST_F(Http, ErrorsKeepTheirCodeAndText) {
   ASSERT_FALSE(missing);
   EXPECT_EQ(missing.error().code, ErrorCode::kNotFound);
   EXPECT_EQ(missing.error().message, "timeline \"x\" is not here");
-  const auto nowhere = expect_ok(request(address_, "GET", "/v1/nowhere"));
-  ASSERT_FALSE(nowhere);
-  EXPECT_EQ(nowhere.error().code, ErrorCode::kNotFound);
+  const auto unknown_path = expect_ok(request(address_, "GET", "/v1/nowhere"));
+  ASSERT_FALSE(unknown_path);
+  EXPECT_EQ(unknown_path.error().code, ErrorCode::kNotFound);
   for (const auto& [code, status] : std::initializer_list<std::pair<ErrorCode, int>>{
            {ErrorCode::kInvalid, 400}, {ErrorCode::kExists, 409}, {ErrorCode::kUnavailable, 503},
            {ErrorCode::kTimeout, 503}, {ErrorCode::kInternal, 500}}) {
@@ -101,27 +101,27 @@ TEST_F(Http, ErrorsKeepTheirCodeAndText) {
 }
 
 // A server belongs to the cluster that was set for its process when the server started.
-TEST_F(Http, ARequestOfAnotherClusterIsRefusedAndBothAreNamed) {
+TEST_F(Http, ARequestFromAnotherClusterIsRejectedWithBothNames) {
   set_own_cluster({"1111", "/one"});
-  Server ours(registry_);
-  const Status started = ours.start({"127.0.0.1", 0});
-  const HostPort address{"127.0.0.1", ours.port()};
-  const auto answer = request(address, "GET", "/v1/status");
+  Server server(registry_);
+  const Status started = server.start({"127.0.0.1", 0});
+  const HostPort address{"127.0.0.1", server.port()};
+  const auto response = request(address, "GET", "/v1/status");
   set_own_cluster({"2222", "/t wo"});
-  const auto foreign = request(address, "GET", "/v1/status");
-  const auto to_one_without = expect_ok(request(address_, "GET", "/v1/status"));
+  const auto other_cluster_response = request(address, "GET", "/v1/status");
+  const auto server_without_cluster = expect_ok(request(address_, "GET", "/v1/status"));
   set_own_cluster({});
-  const auto unnamed = expect_ok(request(address, "GET", "/v1/status"));
-  ASSERT_TRUE(started && answer && foreign);
-  EXPECT_EQ(answer->status, 200);
-  EXPECT_EQ(answer->cluster, (ClusterIdentity{"1111", "/one"}));
-  EXPECT_EQ(foreign->status, 421);
-  EXPECT_NE(foreign->body.find("cluster 1111 in '/one', not to cluster 2222 in '/t wo'"), std::string::npos) << foreign->body;
-  EXPECT_TRUE(to_one_without);
-  EXPECT_TRUE(unnamed);
+  const auto client_without_cluster = expect_ok(request(address, "GET", "/v1/status"));
+  ASSERT_TRUE(started && response && other_cluster_response);
+  EXPECT_EQ(response->status, 200);
+  EXPECT_EQ(response->cluster, (ClusterIdentity{"1111", "/one"}));
+  EXPECT_EQ(other_cluster_response->status, 421);
+  EXPECT_NE(other_cluster_response->body.find("cluster 1111 in '/one', not to cluster 2222 in '/t wo'"), std::string::npos) << other_cluster_response->body;
+  EXPECT_TRUE(server_without_cluster);
+  EXPECT_TRUE(client_without_cluster);
 }
 
-TEST_F(Http, StatusAndMetricsAreAlwaysThere) {
+TEST_F(Http, StatusAndMetricsNeedNoRoute) {
   EXPECT_EQ(expect_ok(request(address_, "GET", "/v1/status")), "{}");
   server_->set_status([] { return std::string("{\"status\":\"running\"}"); });
   EXPECT_EQ(expect_ok(request(address_, "GET", "/v1/status")), "{\"status\":\"running\"}");
@@ -131,18 +131,18 @@ TEST_F(Http, StatusAndMetricsAreAlwaysThere) {
   EXPECT_NE(metrics->find("helium_test_total 3"), std::string::npos) << *metrics;
 }
 
-TEST_F(Http, ATakenPortIsRefusedAndAGoneServerIsUnavailable) {
+TEST_F(Http, StartFailsOnAUsedPortAndAStoppedServerIsUnavailable) {
   Server second(registry_);
   const auto started = second.start(address_);
   ASSERT_FALSE(started);
   EXPECT_NE(started.error().message.find("in use"), std::string::npos);
   server_->stop();
-  const auto gone = request(address_, "GET", "/v1/status", "", 1s);
-  ASSERT_FALSE(gone);
-  EXPECT_EQ(gone.error().code, ErrorCode::kUnavailable);
+  const auto after_stop = request(address_, "GET", "/v1/status", "", 1s);
+  ASSERT_FALSE(after_stop);
+  EXPECT_EQ(after_stop.error().code, ErrorCode::kUnavailable);
 }
 
-TEST_F(Http, AfterAConnectionThatCouldNotBeAcceptedOthersAre) {
+TEST_F(Http, TheServerRecoversFromAcceptFailures) {
   for (const int error : {ENFILE, EMFILE, ENOMEM, ENOBUFS, EPERM, ECONNABORTED, EPROTO}) {
     accept_fails_with = error;
     (void)request(address_, "GET", "/v1/status");
@@ -156,31 +156,31 @@ TEST_F(Http, AfterAConnectionThatCouldNotBeAcceptedOthersAre) {
 }
 
 // Sends raw bytes as one request and returns everything that the server sends back.
-std::string answer_to(const HostPort& address, std::string_view bytes) {
+std::string send_raw_request(const HostPort& address, std::string_view bytes) {
   auto socket = tcp_connect(address, 5s);
   if (!socket || !send_all(*socket, as_bytes(bytes))) return "";
-  std::string answer;
+  std::string response;
   std::byte buffer[4096];
   while (const auto n = recv_some(*socket, buffer, 5s)) {
     if (*n == 0) break;
-    answer.append(reinterpret_cast<const char*>(buffer), *n);
+    response.append(reinterpret_cast<const char*>(buffer), *n);
   }
-  return answer;
+  return response;
 }
 
-TEST_F(Http, PagesInABrowserAreRefused) {
+TEST_F(Http, RequestsFromWebPagesAreRejected) {
   const auto get = [&](const std::string& headers) {
-    return answer_to(address_, "GET /v1/status HTTP/1.1\r\n" + headers + "\r\n");
+    return send_raw_request(address_, "GET /v1/status HTTP/1.1\r\n" + headers + "\r\n");
   };
-  const std::string own = to_string(address_);
-  EXPECT_TRUE(get("Host: " + own + "\r\n").starts_with("HTTP/1.1 200"));
+  const std::string server_address = to_string(address_);
+  EXPECT_TRUE(get("Host: " + server_address + "\r\n").starts_with("HTTP/1.1 200"));
   EXPECT_TRUE(get("Host: localhost:1\r\n").starts_with("HTTP/1.1 200"));
-  EXPECT_TRUE(get("Host: " + own + "\r\nOrigin: http://" + own + "\r\n").starts_with("HTTP/1.1 200"));
+  EXPECT_TRUE(get("Host: " + server_address + "\r\nOrigin: http://" + server_address + "\r\n").starts_with("HTTP/1.1 200"));
   EXPECT_TRUE(get("Host: evil.example\r\n").starts_with("HTTP/1.1 403")) << "a name that was bound to our address";
-  EXPECT_TRUE(get("Host: " + own + "\r\nOrigin: http://evil.example\r\n").starts_with("HTTP/1.1 403"));
-  EXPECT_TRUE(get("Host: " + own + "\r\nOrigin: null\r\n").starts_with("HTTP/1.1 403"));
-  const std::string inner = "POST /v1/echo HTTP/1.1\r\nHost: " + own + "\r\nContent-Length: 3\r\n\r\nabc";
-  const std::string smuggled = answer_to(address_, "POST /v1/echo HTTP/1.1\r\nHost: " + own + "\r\nOrigin: http://evil.example\r\n" +
+  EXPECT_TRUE(get("Host: " + server_address + "\r\nOrigin: http://evil.example\r\n").starts_with("HTTP/1.1 403"));
+  EXPECT_TRUE(get("Host: " + server_address + "\r\nOrigin: null\r\n").starts_with("HTTP/1.1 403"));
+  const std::string inner = "POST /v1/echo HTTP/1.1\r\nHost: " + server_address + "\r\nContent-Length: 3\r\n\r\nabc";
+  const std::string smuggled = send_raw_request(address_, "POST /v1/echo HTTP/1.1\r\nHost: " + server_address + "\r\nOrigin: http://evil.example\r\n" +
                                                        "Content-Length: " + std::to_string(inner.size()) + "\r\n\r\n" + inner);
   EXPECT_TRUE(smuggled.empty() || smuggled.starts_with("HTTP/1.1 403")) << smuggled;
   EXPECT_EQ(smuggled.find("201"), std::string::npos) << "the body of a refused request is no request";
@@ -188,7 +188,7 @@ TEST_F(Http, PagesInABrowserAreRefused) {
 
 TEST_F(Http, BodiesAreBounded) {
   const auto post = [&](const std::string& headers) {
-    return answer_to(address_, "POST /v1/echo HTTP/1.1\r\nHost: localhost\r\n" + headers + "\r\n");
+    return send_raw_request(address_, "POST /v1/echo HTTP/1.1\r\nHost: localhost\r\n" + headers + "\r\n");
   };
   EXPECT_TRUE(post("Content-Length: 99999999999\r\n").starts_with("HTTP/1.1 413"));
   EXPECT_TRUE(post("Transfer-Encoding: chunked\r\n").starts_with("HTTP/1.1 411"));

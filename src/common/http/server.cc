@@ -84,7 +84,7 @@ std::optional<Response> check_encoding(const Request& request) {
 }
 
 std::optional<Response> check_cluster(const Request& request, const ClusterIdentity& server_cluster) {
-  const ClusterIdentity client_cluster{request.header(kClusterIdName), decode_folder(request.header(kClusterFolderName))};
+  const ClusterIdentity client_cluster{request.header(kClusterIdName), decode_dir(request.header(kClusterDirName))};
   const Status same =
       check_same_cluster(server_cluster, client_cluster, fmt::format("this {}", program_invocation_short_name));
   if (same) return std::nullopt;
@@ -102,7 +102,7 @@ std::optional<Response> check_token(const Request& request) {
   if (request.method == "GET" && is_public) return std::nullopt;
   const Result<auth::Caller> caller = authenticate_request(request);
   if (!caller) return json_error(401, caller.error());
-  const Status allowed = is_metrics_path(request) ? caller->may(auth::Action::kManage) : Status();
+  const Status allowed = is_metrics_path(request) ? caller->authorize(auth::Action::kManage) : Status();
   return allowed ? std::nullopt : std::optional(json_error(403, allowed.error()));
 }
 
@@ -118,7 +118,7 @@ std::optional<Response> check_permission(const Request& request, auth::Action ac
   if (!caller) return json_error(401, caller.error());
   // Callers authenticate to an agent with the agent's own token, so that it never sees a more privileged one.
   if (caller->claims && caller->claims->is_endpoint() && caller->claims == auth::own_claims()) return std::nullopt;
-  const Status allowed = caller->may(action, timeline_in_path(request));
+  const Status allowed = caller->authorize(action, timeline_in_path(request));
   return allowed ? std::nullopt : std::optional(json_error(403, allowed.error()));
 }
 
@@ -212,7 +212,7 @@ Status Server::start(const HostPort& address) {
     return rejection;
   };
   if (cluster.is_known()) {
-    options.response_headers = {{kClusterIdName, cluster.id}, {kClusterFolderName, encode_folder(cluster.folder)}};
+    options.response_headers = {{kClusterIdName, cluster.id}, {kClusterDirName, encode_dir(cluster.dir)}};
   }
   HELIUM_ASSIGN(impl_->server, BasicServer::start(std::move(*listener), std::move(options)));
   return {};

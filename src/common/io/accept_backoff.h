@@ -14,12 +14,12 @@ namespace helium {
 
 class AcceptBackoff {
  public:
-  static constexpr std::chrono::milliseconds kPause{100};
+  static constexpr std::chrono::milliseconds kRetryDelay{100};
 
   void failed(std::string_view port, const Error& error) {
     if (!failing_) log::warn("could not accept connections, retrying", {{"port", port}, {"error", error}});
     failing_ = true;
-    std::this_thread::sleep_for(kPause);
+    std::this_thread::sleep_for(kRetryDelay);
   }
   void succeeded(std::string_view port) {
     if (failing_) log::info("accepting connections again", {{"port", port}});

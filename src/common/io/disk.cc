@@ -27,18 +27,18 @@ class RealFile : public WritableFile {
   RealFile(Fd fd, fs::path path) : fd_(std::move(fd)), path_(std::move(path)) {}
 
   Status append(ByteView bytes) override {
-    HELIUM_TRY(named(pwrite_all(fd_, bytes, size_)));
+    HELIUM_TRY(with_path(pwrite_all(fd_, bytes, size_)));
     size_ += bytes.size();
     return {};
   }
-  Status write_at(uint64_t offset, ByteView bytes) override { return named(pwrite_all(fd_, bytes, offset)); }
+  Status write_at(uint64_t offset, ByteView bytes) override { return with_path(pwrite_all(fd_, bytes, offset)); }
   Status sync() override {
     fsync_or_die(fd_, path_.string());
     return {};
   }
 
  private:
-  Status named(Status status) const {
+  Status with_path(Status status) const {
     if (!status) return fail(std::move(status).error().context(fmt::format("write '{}'", path_.string())));
     return status;
   }
@@ -83,19 +83,19 @@ class RealDisk : public Disk {
     if (::unlink(path.c_str()) != 0) return fail_errno(fmt::format("could not remove '{}'", path.string()), errno);
     return {};
   }
-  Status make_folder(const fs::path& path) override {
+  Status make_dir(const fs::path& path) override {
     if (::mkdir(path.c_str(), 0755) != 0 && errno != EEXIST) {
       return fail_errno(fmt::format("could not create directory '{}'", path.string()), errno);
     }
     return {};
   }
-  Status sync_folder(const fs::path& path) override { return helium::sync_folder(path); }
-  bool read_from_memory(const fs::path& path, uint64_t offset, MutableByteView to) override {
+  Status sync_dir(const fs::path& path) override { return helium::sync_dir(path); }
+  bool read_if_cached(const fs::path& path, uint64_t offset, MutableByteView to) override {
     const Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
     const iovec all{to.data(), to.size()};
     return file && ::preadv2(file.get(), &all, 1, static_cast<off_t>(offset), RWF_NOWAIT) == static_cast<ssize_t>(to.size());
   }
-  void let_go_of_memory(const fs::path& path) override {
+  void drop_from_page_cache(const fs::path& path) override {
     if (const Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC)); file) ::posix_fadvise(file.get(), 0, 0, POSIX_FADV_DONTNEED);
   }
 };
@@ -109,15 +109,15 @@ Result<fs::directory_iterator> entries_of(const fs::path& path) {
 
 }  // namespace
 
-Status Disk::create_filled(const fs::path& path, std::span<const Piece> pieces, uint64_t size, uint64_t room) {
+Status Disk::create_filled(const fs::path& path, std::span<const Piece> pieces, uint64_t size, uint64_t allocated_bytes) {
   static const Bytes zeros(kZeroChunk);
   const auto fill = [&]() -> Status {
     HELIUM_ASSIGN(const Fd file, helium::open_file(path, O_CREAT | O_TRUNC | O_WRONLY));
     uint64_t at = 0;
     const auto zeros_up_to = [&](uint64_t end) -> Status {
       CHECK(at <= end);
-      while (at < std::min(end, room)) {
-        const ByteView part = ByteView(zeros).first(std::min<uint64_t>(kZeroChunk, std::min(end, room) - at));
+      while (at < std::min(end, allocated_bytes)) {
+        const ByteView part = ByteView(zeros).first(std::min<uint64_t>(kZeroChunk, std::min(end, allocated_bytes) - at));
         HELIUM_TRY(pwrite_all(file, part, at));
         at += part.size();
       }
@@ -160,7 +160,7 @@ Status Disk::remove_tree(const fs::path& path) {
   return {};
 }
 
-Status Disk::make_folders(const fs::path& path) { return helium::make_folders(path); }
+Status Disk::make_dirs(const fs::path& path) { return helium::make_dirs(path); }
 
 Result<std::shared_ptr<void>> Disk::lock_file(const fs::path& path) {
   HELIUM_ASSIGN(Fd fd, helium::open_file(path, O_RDONLY));
@@ -170,9 +170,9 @@ Result<std::shared_ptr<void>> Disk::lock_file(const fs::path& path) {
   return std::shared_ptr<void>(std::make_shared<Fd>(std::move(fd)));
 }
 
-uint64_t Disk::free_bytes(const fs::path& folder) {
+uint64_t Disk::free_bytes(const fs::path& dir) {
   std::error_code error;
-  return fs::space(folder, error).available;  // After an error this is the largest possible value.
+  return fs::space(dir, error).available;  // After an error this is the largest possible value.
 }
 
 bool Disk::exists(const fs::path& path) {
@@ -187,7 +187,7 @@ Status Disk::read(const fs::path& path, uint64_t offset, MutableByteView to) {
 
 Result<Bytes> Disk::read_all(const fs::path& path) { return read_file(path); }
 
-Result<std::vector<Disk::Entry>> Disk::list_folder(const fs::path& path) {
+Result<std::vector<Disk::Entry>> Disk::list_dir(const fs::path& path) {
   HELIUM_ASSIGN(fs::directory_iterator entries, entries_of(path));
   std::error_code error;
   std::vector<Entry> found;
@@ -200,13 +200,13 @@ Result<std::vector<Disk::Entry>> Disk::list_folder(const fs::path& path) {
   return found;
 }
 
-Result<std::vector<std::string>> Disk::list_folders(const fs::path& path) {
+Result<std::vector<std::string>> Disk::list_dirs(const fs::path& path) {
   HELIUM_ASSIGN(fs::directory_iterator entries, entries_of(path));
   std::error_code error;
   std::vector<std::string> found;
   for (; entries != fs::directory_iterator(); entries.increment(error)) {
-    std::error_code gone;
-    if (entries->is_directory(gone)) found.push_back(entries->path().filename().string());
+    std::error_code ignored;
+    if (entries->is_directory(ignored)) found.push_back(entries->path().filename().string());
   }
   if (error) return fail_errno(fmt::format("could not list directory '{}'", path.string()), error.value());
   return found;
@@ -225,7 +225,7 @@ Status Disk::replace_file(const fs::path& path, ByteView content) {
     return fail(std::move(written).error().context(fmt::format("replace '{}'", path.string())));
   }
   HELIUM_TRY(rename(temporary, path));
-  return sync_folder(path.parent_path());
+  return sync_dir(path.parent_path());
 }
 
 std::shared_ptr<Disk> real_disk() {

@@ -2,7 +2,7 @@
 // real_disk() uses the operating system. Tests substitute a disk that can fail, fill up, or lose power between any two
 // operations.
 //
-// Nothing is durable until it is synced. A file's sync() makes its content durable, and sync_folder() makes directory
+// Nothing is durable until it is synced. A file's sync() makes its content durable, and sync_dir() makes directory
 // changes (creation, rename, removal) durable. On the real disk, a failed sync aborts the process (see
 // common/io/durable_file.h).
 //
@@ -54,22 +54,22 @@ class Disk {
   virtual Status rename(const std::filesystem::path& from, const std::filesystem::path& to) = 0;
   virtual Status remove_file(const std::filesystem::path& path) = 0;
   // Succeeds if the directory exists. Does not sync.
-  virtual Status make_folder(const std::filesystem::path& path) = 0;
-  virtual Status sync_folder(const std::filesystem::path& path) = 0;
+  virtual Status make_dir(const std::filesystem::path& path) = 0;
+  virtual Status sync_dir(const std::filesystem::path& path) = 0;
 
   // The methods below default to the operating system's implementation, because the layer store's tests do not need to
   // override them.
 
   // create_filled() creates a file of `size` bytes that contains the given pieces and zeros elsewhere. The pieces must
   // be in ascending order and must not overlap. On return the content is durable, but the directory entry is not. Disk
-  // space is allocated for the first `room` bytes. Zeros after that are holes, which use no space until they are
+  // space is allocated for the first `allocated_bytes` bytes. Zeros after that are holes, which use no space until they are
   // written. On error the file is removed.
   struct Piece {
     uint64_t offset;
     ByteView bytes;
   };
   virtual Status create_filled(const std::filesystem::path& path, std::span<const Piece> pieces, uint64_t size,
-                               uint64_t room);
+                               uint64_t allocated_bytes);
   enum class Access { kRead, kReadWrite };
   virtual Result<std::unique_ptr<OpenFile>> open_file(const std::filesystem::path& path, Access access);
   // Creates a hard link to an immutable file, or a synced copy if the file system does not support links. The new
@@ -77,29 +77,29 @@ class Disk {
   virtual Status link(const std::filesystem::path& from, const std::filesystem::path& to);
   virtual Status remove_tree(const std::filesystem::path& path);   // Succeeds if the path does not exist.
   // Durably creates a directory and its parents. Succeeds if they exist.
-  virtual Status make_folders(const std::filesystem::path& path);
+  virtual Status make_dirs(const std::filesystem::path& path);
   // Locks a file until the returned object is destroyed. Returns kExists if another process holds the lock.
   virtual Result<std::shared_ptr<void>> lock_file(const std::filesystem::path& path);
 
   // Returns the largest value if the free space is unknown.
-  virtual uint64_t free_bytes(const std::filesystem::path& folder);
+  virtual uint64_t free_bytes(const std::filesystem::path& dir);
   virtual bool exists(const std::filesystem::path& path);
   virtual Status read(const std::filesystem::path& path, uint64_t offset, MutableByteView to);
   // Like read(), but succeeds only if all the bytes are in the kernel's page cache. Returns false otherwise, and on any
   // error.
-  virtual bool read_from_memory(const std::filesystem::path& /*path*/, uint64_t /*offset*/, MutableByteView /*to*/) {
+  virtual bool read_if_cached(const std::filesystem::path& /*path*/, uint64_t /*offset*/, MutableByteView /*to*/) {
     return false;
   }
   // Advises the kernel that it may drop this file's synced data from the page cache.
-  virtual void let_go_of_memory(const std::filesystem::path& /*path*/) {}
+  virtual void drop_from_page_cache(const std::filesystem::path& /*path*/) {}
   virtual Result<Bytes> read_all(const std::filesystem::path& path);
   struct Entry {
     std::string name;
     uint64_t size;
   };
-  virtual Result<std::vector<Entry>> list_folder(const std::filesystem::path& path);  // Lists only regular files.
+  virtual Result<std::vector<Entry>> list_dir(const std::filesystem::path& path);  // Lists only regular files.
   // Lists only subdirectories.
-  virtual Result<std::vector<std::string>> list_folders(const std::filesystem::path& path);
+  virtual Result<std::vector<std::string>> list_dirs(const std::filesystem::path& path);
 
   // Replaces a file atomically. Writes and syncs a temporary file, renames it into place, and syncs the directory.
   // After a crash the file has either the old or the new content, and always the new content once this call has

@@ -32,8 +32,8 @@ Status pwrite_all(const Fd& file, ByteView bytes, uint64_t offset);
 void fdatasync_or_die(const Fd& file, std::string_view what);
 void fsync_or_die(const Fd& file, std::string_view what);
 // Makes the entries of a directory durable.
-Status sync_folder(const std::filesystem::path& folder);
+Status sync_dir(const std::filesystem::path& dir);
 // Durably creates a directory and its parents. Succeeds if they already exist.
-Status make_folders(const std::filesystem::path& folder);
+Status make_dirs(const std::filesystem::path& dir);
 
 }  // namespace helium

@@ -15,18 +15,18 @@ class DurableFile : public ::testing::Test {
   void SetUp() override {
     char name[] = "/tmp/helium_io_test_XXXXXX";
     ASSERT_NE(mkdtemp(name), nullptr);
-    folder_ = name;
+    dir_ = name;
   }
   void TearDown() override {
     std::error_code ignored;
-    fs::remove_all(folder_, ignored);
+    fs::remove_all(dir_, ignored);
   }
-  size_t files() const { return static_cast<size_t>(std::distance(fs::directory_iterator(folder_), fs::directory_iterator())); }
-  fs::path folder_;
+  size_t files() const { return static_cast<size_t>(std::distance(fs::directory_iterator(dir_), fs::directory_iterator())); }
+  fs::path dir_;
 };
 
 TEST_F(DurableFile, TheNewContentReplacesTheOldAndLeavesNothingElse) {
-  const fs::path path = folder_ / "state";
+  const fs::path path = dir_ / "state";
   EXPECT_EQ(read_file(path).error().code, ErrorCode::kNotFound);
   ASSERT_TRUE(write_durable(path, as_bytes("one")));
   EXPECT_EQ(read_text_file(path), "one");
@@ -38,24 +38,24 @@ TEST_F(DurableFile, TheNewContentReplacesTheOldAndLeavesNothingElse) {
   EXPECT_EQ(files(), 1u) << "no temporary file stays";
 }
 
-TEST_F(DurableFile, AFailedWriteKeepsTheOldContentAndSaysWhere) {
-  const auto status = write_durable(folder_ / "missing" / "state", as_bytes("x"));
+TEST_F(DurableFile, AFailedWriteKeepsTheOldContentAndNamesThePath) {
+  const auto status = write_durable(dir_ / "missing" / "state", as_bytes("x"));
   ASSERT_FALSE(status);
   EXPECT_EQ(status.error().code, ErrorCode::kNotFound);
   EXPECT_NE(status.error().message.find("missing"), std::string::npos) << status.error().message;
 }
 
-TEST_F(DurableFile, AReadFromMemoryGivesAllBytesOrSaysNo) {
+TEST_F(DurableFile, ACachedReadReturnsAllBytesOrFails) {
   Bytes bytes(3);
-  EXPECT_FALSE(real_disk()->read_from_memory(folder_ / "data", 0, bytes));
-  ASSERT_TRUE(write_durable(folder_ / "data", as_bytes("hello")));
-  EXPECT_FALSE(real_disk()->read_from_memory(folder_ / "data", 3, bytes));
+  EXPECT_FALSE(real_disk()->read_if_cached(dir_ / "data", 0, bytes));
+  ASSERT_TRUE(write_durable(dir_ / "data", as_bytes("hello")));
+  EXPECT_FALSE(real_disk()->read_if_cached(dir_ / "data", 3, bytes));
   // Not every file system supports reading from the page cache only.
-  EXPECT_TRUE(!real_disk()->read_from_memory(folder_ / "data", 1, bytes) || as_text(bytes) == "ell");
+  EXPECT_TRUE(!real_disk()->read_if_cached(dir_ / "data", 1, bytes) || as_text(bytes) == "ell");
 }
 
-TEST_F(DurableFile, ReadsAndWritesAtPlaces) {
-  const auto file = open_file(folder_ / "data", O_RDWR | O_CREAT);
+TEST_F(DurableFile, ReadsAndWritesAtOffsets) {
+  const auto file = open_file(dir_ / "data", O_RDWR | O_CREAT);
   ASSERT_TRUE(file);
   ASSERT_TRUE(pwrite_all(*file, as_bytes("hello"), 100));
   Bytes bytes(5);
@@ -68,13 +68,13 @@ TEST_F(DurableFile, ReadsAndWritesAtPlaces) {
   fsync_or_die(*file, "data");
 }
 
-TEST_F(DurableFile, FoldersAreMadeWithTheirParents) {
-  ASSERT_TRUE(make_folders(folder_ / "a" / "b" / "c"));
-  ASSERT_TRUE(make_folders(folder_ / "a" / "b" / "c"));
-  EXPECT_TRUE(fs::is_directory(folder_ / "a" / "b" / "c"));
-  EXPECT_TRUE(sync_folder(folder_ / "a"));
-  ASSERT_TRUE(write_durable(folder_ / "file", {}));
-  EXPECT_FALSE(make_folders(folder_ / "file" / "x"));
+TEST_F(DurableFile, DirectoriesAreCreatedWithTheirParents) {
+  ASSERT_TRUE(make_dirs(dir_ / "a" / "b" / "c"));
+  ASSERT_TRUE(make_dirs(dir_ / "a" / "b" / "c"));
+  EXPECT_TRUE(fs::is_directory(dir_ / "a" / "b" / "c"));
+  EXPECT_TRUE(sync_dir(dir_ / "a"));
+  ASSERT_TRUE(write_durable(dir_ / "file", {}));
+  EXPECT_FALSE(make_dirs(dir_ / "file" / "x"));
 }
 
 TEST_F(DurableFile, AFullDiskIsAnOrdinaryError) {

@@ -56,7 +56,7 @@ timeval to_timeval(Timeout timeout) {
   return {timeout.count() / 1000, static_cast<suseconds_t>(timeout.count() % 1000 * 1000)};
 }
 
-std::vector<iovec> to_vectors(std::initializer_list<ByteView> parts) {
+std::vector<iovec> to_iovecs(std::initializer_list<ByteView> parts) {
   std::vector<iovec> vectors;
   for (const ByteView part : parts) {
     if (!part.empty()) vectors.push_back({const_cast<std::byte*>(part.data()), part.size()});
@@ -81,22 +81,22 @@ Result<HostPort> parse_host_port(std::string_view text) {
 }
 
 Result<Fd> tcp_listen(const HostPort& address) {
-  HELIUM_ASSIGN(const sockaddr_in where, resolve(address));
+  HELIUM_ASSIGN(const sockaddr_in socket_address, resolve(address));
   Fd fd(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
   if (!fd) return fail_errno("could not create a socket", errno);
   const int one = 1;
   setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
   const std::string what = fmt::format("could not listen on {}", to_string(address));
-  if (bind(fd.get(), reinterpret_cast<const sockaddr*>(&where), sizeof(where)) != 0) return fail_errno(what, errno);
+  if (bind(fd.get(), reinterpret_cast<const sockaddr*>(&socket_address), sizeof(socket_address)) != 0) return fail_errno(what, errno);
   if (listen(fd.get(), 512) != 0) return fail_errno(what, errno);
   return fd;
 }
 
 uint16_t local_port(const Fd& socket) {
-  sockaddr_in where{};
-  socklen_t size = sizeof(where);
-  if (getsockname(socket.get(), reinterpret_cast<sockaddr*>(&where), &size) != 0) return 0;
-  return ntohs(where.sin_port);
+  sockaddr_in socket_address{};
+  socklen_t size = sizeof(socket_address);
+  if (getsockname(socket.get(), reinterpret_cast<sockaddr*>(&socket_address), &size) != 0) return 0;
+  return ntohs(socket_address.sin_port);
 }
 
 Result<Fd> tcp_accept(const Fd& listener) {
@@ -113,16 +113,16 @@ Result<Fd> tcp_accept(const Fd& listener) {
 }
 
 Result<Fd> tcp_connect(const HostPort& address, Timeout timeout) {
-  HELIUM_ASSIGN(const sockaddr_in where, resolve(address));
+  HELIUM_ASSIGN(const sockaddr_in socket_address, resolve(address));
   const std::string what = fmt::format("could not connect to {}", to_string(address));
   Fd fd(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   if (!fd) return fail_errno("could not create a socket", errno);
-  if (connect(fd.get(), reinterpret_cast<const sockaddr*>(&where), sizeof(where)) != 0) {
+  if (connect(fd.get(), reinterpret_cast<const sockaddr*>(&socket_address), sizeof(socket_address)) != 0) {
     if (errno != EINPROGRESS) return fail_net(what, errno);
-    pollfd waiting{fd.get(), POLLOUT, 0};
+    pollfd poll_fd{fd.get(), POLLOUT, 0};
     int ready;
     do {
-      ready = poll(&waiting, 1, static_cast<int>(timeout.count()));
+      ready = poll(&poll_fd, 1, static_cast<int>(timeout.count()));
     } while (ready < 0 && errno == EINTR);
     if (ready == 0) return fail(ErrorCode::kTimeout, what + ": timed out");
     int error = 0;
@@ -138,7 +138,7 @@ Result<Fd> tcp_connect(const HostPort& address, Timeout timeout) {
 Status send_all(const Fd& socket, ByteView bytes) { return send_all(socket, {bytes}); }
 
 Status send_all(const Fd& socket, std::initializer_list<ByteView> parts) {
-  std::vector<iovec> vectors = to_vectors(parts);
+  std::vector<iovec> vectors = to_iovecs(parts);
   size_t first = 0;
   while (first < vectors.size()) {
     msghdr message{};
@@ -161,8 +161,8 @@ Status send_all(const Fd& socket, std::initializer_list<ByteView> parts) {
   return {};
 }
 
-Result<size_t> send_now(const Fd& socket, std::initializer_list<ByteView> parts) {
-  std::vector<iovec> vectors = to_vectors(parts);
+Result<size_t> send_nonblocking(const Fd& socket, std::initializer_list<ByteView> parts) {
+  std::vector<iovec> vectors = to_iovecs(parts);
   msghdr message{};
   message.msg_iov = vectors.data();
   message.msg_iovlen = vectors.size();
@@ -175,17 +175,17 @@ Result<size_t> send_now(const Fd& socket, std::initializer_list<ByteView> parts)
 }
 
 Status recv_exact(const Fd& socket, MutableByteView bytes) {
-  size_t got = 0;
-  while (got < bytes.size()) {
-    const ssize_t n = recv(socket.get(), bytes.data() + got, bytes.size() - got, 0);
+  size_t bytes_read = 0;
+  while (bytes_read < bytes.size()) {
+    const ssize_t n = recv(socket.get(), bytes.data() + bytes_read, bytes.size() - bytes_read, 0);
     if (n < 0) {
       if (errno == EINTR) continue;
       return fail_net("could not receive data", errno);
     }
     if (n == 0) {
-      return fail(ErrorCode::kClosed, got == 0 ? "" : "connection closed in the middle of a message");
+      return fail(ErrorCode::kClosed, bytes_read == 0 ? "" : "connection closed in the middle of a message");
     }
-    got += static_cast<size_t>(n);
+    bytes_read += static_cast<size_t>(n);
   }
   return {};
 }
@@ -193,8 +193,8 @@ Status recv_exact(const Fd& socket, MutableByteView bytes) {
 Result<size_t> recv_some(const Fd& socket, MutableByteView bytes, std::optional<Timeout> timeout) {
   while (true) {
     if (timeout) {
-      pollfd waiting{socket.get(), POLLIN, 0};
-      const int ready = poll(&waiting, 1, static_cast<int>(timeout->count()));
+      pollfd poll_fd{socket.get(), POLLIN, 0};
+      const int ready = poll(&poll_fd, 1, static_cast<int>(timeout->count()));
       if (ready < 0 && errno == EINTR) continue;
       if (ready == 0) return fail(ErrorCode::kTimeout, "timed out waiting for data");
     }
@@ -205,9 +205,9 @@ Result<size_t> recv_some(const Fd& socket, MutableByteView bytes, std::optional<
   }
 }
 
-bool readable_now(const Fd& socket) {
-  pollfd waiting{socket.get(), POLLIN, 0};
-  return poll(&waiting, 1, 0) > 0;
+bool is_readable(const Fd& socket) {
+  pollfd poll_fd{socket.get(), POLLIN, 0};
+  return poll(&poll_fd, 1, 0) > 0;
 }
 
 void set_recv_timeout(const Fd& socket, Timeout timeout) {
@@ -220,7 +220,7 @@ void set_send_timeout(const Fd& socket, Timeout timeout) {
   setsockopt(socket.get(), SOL_SOCKET, SO_SNDTIMEO, &value, sizeof(value));
 }
 
-void notice_dead_peers(const Fd& socket) {
+void enable_keepalive(const Fd& socket) {
   const int on = 1;
   const int idle_seconds = 5;
   const int interval_seconds = 2;

@@ -45,7 +45,7 @@ Result<Fd> tcp_connect(const HostPort& address, Timeout timeout);
 Status send_all(const Fd& socket, ByteView bytes);
 Status send_all(const Fd& socket, std::initializer_list<ByteView> parts);
 // Sends as many bytes as possible without blocking, and returns their number, which may be zero.
-Result<size_t> send_now(const Fd& socket, std::initializer_list<ByteView> parts);
+Result<size_t> send_nonblocking(const Fd& socket, std::initializer_list<ByteView> parts);
 // Receives exactly bytes.size() bytes. If the peer closed the connection before the first byte, the error is kClosed
 // with an empty message.
 Status recv_exact(const Fd& socket, MutableByteView bytes);
@@ -53,13 +53,13 @@ Status recv_exact(const Fd& socket, MutableByteView bytes);
 // it is nullopt.
 Result<size_t> recv_some(const Fd& socket, MutableByteView bytes, std::optional<Timeout> timeout = {});
 // Returns true if a receive would not block.
-bool readable_now(const Fd& socket);
+bool is_readable(const Fd& socket);
 // Sets a timeout for all later receives, which fail with kTimeout when it expires.
 void set_recv_timeout(const Fd& socket, Timeout timeout);
 void set_send_timeout(const Fd& socket, Timeout timeout);
 // Enables TCP keepalive, so that the connection fails within about ten seconds if the peer disappears without closing
 // it.
-void notice_dead_peers(const Fd& socket);
+void enable_keepalive(const Fd& socket);
 // Makes all calls that are blocked on the socket return. Any thread may call it. The descriptor stays open.
 void shutdown_socket(const Fd& socket);
 

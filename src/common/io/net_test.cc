@@ -41,7 +41,7 @@ TEST(Net, BytesArriveInPiecesAndWhole) {
   Bytes bytes(5);
   ASSERT_TRUE(recv_exact(pair.server, bytes));
   EXPECT_EQ(as_text(bytes), "hello");
-  EXPECT_FALSE(readable_now(pair.server));
+  EXPECT_FALSE(is_readable(pair.server));
   ASSERT_TRUE(send_all(pair.client, as_bytes("x")));
   EXPECT_EQ(recv_some(pair.server, bytes), 1u);
 }
@@ -57,7 +57,7 @@ TEST(Net, ALongMessageSurvivesPartialSends) {
   EXPECT_EQ(sent, received);
 }
 
-TEST(Net, EndsOfConnectionsAndTimeoutsAreToldApart) {
+TEST(Net, ClosedConnectionsAndTimeoutsHaveDifferentCodes) {
   Pair pair = connected();
   Bytes bytes(4);
   EXPECT_EQ(recv_some(pair.server, bytes, 20ms).error().code, ErrorCode::kTimeout);
@@ -75,7 +75,7 @@ TEST(Net, EndsOfConnectionsAndTimeoutsAreToldApart) {
   EXPECT_EQ(closed.error().code, ErrorCode::kClosed);
 }
 
-TEST(Net, NobodyThereIsUnavailableAndATakenPortIsNamed) {
+TEST(Net, ARefusedConnectionIsUnavailableAndAPortInUseIsReported) {
   uint16_t port;
   {
     const auto listener = tcp_listen({"127.0.0.1", 0});

@@ -25,35 +25,35 @@ struct TcpSocketInfo {
   bool is_accepted() const { return state == TCP_ESTABLISHED && inode != 0; }
 };
 
-std::optional<TcpSocketInfo> ask_sock_diag(const sockaddr_in& local, const sockaddr_in& remote) {
-  const Fd kernel(::socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
+std::optional<TcpSocketInfo> query_sock_diag(const sockaddr_in& local, const sockaddr_in& remote) {
+  const Fd netlink(::socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
   struct {
     nlmsghdr head;
     inet_diag_req_v2 body;
-  } question{{sizeof question, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0}, {AF_INET, IPPROTO_TCP, 0, 0, ~0u, {}}};
-  question.body.id = {local.sin_port, remote.sin_port, {local.sin_addr.s_addr}, {remote.sin_addr.s_addr}, 0, {~0u, ~0u}};
+  } request{{sizeof request, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0}, {AF_INET, IPPROTO_TCP, 0, 0, ~0u, {}}};
+  request.body.id = {local.sin_port, remote.sin_port, {local.sin_addr.s_addr}, {remote.sin_addr.s_addr}, 0, {~0u, ~0u}};
   struct {
     nlmsghdr head;
     inet_diag_msg body;
-  } answer{};
-  if (!kernel || ::send(kernel.get(), &question, sizeof question, 0) < 0) return std::nullopt;
-  if (::recv(kernel.get(), &answer, sizeof answer, MSG_DONTWAIT) != sizeof answer) return std::nullopt;
-  if (answer.head.nlmsg_type != SOCK_DIAG_BY_FAMILY) return std::nullopt;
-  return TcpSocketInfo{answer.body.idiag_state, answer.body.idiag_uid, answer.body.idiag_inode};
+  } response{};
+  if (!netlink || ::send(netlink.get(), &request, sizeof request, 0) < 0) return std::nullopt;
+  if (::recv(netlink.get(), &response, sizeof response, MSG_DONTWAIT) != sizeof response) return std::nullopt;
+  if (response.head.nlmsg_type != SOCK_DIAG_BY_FAMILY) return std::nullopt;
+  return TcpSocketInfo{response.body.idiag_state, response.body.idiag_uid, response.body.idiag_inode};
 }
 
 std::optional<TcpSocketInfo> read_proc_table(const sockaddr_in& local, const sockaddr_in& remote) {
   for (const auto& [table, mapped] : {std::pair("/proc/net/tcp", ""), std::pair("/proc/net/tcp6", "0000000000000000FFFF0000")}) {
-    const std::string ends = fmt::format(": {0}{1:08X}:{2:04X} {0}{3:08X}:{4:04X} ", mapped, local.sin_addr.s_addr,
+    const std::string addresses = fmt::format(": {0}{1:08X}:{2:04X} {0}{3:08X}:{4:04X} ", mapped, local.sin_addr.s_addr,
                                          ntohs(local.sin_port), remote.sin_addr.s_addr, ntohs(remote.sin_port));
     std::ifstream file(table);
     for (std::string line; std::getline(file, line);) {
-      const size_t at = line.find(ends);
+      const size_t at = line.find(addresses);
       if (at == line.npos) continue;
-      std::istringstream fields(line.substr(at + ends.size()));
+      std::istringstream fields(line.substr(at + addresses.size()));
       TcpSocketInfo info;
-      std::string other;
-      if (fields >> std::hex >> info.state >> std::dec >> other >> other >> other >> info.owner >> other >> info.inode) return info;
+      std::string skipped;
+      if (fields >> std::hex >> info.state >> std::dec >> skipped >> skipped >> skipped >> info.owner >> skipped >> info.inode) return info;
     }
   }
   return std::nullopt;
@@ -63,22 +63,22 @@ std::optional<TcpSocketInfo> read_proc_table(const sockaddr_in& local, const soc
 
 Result<uid_t> peer_owner(int socket, Timeout timeout, SocketTable table) {
   constexpr Backoff<long> kBackoffNs{30'000, 20'000'000, 150};
-  const auto ended = [] { return fail(ErrorCode::kUnavailable, "the server closed the connection immediately"); };
-  sockaddr_in ours{}, theirs{};
-  socklen_t size = sizeof ours;
-  if (::getsockname(socket, reinterpret_cast<sockaddr*>(&ours), &size) != 0 || ours.sin_family != AF_INET)
+  const auto closed_error = [] { return fail(ErrorCode::kUnavailable, "the server closed the connection immediately"); };
+  sockaddr_in local{}, remote{};
+  socklen_t size = sizeof local;
+  if (::getsockname(socket, reinterpret_cast<sockaddr*>(&local), &size) != 0 || local.sin_family != AF_INET)
     return fail(ErrorCode::kUnavailable, "the connection does not use IPv4");
-  if (::getpeername(socket, reinterpret_cast<sockaddr*>(&theirs), &size) != 0) return ended();
+  if (::getpeername(socket, reinterpret_cast<sockaddr*>(&remote), &size) != 0) return closed_error();
   const auto deadline = std::chrono::steady_clock::now() + timeout;
-  for (timespec pause{0, kBackoffNs.first};; pause.tv_nsec = kBackoffNs.next(pause.tv_nsec)) {
-    std::optional<TcpSocketInfo> peer = table == SocketTable::kAny ? ask_sock_diag(theirs, ours) : std::nullopt;
-    if (!peer) peer = read_proc_table(theirs, ours);
+  for (timespec delay{0, kBackoffNs.first};; delay.tv_nsec = kBackoffNs.next(delay.tv_nsec)) {
+    std::optional<TcpSocketInfo> peer = table == SocketTable::kAny ? query_sock_diag(remote, local) : std::nullopt;
+    if (!peer) peer = read_proc_table(remote, local);
     if (peer && peer->is_accepted()) return peer->owner;
     if (std::chrono::steady_clock::now() >= deadline)
       return fail(ErrorCode::kTimeout, peer ? "timed out waiting for the server to accept the connection"
                                             : "no process on this machine accepted the connection");
-    pollfd end{socket, POLLRDHUP, 0};
-    if (::ppoll(&end, 1, &pause, nullptr) > 0) return ended();
+    pollfd hangup{socket, POLLRDHUP, 0};
+    if (::ppoll(&hangup, 1, &delay, nullptr) > 0) return closed_error();
   }
 }
 

@@ -7,7 +7,7 @@
 namespace helium {
 namespace {
 
-TEST(PeerOwner, IsWhoAcceptedAndNobodyBeforeOrAfter) {
+TEST(PeerOwner, IsKnownOnlyBetweenAcceptAndClose) {
   const uid_t acceptor = ::geteuid() == 0 ? 54321 : ::geteuid();
   for (const SocketTable table : {SocketTable::kAny, SocketTable::kProc}) {
     const Fd listener = tcp_listen({"127.0.0.1", 0}).value();

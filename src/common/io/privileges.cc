@@ -28,20 +28,20 @@ std::optional<RunAs> find_user(const char* name) {
 }
 
 // A hard link could lead to any of root's files. The name is checked too, because it may be gone since it was opened.
-bool is_only_name(const fs::path& path, const struct stat& opened) {
-  struct stat named {};
-  return opened.st_nlink == 1 && ::lstat(path.c_str(), &named) == 0 && named.st_nlink == 1 &&
-         named.st_dev == opened.st_dev && named.st_ino == opened.st_ino;
+bool has_single_link(const fs::path& path, const struct stat& opened) {
+  struct stat path_stat {};
+  return opened.st_nlink == 1 && ::lstat(path.c_str(), &path_stat) == 0 && path_stat.st_nlink == 1 &&
+         path_stat.st_dev == opened.st_dev && path_stat.st_ino == opened.st_ino;
 }
 
 }  // namespace
 
-Result<std::optional<RunAs>> choose_user() {
+Result<std::optional<RunAs>> choose_postgres_user() {
   if (::geteuid() != 0) return std::nullopt;
-  if (const char* wanted = std::getenv("HELIUM_PG_USER"); wanted != nullptr && *wanted != '\0') {
-    std::optional<RunAs> user = find_user(wanted);
+  if (const char* user_name = std::getenv("HELIUM_PG_USER"); user_name != nullptr && *user_name != '\0') {
+    std::optional<RunAs> user = find_user(user_name);
     if (!user) {
-      return fail(ErrorCode::kInvalid, fmt::format("operating system user '{}' does not exist", wanted), kUserHint);
+      return fail(ErrorCode::kInvalid, fmt::format("operating system user '{}' does not exist", user_name), kUserHint);
     }
     if (user->uid == 0) {
       return fail(ErrorCode::kInvalid, "PostgreSQL cannot run as root", kUserHint);
@@ -56,27 +56,27 @@ Result<std::optional<RunAs>> choose_user() {
 }
 
 // This works on file descriptors, because the user could replace entries with links while it runs.
-Status give_folder(const std::string& folder, const RunAs& user, std::string_view kept) {
+Status chown_tree(const std::string& dir, const RunAs& user, std::string_view excluded_name) {
   std::error_code error;
-  for (fs::directory_iterator it(folder, error), end; !error && it != end; it.increment(error)) {
+  for (fs::directory_iterator it(dir, error), end; !error && it != end; it.increment(error)) {
     const std::string name = it->path().filename();
     const Fd entry(::open(it->path().c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
     struct stat status {};
     // An entry that the user already owns, such as pgdata or the cache, was created by that user, along with everything
     // in it.
-    if (name == kept || ::fstat(entry.get(), &status) != 0 || status.st_uid == user.uid) continue;
-    if (!S_ISDIR(status.st_mode) && !is_only_name(it->path(), status)) continue;
-    if (S_ISDIR(status.st_mode)) HELIUM_TRY(give_folder(fmt::format("/proc/self/fd/{}", entry.get()), user));
+    if (name == excluded_name || ::fstat(entry.get(), &status) != 0 || status.st_uid == user.uid) continue;
+    if (!S_ISDIR(status.st_mode) && !has_single_link(it->path(), status)) continue;
+    if (S_ISDIR(status.st_mode)) HELIUM_TRY(chown_tree(fmt::format("/proc/self/fd/{}", entry.get()), user));
     else if (::fchownat(entry.get(), "", user.uid, user.gid, AT_EMPTY_PATH) != 0)
       return fail_errno(fmt::format("could not change the owner of '{}' to '{}'", name, user.name), errno);
   }
-  if (error) return fail(ErrorCode::kIo, fmt::format("could not list directory '{}': {}", folder, error.message()));
-  if (::chown(folder.c_str(), user.uid, user.gid) != 0)
-    return fail_errno(fmt::format("could not change the owner of directory '{}' to '{}'", folder, user.name), errno);
+  if (error) return fail(ErrorCode::kIo, fmt::format("could not list directory '{}': {}", dir, error.message()));
+  if (::chown(dir.c_str(), user.uid, user.gid) != 0)
+    return fail_errno(fmt::format("could not change the owner of directory '{}' to '{}'", dir, user.name), errno);
   return {};
 }
 
-Status step_down(const RunAs& user) {
+Status drop_privileges(const RunAs& user) {
   if (::initgroups(user.name.c_str(), user.gid) != 0) return fail_errno("could not set the groups of PostgreSQL's user", errno);
   if (::setgid(user.gid) != 0) return fail_errno("could not set the group of PostgreSQL's user", errno);
   if (::setuid(user.uid) != 0) return fail_errno(fmt::format("could not switch to user '{}'", user.name), errno);

@@ -14,11 +14,11 @@ class TimeSource {
   virtual TimePoint now() const { return std::chrono::steady_clock::now(); }
 };
 
-// A clock for tests and simulations that advances only when pass() is called. Not thread safe.
-class JumpingTime : public TimeSource {
+// A clock for tests and simulations that advances only when advance() is called. Not thread safe.
+class ManualTime : public TimeSource {
  public:
   TimePoint now() const override { return now_; }
-  void pass(std::chrono::milliseconds time) { now_ += time; }
+  void advance(std::chrono::milliseconds time) { now_ += time; }
 
  private:
   TimePoint now_ = TimePoint() + std::chrono::hours(1000);

@@ -23,21 +23,21 @@ Result<Fd> socket_at(const std::string& path, std::string_view name, int (*attac
 
 }  // namespace
 
-Result<Fd> listen_in(const Fd& folder, std::string_view name) {
-  ::unlinkat(folder.get(), std::string(name).c_str(), 0);
-  HELIUM_ASSIGN(Fd socket, socket_at(fmt::format("/proc/self/fd/{}/{}", folder.get(), name), name, ::bind));
+Result<Fd> listen_in(const Fd& dir, std::string_view name) {
+  ::unlinkat(dir.get(), std::string(name).c_str(), 0);
+  HELIUM_ASSIGN(Fd socket, socket_at(fmt::format("/proc/self/fd/{}/{}", dir.get(), name), name, ::bind));
   if (::listen(socket.get(), SOMAXCONN) != 0) return fail_errno(fmt::format("could not listen on socket '{}'", name), errno);
   return socket;
 }
 
 // connect() follows symbolic links, so the name is opened first. Connecting to a link itself is refused.
-Result<Fd> connect_in(const Fd& folder, std::string_view name) {
-  const Fd entry(::openat(folder.get(), std::string(name).c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
+Result<Fd> connect_in(const Fd& dir, std::string_view name) {
+  const Fd entry(::openat(dir.get(), std::string(name).c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
   if (entry) return socket_at(fmt::format("/proc/self/fd/{}", entry.get()), name, ::connect);
   if (errno == ENOENT) return fail(ErrorCode::kUnavailable, fmt::format("socket '{}': no process accepts connections", name));
   return fail_errno(fmt::format("socket '{}'", name), errno);
 }
 
-Fd accept_now(const Fd& listener) { return Fd(::accept4(listener.get(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC)); }
+Fd accept_nonblocking(const Fd& listener) { return Fd(::accept4(listener.get(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC)); }
 
 }  // namespace helium

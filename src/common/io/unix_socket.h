@@ -14,9 +14,9 @@
 namespace helium {
 
 // Creates a listening socket, replacing any existing file with that name.
-Result<Fd> listen_in(const Fd& folder, std::string_view name);
-Result<Fd> connect_in(const Fd& folder, std::string_view name);
+Result<Fd> listen_in(const Fd& dir, std::string_view name);
+Result<Fd> connect_in(const Fd& dir, std::string_view name);
 // Accepts a pending connection. If there is none, returns an empty Fd and sets errno.
-Fd accept_now(const Fd& listener);
+Fd accept_nonblocking(const Fd& listener);
 
 }  // namespace helium

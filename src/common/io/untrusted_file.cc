@@ -15,14 +15,14 @@ namespace {
 
 // Returns 0 or an errno. EAGAIN means that the name now refers to another file.
 int check_untrusted(int directory, const char* path, int file) {
-  struct stat opened {}, named {};
+  struct stat opened {}, path_stat {};
   if (::fstat(file, &opened) != 0) return errno;
   if (!S_ISREG(opened.st_mode)) return ENXIO;
   if (::geteuid() != 0) return 0;
   // The link count is read through the name: a hard link may have been removed again since the file was opened.
-  if (::fstatat(directory, path, &named, AT_SYMLINK_NOFOLLOW) != 0) return errno;
-  if (named.st_dev != opened.st_dev || named.st_ino != opened.st_ino) return EAGAIN;
-  return named.st_nlink > 1 || opened.st_nlink > 1 ? EMLINK : 0;
+  if (::fstatat(directory, path, &path_stat, AT_SYMLINK_NOFOLLOW) != 0) return errno;
+  if (path_stat.st_dev != opened.st_dev || path_stat.st_ino != opened.st_ino) return EAGAIN;
+  return path_stat.st_nlink > 1 || opened.st_nlink > 1 ? EMLINK : 0;
 }
 
 }  // namespace

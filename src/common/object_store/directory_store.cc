@@ -22,10 +22,10 @@ namespace {
 constexpr size_t kUploadNameSize = 32;
 constexpr uint64_t kCopyBytes = 1 << 20;
 constexpr int kPublishAttempts = 100;        // The put fails after this many attempts.
-constexpr size_t kDurableFoldersMax = 4096;  // At this size the cache is cleared, and directories are synced again.
+constexpr size_t kDurableDirsMax = 4096;  // At this size the cache is cleared, and directories are synced again.
 
 // Returns "a/b" for "a/b/c", and "" for "a".
-std::string_view folder_of(std::string_view key) {
+std::string_view dir_of(std::string_view key) {
   const size_t slash = key.rfind('/');
   return key.substr(0, slash == std::string_view::npos ? 0 : slash);
 }
@@ -33,11 +33,11 @@ std::string_view folder_of(std::string_view key) {
 // Returns a value that distinguishes a directory from a later one with the same name. This is its creation time in
 // nanoseconds, or its ctime if that is unavailable. Returns 0 if the time is so recent that the file system's coarse
 // clock could assign it to another directory too.
-int64_t folder_stamp(const fs::path& folder) {
+int64_t dir_creation_stamp(const fs::path& dir) {
   using namespace std::chrono;
   const auto now = system_clock::now().time_since_epoch();
   struct statx status {};
-  if (::statx(AT_FDCWD, folder.c_str(), 0, STATX_BTIME | STATX_CTIME, &status) != 0) return 0;
+  if (::statx(AT_FDCWD, dir.c_str(), 0, STATX_BTIME | STATX_CTIME, &status) != 0) return 0;
   const statx_timestamp time = (status.stx_mask & STATX_BTIME) != 0 ? status.stx_btime : status.stx_ctime;
   const nanoseconds stamp = seconds(time.tv_sec) + nanoseconds(time.tv_nsec);
   return now - stamp > milliseconds(time.tv_nsec == 0 ? 2000 : 50) ? stamp.count() : 0;
@@ -79,107 +79,107 @@ void remove_abandoned_uploads(const fs::path& uploads) {
   }
 }
 
-Status list_folder(const fs::path& folder, const std::string& key_prefix, std::string_view wanted,
+Status list_dir(const fs::path& dir, const std::string& key_prefix, std::string_view key_filter,
                    std::vector<ObjectInfo>& found) {
   std::error_code error;
-  for (fs::directory_iterator entry(folder, error), end; !error && entry != end; entry.increment(error)) {
+  for (fs::directory_iterator entry(dir, error), end; !error && entry != end; entry.increment(error)) {
     const std::string name = entry->path().filename().string();
     if (name.front() == '.') continue;
     const std::string key = key_prefix + name;
-    if (!key.starts_with(wanted)) continue;
+    if (!key.starts_with(key_filter)) continue;
     struct stat status {};
     if (::stat(entry->path().c_str(), &status) != 0) {
       if (errno == ENOENT) continue;  // The entry was removed concurrently.
       return fail_errno(fmt::format("list '{}'", entry->path().string()), errno);
     }
     if (S_ISDIR(status.st_mode)) {
-      HELIUM_TRY(list_folder(entry->path(), key + "/", wanted, found));
+      HELIUM_TRY(list_dir(entry->path(), key + "/", key_filter, found));
     } else {
       found.push_back({key, static_cast<uint64_t>(status.st_size)});
     }
   }
   if (error && error != std::errc::no_such_file_or_directory && error != std::errc::not_a_directory) {
-    return fail_errno(fmt::format("list '{}'", folder.string()), error.value());
+    return fail_errno(fmt::format("list '{}'", dir.string()), error.value());
   }
   return {};
 }
 
-fs::path absolute_folder(const fs::path& folder) {
+fs::path absolute_dir(const fs::path& dir) {
   std::error_code error;
-  const fs::path absolute = fs::absolute(folder, error);
-  return (error ? folder : absolute).lexically_normal();
+  const fs::path absolute = fs::absolute(dir, error);
+  return (error ? dir : absolute).lexically_normal();
 }
 
 }  // namespace
 
-Result<std::unique_ptr<DirectoryStore>> DirectoryStore::open(const fs::path& folder, Sync sync) {
-  std::unique_ptr<DirectoryStore> store(new DirectoryStore(absolute_folder(folder), sync));
-  if (Status made = store->make_folders(store->uploads()); !made) {
-    return fail(std::move(made).error().context(fmt::format("open object store '{}'", folder.string())));
+Result<std::unique_ptr<DirectoryStore>> DirectoryStore::open(const fs::path& dir, Sync sync) {
+  std::unique_ptr<DirectoryStore> store(new DirectoryStore(absolute_dir(dir), sync));
+  if (Status made = store->make_dirs(store->uploads()); !made) {
+    return fail(std::move(made).error().context(fmt::format("open object store '{}'", dir.string())));
   }
   if (Status synced = store->make_names_durable(store->uploads()); !synced) {
-    return fail(std::move(synced).error().context(fmt::format("open object store '{}'", folder.string())));
+    return fail(std::move(synced).error().context(fmt::format("open object store '{}'", dir.string())));
   }
   remove_abandoned_uploads(store->uploads());
   return store;
 }
 
-std::unique_ptr<DirectoryStore> DirectoryStore::absent(const fs::path& folder, Sync sync) {
-  return std::unique_ptr<DirectoryStore>(new DirectoryStore(absolute_folder(folder), sync));
+std::unique_ptr<DirectoryStore> DirectoryStore::open_unavailable(const fs::path& dir, Sync sync) {
+  return std::unique_ptr<DirectoryStore>(new DirectoryStore(absolute_dir(dir), sync));
 }
 
 Result<fs::path> DirectoryStore::path_of(std::string_view key) const {
   HELIUM_TRY(check_object_key(key));
-  return folder_ / key;
+  return dir_ / key;
 }
 
 // Checks that the store still exists. A store that has disappeared, for example with an unmounted disk, is not
 // recreated.
-Status DirectoryStore::check_there() const {
+Status DirectoryStore::check_store_exists() const {
   struct stat status {};
   const int error = ::stat(uploads().c_str(), &status) == 0 ? (S_ISDIR(status.st_mode) ? 0 : ENOTDIR) : errno;
   if (error == 0) return {};
   return fail(ErrorCode::kUnavailable,
-              fmt::format("could not access object store '{}': {}", folder_.string(), std::strerror(error)));
+              fmt::format("could not access object store '{}': {}", dir_.string(), std::strerror(error)));
 }
 
-std::unexpected<Error> DirectoryStore::missing(Error error) const {
+std::unexpected<Error> DirectoryStore::translate_not_found(Error error) const {
   if (error.code == ErrorCode::kNotFound) {
-    if (Status there = check_there(); !there) return fail(std::move(there).error());
+    if (Status exists = check_store_exists(); !exists) return fail(std::move(exists).error());
   }
   return fail(std::move(error));
 }
 
-Status DirectoryStore::sync_folder(const fs::path& folder) const {
-  HELIUM_ASSIGN(const Fd fd, open_file(folder, O_RDONLY | O_DIRECTORY));
-  if (sync_(fd.get()) != 0) return fail_errno(fmt::format("sync '{}'", folder.string()), errno);
+Status DirectoryStore::sync_dir(const fs::path& dir) const {
+  HELIUM_ASSIGN(const Fd fd, open_file(dir, O_RDONLY | O_DIRECTORY));
+  if (sync_(fd.get()) != 0) return fail_errno(fmt::format("sync '{}'", dir.string()), errno);
   return {};
 }
 
-Status DirectoryStore::make_folders(const fs::path& folder) const {
+Status DirectoryStore::make_dirs(const fs::path& dir) const {
   struct stat status {};
-  if (folder.empty() || folder == folder.root_path() || (::stat(folder.c_str(), &status) == 0 && S_ISDIR(status.st_mode))) {
+  if (dir.empty() || dir == dir.root_path() || (::stat(dir.c_str(), &status) == 0 && S_ISDIR(status.st_mode))) {
     return {};
   }
-  HELIUM_TRY(make_folders(folder.parent_path()));
-  if (::mkdir(folder.c_str(), 0755) != 0 && errno != EEXIST) {
-    return fail_errno(fmt::format("create directory '{}'", folder.string()), errno);
+  HELIUM_TRY(make_dirs(dir.parent_path()));
+  if (::mkdir(dir.c_str(), 0755) != 0 && errno != EEXIST) {
+    return fail_errno(fmt::format("create directory '{}'", dir.string()), errno);
   }
   return {};
 }
 
 // Syncs the directory entries on the path from the store's root to `dir`. Every process does this once per
 // directory, because the process that created the directory may have crashed or failed to sync it.
-Status DirectoryStore::make_names_durable(const fs::path& folder) {
-  for (fs::path at = folder; at != folder_.parent_path() && at.has_relative_path(); at = at.parent_path()) {
-    const int64_t stamp = folder_stamp(at);
+Status DirectoryStore::make_names_durable(const fs::path& dir) {
+  for (fs::path at = dir; at != dir_.parent_path() && at.has_relative_path(); at = at.parent_path()) {
+    const int64_t stamp = dir_creation_stamp(at);
     if (stamp != 0) {
       const MutexLock lock(durable_mutex_);
       if (const auto known = durable_.find(at.native()); known != durable_.end() && known->second == stamp) continue;
     }
-    HELIUM_TRY(sync_folder(at.parent_path()));
+    HELIUM_TRY(sync_dir(at.parent_path()));
     const MutexLock lock(durable_mutex_);
-    if (durable_.size() >= kDurableFoldersMax) durable_.clear();
+    if (durable_.size() >= kDurableDirsMax) durable_.clear();
     durable_[at.native()] = stamp;
   }
   return {};
@@ -187,9 +187,9 @@ Status DirectoryStore::make_names_durable(const fs::path& folder) {
 
 Status DirectoryStore::make_object_durable(const fs::path& path) {
   Status synced = make_names_durable(path.parent_path());
-  if (synced) synced = sync_folder(path.parent_path());
+  if (synced) synced = sync_dir(path.parent_path());
   // The object and its directory were removed concurrently.
-  if (!synced && synced.error().code == ErrorCode::kNotFound) return check_there();
+  if (!synced && synced.error().code == ErrorCode::kNotFound) return check_store_exists();
   return synced;
 }
 
@@ -212,8 +212,8 @@ Status DirectoryStore::put_from(std::string_view key, uint64_t size, const Conte
 
 Status DirectoryStore::put_or_link(std::string_view key, ByteView content, const std::string& file) {
   HELIUM_ASSIGN(const fs::path target, path_of(key));
-  HELIUM_TRY(check_there());
-  if (make_folders(target.parent_path()) && ::link(file.c_str(), target.c_str()) == 0) return make_object_durable(target);
+  HELIUM_TRY(check_store_exists());
+  if (make_dirs(target.parent_path()) && ::link(file.c_str(), target.c_str()) == 0) return make_object_durable(target);
   return put(key, content, PutMode::kIfAbsent);
 }
 
@@ -221,7 +221,7 @@ Status DirectoryStore::copy(std::string_view from, std::string_view to) {
   HELIUM_ASSIGN(const fs::path source, path_of(from));
   HELIUM_ASSIGN(const fs::path target, path_of(to));
   HELIUM_TRY(size(from));
-  if (make_folders(target.parent_path()) && ::link(source.c_str(), target.c_str()) == 0) return make_object_durable(target);
+  if (make_dirs(target.parent_path()) && ::link(source.c_str(), target.c_str()) == 0) return make_object_durable(target);
   // The link fails if, for example, the name exists or the file has too many links.
   return ObjectStore::copy(from, to);
 }
@@ -235,7 +235,7 @@ Status DirectoryStore::put_file(std::string_view key, PutMode mode, const std::f
     if (Status synced = make_object_durable(path); !synced) return failed(std::move(synced).error());
     return fail(ErrorCode::kExists, fmt::format("object '{}' already exists", key));
   };
-  HELIUM_TRY(check_there());
+  HELIUM_TRY(check_store_exists());
   struct stat status {};
   if (mode == PutMode::kIfAbsent && ::stat(path.c_str(), &status) == 0 && S_ISREG(status.st_mode)) return exists();
   Result<Upload> upload = create_upload(uploads());
@@ -254,9 +254,9 @@ Status DirectoryStore::put_file(std::string_view key, PutMode mode, const std::f
 }
 
 Status DirectoryStore::publish(const fs::path& upload, const fs::path& path, PutMode mode) {
-  const auto give_name = [&]() -> Status {
-    HELIUM_TRY(check_there());
-    HELIUM_TRY(make_folders(path.parent_path()));
+  const auto link_or_rename = [&]() -> Status {
+    HELIUM_TRY(check_store_exists());
+    HELIUM_TRY(make_dirs(path.parent_path()));
     if (mode == PutMode::kReplace) {
       if (::rename(upload.c_str(), path.c_str()) != 0) return fail_errno("rename", errno);
     } else {
@@ -268,26 +268,26 @@ Status DirectoryStore::publish(const fs::path& upload, const fs::path& path, Put
   };
   // Retry, because a concurrent remove may delete the directory while it is still empty.
   for (int attempt = 1;; ++attempt) {
-    const Status named = give_name();
-    if (named) return make_object_durable(path);
-    if (named.error().code != ErrorCode::kNotFound) return named;
-    if (attempt == kPublishAttempts) return fail(ErrorCode::kIo, named.error().message);
+    const Status linked = link_or_rename();
+    if (linked) return make_object_durable(path);
+    if (linked.error().code != ErrorCode::kNotFound) return linked;
+    if (attempt == kPublishAttempts) return fail(ErrorCode::kIo, linked.error().message);
   }
 }
 
 Result<Bytes> DirectoryStore::get(std::string_view key) {
   HELIUM_ASSIGN(const fs::path path, path_of(key));
   Result<Bytes> content = read_file(path);
-  if (!content) return missing(std::move(content).error());
+  if (!content) return translate_not_found(std::move(content).error());
   return content;
 }
 
 Status DirectoryStore::get_range(std::string_view key, uint64_t offset, MutableByteView to) {
   HELIUM_ASSIGN(const fs::path path, path_of(key));
   const Result<Fd> file = open_file(path, O_RDONLY);
-  if (!file) return missing(file.error());
-  if (Status got = pread_exact(*file, to, offset); !got) {
-    return fail(std::move(got).error().context(fmt::format("object '{}'", key)));
+  if (!file) return translate_not_found(file.error());
+  if (Status read_status = pread_exact(*file, to, offset); !read_status) {
+    return fail(std::move(read_status).error().context(fmt::format("object '{}'", key)));
   }
   return {};
 }
@@ -295,50 +295,50 @@ Status DirectoryStore::get_range(std::string_view key, uint64_t offset, MutableB
 Result<uint64_t> DirectoryStore::size(std::string_view key) {
   HELIUM_ASSIGN(const fs::path path, path_of(key));
   struct stat status {};
-  if (::stat(path.c_str(), &status) != 0) return missing(fail_errno(fmt::format("object '{}'", key), errno).error());
+  if (::stat(path.c_str(), &status) != 0) return translate_not_found(fail_errno(fmt::format("object '{}'", key), errno).error());
   if (!S_ISREG(status.st_mode)) return fail(ErrorCode::kNotFound, fmt::format("object '{}' is not a regular file", key));
   HELIUM_TRY(make_object_durable(path));  // The writer's sync may have failed or not happened yet.
   return static_cast<uint64_t>(status.st_size);
 }
 
 Result<std::vector<ObjectInfo>> DirectoryStore::list(std::string_view prefix) {
-  HELIUM_TRY(check_there());
+  HELIUM_TRY(check_store_exists());
   std::vector<ObjectInfo> found;
-  const std::string below(folder_of(prefix));
-  if (!below.empty() && !check_object_key(below)) return found;  // No valid key has this prefix.
-  HELIUM_TRY(list_folder(folder_ / below, below.empty() ? "" : below + "/", prefix, found));
-  HELIUM_TRY(check_there());  // A store that disappeared during the listing must not be reported as empty.
+  const std::string prefix_dir(dir_of(prefix));
+  if (!prefix_dir.empty() && !check_object_key(prefix_dir)) return found;  // No valid key has this prefix.
+  HELIUM_TRY(list_dir(dir_ / prefix_dir, prefix_dir.empty() ? "" : prefix_dir + "/", prefix, found));
+  HELIUM_TRY(check_store_exists());  // A store that disappeared during the listing must not be reported as empty.
   std::ranges::sort(found, {}, &ObjectInfo::key);
   return found;
 }
 
 Status DirectoryStore::remove(std::string_view key) {
   HELIUM_TRY(check_object_key(key));
-  return remove_in(folder_of(key), {&key, 1});
+  return remove_in(dir_of(key), {&key, 1});
 }
 
 Status DirectoryStore::remove_many(std::span<const std::string> keys) {
-  std::map<std::string_view, std::vector<std::string_view>> by_folder;
+  std::map<std::string_view, std::vector<std::string_view>> by_dir;
   for (const std::string& key : keys) {
     HELIUM_TRY(check_object_key(key));
-    by_folder[folder_of(key)].push_back(key);
+    by_dir[dir_of(key)].push_back(key);
   }
-  for (const auto& [folder_key, its_keys] : by_folder) HELIUM_TRY(remove_in(folder_key, its_keys));
+  for (const auto& [dir_key, dir_keys] : by_dir) HELIUM_TRY(remove_in(dir_key, dir_keys));
   return {};
 }
 
 // Removes objects of one directory with a single sync, and then removes the directories that have become empty.
-Status DirectoryStore::remove_in(std::string_view folder_key, std::span<const std::string_view> keys) {
-  HELIUM_TRY(check_there());
-  const Result<Fd> folder = open_file(folder_ / folder_key, O_RDONLY | O_DIRECTORY);
-  if (!folder) return folder.error().code == ErrorCode::kNotFound ? check_there() : fail(folder.error());
+Status DirectoryStore::remove_in(std::string_view dir_key, std::span<const std::string_view> keys) {
+  HELIUM_TRY(check_store_exists());
+  const Result<Fd> dir = open_file(dir_ / dir_key, O_RDONLY | O_DIRECTORY);
+  if (!dir) return dir.error().code == ErrorCode::kNotFound ? check_store_exists() : fail(dir.error());
   for (const std::string_view key : keys) {
-    if (::unlinkat(folder->get(), fs::path(key).filename().c_str(), 0) != 0 && errno != ENOENT) {
+    if (::unlinkat(dir->get(), fs::path(key).filename().c_str(), 0) != 0 && errno != ENOENT) {
       return fail_errno(fmt::format("remove object '{}'", key), errno);
     }
   }
-  if (sync_(folder->get()) != 0) return fail_errno(fmt::format("sync '{}'", (folder_ / folder_key).string()), errno);
-  while (!folder_key.empty() && ::rmdir((folder_ / folder_key).c_str()) == 0) folder_key = folder_of(folder_key);
+  if (sync_(dir->get()) != 0) return fail_errno(fmt::format("sync '{}'", (dir_ / dir_key).string()), errno);
+  while (!dir_key.empty() && ::rmdir((dir_ / dir_key).c_str()) == 0) dir_key = dir_of(dir_key);
   return {};
 }
 

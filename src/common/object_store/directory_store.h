@@ -29,10 +29,10 @@ class DirectoryStore : public ObjectStore {
  public:
   using Sync = int (*)(int fd);  // Works like fsync(). Tests substitute a function that fails.
   // Opens the store, creating the directory if it does not exist.
-  static Result<std::unique_ptr<DirectoryStore>> open(const std::filesystem::path& folder, Sync sync = ::fsync);
+  static Result<std::unique_ptr<DirectoryStore>> open(const std::filesystem::path& dir, Sync sync = ::fsync);
   // Returns a store for a directory that was opened before but is inaccessible now. Every call fails with kUnavailable
   // until the directory is back.
-  static std::unique_ptr<DirectoryStore> absent(const std::filesystem::path& folder, Sync sync = ::fsync);
+  static std::unique_ptr<DirectoryStore> open_unavailable(const std::filesystem::path& dir, Sync sync = ::fsync);
 
   Status put(std::string_view key, ByteView content, PutMode mode) override;
   Status put_from(std::string_view key, uint64_t size, const ContentReader& read) override;
@@ -45,24 +45,24 @@ class DirectoryStore : public ObjectStore {
   Status remove(std::string_view key) override;
   Status remove_many(std::span<const std::string> keys) override;
   void cancel() override { is_canceled_ = true; }  // Affects only put_from(). The other calls are short.
-  std::string describe() const override { return folder_.string(); }
+  std::string describe() const override { return dir_.string(); }
 
  private:
-  DirectoryStore(std::filesystem::path folder, Sync sync) : folder_(std::move(folder)), sync_(sync) {}
-  std::filesystem::path uploads() const { return folder_ / ".uploads"; }
+  DirectoryStore(std::filesystem::path dir, Sync sync) : dir_(std::move(dir)), sync_(sync) {}
+  std::filesystem::path uploads() const { return dir_ / ".uploads"; }
   Result<std::filesystem::path> path_of(std::string_view key) const;
-  Status check_there() const;
+  Status check_store_exists() const;
   // Returns `error`, but replaces kNotFound with kUnavailable if the store itself is missing.
-  std::unexpected<Error> missing(Error error) const;
-  Status make_folders(const std::filesystem::path& folder) const;
-  Status sync_folder(const std::filesystem::path& folder) const;
+  std::unexpected<Error> translate_not_found(Error error) const;
+  Status make_dirs(const std::filesystem::path& dir) const;
+  Status sync_dir(const std::filesystem::path& dir) const;
   Status put_file(std::string_view key, PutMode mode, const std::function<Status(const Fd&)>& write);
-  Status remove_in(std::string_view folder_key, std::span<const std::string_view> keys);
+  Status remove_in(std::string_view dir_key, std::span<const std::string_view> keys);
   Status publish(const std::filesystem::path& upload, const std::filesystem::path& path, PutMode mode);
-  Status make_names_durable(const std::filesystem::path& folder);
+  Status make_names_durable(const std::filesystem::path& dir);
   Status make_object_durable(const std::filesystem::path& path);
 
-  const std::filesystem::path folder_;
+  const std::filesystem::path dir_;
   const Sync sync_;
   std::atomic<bool> is_canceled_{false};
   Mutex durable_mutex_;

@@ -24,30 +24,30 @@ class Directory : public ::testing::Test {
   void SetUp() override {
     char name[] = "/tmp/helium_store_test_XXXXXX";
     ASSERT_NE(mkdtemp(name), nullptr);
-    folder_ = name;
+    dir_ = name;
   }
   void TearDown() override {
     std::error_code ignored;
-    fs::permissions(folder_, fs::perms::owner_all, ignored);
-    fs::remove_all(folder_, ignored);
+    fs::permissions(dir_, fs::perms::owner_all, ignored);
+    fs::remove_all(dir_, ignored);
   }
   std::unique_ptr<DirectoryStore> open() {
-    auto store = DirectoryStore::open(folder_);
+    auto store = DirectoryStore::open(dir_);
     EXPECT_TRUE(store) << store.error().message;
     return std::move(*store);
   }
   size_t uploads() const {
-    return static_cast<size_t>(std::distance(fs::directory_iterator(folder_ / ".uploads"), fs::directory_iterator()));
+    return static_cast<size_t>(std::distance(fs::directory_iterator(dir_ / ".uploads"), fs::directory_iterator()));
   }
-  fs::path folder_;
+  fs::path dir_;
 };
 
-TEST_F(Directory, ALocalFileIsLinkedWhereThatCanBeAndReplacesNothing) {
+TEST_F(Directory, ALocalFileIsLinkedIfPossibleAndReplacesNothing) {
   const auto store = open();
-  const fs::path file = folder_ / ".local";
+  const fs::path file = dir_ / ".local";
   ASSERT_TRUE(write_durable(file, as_bytes("one")));
   ASSERT_TRUE(store->put_or_link("a/linked", as_bytes("one"), file));
-  ASSERT_TRUE(store->put_or_link("a/put", as_bytes("two"), folder_ / "missing"));
+  ASSERT_TRUE(store->put_or_link("a/put", as_bytes("two"), dir_ / "missing"));
   EXPECT_EQ(store->put_or_link("a/put", as_bytes("one"), file).error().code, ErrorCode::kExists);
   EXPECT_EQ(fs::hard_link_count(file), 2u);
   fs::remove(file);
@@ -62,7 +62,7 @@ TEST_F(Directory, AKilledWriterLeavesWholeObjectsOnly) {
   for (int round = 0; round < 15; ++round) {
     const pid_t writer = fork();
     if (writer == 0) {
-      auto store = DirectoryStore::open(folder_);
+      auto store = DirectoryStore::open(dir_);
       for (int i = 0;; ++i) {
         const Bytes content(kSize, static_cast<std::byte>('a' + i % 20));
         [[maybe_unused]] const Status put = (*store)->put(
@@ -88,23 +88,23 @@ TEST_F(Directory, AKilledWriterLeavesWholeObjectsOnly) {
 TEST_F(Directory, OpeningLeavesTheUploadsOfOthersAlone) {
   const auto store = open();
   const std::string abandoned(32, 'a');
-  { std::ofstream(folder_ / ".uploads" / abandoned) << "half"; }
-  { std::ofstream(folder_ / ".uploads" / "README") << "not ours"; }
-  const auto running = open_file(folder_ / ".uploads" / "running", O_CREAT | O_WRONLY);
+  { std::ofstream(dir_ / ".uploads" / abandoned) << "half"; }
+  { std::ofstream(dir_ / ".uploads" / "README") << "not ours"; }
+  const auto running = open_file(dir_ / ".uploads" / "running", O_CREAT | O_WRONLY);
   ASSERT_TRUE(running);
   ASSERT_EQ(flock(running->get(), LOCK_EX | LOCK_NB), 0);
   open();
-  EXPECT_FALSE(fs::exists(folder_ / ".uploads" / abandoned));
-  EXPECT_TRUE(fs::exists(folder_ / ".uploads" / "README"));
-  EXPECT_TRUE(fs::exists(folder_ / ".uploads" / "running"));
+  EXPECT_FALSE(fs::exists(dir_ / ".uploads" / abandoned));
+  EXPECT_TRUE(fs::exists(dir_ / ".uploads" / "README"));
+  EXPECT_TRUE(fs::exists(dir_ / ".uploads" / "running"));
   EXPECT_TRUE(store->list("")->empty()) << "uploads are no objects";
 }
 
 TEST_F(Directory, NoPutFailsBecauseAnotherOpensTheStore) {
   const auto no_sync = [](int) { return 0; };
-  const auto store = *DirectoryStore::open(folder_, no_sync);
+  const auto store = *DirectoryStore::open(dir_, no_sync);
   const std::jthread opener([&](const std::stop_token& stop) {
-    while (!stop.stop_requested()) ASSERT_TRUE(DirectoryStore::open(folder_, no_sync));
+    while (!stop.stop_requested()) ASSERT_TRUE(DirectoryStore::open(dir_, no_sync));
   });
   for (int i = 0; i < 3000; ++i) {
     const Status put = store->put("a", {}, PutMode::kReplace);
@@ -119,18 +119,18 @@ TEST_F(Directory, SeveralOpeningsAreOneStore) {
   EXPECT_EQ(two->list("a/")->size(), 1u);
 }
 
-TEST_F(Directory, AStoreThatVanishedIsNotMadeAnew) {
+TEST_F(Directory, AStoreThatVanishedIsNotRecreated) {
   const auto store = open();
   ASSERT_TRUE(store->put("a", as_bytes("x"), PutMode::kReplace));
-  const fs::path elsewhere = folder_.string() + ".away";
-  fs::rename(folder_, elsewhere);
+  const fs::path elsewhere = dir_.string() + ".away";
+  fs::rename(dir_, elsewhere);
   EXPECT_EQ(store->put("a", as_bytes("y"), PutMode::kReplace).error().code, ErrorCode::kUnavailable);
-  EXPECT_FALSE(fs::exists(folder_));
-  fs::rename(elsewhere, folder_);
+  EXPECT_FALSE(fs::exists(dir_));
+  fs::rename(elsewhere, dir_);
   ASSERT_TRUE(store->put("a", as_bytes("y"), PutMode::kReplace));
 }
 
-TEST_F(Directory, AFailedPutLeavesNothingAndSaysWhichObject) {
+TEST_F(Directory, AFailedPutLeavesNothingAndNamesTheObject) {
   const auto store = open();
   ASSERT_TRUE(store->put("a", as_bytes("x"), PutMode::kReplace));
   const auto failed = store->put("a/b", as_bytes("y"), PutMode::kReplace);  // "a" is not a directory.
@@ -139,18 +139,18 @@ TEST_F(Directory, AFailedPutLeavesNothingAndSaysWhichObject) {
   EXPECT_EQ(*store->get("a"), Bytes(1, std::byte{'x'}));
 }
 
-TEST_F(Directory, AFolderGoesWithItsLastObject) {
+TEST_F(Directory, ADirectoryIsRemovedWithItsLastObject) {
   const auto store = open();
   for (const char* key : {"a/b/c/1", "a/b/c/2", "a/d/1"}) ASSERT_TRUE(store->put(key, {}, PutMode::kReplace));
   ASSERT_TRUE(store->remove_many(std::vector<std::string>{"a/b/c/1", "a/b/c/2"}));
-  EXPECT_FALSE(fs::exists(folder_ / "a/b"));
+  EXPECT_FALSE(fs::exists(dir_ / "a/b"));
   ASSERT_TRUE(store->remove("a/d/1"));
-  EXPECT_FALSE(fs::exists(folder_ / "a"));
+  EXPECT_FALSE(fs::exists(dir_ / "a"));
   EXPECT_TRUE(store->put("a/b/c/1", {}, PutMode::kIfAbsent));
 }
 
 TEST_F(Directory, NoPutFailsBecauseAnotherRemovesItsFolder) {
-  const auto store = *DirectoryStore::open(folder_, [](int) { return 0; });
+  const auto store = *DirectoryStore::open(dir_, [](int) { return 0; });
   const auto churn = [&](const char* key) {
     for (int i = 0; i < 300; ++i) {
       const Status put = store->put(key, {}, PutMode::kIfAbsent);
@@ -162,10 +162,10 @@ TEST_F(Directory, NoPutFailsBecauseAnotherRemovesItsFolder) {
   const std::jthread one(churn, "a/b/1"), two(churn, "a/b/2"), three(churn, "a/c/1");
 }
 
-TEST_F(Directory, AListLooksAtNothingBesideItsPrefix) {
+TEST_F(Directory, AListReadsNothingOutsideItsPrefix) {
   const auto store = open();
   ASSERT_TRUE(store->put("a/b/1", {}, PutMode::kReplace));
-  fs::create_symlink("loop", folder_ / "a/loop");  // stat() on this link fails.
+  fs::create_symlink("loop", dir_ / "a/loop");  // stat() on this link fails.
   EXPECT_FALSE(store->list("a/"));
   for (const char* prefix : {"a/b", "a/b/"}) EXPECT_EQ(store->list(prefix).value().size(), 1u);
 }
@@ -182,7 +182,7 @@ int failing_sync(int fd) {
 // durable. The test makes each sync of a put fail in turn, and then lets the disk recover.
 TEST_F(Directory, AFailedSyncFailsThatPutAndNothingElse) {
   store_syncs_left = 1000;
-  auto store = *DirectoryStore::open(folder_, failing_sync);
+  auto store = *DirectoryStore::open(dir_, failing_sync);
   for (const PutMode mode : {PutMode::kIfAbsent, PutMode::kReplace}) {
     const std::string key = mode == PutMode::kIfAbsent ? "a/b/absent" : "a/b/replace";
     int good = 0;
@@ -212,18 +212,18 @@ TEST_F(Directory, AFailedSyncFailsThatPutAndNothingElse) {
   }
 }
 
-TEST_F(Directory, TheNameOfAFolderThatWasMadeAnewIsSyncedAnew) {
+TEST_F(Directory, TheEntryOfARecreatedDirectoryIsSyncedAgain) {
   store_syncs_left = 1000;
-  const auto store = *DirectoryStore::open(folder_, failing_sync);
+  const auto store = *DirectoryStore::open(dir_, failing_sync);
   const auto syncs_for_size = [&] {
     const int before = store_syncs_left;
     EXPECT_TRUE(store->size("a/1"));
     return before - store_syncs_left;
   };
   for (int life = 0; life < 2; ++life) {
-    fs::remove_all(folder_ / "a");
-    fs::create_directory(folder_ / "a");  // Simulates a writer that crashed before syncing.
-    { std::ofstream(folder_ / "a/1") << "x"; }
+    fs::remove_all(dir_ / "a");
+    fs::create_directory(dir_ / "a");  // Simulates a writer that crashed before syncing.
+    { std::ofstream(dir_ / "a/1") << "x"; }
     usleep(60'000);
     EXPECT_GE(syncs_for_size(), 2);
   }
@@ -232,41 +232,41 @@ TEST_F(Directory, TheNameOfAFolderThatWasMadeAnewIsSyncedAnew) {
 TEST_F(Directory, AStoreThatBecameAFileFailsEachCall) {
   const auto store = open();
   ASSERT_TRUE(store->put("a/b", as_bytes("x"), PutMode::kReplace));
-  fs::remove_all(folder_);
-  { std::ofstream(folder_) << "not a directory"; }
+  fs::remove_all(dir_);
+  { std::ofstream(dir_) << "not a directory"; }
   EXPECT_EQ(store->put("a/b", as_bytes("y"), PutMode::kReplace).error().code, ErrorCode::kUnavailable);
   EXPECT_EQ(store->put("a/b", as_bytes("y"), PutMode::kIfAbsent).error().code, ErrorCode::kUnavailable);
   EXPECT_FALSE(store->get("a/b"));
   EXPECT_FALSE(store->size("a/b"));
   EXPECT_FALSE(store->list(""));
   EXPECT_FALSE(store->remove("a/b"));
-  EXPECT_FALSE(DirectoryStore::open(folder_));
-  const auto absent = DirectoryStore::absent(folder_);
-  EXPECT_EQ(absent->put("a/b", as_bytes("y"), PutMode::kIfAbsent).error().code, ErrorCode::kUnavailable);
-  fs::remove(folder_);
-  EXPECT_EQ(absent->get("a/b").error().code, ErrorCode::kUnavailable) << "not: there is no such object";
-  EXPECT_EQ(absent->size("a/b").error().code, ErrorCode::kUnavailable);
-  EXPECT_EQ(absent->list("").error().code, ErrorCode::kUnavailable);
+  EXPECT_FALSE(DirectoryStore::open(dir_));
+  const auto open_unavailable = DirectoryStore::open_unavailable(dir_);
+  EXPECT_EQ(open_unavailable->put("a/b", as_bytes("y"), PutMode::kIfAbsent).error().code, ErrorCode::kUnavailable);
+  fs::remove(dir_);
+  EXPECT_EQ(open_unavailable->get("a/b").error().code, ErrorCode::kUnavailable) << "not: there is no such object";
+  EXPECT_EQ(open_unavailable->size("a/b").error().code, ErrorCode::kUnavailable);
+  EXPECT_EQ(open_unavailable->list("").error().code, ErrorCode::kUnavailable);
   open();
-  EXPECT_TRUE(absent->put("a/b", as_bytes("y"), PutMode::kIfAbsent)) << "it is back";
+  EXPECT_TRUE(open_unavailable->put("a/b", as_bytes("y"), PutMode::kIfAbsent)) << "it is back";
 }
 
 // Runs `check` in a child process. `check` returns a description of its first failure, or an empty string.
 template <typename Check>
 void in_a_child(Check check) {
-  int answer[2];
-  ASSERT_EQ(pipe(answer), 0);
+  int response[2];
+  ASSERT_EQ(pipe(response), 0);
   const pid_t child = fork();
   if (child == 0) {
     const std::string failure = check();
-    [[maybe_unused]] const ssize_t told = write(answer[1], failure.data(), failure.size());
+    [[maybe_unused]] const ssize_t told = write(response[1], failure.data(), failure.size());
     _exit(0);
   }
-  ::close(answer[1]);
+  ::close(response[1]);
   std::string failure(1000, '\0');
-  const ssize_t got = read(answer[0], failure.data(), failure.size());
-  failure.resize(static_cast<size_t>(std::max<ssize_t>(got, 0)));
-  ::close(answer[0]);
+  const ssize_t read_status = read(response[0], failure.data(), failure.size());
+  failure.resize(static_cast<size_t>(std::max<ssize_t>(read_status, 0)));
+  ::close(response[0]);
   int status = 0;
   waitpid(child, &status, 0);
   EXPECT_EQ(status, 0) << "the process ended";
@@ -278,14 +278,14 @@ TEST_F(Directory, AStoreWithoutPermissionFailsEachCall) {
   if (geteuid() != 0) GTEST_SKIP() << "only root can become somebody else";
   const auto store = open();
   ASSERT_TRUE(store->put("a/b", as_bytes("x"), PutMode::kReplace));
-  fs::permissions(folder_, fs::perms::owner_all);
+  fs::permissions(dir_, fs::perms::owner_all);
   in_a_child([&]() -> std::string {
     if (setgid(65534) != 0 || setuid(65534) != 0) return "skip: cannot become nobody";
     for (const PutMode mode : {PutMode::kReplace, PutMode::kIfAbsent}) {
       if (store->put("a/b", as_bytes("y"), mode)) return "put";
     }
     if (store->get("a/b") || store->size("a/b") || store->list("") || store->remove("a/b")) return "read";
-    return DirectoryStore::open(folder_) ? "open" : "";
+    return DirectoryStore::open(dir_) ? "open" : "";
   });
   EXPECT_EQ(*store->get("a/b"), Bytes(1, std::byte{'x'}));
 }
@@ -293,10 +293,10 @@ TEST_F(Directory, AStoreWithoutPermissionFailsEachCall) {
 TEST_F(Directory, AFullDiskFailsThePutAndLeavesNothing) {
   in_a_child([&]() -> std::string {
     if (unshare(CLONE_NEWNS) != 0 || mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0 ||
-        mount("none", folder_.c_str(), "tmpfs", 0, "size=256k") != 0) {
+        mount("none", dir_.c_str(), "tmpfs", 0, "size=256k") != 0) {
       return "skip: cannot mount";
     }
-    auto store = DirectoryStore::open(folder_);
+    auto store = DirectoryStore::open(dir_);
     if (!store) return store.error().message;
     for (const PutMode mode : {PutMode::kReplace, PutMode::kIfAbsent}) {
       const Status put = (*store)->put("a", Bytes(1'000'000), mode);

@@ -20,7 +20,7 @@ struct StoreLocation {
   std::string text;  // A directory, or s3://BUCKET[/PREFIX].
   S3Access s3;
 
-  bool is_folder() const { return text.find("://") == std::string::npos; }
+  bool is_directory() const { return text.find("://") == std::string::npos; }
 };
 
 // Adds the --s3 options to `app`, which is a CLI::App. Each program adds --object-store itself, with a help text that

@@ -22,7 +22,7 @@ class MemoryStore : public ObjectStore {
 
   Status put(std::string_view key, ByteView content, PutMode mode) override {
     HELIUM_TRY(check_object_key(key));
-    HELIUM_TRY(ask(Operation::kPut, key));
+    HELIUM_TRY(run_hook(Operation::kPut, key));
     {
       const MutexLock lock(mutex_);
       const auto found = objects_.find(key);
@@ -32,13 +32,13 @@ class MemoryStore : public ObjectStore {
     return after_put ? after_put(key) : Status();
   }
   Result<Bytes> get(std::string_view key) override {
-    HELIUM_TRY(ask(Operation::kGet, key));
+    HELIUM_TRY(run_hook(Operation::kGet, key));
     const MutexLock lock(mutex_);
     HELIUM_ASSIGN(const Bytes* object, find(key));
     return *object;
   }
   Status get_range(std::string_view key, uint64_t offset, MutableByteView to) override {
-    HELIUM_TRY(ask(Operation::kGet, key));
+    HELIUM_TRY(run_hook(Operation::kGet, key));
     const MutexLock lock(mutex_);
     HELIUM_ASSIGN(const Bytes* object, find(key));
     if (offset + to.size() > object->size()) return fail(ErrorCode::kTruncated, std::string(key));
@@ -46,13 +46,13 @@ class MemoryStore : public ObjectStore {
     return {};
   }
   Result<uint64_t> size(std::string_view key) override {
-    HELIUM_TRY(ask(Operation::kSize, key));
+    HELIUM_TRY(run_hook(Operation::kSize, key));
     const MutexLock lock(mutex_);
     HELIUM_ASSIGN(const Bytes* object, find(key));
     return object->size();
   }
   Result<std::vector<ObjectInfo>> list(std::string_view prefix) override {
-    HELIUM_TRY(ask(Operation::kList, prefix));
+    HELIUM_TRY(run_hook(Operation::kList, prefix));
     const MutexLock lock(mutex_);
     std::vector<ObjectInfo> all;
     for (auto at = objects_.lower_bound(prefix); at != objects_.end() && at->first.starts_with(prefix); ++at) {
@@ -61,7 +61,7 @@ class MemoryStore : public ObjectStore {
     return all;
   }
   Status remove(std::string_view key) override {
-    HELIUM_TRY(ask(Operation::kRemove, key));
+    HELIUM_TRY(run_hook(Operation::kRemove, key));
     const MutexLock lock(mutex_);
     if (const auto found = objects_.find(key); found != objects_.end()) objects_.erase(found);
     return {};
@@ -69,7 +69,7 @@ class MemoryStore : public ObjectStore {
   std::string describe() const override { return "memory"; }
 
  private:
-  Status ask(Operation operation, std::string_view key) const { return before ? before(operation, key) : Status(); }
+  Status run_hook(Operation operation, std::string_view key) const { return before ? before(operation, key) : Status(); }
   Result<const Bytes*> find(std::string_view key) const REQUIRES(mutex_) {
     const auto found = objects_.find(key);
     if (found == objects_.end()) return fail(ErrorCode::kNotFound, std::string(key));

@@ -14,7 +14,7 @@ bool is_key_character(char c) {
          c == '=' || c == '-';
 }
 
-bool is_part(std::string_view part) {
+bool is_key_component(std::string_view part) {
   return !part.empty() && part.front() != '.' && std::ranges::all_of(part, is_key_character);
 }
 
@@ -37,14 +37,14 @@ Status ObjectStore::remove_many(std::span<const std::string> keys) {
 }
 
 Status check_object_key(std::string_view key) {
-  bool good = key.size() <= kKeyMax;
-  for (std::string_view rest = key; good;) {
-    const size_t slash = rest.find('/');
-    good = is_part(rest.substr(0, slash));
+  bool is_valid = key.size() <= kKeyMax;
+  for (std::string_view remaining = key; is_valid;) {
+    const size_t slash = remaining.find('/');
+    is_valid = is_key_component(remaining.substr(0, slash));
     if (slash == std::string_view::npos) break;
-    rest = rest.substr(slash + 1);
+    remaining = remaining.substr(slash + 1);
   }
-  if (!good) return fail(ErrorCode::kInvalid, fmt::format("invalid object key '{}'", key.substr(0, kKeyMax)));
+  if (!is_valid) return fail(ErrorCode::kInvalid, fmt::format("invalid object key '{}'", key.substr(0, kKeyMax)));
   return {};
 }
 

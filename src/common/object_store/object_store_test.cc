@@ -39,24 +39,24 @@ class EveryStore : public ::testing::TestWithParam<const char*> {
     }
     char name[] = "/tmp/helium_store_test_XXXXXX";
     ASSERT_NE(mkdtemp(name), nullptr);
-    folder_ = name;
-    auto opened = DirectoryStore::open(folder_ / "store");
+    dir_ = name;
+    auto opened = DirectoryStore::open(dir_ / "store");
     ASSERT_TRUE(opened) << opened.error().message;
     store_ = std::move(*opened);
   }
   void TearDown() override {
     std::error_code ignored;
-    if (!folder_.empty()) fs::remove_all(folder_, ignored);
+    if (!dir_.empty()) fs::remove_all(dir_, ignored);
   }
   std::string text(std::string_view key) {
     const auto bytes = store_->get(key);
     return bytes ? std::string(as_text(*bytes)) : "error: " + bytes.error().message;
   }
-  fs::path folder_;
+  fs::path dir_;
   std::unique_ptr<ObjectStore> store_;
 };
 
-TEST_P(EveryStore, WhatWasPutIsThereWholeAndInParts) {
+TEST_P(EveryStore, AnObjectCanBeReadCompletelyAndByRange) {
   ASSERT_TRUE(store_->put("wal/a/b/1", as_bytes("hello world"), PutMode::kReplace));
   EXPECT_EQ(text("wal/a/b/1"), "hello world");
   EXPECT_EQ(store_->size("wal/a/b/1"), 11u);
@@ -185,7 +185,7 @@ TEST_P(EveryStore, RemovesManyAtOnce) {
   EXPECT_EQ(store_->list("").value(), (std::vector<ObjectInfo>{{"a/2", 0}}));
 }
 
-TEST_P(EveryStore, RefusesWhatIsNoKey) {
+TEST_P(EveryStore, RefusesInvalidKeys) {
   for (const char* key : {"", "/", "a/", "/a", "a//b", "..", "a/../b", ".a", "a/.uploads/b", "a b", "a\n", "ä"}) {
     EXPECT_EQ(store_->put(key, {}, PutMode::kReplace).error().code, ErrorCode::kInvalid) << key;
     EXPECT_FALSE(store_->get(key)) << key;

@@ -5,17 +5,17 @@
 #include <charconv>
 
 #include "common/pg/constants.h"
-#include "common/pg/files/data_folder.h"
+#include "common/pg/files/data_dir.h"
 
 namespace helium::pg {
 namespace {
 
 constexpr std::string_view kForkSuffixes[kForkCount] = {"", "_fsm", "_vm", "_init"};
-constexpr const char* kSlruFolders[kSlruKindCount] = {"pg_xact", "pg_multixact/members", "pg_multixact/offsets",
+constexpr const char* kSlruDirs[kSlruKindCount] = {"pg_xact", "pg_multixact/members", "pg_multixact/offsets",
                                                       "pg_commit_ts"};
 
 // Removes and returns the part before the first slash, or the whole text if there is no slash.
-std::string_view take_part(std::string_view& path) {
+std::string_view take_path_component(std::string_view& path) {
   const size_t slash = path.find('/');
   const std::string_view part = path.substr(0, slash);
   path.remove_prefix(slash == std::string_view::npos ? path.size() : slash + 1);
@@ -55,37 +55,37 @@ std::string to_string(const RelTag& rel) {
                      fork < kForkCount ? kForkSuffixes[fork] : std::string_view("_?"));
 }
 
-const char* slru_folder(SlruKind kind) { return kSlruFolders[static_cast<size_t>(kind)]; }
+const char* slru_dir(SlruKind kind) { return kSlruDirs[static_cast<size_t>(kind)]; }
 
 std::string to_string(const SlruSegment& segment) {
-  return fmt::format("{}/{:04X}", slru_folder(segment.kind), segment.segno);
+  return fmt::format("{}/{:04X}", slru_dir(segment.kind), segment.segno);
 }
 
 std::optional<RelFile> parse_rel_path(std::string_view path) {
-  const std::string_view top = take_part(path);
+  const std::string_view top = take_path_component(path);
   if (top == "global") {
     if (path.find('/') != std::string_view::npos) return std::nullopt;
     return parse_rel_file_name(path, kGlobalTablespace, 0);
   }
   uint32_t spcnode = kDefaultTablespace;
   if (top == "pg_tblspc") {
-    const auto oid = parse_decimal(take_part(path));
+    const auto oid = parse_decimal(take_path_component(path));
     if (!oid || *oid == 0) return std::nullopt;
-    if (!take_part(path).starts_with("PG_")) return std::nullopt;  // TABLESPACE_VERSION_DIRECTORY
+    if (!take_path_component(path).starts_with("PG_")) return std::nullopt;  // TABLESPACE_VERSION_DIRECTORY
     spcnode = *oid;
   } else if (top != "base") {
     return std::nullopt;
   }
-  const auto dbnode = parse_decimal(take_part(path));
+  const auto dbnode = parse_decimal(take_path_component(path));
   if (!dbnode || *dbnode == 0 || path.find('/') != std::string_view::npos) return std::nullopt;
   return parse_rel_file_name(path, spcnode, *dbnode);
 }
 
 std::optional<SlruSegment> parse_slru_path(std::string_view path) {
   for (int kind = 0; kind < kSlruKindCount; ++kind) {
-    const std::string_view folder = kSlruFolders[kind];
-    if (!path.starts_with(folder) || path.size() <= folder.size() || path[folder.size()] != '/') continue;
-    const std::string_view name = path.substr(folder.size() + 1);
+    const std::string_view dir = kSlruDirs[kind];
+    if (!path.starts_with(dir) || path.size() <= dir.size() || path[dir.size()] != '/') continue;
+    const std::string_view name = path.substr(dir.size() + 1);
     // The format is "%04X", so there are four upper-case digits, and more only when needed (multixact members use up to
     // 5).
     if (name.size() < 4 || name.size() > 6 || (name.size() > 4 && name[0] == '0')) return std::nullopt;

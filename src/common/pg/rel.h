@@ -33,7 +33,7 @@ inline std::string format_as(const RelTag& rel) { return to_string(rel); }
 // These numbers are stored in keys and sent in the page service protocol.
 enum class SlruKind : uint8_t { kClog = 0, kMultixactMembers = 1, kMultixactOffsets = 2, kCommitTs = 3 };
 inline constexpr int kSlruKindCount = 4;
-const char* slru_folder(SlruKind kind);  // "pg_xact", "pg_multixact/members", "pg_multixact/offsets", "pg_commit_ts"
+const char* slru_dir(SlruKind kind);  // "pg_xact", "pg_multixact/members", "pg_multixact/offsets", "pg_commit_ts"
 
 // Identifies one segment of an SLRU, which has up to 32 pages.
 struct SlruSegment {

@@ -55,7 +55,7 @@ TEST(Rel, TextFormsRoundTrip) {
   }
 }
 
-TEST(Constants, SegmentNamesAndPlaces) {
+TEST(Constants, SegmentNamesAndOffsets) {
   EXPECT_EQ(wal_segment_name(1, 1), "000000010000000000000001");
   EXPECT_EQ(wal_segment_name(2, 256), "000000020000000100000000");
   EXPECT_EQ(wal_segment_name(1, 0x12345), "000000010000012300000045");

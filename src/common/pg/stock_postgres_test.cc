@@ -188,7 +188,7 @@ TEST_F(StockPostgres, WeReadItsWalAsPgWaldumpDoes) {
 }
 
 // A server must start from a synthetic checkpoint at any position X, and its WAL must link back to that checkpoint.
-TEST_F(StockPostgres, StartsFromASyntheticCheckpointAtAwkwardPlaces) {
+TEST_F(StockPostgres, StartsFromASyntheticCheckpointAtBoundaryPositions) {
   constexpr uint64_t kPage = kWalPageSize, kSegment = kWalSegmentSize;
   // Offsets of x from the start of a segment. The cases are the start of a page, 8 bytes before the end of a page, a
   // record header that spans two pages, record data that spans two pages, the start of a segment, and a record that

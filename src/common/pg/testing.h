@@ -93,16 +93,16 @@ class StreamWriter {
 };
 
 // Feeds `wal` to the decoder in pieces of at most `piece` bytes and returns all decoded records. If the decoder fails,
-// its error is stored in `ended`.
+// its error is stored in `error`.
 inline std::vector<WrittenRecord> decode_all(WalStreamDecoder& decoder, ByteView wal, size_t piece,
-                                             std::optional<Error>* ended = nullptr) {
+                                             std::optional<Error>* error = nullptr) {
   std::vector<WrittenRecord> found;
   for (size_t at = 0; at < wal.size() || at == 0; at += piece) {
     decoder.feed(wal.subspan(at, std::min(piece, wal.size() - at)));
     while (true) {
       const auto record = decoder.next();
       if (!record) {
-        if (ended != nullptr) *ended = record.error();
+        if (error != nullptr) *error = record.error();
         return found;
       }
       if (!*record) break;
@@ -113,7 +113,7 @@ inline std::vector<WrittenRecord> decode_all(WalStreamDecoder& decoder, ByteView
   return found;
 }
 
-inline void expect_same(const std::vector<WrittenRecord>& found, std::span<const WrittenRecord> expected) {
+inline void expect_same_records(const std::vector<WrittenRecord>& found, std::span<const WrittenRecord> expected) {
   ASSERT_EQ(found.size(), expected.size());
   for (size_t i = 0; i < found.size(); ++i) {
     ASSERT_EQ(to_string(found[i].start), to_string(expected[i].start)) << "record " << i;

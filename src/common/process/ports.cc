@@ -16,16 +16,16 @@
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 
-namespace helium::cluster {
+namespace helium::process {
 namespace {
 
 namespace fs = std::filesystem;
 
-constexpr std::array<std::string_view, 7> kOurPrograms{"helium_control", "helium_proxy", "storage_broker", "pageserver",
+constexpr std::array<std::string_view, 7> kHeliumPrograms{"helium_control", "helium_proxy", "storage_broker", "pageserver",
                                                        "safekeeper",     "compute_ctl",  "postgres"};
-constexpr auto kOurPatience = std::chrono::seconds(3);  // The program may be about to exit.
-constexpr auto kConnectionPatience = std::chrono::seconds(10);
-constexpr auto kPortSilence = std::chrono::seconds(1);
+constexpr auto kOwnProgramTimeout = std::chrono::seconds(3);  // The program may be about to exit.
+constexpr auto kConnectionTimeout = std::chrono::seconds(10);
+constexpr auto kPortMessageDelay = std::chrono::seconds(1);
 
 struct PortSocket {
   std::string inode;  // "0" if no process owns the socket any more.
@@ -66,7 +66,7 @@ bool has_socket(const fs::path& process, const std::string& link) {
 }
 
 // Returns every process that has this socket open. The lowest pid comes first, usually a server before its children.
-std::set<pid_t> processes_with(const std::string& inode) {
+std::set<pid_t> processes_with_socket(const std::string& inode) {
   std::set<pid_t> pids;
   const std::string link = fmt::format("socket:[{}]", inode);
   std::error_code error;
@@ -80,10 +80,10 @@ std::set<pid_t> processes_with(const std::string& inode) {
 }
 
 // Returns how long to wait for the holder of a port. Another program's server is not expected to release it.
-std::chrono::seconds patience_with(const std::optional<PortUser>& user) {
-  if (user && !user->listens) return kConnectionPatience;
-  const bool is_foreign = user && user->pid != 0 && user->folder.empty();
-  return is_foreign ? std::chrono::seconds(0) : kOurPatience;
+std::chrono::seconds port_wait_timeout(const std::optional<PortUser>& user) {
+  if (user && !user->listens) return kConnectionTimeout;
+  const bool is_foreign = user && user->pid != 0 && user->dir.empty();
+  return is_foreign ? std::chrono::seconds(0) : kOwnProgramTimeout;
 }
 
 // Checks for a listener with bind(), which is much faster than reading the kernel's socket table. The probe never
@@ -111,12 +111,12 @@ std::optional<PortUser> find_port_user(uint16_t port) {
   PortUser user;
   user.listens = socket->listens;
   if (socket->inode == "0") return user;
-  const std::set<pid_t> pids = processes_with(socket->inode);
+  const std::set<pid_t> pids = processes_with_socket(socket->inode);
   if (pids.empty()) return user;
   user.pid = *pids.begin();
   const Result<std::string> command = read_text_file(fmt::format("/proc/{}/comm", user.pid));
   user.command = command ? command->substr(0, command->find('\n')) : "?";
-  if (std::ranges::find(kOurPrograms, user.command) != kOurPrograms.end()) user.folder = link_target(user.pid, "cwd");
+  if (std::ranges::find(kHeliumPrograms, user.command) != kHeliumPrograms.end()) user.dir = link_target(user.pid, "cwd");
   return user;
 }
 
@@ -124,24 +124,24 @@ std::string describe(const std::optional<PortUser>& user) {
   if (!user) return "another program";
   if (user->pid == 0) return user->listens ? "a program of another user" : "an outgoing connection";
   std::string text = fmt::format("'{}' (pid {})", user->command, user->pid);
-  if (!user->folder.empty()) text += fmt::format(" in '{}'", user->folder);
+  if (!user->dir.empty()) text += fmt::format(" in '{}'", user->dir);
   return user->listens ? text : "an outgoing connection of " + text;
 }
 
-Status wait_for_port(const HostPort& address, std::string_view purpose, std::string_view remedy) {
+Status wait_for_port(const HostPort& address, std::string_view purpose, std::string_view hint) {
   const auto begin = std::chrono::steady_clock::now();
-  bool said = false;
+  bool has_printed = false;
   while (!is_port_free(address)) {
     const auto waited = std::chrono::steady_clock::now() - begin;
     const std::optional<PortUser> user = find_port_user(address.port);
-    const std::string who = describe(user);
-    if (waited >= patience_with(user)) {
-      return fail(ErrorCode::kExists, fmt::format("port {} for {} is taken by {}", address.port, purpose, who),
-                  std::string(remedy));
+    const std::string user_description = describe(user);
+    if (waited >= port_wait_timeout(user)) {
+      return fail(ErrorCode::kExists, fmt::format("port {} for {} is taken by {}", address.port, purpose, user_description),
+                  std::string(hint));
     }
-    if (!said && waited >= kPortSilence) {
-      tell("Waiting for port {} for {}, which is in use by {} ...", address.port, purpose, who);
-      said = true;
+    if (!has_printed && waited >= kPortMessageDelay) {
+      print_progress("Waiting for port {} for {}, which is in use by {} ...", address.port, purpose, user_description);
+      has_printed = true;
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(50));
   }
@@ -154,12 +154,12 @@ std::optional<pid_t> find_daemon(const std::string& program, const DaemonFiles& 
   const std::optional<PortUser> user = find_port_user(port);
   if (!user || !user->listens || user->pid == 0) return std::nullopt;
   std::error_code error;
-  const bool is_here = fs::equivalent(link_target(user->pid, "cwd"), files.folder, error);
-  std::string running = fs::path(link_target(user->pid, "exe")).filename().string();
-  running = running.substr(0, running.find(' '));  // A rebuilt executable appears as "pageserver (deleted)".
-  if (error || !is_here || running != program) return std::nullopt;
+  const bool runs_in_daemon_dir = fs::equivalent(link_target(user->pid, "cwd"), files.dir, error);
+  std::string executable = fs::path(link_target(user->pid, "exe")).filename().string();
+  executable = executable.substr(0, executable.find(' '));  // A rebuilt executable appears as "pageserver (deleted)".
+  if (error || !runs_in_daemon_dir || executable != program) return std::nullopt;
   if (!adopt_daemon(user->pid, files)) return std::nullopt;
   return running_pid(files.pid_file);
 }
 
-}  // namespace helium::cluster
+}  // namespace helium::process

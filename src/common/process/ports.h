@@ -14,7 +14,7 @@
 #include "common/process/process.h"
 #include "common/io/net.h"
 
-namespace helium::cluster {
+namespace helium::process {
 
 bool is_port_free(const HostPort& address);
 
@@ -23,7 +23,7 @@ bool is_port_free(const HostPort& address);
 struct PortUser {
   pid_t pid = 0;
   std::string command;
-  std::string folder;    // For one of Helium's programs, its working directory, which identifies its cluster.
+  std::string dir;    // For one of Helium's programs, its working directory, which identifies its cluster.
   bool listens = false;  // False if the port is the local end of an outgoing connection.
 };
 std::optional<PortUser> find_port_user(uint16_t port);
@@ -33,11 +33,11 @@ std::string describe(const std::optional<PortUser>& user);
 
 // Waits a few seconds for a port that a connection or one of Helium's programs holds, and prints a message after one
 // second. Returns kExists if the port stays in use. The error names the process that uses it and `purpose`, and
-// `remedy` becomes its hint.
-Status wait_for_port(const HostPort& address, std::string_view purpose, std::string_view remedy);
+// `hint` becomes its hint.
+Status wait_for_port(const HostPort& address, std::string_view purpose, std::string_view hint);
 
 // Like running_pid(), but also finds a daemon without a valid pid file if it runs in its directory and listens on its
 // port. In that case it writes a new pid file.
 std::optional<pid_t> find_daemon(const std::string& program, const DaemonFiles& files, uint16_t port);
 
-}  // namespace helium::cluster
+}  // namespace helium::process

@@ -28,12 +28,12 @@
 #include "common/io/untrusted_file.h"
 #include "common/process/spawn.h"
 
-namespace helium::cluster {
+namespace helium::process {
 namespace {
 
 namespace fs = std::filesystem;
 
-constexpr Timeout kDeathTimeout = std::chrono::seconds(10);
+constexpr Timeout kExitTimeout = std::chrono::seconds(10);
 constexpr size_t kPidFileBytesMax = 4096;
 
 struct ProcessStat {
@@ -57,13 +57,13 @@ std::optional<ProcessStat> read_stat(pid_t pid) {
   const size_t name_end = text->rfind(')');
   if (name_end == std::string::npos) return std::nullopt;
   std::vector<std::string_view> fields;  // fields[0] is field 3 in proc(5), the state.
-  std::string_view rest = std::string_view(*text).substr(name_end + 1);
-  while (!rest.empty()) {
-    const size_t begin = rest.find_first_not_of(" \n");
+  std::string_view remaining = std::string_view(*text).substr(name_end + 1);
+  while (!remaining.empty()) {
+    const size_t begin = remaining.find_first_not_of(" \n");
     if (begin == std::string_view::npos) break;
-    const size_t end = std::min(rest.find_first_of(" \n", begin), rest.size());
-    fields.push_back(rest.substr(begin, end - begin));
-    rest.remove_prefix(end);
+    const size_t end = std::min(remaining.find_first_of(" \n", begin), remaining.size());
+    fields.push_back(remaining.substr(begin, end - begin));
+    remaining.remove_prefix(end);
   }
   constexpr size_t kFlagsField = 9 - 3;
   constexpr size_t kThreadsField = 20 - 3;
@@ -119,15 +119,15 @@ std::optional<pid_t> read_pid(const fs::path& pid_file) {
 }
 
 Mutex spawned_mutex;
-std::vector<pid_t> spawned GUARDED_BY(spawned_mutex);
+std::vector<pid_t> spawned_pids GUARDED_BY(spawned_mutex);
 
 // Returns true if the variable must not be passed to the program. PostgreSQL's user can read the environment of
 // programs that drop privileges to that user.
-bool is_secret_from(std::string_view program, std::string_view variable) {
+bool must_hide_variable(std::string_view program, std::string_view variable) {
   const std::string_view name = variable.substr(0, variable.find('='));
-  const bool opens_store = name == "AWS_ACCESS_KEY_ID" || name == "AWS_SECRET_ACCESS_KEY" || name == "AWS_SESSION_TOKEN";
+  const bool is_object_store_key = name == "AWS_ACCESS_KEY_ID" || name == "AWS_SECRET_ACCESS_KEY" || name == "AWS_SESSION_TOKEN";
   return name == "HELIUM_ADMIN_PASSWORD" || name == "PGPASSWORD" || name == "NEON_API_KEY" ||
-         (opens_store && (program.ends_with("/compute_ctl") || program.ends_with("/helium_proxy")));
+         (is_object_store_key && (program.ends_with("/compute_ctl") || program.ends_with("/helium_proxy")));
 }
 
 std::vector<std::string> daemon_environment(std::string_view program, const DaemonFiles& files, const Fd& ready) {
@@ -136,7 +136,7 @@ std::vector<std::string> daemon_environment(std::string_view program, const Daem
   if (ready) variables.push_back(fmt::format("{}={}", kReadyPipeVariable, ready.get()));
   for (char** each = environ; *each != nullptr; ++each) {
     const std::string_view text = *each;
-    if (is_secret_from(program, text)) continue;
+    if (must_hide_variable(program, text)) continue;
     if (!text.starts_with(kLogFileVariable) && !text.starts_with(kCliFailpointVariable)) variables.emplace_back(text);
   }
   return variables;
@@ -148,7 +148,7 @@ Status write_small_file(const fs::path& path, std::string_view content) {
   return pwrite_all(file, as_bytes(content), 0);
 }
 
-struct flock whole_file(short type) {
+struct flock whole_file_lock(short type) {
   struct flock lock {};
   lock.l_type = type;
   lock.l_whence = SEEK_SET;
@@ -160,7 +160,7 @@ bool write_own_pid(int file) {
   char text[24];
   char* begin = text + sizeof(text);
   *--begin = '\n';
-  for (pid_t rest = getpid(); rest > 0; rest /= 10) *--begin = static_cast<char>('0' + rest % 10);
+  for (pid_t remaining = getpid(); remaining > 0; remaining /= 10) *--begin = static_cast<char>('0' + remaining % 10);
   const auto size = static_cast<size_t>(text + sizeof(text) - begin);
   return ftruncate(file, 0) == 0 && write(file, begin, size) == static_cast<ssize_t>(size);
 }
@@ -168,9 +168,9 @@ bool write_own_pid(int file) {
 // Locks and writes the pid file between fork and exec. The descriptor and the lock survive the exec. Retries because a
 // process that removes a stale file locks it briefly, and may unlink it after it was opened here. On failure, returns
 // false with errno set, to EEXIST if another daemon holds the file.
-bool take_pid_file(const char* path) {
+bool lock_pid_file(const char* path) {
   constexpr int kAttempts = 200;
-  constexpr timespec kPause{0, 5'000'000};
+  constexpr timespec kRetryDelay{0, 5'000'000};
   int error = EEXIST;
   for (int attempt = 0; attempt < kAttempts; ++attempt) {
     const int file = open_untrusted(AT_FDCWD, path, O_RDWR | O_CREAT, 0600);
@@ -182,31 +182,31 @@ bool take_pid_file(const char* path) {
       if (errno == EAGAIN) errno = EEXIST;  // Other processes keep replacing the file.
       return false;
     }
-    struct flock lock = whole_file(F_WRLCK);
+    struct flock lock = whole_file_lock(F_WRLCK);
     struct stat opened {};
-    struct stat present {};
+    struct stat current {};
     if (fcntl(file, F_SETLK, &lock) == 0) {
-      if (fstat(file, &opened) == 0 && stat(path, &present) == 0 && opened.st_ino == present.st_ino) return write_own_pid(file);
+      if (fstat(file, &opened) == 0 && stat(path, &current) == 0 && opened.st_ino == current.st_ino) return write_own_pid(file);
     } else {
       error = errno == EACCES || errno == EAGAIN ? EEXIST : errno;
-      lock = whole_file(F_WRLCK);
+      lock = whole_file_lock(F_WRLCK);
       if (fcntl(file, F_GETLK, &lock) == 0 && lock.l_type == F_WRLCK) {
         errno = EEXIST;
         return false;
       }
     }
     close(file);
-    nanosleep(&kPause, nullptr);
+    nanosleep(&kRetryDelay, nullptr);
   }
   errno = error;
   return false;
 }
 
 // Returns the process that holds the lock on a pid file. A daemon holds it from before its exec.
-std::optional<pid_t> lock_holder(const fs::path& pid_file) {
+std::optional<pid_t> lock_owner_pid(const fs::path& pid_file) {
   const Result<Fd> file = open_untrusted_file(pid_file, O_RDONLY);
   if (!file) return std::nullopt;
-  struct flock lock = whole_file(F_WRLCK);
+  struct flock lock = whole_file_lock(F_WRLCK);
   // A read lock belongs to a process that is removing a stale file.
   if (fcntl(file->get(), F_GETLK, &lock) != 0 || lock.l_type != F_WRLCK) return std::nullopt;
   return lock.l_pid > 1 ? std::optional(lock.l_pid) : std::nullopt;
@@ -225,12 +225,12 @@ bool directory_owner_may_signal(const fs::path& pid_file, pid_t pid) {
 // An agent runs as root for a moment after it has given its directory to PostgreSQL's user.
 bool holds_lock_in_directory(const fs::path& pid_file, pid_t pid) {
   std::error_code error;
-  return lock_holder(pid_file) == pid &&
+  return lock_owner_pid(pid_file) == pid &&
          fs::equivalent(fmt::format("/proc/{}/cwd", pid), pid_file.parent_path(), error);
 }
 
 // Checks the identity file of a daemon that holds no lock, because it is from an earlier release or was adopted.
-bool is_identified(const fs::path& pid_file, pid_t pid, const ProcessStat& stat) {
+bool matches_identity_file(const fs::path& pid_file, pid_t pid, const ProcessStat& stat) {
   const Result<std::string> identity = read_untrusted_file(identity_file(pid_file), kPidFileBytesMax);
   return identity && *identity == describe_identity(pid, stat.start_ticks) && directory_owner_may_signal(pid_file, pid);
 }
@@ -239,11 +239,11 @@ bool is_identified(const fs::path& pid_file, pid_t pid, const ProcessStat& stat)
 void remove_pid_file(const fs::path& pid_file) {
   const Result<Fd> file = open_untrusted_file(pid_file, O_RDONLY);
   if (!file) return;
-  struct flock lock = whole_file(F_RDLCK);
+  struct flock lock = whole_file_lock(F_RDLCK);
   struct stat opened {};
-  struct stat present {};
+  struct stat current {};
   if (fcntl(file->get(), F_SETLK, &lock) != 0) return;
-  if (fstat(file->get(), &opened) != 0 || stat(pid_file.c_str(), &present) != 0 || opened.st_ino != present.st_ino) return;
+  if (fstat(file->get(), &opened) != 0 || stat(pid_file.c_str(), &current) != 0 || opened.st_ino != current.st_ino) return;
   ::unlink(identity_file(pid_file).c_str());
   ::unlink(pid_file.c_str());
 }
@@ -257,12 +257,12 @@ Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFil
     *ready = Fd(ends[0]);
     ready_write_end = Fd(ends[1]);
   }
-  may_die_here();
-  const Result<pid_t> pid = process::spawn({
+  hit_cli_failpoint();
+  const Result<pid_t> pid = spawn({
       .argv = argv,
       .environment = daemon_environment(argv[0], files, ready_write_end),
-      .working_dir = files.folder.string(),
-      .stdin_fd = input ? input.get() : process::kDevNull,
+      .working_dir = files.dir.string(),
+      .stdin_fd = input ? input.get() : kDevNull,
       .stdout_fd = log.get(),
       .stderr_fd = log.get(),
       .inherited_fds = ready_write_end ? std::vector{ready_write_end.get()} : std::vector<int>(),
@@ -273,8 +273,8 @@ Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFil
       .new_session = true,
       .unblock_signals = true,
       .default_sigpipe = true,
-      .before_exec = [&files] { return take_pid_file(files.pid_file.c_str()); },
-      .after_fork = may_die_here,
+      .before_exec = [&files] { return lock_pid_file(files.pid_file.c_str()); },
+      .after_fork = hit_cli_failpoint,
   });
   if (!pid && pid.error().code == ErrorCode::kExists) {
     return fail(ErrorCode::kExists, fmt::format("pid file '{}' is locked by another process", files.pid_file.string()),
@@ -282,12 +282,12 @@ Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFil
   }
   if (!pid) return pid;
   const MutexLock lock(spawned_mutex);
-  return spawned.emplace_back(*pid);
+  return spawned_pids.emplace_back(*pid);
 }
 
 void reap_daemons() {
   const MutexLock lock(spawned_mutex);
-  std::erase_if(spawned, [](pid_t pid) { return waitpid(pid, nullptr, WNOHANG) != 0; });
+  std::erase_if(spawned_pids, [](pid_t pid) { return waitpid(pid, nullptr, WNOHANG) != 0; });
 }
 
 Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::string_view input) {
@@ -299,18 +299,18 @@ Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::str
   const Fd stdin_file(memfd_create("input", MFD_CLOEXEC)), stdout_file(memfd_create("output", MFD_CLOEXEC));
   if (!stdin_file || !stdout_file) return fail_errno("could not create an in-memory file", errno);
   HELIUM_TRY(pwrite_all(stdin_file, as_bytes(input), 0));
-  const process::SpawnOptions options{.argv = argv,
+  const SpawnOptions options{.argv = argv,
                                       .stdin_fd = stdin_file.get(),
                                       .stdout_fd = stdout_file.get(),
                                       .stderr_fd = error_out.get(),
                                       .close_other_fds = true};
-  HELIUM_ASSIGN(const pid_t pid, process::spawn(options));
+  HELIUM_ASSIGN(const pid_t pid, spawn(options));
   error_out.reset();
   ProgramResult result;
   char buffer[4096];
-  constexpr size_t kErrorBytesKept = 64 << 10;  // a tenant may choose what the program reports
+  constexpr size_t kStderrBytesMax = 64 << 10;  // a tenant may choose what the program reports
   for (ssize_t n; (n = ::read(error_in.get(), buffer, sizeof(buffer))) > 0;) {
-    if (result.error.size() < kErrorBytesKept) result.error.append(buffer, static_cast<size_t>(n));
+    if (result.error.size() < kStderrBytesMax) result.error.append(buffer, static_cast<size_t>(n));
   }
   int status = 0;
   while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
@@ -331,16 +331,16 @@ Status adopt_daemon(pid_t pid, const DaemonFiles& files) {
 }
 
 std::optional<pid_t> running_pid(const fs::path& pid_file) {
-  const auto deadline = std::chrono::steady_clock::now() + kDeathTimeout;
+  const auto deadline = std::chrono::steady_clock::now() + kExitTimeout;
   while (true) {
-    const std::optional<pid_t> holder = lock_holder(pid_file);
-    const std::optional<pid_t> pid = holder ? holder : read_pid(pid_file);
+    const std::optional<pid_t> lock_owner = lock_owner_pid(pid_file);
+    const std::optional<pid_t> pid = lock_owner ? lock_owner : read_pid(pid_file);
     if (!pid) return std::nullopt;
     const std::optional<ProcessStat> stat = read_stat(*pid);
     if (!stat || stat->has_ended()) return std::nullopt;
-    if (!holder && !is_identified(pid_file, *pid, *stat)) return std::nullopt;
-    const bool dies = stat->is_exiting() || is_being_killed(*pid);
-    if (!dies || std::chrono::steady_clock::now() >= deadline) return pid;
+    if (!lock_owner && !matches_identity_file(pid_file, *pid, *stat)) return std::nullopt;
+    const bool is_dying = stat->is_exiting() || is_being_killed(*pid);
+    if (!is_dying || std::chrono::steady_clock::now() >= deadline) return pid;
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }
 }
@@ -365,20 +365,20 @@ bool signal_daemon(const fs::path& pid_file, int signal) {
 bool wait_until_stopped(const fs::path& pid_file, Timeout timeout, const std::string& name) {
   const auto begin = std::chrono::steady_clock::now();
   const auto deadline = begin + timeout;
-  bool said = name.empty();
+  bool has_printed = name.empty();
   constexpr Backoff kBackoff{Timeout(1), Timeout(20)};
-  Timeout pause = kBackoff.first;
+  Timeout delay = kBackoff.first;
   // Wait only for the current process, not for a successor that a client may wake immediately.
   for (const std::optional<pid_t> pid = running_pid(pid_file); pid && running_pid(pid_file) == pid;) {
     if (has_exited(*pid)) break;  // This also reaps it if it is a child of this process.
     const auto now = std::chrono::steady_clock::now();
     if (now >= deadline) return false;
-    if (!said && now >= begin + std::chrono::seconds(1)) {
-      tell("Waiting for {} (pid: {}) to exit ...", name, *pid);
-      said = true;
+    if (!has_printed && now >= begin + std::chrono::seconds(1)) {
+      print_progress("Waiting for {} (pid: {}) to exit ...", name, *pid);
+      has_printed = true;
     }
-    std::this_thread::sleep_for(pause);
-    pause = kBackoff.next(pause);
+    std::this_thread::sleep_for(delay);
+    delay = kBackoff.next(delay);
   }
   remove_pid_file(pid_file);
   return true;
@@ -401,4 +401,4 @@ std::string log_tail(const fs::path& log_file, uintmax_t from, size_t lines) {
   return tail;
 }
 
-}  // namespace helium::cluster
+}  // namespace helium::process

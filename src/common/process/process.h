@@ -25,10 +25,10 @@
 #include "common/io/fd.h"
 #include "common/io/net.h"
 
-namespace helium::cluster {
+namespace helium::process {
 
 struct DaemonFiles {
-  std::filesystem::path folder;    // The daemon's working directory.
+  std::filesystem::path dir;    // The daemon's working directory.
   std::filesystem::path pid_file;
   std::filesystem::path log_file;  // stdout and stderr are appended to this file.
 };
@@ -72,4 +72,4 @@ bool wait_until_stopped(const std::filesystem::path& pid_file, Timeout timeout, 
 // reformatted.
 std::string log_tail(const std::filesystem::path& log_file, uintmax_t from, size_t lines);
 
-}  // namespace helium::cluster
+}  // namespace helium::process

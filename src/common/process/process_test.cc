@@ -12,7 +12,7 @@
 #include <fstream>
 #include <thread>
 
-namespace helium::cluster {
+namespace helium::process {
 namespace {
 
 namespace fs = std::filesystem;
@@ -21,21 +21,21 @@ class ProcessTest : public testing::Test {
  protected:
   ProcessTest() {
     std::string pattern = (fs::temp_directory_path() / "helium cli test XXXXXX").string();
-    folder_ = mkdtemp(pattern.data());
-    files_ = {folder_, folder_ / "daemon.pid", folder_ / "daemon.log"};
+    dir_ = mkdtemp(pattern.data());
+    files_ = {dir_, dir_ / "daemon.pid", dir_ / "daemon.log"};
   }
   ~ProcessTest() override {
     signal_daemon(files_.pid_file, SIGKILL);
     wait_until_stopped(files_.pid_file, std::chrono::seconds(5));
-    fs::remove_all(folder_);
+    fs::remove_all(dir_);
   }
   void write(const fs::path& path, const std::string& text) { std::ofstream(path) << text; }
 
-  fs::path folder_;
+  fs::path dir_;
   DaemonFiles files_;
 };
 
-TEST_F(ProcessTest, IsFoundSignalledAndForgotten) {
+TEST_F(ProcessTest, ADaemonIsFoundAndSignalledAndItsPidFileRemoved) {
   const Result<pid_t> pid = spawn_daemon({"/bin/sleep", "60"}, files_);
   ASSERT_TRUE(pid) << pid.error().message;
   EXPECT_EQ(running_pid(files_.pid_file), *pid);
@@ -49,14 +49,14 @@ TEST_F(ProcessTest, IsFoundSignalledAndForgotten) {
 TEST_F(ProcessTest, APidThatBelongsToAnotherProcessIsNeverSignalled) {
   const Result<pid_t> daemon = spawn_daemon({"/bin/sleep", "60"}, files_);
   ASSERT_TRUE(daemon);
-  const DaemonFiles other{folder_, folder_ / "other.pid", folder_ / "other.log"};
+  const DaemonFiles other{dir_, dir_ / "other.pid", dir_ / "other.log"};
   const Result<pid_t> bystander = spawn_daemon({"/bin/sleep", "60"}, other);
   ASSERT_TRUE(bystander);
   // The daemon's pid file now names the bystander, but the holder of the lock takes precedence.
   write(files_.pid_file, std::to_string(*bystander) + "\n");
   EXPECT_EQ(running_pid(files_.pid_file), *daemon);
   // No process holds the lock, and the pid has been reused.
-  const DaemonFiles stale{folder_, folder_ / "stale.pid", folder_ / "stale.log"};
+  const DaemonFiles stale{dir_, dir_ / "stale.pid", dir_ / "stale.log"};
   write(stale.pid_file, std::to_string(*bystander) + "\n");
   EXPECT_EQ(running_pid(stale.pid_file), std::nullopt);
   EXPECT_FALSE(signal_daemon(stale.pid_file, SIGKILL));
@@ -88,7 +88,7 @@ TEST_F(ProcessTest, IsFoundThoughItsStarterWasKilled) {
   EXPECT_TRUE(wait_until_stopped(files_.pid_file, std::chrono::seconds(5)));
 }
 
-TEST_F(ProcessTest, ASecondOneOfTheSamePidFileIsRefused) {
+TEST_F(ProcessTest, ASecondDaemonWithTheSamePidFileIsRefused) {
   const Result<pid_t> first = spawn_daemon({"/bin/sleep", "60"}, files_);
   ASSERT_TRUE(first);
   const Result<pid_t> second = spawn_daemon({"/bin/sleep", "60"}, files_);
@@ -101,14 +101,14 @@ TEST_F(ProcessTest, ASecondOneOfTheSamePidFileIsRefused) {
 TEST_F(ProcessTest, ItsChildrenDoNotCountAsTheDaemon) {
   ASSERT_TRUE(spawn_daemon({"/bin/sh", "-c", "sleep 5 & echo $! > child; exec sleep 60"}, files_));
   pid_t child = 0;
-  while (!(std::ifstream(folder_ / "child") >> child)) std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  while (!(std::ifstream(dir_ / "child") >> child)) std::this_thread::sleep_for(std::chrono::milliseconds(1));
   EXPECT_TRUE(signal_daemon(files_.pid_file, SIGKILL));
   EXPECT_TRUE(wait_until_stopped(files_.pid_file, std::chrono::seconds(5)));
   EXPECT_EQ(kill(child, SIGKILL), 0) << "it had ended before it could count";
 }
 
 TEST_F(ProcessTest, ADaemonOfAnEarlierReleaseAndALostPidFileAreFound) {
-  const DaemonFiles lost{folder_, folder_ / "lost.pid", folder_ / "lost.log"};
+  const DaemonFiles lost{dir_, dir_ / "lost.pid", dir_ / "lost.log"};
   const Result<pid_t> pid = spawn_daemon({"/bin/sleep", "60"}, lost);
   ASSERT_TRUE(pid);
   fs::remove(lost.pid_file);
@@ -133,13 +133,13 @@ TEST_F(ProcessTest, OutputGoesToTheLogAndItsTailIsFound) {
   ASSERT_TRUE(pid);
   for (int i = 0; i < 500 && !has_exited(*pid); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(10));
   EXPECT_EQ(log_tail(files_.log_file, 0, 2), "  line 3\n  line 4\n");
-  EXPECT_THAT(log_tail(files_.log_file, 0, 99), testing::HasSubstr(folder_.string()));
+  EXPECT_THAT(log_tail(files_.log_file, 0, 99), testing::HasSubstr(dir_.string()));
   EXPECT_EQ(log_tail(files_.log_file, fs::file_size(files_.log_file), 5), "");
   EXPECT_EQ(log_tail(files_.log_file, fs::file_size(files_.log_file) + 1, 2), "  line 3\n  line 4\n") << "the log was rotated in the meantime";
-  EXPECT_EQ(log_tail(folder_ / "none", 0, 5), "");
+  EXPECT_EQ(log_tail(dir_ / "none", 0, 5), "");
 }
 
-TEST_F(ProcessTest, AProgramThatCannotRunIsAnErrorHere) {
+TEST_F(ProcessTest, AFailedExecIsReturnedAsAnError) {
   const Result<pid_t> pid = spawn_daemon({"/no/such/program"}, files_);
   ASSERT_FALSE(pid);
   EXPECT_THAT(pid.error().message, testing::HasSubstr("/no/such/program"));
@@ -153,7 +153,7 @@ TEST_F(ProcessTest, AShortProgramIsRunWithItsInput) {
   EXPECT_FALSE(run_program({"/no/such/program"}, ""));
 }
 
-TEST_F(ProcessTest, AZombieCountsAsEnded) {
+TEST_F(ProcessTest, AZombieCountsAsExited) {
   const Result<pid_t> pid = spawn_daemon({"/bin/true"}, files_);
   ASSERT_TRUE(pid);
   for (int i = 0; i < 500 && running_pid(files_.pid_file); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(10));
@@ -162,7 +162,7 @@ TEST_F(ProcessTest, AZombieCountsAsEnded) {
 
 // Goal: right after 'kill -9', a daemon is not reported as running. Method: use a process that takes a while to release
 // its memory.
-TEST_F(ProcessTest, AProcessThatWasKilledAMomentAgoCountsAsEnded) {
+TEST_F(ProcessTest, AProcessThatWasJustKilledCountsAsExited) {
   // tail buffers all input while it searches for a newline.
   const Result<pid_t> pid = spawn_daemon({"/usr/bin/tail", "/dev/zero"}, files_);
   ASSERT_TRUE(pid);
@@ -179,4 +179,4 @@ TEST_F(ProcessTest, AProcessThatWasKilledAMomentAgoCountsAsEnded) {
 }
 
 }  // namespace
-}  // namespace helium::cluster
+}  // namespace helium::process

@@ -6,43 +6,43 @@ namespace helium::redo {
 
 namespace {
 
-struct Type {
+struct RecordType {
   const char* name;
   std::initializer_list<int> blocks;  // Ids of the blocks that redo changes.
 };
 
-constexpr std::initializer_list<int> kOne = {0};
+constexpr std::initializer_list<int> kOnlyBlockZero = {0};
 
-const Type kTypes[] = {
-    {"HEAP/INSERT", kOne},
-    {"HEAP/INSERT+INIT", kOne},
-    {"HEAP/DELETE", kOne},
+const RecordType kTypes[] = {
+    {"HEAP/INSERT", kOnlyBlockZero},
+    {"HEAP/INSERT+INIT", kOnlyBlockZero},
+    {"HEAP/DELETE", kOnlyBlockZero},
     {"HEAP/UPDATE", {0, 1}},
     {"HEAP/UPDATE+INIT", {0, 1}},
-    {"HEAP/HOT_UPDATE", kOne},
-    {"HEAP/CONFIRM", kOne},
-    {"HEAP/LOCK", kOne},
-    {"HEAP/INPLACE", kOne},
+    {"HEAP/HOT_UPDATE", kOnlyBlockZero},
+    {"HEAP/CONFIRM", kOnlyBlockZero},
+    {"HEAP/LOCK", kOnlyBlockZero},
+    {"HEAP/INPLACE", kOnlyBlockZero},
     {"HEAP2/VISIBLE", {0, 1}},
-    {"HEAP2/MULTI_INSERT", kOne},
-    {"HEAP2/MULTI_INSERT+INIT", kOne},
-    {"HEAP2/LOCK_UPDATED", kOne},
-    {"BTREE/INSERT_LEAF", kOne},
+    {"HEAP2/MULTI_INSERT", kOnlyBlockZero},
+    {"HEAP2/MULTI_INSERT+INIT", kOnlyBlockZero},
+    {"HEAP2/LOCK_UPDATED", kOnlyBlockZero},
+    {"BTREE/INSERT_LEAF", kOnlyBlockZero},
     {"BTREE/INSERT_UPPER", {0, 1}},
     {"BTREE/INSERT_META", {0, 1, 2}},
-    {"BTREE/INSERT_POST", kOne},
+    {"BTREE/INSERT_POST", kOnlyBlockZero},
     {"BTREE/SPLIT_L", {0, 1, 2, 3}},
     {"BTREE/SPLIT_R", {0, 1, 2, 3}},
-    {"BTREE/DEDUP", kOne},
-    {"BTREE/DELETE", kOne},
-    {"BTREE/VACUUM", kOne},
+    {"BTREE/DEDUP", kOnlyBlockZero},
+    {"BTREE/DELETE", kOnlyBlockZero},
+    {"BTREE/VACUUM", kOnlyBlockZero},
     {"BTREE/NEWROOT", {0, 1, 2}},
     {"BTREE/MARK_PAGE_HALFDEAD", {0, 1}},
     {"BTREE/UNLINK_PAGE", {0, 1, 2, 3}},
     {"BTREE/UNLINK_PAGE_META", {0, 1, 2, 3, 4}},
-    {"BTREE/META_CLEANUP", kOne},
-    {"SEQ/LOG", kOne},
-    {"HASH/INIT_META_PAGE", kOne},
+    {"BTREE/META_CLEANUP", kOnlyBlockZero},
+    {"SEQ/LOG", kOnlyBlockZero},
+    {"HASH/INIT_META_PAGE", kOnlyBlockZero},
     {"HASH/INIT_BITMAP_PAGE", {0, 1}},
     {"HASH/INSERT", {0, 1}},
     {"HASH/ADD_OVFL_PAGE", {0, 1, 2, 3, 4}},
@@ -51,19 +51,19 @@ const Type kTypes[] = {
     {"HASH/MOVE_PAGE_CONTENTS", {1, 2}},
     {"HASH/SQUEEZE_PAGE", {1, 2, 3, 4, 5, 6}},
     {"HASH/DELETE", {1}},
-    {"HASH/SPLIT_CLEANUP", kOne},
-    {"HASH/UPDATE_META_PAGE", kOne},
+    {"HASH/SPLIT_CLEANUP", kOnlyBlockZero},
+    {"HASH/UPDATE_META_PAGE", kOnlyBlockZero},
     {"HASH/VACUUM_ONE_PAGE", {0, 1}},
-    {"GIN/CREATE_PTREE", kOne},
+    {"GIN/CREATE_PTREE", kOnlyBlockZero},
     {"GIN/INSERT", {0, 1}},
     {"GIN/SPLIT", {3}},
-    {"GIN/VACUUM_DATA_LEAF_PAGE", kOne},
+    {"GIN/VACUUM_DATA_LEAF_PAGE", kOnlyBlockZero},
     {"GIN/DELETE_PAGE", {0, 1, 2}},
     {"GIN/UPDATE_META_PAGE", {0, 1}},
-    {"GIN/INSERT_LISTPAGE", kOne},
+    {"GIN/INSERT_LISTPAGE", kOnlyBlockZero},
     {"GIN/DELETE_LISTPAGE", {0, 1}},
     {"GIST/PAGE_UPDATE", {0, 1}},
-    {"GIST/DELETE", kOne},
+    {"GIST/DELETE", kOnlyBlockZero},
     {"GIST/PAGE_SPLIT", {0, 1, 2}},
     {"GIST/PAGE_DELETE", {0, 1}},
     {"SPGIST/ADD_LEAF", {0, 1}},
@@ -71,25 +71,25 @@ const Type kTypes[] = {
     {"SPGIST/ADD_NODE", {0, 1, 2}},
     {"SPGIST/SPLIT_TUPLE", {0, 1}},
     {"SPGIST/PICKSPLIT", {0, 1, 2, 3}},
-    {"SPGIST/VACUUM_LEAF", kOne},
-    {"SPGIST/VACUUM_ROOT", kOne},
-    {"SPGIST/VACUUM_REDIRECT", kOne},
-    {"BRIN/CREATE_INDEX", kOne},
+    {"SPGIST/VACUUM_LEAF", kOnlyBlockZero},
+    {"SPGIST/VACUUM_ROOT", kOnlyBlockZero},
+    {"SPGIST/VACUUM_REDIRECT", kOnlyBlockZero},
+    {"BRIN/CREATE_INDEX", kOnlyBlockZero},
     {"BRIN/INSERT", {0, 1}},
     {"BRIN/INSERT+INIT", {0, 1}},
     {"BRIN/UPDATE", {0, 1, 2}},
     {"BRIN/UPDATE+INIT", {0, 1, 2}},
-    {"BRIN/SAMEPAGE_UPDATE", kOne},
+    {"BRIN/SAMEPAGE_UPDATE", kOnlyBlockZero},
     {"BRIN/REVMAP_EXTEND", {0, 1}},
     {"BRIN/DESUMMARIZE", {0, 1}},
-    {"GENERIC/Generic", kOne},
+    {"GENERIC/Generic", kOnlyBlockZero},
 };
 
-const Type kPrune14[] = {{"HEAP2/PRUNE", kOne}, {"HEAP2/VACUUM", kOne}, {"HEAP2/FREEZE_PAGE", kOne}};
+const RecordType kPrune14[] = {{"HEAP2/PRUNE", kOnlyBlockZero}, {"HEAP2/VACUUM", kOnlyBlockZero}, {"HEAP2/FREEZE_PAGE", kOnlyBlockZero}};
 // Types of PostgreSQL 17 and later. Visibility map pages are registered as blocks since 17.11 and 18.6.
-const Type kPrune17[] = {{"HEAP2/PRUNE_ON_ACCESS", kOne},
-                         {"HEAP2/PRUNE_VACUUM_SCAN", kOne},
-                         {"HEAP2/PRUNE_VACUUM_CLEANUP", kOne},
+const RecordType kPrune17[] = {{"HEAP2/PRUNE_ON_ACCESS", kOnlyBlockZero},
+                         {"HEAP2/PRUNE_VACUUM_SCAN", kOnlyBlockZero},
+                         {"HEAP2/PRUNE_VACUUM_CLEANUP", kOnlyBlockZero},
                          {"HEAP/INSERT", {1}},
                          {"HEAP/DELETE", {1}},
                          {"HEAP/UPDATE", {2, 3}},
@@ -100,8 +100,8 @@ const Type kPrune17[] = {{"HEAP2/PRUNE_ON_ACCESS", kOne},
                          {"HEAP2/LOCK_UPDATED", {1}}};
 
 template <size_t N>
-void add(const Type (&types)[N], std::vector<std::string>& names) {
-  for (const Type& type : types)
+void add(const RecordType (&types)[N], std::vector<std::string>& names) {
+  for (const RecordType& type : types)
     for (const int block : type.blocks)
       names.push_back(block == 0 ? type.name : fmt::format("{} blk {}", type.name, block));
 }

@@ -15,7 +15,7 @@ std::span<std::byte> content(Bytes& page) {
   return std::span(page).subspan(pg::kPageHeaderSize, pg::page_special(page) - pg::kPageHeaderSize);
 }
 
-Bytes full_page(bool is_visibility_map) {
+Bytes all_ones_page(bool is_visibility_map) {
   Bytes page(pg::kBlockSize);
   is_visibility_map ? pg::page_init(page, 0) : init_brin_page(page, kBrinRevmapPage);
   std::ranges::fill(content(page), std::byte{0xFF});
@@ -35,16 +35,16 @@ bool is_revmap_without_content(const pg::BlockImage& image) {
 
 }  // namespace
 
-Bytes& CopiedMaps::find(const MapPage& page, const IsOlder& is_older) {
-  auto known = full_.find(page);
-  if (known == full_.end())
-    known = full_.emplace(page, is_older(page) ? full_page(page.rel.forknum == pg::Fork::kVm) : Bytes()).first;
+Bytes& CopiedMaps::find_or_add(const MapPage& page, const PredatesWal& predates_wal) {
+  auto known = shadow_pages_.find(page);
+  if (known == shadow_pages_.end())
+    known = shadow_pages_.emplace(page, predates_wal(page) ? all_ones_page(page.rel.forknum == pg::Fork::kVm) : Bytes()).first;
   return known->second;
 }
 
-void CopiedMaps::note(const pg::DecodedRecord& record, int pg_version, Lsn record_end_lsn, const IsOlder& is_older) {
-  if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kDbase)) note_database(record, pg_version);
-  if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kSmgr)) note_truncation(record);
+void CopiedMaps::track_record(const pg::DecodedRecord& record, int pg_version, Lsn record_end_lsn, const PredatesWal& predates_wal) {
+  if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kDbase)) track_database_record(record, pg_version);
+  if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kSmgr)) track_truncation(record);
   RedoContext context;
   context.record_end_lsn = record_end_lsn;
   context.pg_version = pg_version;
@@ -53,71 +53,71 @@ void CopiedMaps::note(const pg::DecodedRecord& record, int pg_version, Lsn recor
     if (ref.rel.dbnode < pg::kFirstNormalObjectId) continue;
     const MapPage page{ref.rel, ref.blkno};
     if (ref.image && ref.image->apply) {
-      note_image(page, *ref.image);
+      track_image(page, *ref.image);
     } else if (ref.rel.forknum == pg::Fork::kVm || is_brin_revmap_block(record, ref)) {
       context.rel = ref.rel;
       context.blkno = ref.blkno;
-      if (Bytes& full = find(page, is_older); !full.empty()) (void)redo_block(record, ref, context, full);
+      if (Bytes& shadow = find_or_add(page, predates_wal); !shadow.empty()) (void)redo_block(record, ref, context, shadow);
     }
   }
   for_each_vm_effect(record, pg_version, [&](const VmPage& vm) {
     if (vm.rel.dbnode < pg::kFirstNormalObjectId) return;
     context.rel = vm.rel;
     context.blkno = vm.blkno;
-    if (Bytes& full = find({vm.rel, vm.blkno}, is_older); !full.empty()) (void)redo_vm_side_effect(record, context, full);
+    if (Bytes& shadow = find_or_add({vm.rel, vm.blkno}, predates_wal); !shadow.empty()) (void)redo_vm_side_effect(record, context, shadow);
   });
 }
 
-void CopiedMaps::note_image(const MapPage& page, const pg::BlockImage& image) {
+void CopiedMaps::track_image(const MapPage& page, const pg::BlockImage& image) {
   if (page.rel.forknum == pg::Fork::kVm) {
-    full_[page] = lacks_content(image, 0) ? full_page(true) : Bytes();
+    shadow_pages_[page] = lacks_content(image, 0) ? all_ones_page(true) : Bytes();
   } else if (page.rel.forknum == pg::Fork::kMain) {
     if (is_revmap_without_content(image))
-      full_[page] = full_page(false);
-    else if (const auto known = full_.find(page); known != full_.end())
+      shadow_pages_[page] = all_ones_page(false);
+    else if (const auto known = shadow_pages_.find(page); known != shadow_pages_.end())
       known->second.clear();
   }
 }
 
 // A database created by file copy inherits the unknown bits of its source. Entries of a dropped database are removed.
-void CopiedMaps::note_database(const pg::DecodedRecord& record, int pg_version) {
+void CopiedMaps::track_database_record(const pg::DecodedRecord& record, int pg_version) {
   const auto dbase = parse_dbase(record, pg_version);
   if (!dbase) return;
   if (dbase->op == DbaseOp::kDrop) {
-    std::erase_if(full_, [&](const auto& entry) {
+    std::erase_if(shadow_pages_, [&](const auto& entry) {
       const pg::RelTag& rel = entry.first.rel;
       return rel.dbnode == dbase->dbnode && std::ranges::find(dbase->drop_spcnodes, rel.spcnode) != dbase->drop_spcnodes.end();
     });
   } else if (dbase->op == DbaseOp::kCreateFileCopy) {
     std::map<MapPage, Bytes> copies;
-    for (const auto& [page, full] : full_) {
+    for (const auto& [page, shadow] : shadow_pages_) {
       if (page.rel.dbnode != dbase->src_dbnode || page.rel.spcnode != dbase->src_spcnode) continue;
       MapPage copy = page;
       copy.rel.dbnode = dbase->dbnode;
       copy.rel.spcnode = dbase->spcnode;
-      copies[copy] = full;
+      copies[copy] = shadow;
     }
-    for (auto& [page, full] : copies) full_[page] = std::move(full);
+    for (auto& [page, shadow] : copies) shadow_pages_[page] = std::move(shadow);
   }
 }
 
 // Truncated map pages are empty when they are created again, so they are fully known.
-void CopiedMaps::note_truncation(const pg::DecodedRecord& record) {
+void CopiedMaps::track_truncation(const pg::DecodedRecord& record) {
   const auto truncate = parse_smgr_truncate(record);
   if (!truncate || !truncate->vm) return;
   pg::RelTag map = truncate->rel;
   map.forknum = pg::Fork::kVm;
-  const MapPage first_cut{map, vm_truncation(truncate->nblocks).nblocks};
-  for (auto at = full_.lower_bound(first_cut); at != full_.end() && at->first.rel == map; ++at) at->second.clear();
+  const MapPage first_truncated{map, vm_truncation(truncate->nblocks).nblocks};
+  for (auto at = shadow_pages_.lower_bound(first_truncated); at != shadow_pages_.end() && at->first.rel == map; ++at) at->second.clear();
 }
 
-void CopiedMaps::copy_unknown(const MapPage& page, ByteView ours, MutableByteView theirs) const {
-  const auto known = full_.find(page);
-  if (known == full_.end() || known->second.empty()) return;
-  const Bytes& full = known->second;
-  for (size_t at = pg::kPageHeaderSize; at < full.size(); ++at) {
-    const std::byte unknown = ours[at] ^ full[at];
-    theirs[at] = (theirs[at] & ~unknown) | (ours[at] & unknown);
+void CopiedMaps::copy_unknown_bits(const MapPage& page, ByteView redo_page, MutableByteView postgres_page) const {
+  const auto known = shadow_pages_.find(page);
+  if (known == shadow_pages_.end() || known->second.empty()) return;
+  const Bytes& shadow = known->second;
+  for (size_t at = pg::kPageHeaderSize; at < shadow.size(); ++at) {
+    const std::byte unknown = redo_page[at] ^ shadow[at];
+    postgres_page[at] = (postgres_page[at] & ~unknown) | (redo_page[at] & unknown);
   }
 }
 

@@ -27,27 +27,27 @@ bool always(const MapPage&) { return true; }
 class CopiedMapsTest : public ::testing::Test {
  protected:
   // Passes the record to CopiedMaps and also applies it to our page.
-  void note(TestRecord& test, const CopiedMaps::IsOlder& is_older = never, uint32_t dbnode = kDatabase, int pg_version = 15) {
+  void note(TestRecord& test, const CopiedMaps::PredatesWal& predates_wal = never, uint32_t dbnode = kDatabase, int pg_version = 15) {
     const Lsn end(lsn_ += 8);
     for (pg::BlockRef& ref : test.record.blocks) {
       ref.rel.dbnode = dbnode;
       ref.rel.relnode = kPage.rel.relnode;
     }
-    maps_.note(test.record, pg_version, end, is_older);
+    maps_.track_record(test.record, pg_version, end, predates_wal);
     for (const pg::BlockRef& ref : test.record.blocks) {
-      PageBytes* page = ours(ref.rel, ref.blkno);
+      PageBytes* page = redo_page(ref.rel, ref.blkno);
       if (page != nullptr) {
         EXPECT_TRUE(redo_block(test.record, ref, {end, pg_version, false, ref.blkno, ref.rel}, *page));
       }
     }
     for_each_vm_effect(test.record, pg_version, [&](const VmPage& vm) {
-      PageBytes* page = ours(vm.rel, vm.blkno);
+      PageBytes* page = redo_page(vm.rel, vm.blkno);
       if (page != nullptr) {
         EXPECT_TRUE(redo_vm_side_effect(test.record, {end, pg_version, false, vm.blkno, vm.rel}, *page));
       }
     });
   }
-  PageBytes* ours(const pg::RelTag& rel, uint32_t blkno) {
+  PageBytes* redo_page(const pg::RelTag& rel, uint32_t blkno) {
     const auto found = ours_.find({rel, blkno});
     return found == ours_.end() ? nullptr : &found->second;
   }
@@ -60,26 +60,26 @@ class CopiedMapsTest : public ::testing::Test {
     fpi.record.blocks[0].image = pg::BlockImage{true, pg::ImageCompression::kNone, pg::kPageHeaderSize, hole_length, bytes};
     note(fpi, never, dbnode);
   }
-  void set_visible(uint32_t heap_blkno, uint8_t flags, const CopiedMaps::IsOlder& is_older = never, uint32_t dbnode = kDatabase) {
+  void set_visible(uint32_t heap_blkno, uint8_t flags, const CopiedMaps::PredatesWal& predates_wal = never, uint32_t dbnode = kDatabase) {
     TestRecord visible(pg::Rmgr::kHeap2, 0x40, pack<uint32_t, uint8_t>(700, flags));
     visible.block(0, vm_blkno_of(heap_blkno), {}, false, pg::Fork::kVm).block(1, heap_blkno);
-    note(visible, is_older, dbnode);
+    note(visible, predates_wal, dbnode);
   }
-  void lock(uint32_t heap_blkno, const CopiedMaps::IsOlder& is_older = never, uint32_t dbnode = kDatabase) {
+  void lock(uint32_t heap_blkno, const CopiedMaps::PredatesWal& predates_wal = never, uint32_t dbnode = kDatabase) {
     TestRecord lock(pg::Rmgr::kHeap, 0x60, pack<uint32_t, uint16_t, uint8_t, uint8_t>(700, 1, 0, 0x01));
     lock.block(0, heap_blkno);
-    note(lock, is_older, dbnode);
+    note(lock, predates_wal, dbnode);
   }
   // Returns a mask of the unknown bits. It passes the inverse of our page as PostgreSQL's page and checks which bits
-  // copy_unknown() overwrites.
+  // copy_unknown_bits() overwrites.
   PageBytes unknown_of(const MapPage& page) const {
     const auto found = ours_.find(page);
-    const PageBytes ours = found == ours_.end() ? PageBytes{} : found->second;
-    PageBytes theirs = ours;
-    for (std::byte& byte : theirs) byte = ~byte;
-    maps_.copy_unknown(page, ours, theirs);
-    for (size_t at = 0; at < theirs.size(); ++at) theirs[at] = ~(theirs[at] ^ ours[at]);
-    return theirs;
+    const PageBytes redo_page = found == ours_.end() ? PageBytes{} : found->second;
+    PageBytes postgres_page = redo_page;
+    for (std::byte& byte : postgres_page) byte = ~byte;
+    maps_.copy_unknown_bits(page, redo_page, postgres_page);
+    for (size_t at = 0; at < postgres_page.size(); ++at) postgres_page[at] = ~(postgres_page[at] ^ redo_page[at]);
+    return postgres_page;
   }
   uint8_t unknown(uint32_t heap_blkno, uint32_t dbnode = kDatabase) const {
     return get_vm_bits(unknown_of(page_of(dbnode, vm_blkno_of(heap_blkno))), heap_blkno);
@@ -91,20 +91,20 @@ class CopiedMapsTest : public ::testing::Test {
   const PageBytes empty_ = empty_page();
 };
 
-TEST_F(CopiedMapsTest, OfAMapThatWasNotCopiedAllIsKnown) {
+TEST_F(CopiedMapsTest, AMapThatWasNotCopiedIsFullyKnown) {
   set_visible(3, kVmAllVisible);
   lock(4);
   EXPECT_EQ(unknown_of(kPage), PageBytes{});
 }
 
-TEST_F(CopiedMapsTest, OfACopyNothingIsKnownAndNoOtherPageIsConcerned) {
+TEST_F(CopiedMapsTest, ACopiedPageIsUnknownAndOtherPagesAreUnaffected) {
   copy();
   for (const uint32_t blkno : {0u, 3u, kHeapBlocksPerVmPage - 1}) EXPECT_EQ(unknown(blkno), kVmAllBits);
   EXPECT_EQ(unknown(kHeapBlocksPerVmPage), 0);
   EXPECT_EQ(unknown(3, kDatabase + 1), 0);
 }
 
-TEST_F(CopiedMapsTest, AnImageThatHasTheBitsTellsThem) {
+TEST_F(CopiedMapsTest, AnImageWithContentMakesThePageKnown) {
   copy();
   TestRecord fpi(pg::Rmgr::kXlog, kXlogFpi, {});
   const PageBytes whole = empty_page();
@@ -115,7 +115,7 @@ TEST_F(CopiedMapsTest, AnImageThatHasTheBitsTellsThem) {
   EXPECT_EQ(unknown_of(kPage), PageBytes{});
 }
 
-TEST_F(CopiedMapsTest, AnImageForCheckingTellsNothing) {
+TEST_F(CopiedMapsTest, ACheckImageLeavesThePageUnknown) {
   copy();
   TestRecord visible(pg::Rmgr::kHeap2, 0x40, pack<uint32_t, uint8_t>(700, kVmAllVisible));
   const PageBytes whole = empty_page();
@@ -124,7 +124,7 @@ TEST_F(CopiedMapsTest, AnImageForCheckingTellsNothing) {
   EXPECT_EQ(unknown(4), kVmAllBits);
 }
 
-TEST_F(CopiedMapsTest, WhatARecordSetsOrClearsIsKnownFromThenOn) {
+TEST_F(CopiedMapsTest, BitsThatARecordSetsOrClearsBecomeKnown) {
   copy();
   set_visible(3, kVmAllVisible);
   EXPECT_EQ(unknown(3), kVmAllFrozen) << "the frozen bit may still be the source's";
@@ -139,7 +139,7 @@ TEST_F(CopiedMapsTest, WhatARecordSetsOrClearsIsKnownFromThenOn) {
   for (const uint32_t blkno : {2, 4, 7}) EXPECT_EQ(unknown(blkno), kVmAllBits) << blkno;
 }
 
-TEST_F(CopiedMapsTest, ARecordThatNamesTheMapPageCountsToo) {
+TEST_F(CopiedMapsTest, ARecordThatReferencesTheMapPageIsTrackedToo) {
   copy();
   TestRecord insert(pg::Rmgr::kHeap, 0x00, pack<uint16_t, uint8_t>(1, 0x01));
   insert.block(0, 8).block(1, 0, {}, false, pg::Fork::kVm);
@@ -148,7 +148,7 @@ TEST_F(CopiedMapsTest, ARecordThatNamesTheMapPageCountsToo) {
   EXPECT_EQ(unknown(7), kVmAllBits);
 }
 
-TEST_F(CopiedMapsTest, WhatATruncationCutsOffIsKnown) {
+TEST_F(CopiedMapsTest, TruncatedBitsBecomeKnown) {
   copy();
   copy(kDatabase, 1);
   TestRecord truncate(pg::Rmgr::kSmgr, 0x20, pack<uint32_t, uint32_t, uint32_t, uint32_t, uint32_t>(5, 1663, kDatabase, 1259, 7));
@@ -158,7 +158,7 @@ TEST_F(CopiedMapsTest, WhatATruncationCutsOffIsKnown) {
   EXPECT_EQ(unknown(kHeapBlocksPerVmPage), 0) << "the page went";
 }
 
-TEST_F(CopiedMapsTest, ACopyByFilesTakesUnknownBitsAlongAndADroppedDatabaseIsForgotten) {
+TEST_F(CopiedMapsTest, AFileCopyInheritsUnknownBitsAndADropRemovesThem) {
   copy();
   set_visible(3, kVmAllBits);
   TestRecord files(pg::Rmgr::kDbase, 0x00, pack<uint32_t, uint32_t, uint32_t, uint32_t>(kDatabase + 1, 1663, kDatabase, 1663));
@@ -172,7 +172,7 @@ TEST_F(CopiedMapsTest, ACopyByFilesTakesUnknownBitsAlongAndADroppedDatabaseIsFor
   EXPECT_EQ(unknown(4, kDatabase + 1), kVmAllBits);
 }
 
-TEST_F(CopiedMapsTest, OfAPageFromBeforeTheFirstRecordACopyIsPossibleInAUsersDatabaseOnly) {
+TEST_F(CopiedMapsTest, APageThatPredatesTheWalIsUnknownOnlyInAUserDatabase) {
   ours_[kPage] = empty_page();
   set_visible(3, kVmAllBits, always);
   EXPECT_EQ(unknown(3), 0);
@@ -204,10 +204,10 @@ class CopiedRevmaps : public CopiedMapsTest {
     note(fpi);
   }
   // Applies a DESUMMARIZE record, which overwrites the revmap entry of `range`.
-  void desummarize(uint32_t range, const CopiedMaps::IsOlder& is_older = never) {
+  void desummarize(uint32_t range, const CopiedMaps::PredatesWal& predates_wal = never) {
     TestRecord record(pg::Rmgr::kBrin, kBrinDesummarize, pack<uint32_t, uint32_t, uint16_t>(4, range * 4, 1));
     record.block(0, 1);
-    note(record, is_older);
+    note(record, predates_wal);
   }
   // Returns the number of unknown bytes in the entry of `range`.
   size_t unknown_bytes(uint32_t range) const {
@@ -228,7 +228,7 @@ TEST_F(CopiedRevmaps, EntriesAreUnknownUntilARecordWritesThem) {
   EXPECT_EQ(unknown_of(revmap())[pg::kBlockSize - 1], std::byte{0}) << "the page type is in the image";
 }
 
-TEST_F(CopiedRevmaps, AnotherPageOfThatShapeIsWhatItsImageSays) {
+TEST_F(CopiedRevmaps, AnotherPageTypeWithTheSameHoleIsFullyKnown) {
   PageBytes page;
   init_brin_page(page, kBrinRegularPage);
   Bytes bytes(page.begin(), page.begin() + pg::kPageHeaderSize);

@@ -18,21 +18,21 @@ Status check_page_pointers(ByteView page) {
   const uint32_t special = pg::page_special(page);
   if (lower < kPageHeaderSize || lower > upper || upper > special || special > kBlockSize ||
       special != max_align(special))
-    return bad("corrupted page pointers: lower {}, upper {}, special {}", lower, upper, special);
+    return redo_error("corrupted page pointers: lower {}, upper {}, special {}", lower, upper, special);
   return {};
 }
 
 Result<ItemId> get_item_id(ByteView page, uint16_t number) {
   const uint32_t count = pg::page_item_count(page);
   if (number == 0 || number > count || count > kMaxItemIds)
-    return bad("invalid offset number {} on a page with {} line pointers", number, count);
+    return redo_error("invalid offset number {} on a page with {} line pointers", number, count);
   return pg::page_item_id(page, number);
 }
 
 Result<MutableByteView> get_item(MutableByteView page, uint16_t number) {
   HELIUM_ASSIGN(const ItemId id, get_item_id(page, number));
   if (!id.has_storage() || !pg::item_in_bounds(page, id) || pg::page_special(page) > kBlockSize)
-    return bad("corrupted line pointer {}: offset {}, length {}", number, id.offset, id.length);
+    return redo_error("corrupted line pointer {}: offset {}, length {}", number, id.offset, id.length);
   return pg::page_item(page, id);
 }
 
@@ -47,15 +47,15 @@ void shift_item_ids_up(MutableByteView page, uint16_t number, uint32_t count) {
 // An item for compact(), with its new item number and its current item id. compact() packs the items against the
 // special area, the first at the highest address, and updates their item ids. The items must be ordered by number and
 // have storage within [upper, special).
-struct Compaction {
+struct CompactionItem {
   uint16_t number;
   ItemId id;
 };
-void compact(MutableByteView page, std::span<const Compaction> items) {
+void compact(MutableByteView page, std::span<const CompactionItem> items) {
   std::array<std::byte, kBlockSize> old;
   std::memcpy(old.data(), page.data(), kBlockSize);
   uint32_t upper = pg::page_special(page);
-  for (const Compaction& item : items) {
+  for (const CompactionItem& item : items) {
     const uint32_t size = max_align(item.id.length);
     upper -= size;
     std::memcpy(page.data() + upper, old.data() + item.id.offset, size);
@@ -69,7 +69,7 @@ Result<ItemId> get_index_item_id(ByteView page, uint16_t number) {
   HELIUM_ASSIGN(const ItemId id, get_item_id(page, number));
   if (!pg::item_in_bounds(page, id) || id.offset != max_align(id.offset) ||
       id.offset + max_align(id.length) > pg::page_special(page))
-    return bad("corrupted line pointer {}: offset {}, length {}", number, id.offset, id.length);
+    return redo_error("corrupted line pointer {}: offset {}, length {}", number, id.offset, id.length);
   return id;
 }
 
@@ -90,20 +90,20 @@ Status add_item(MutableByteView page, ByteView item, uint16_t number, AddMode mo
   HELIUM_TRY(check_page_pointers(page));
   const uint32_t count = pg::page_item_count(page);
   const uint32_t limit = count + 1;
-  if (number == 0 || number > limit) return bad("invalid offset number {} on a page with {} line pointers", number, count);
-  if (item.empty() || item.size() > kBlockSize) return bad("invalid tuple size of {} bytes", item.size());
+  if (number == 0 || number > limit) return redo_error("invalid offset number {} on a page with {} line pointers", number, count);
+  if (item.empty() || item.size() > kBlockSize) return redo_error("invalid tuple size of {} bytes", item.size());
   if (mode != AddMode::kIndex && number < limit) {
     const ItemId old = pg::page_item_id(page, number);
-    if (old.flags != ItemFlags::kUnused || old.has_storage()) return bad("line pointer {} is already in use", number);
+    if (old.flags != ItemFlags::kUnused || old.has_storage()) return redo_error("line pointer {} is already in use", number);
   }
   if (mode == AddMode::kHeap && number > kMaxHeapTuplesPerPage)
-    return bad("offset number {} exceeds the maximum for a heap page", number);
+    return redo_error("offset number {} exceeds the maximum for a heap page", number);
   const bool adds_id = number == limit || mode == AddMode::kIndex;
   const uint32_t lower = pg::page_lower(page) + (adds_id ? kItemIdSize : 0);
   const uint32_t size = max_align(static_cast<uint32_t>(item.size()));
   const uint32_t old_upper = pg::page_upper(page);
   if (lower + size > old_upper)
-    return bad("not enough free space on the page for {} bytes: lower {}, upper {}", item.size(), pg::page_lower(page), old_upper);
+    return redo_error("not enough free space on the page for {} bytes: lower {}, upper {}", item.size(), pg::page_lower(page), old_upper);
 
   const uint32_t upper = old_upper - size;
   if (adds_id && number < limit) shift_item_ids_up(page, number, count);
@@ -117,11 +117,11 @@ Status add_item(MutableByteView page, ByteView item, uint16_t number, AddMode mo
 
 Result<std::byte*> special_area(MutableByteView page, uint32_t size) {
   HELIUM_TRY(check_page_pointers(page));
-  if (pg::page_special(page) != kBlockSize - size) return bad("special area starts at unexpected offset {}", pg::page_special(page));
+  if (pg::page_special(page) != kBlockSize - size) return redo_error("special area starts at unexpected offset {}", pg::page_special(page));
   return page.data() + pg::page_special(page);
 }
 
-Status init_like(MutableByteView page, ByteView from) {
+Status init_page_copy_special(MutableByteView page, ByteView from) {
   HELIUM_TRY(check_page_pointers(from));
   const uint32_t special = pg::page_special(from);
   pg::page_init(page, kBlockSize - special);
@@ -129,11 +129,11 @@ Status init_like(MutableByteView page, ByteView from) {
   return {};
 }
 
-Status repair_fragmentation(MutableByteView page, bool cut_unused_end) {
+Status repair_fragmentation(MutableByteView page, bool truncate_unused) {
   HELIUM_TRY(check_page_pointers(page));
   const uint32_t count = pg::page_item_count(page);
   const uint32_t special = pg::page_special(page);
-  std::array<Compaction, kMaxItemIds> kept;
+  std::array<CompactionItem, kMaxItemIds> kept;
   uint32_t nkept = 0;
   uint32_t total = 0;
   uint32_t last_used = 0;
@@ -149,16 +149,16 @@ Status repair_fragmentation(MutableByteView page, bool cut_unused_end) {
     last_used = i;
     if (!id.has_storage()) continue;
     if (id.offset < pg::page_upper(page) || id.offset + max_align(id.length) > special)
-      return bad("corrupted line pointer {}: offset {}, length {}", i, id.offset, id.length);
+      return redo_error("corrupted line pointer {}: offset {}, length {}", i, id.offset, id.length);
     total += max_align(id.length);
-    kept[nkept++] = Compaction{number, id};
+    kept[nkept++] = CompactionItem{number, id};
   }
-  if (pg::page_lower(page) + total > special) return bad("corrupted item lengths: a total of {} bytes does not fit on the page", total);
+  if (pg::page_lower(page) + total > special) return redo_error("corrupted item lengths: a total of {} bytes does not fit on the page", total);
   compact(page, std::span(kept).first(nkept));
-  if (cut_unused_end && last_used != count) {
-    const uint32_t cut = count - last_used;
-    unused -= cut;
-    pg::set_page_lower(page, static_cast<uint16_t>(pg::page_lower(page) - cut * kItemIdSize));
+  if (truncate_unused && last_used != count) {
+    const uint32_t truncated_count = count - last_used;
+    unused -= truncated_count;
+    pg::set_page_lower(page, static_cast<uint16_t>(pg::page_lower(page) - truncated_count * kItemIdSize));
   }
   const uint16_t flags = pg::page_flags(page);
   pg::set_page_flags(page, unused > 0 ? flags | pg::kPdHasFreeLines : flags & ~pg::kPdHasFreeLines);
@@ -187,8 +187,8 @@ Status delete_index_item(MutableByteView page, uint16_t number) {
   const uint32_t upper = pg::page_upper(page);
 
   std::byte* at = page.data() + kPageHeaderSize + (number - 1u) * kItemIdSize;
-  const uint32_t behind = lower - (kPageHeaderSize + uint32_t{number} * kItemIdSize);
-  std::memmove(at, at + kItemIdSize, behind);
+  const uint32_t following_bytes = lower - (kPageHeaderSize + uint32_t{number} * kItemIdSize);
+  std::memmove(at, at + kItemIdSize, following_bytes);
   std::memmove(page.data() + upper + size, page.data() + upper, id.offset - upper);
   pg::set_page_upper(page, static_cast<uint16_t>(upper + size));
   pg::set_page_lower(page, static_cast<uint16_t>(lower - kItemIdSize));
@@ -196,7 +196,7 @@ Status delete_index_item(MutableByteView page, uint16_t number) {
   return {};
 }
 
-Status delete_index_item_keep_numbers(MutableByteView page, uint16_t number) {
+Status delete_index_item_no_compact(MutableByteView page, uint16_t number) {
   HELIUM_TRY(check_page_pointers(page));
   HELIUM_ASSIGN(const ItemId id, get_index_item_id(page, number));
   const uint32_t size = max_align(id.length);
@@ -221,7 +221,7 @@ Status delete_index_items(MutableByteView page, ByteView numbers) {
   }
   HELIUM_TRY(check_page_pointers(page));
   const uint32_t count = pg::page_item_count(page);
-  std::array<Compaction, kMaxItemIds> kept;
+  std::array<CompactionItem, kMaxItemIds> kept;
   uint32_t nkept = 0;
   uint32_t total = 0;
   size_t next = 0;
@@ -232,11 +232,11 @@ Status delete_index_items(MutableByteView page, ByteView numbers) {
       continue;
     }
     total += max_align(id.length);
-    kept[nkept] = Compaction{static_cast<uint16_t>(nkept + 1), id};
+    kept[nkept] = CompactionItem{static_cast<uint16_t>(nkept + 1), id};
     ++nkept;
   }
-  if (next != ndelete) return bad("offset number {} to delete is out of order or exceeds the page's {} line pointers", number_at(next), count);
-  if (pg::page_lower(page) + total > pg::page_special(page)) return bad("corrupted item lengths: a total of {} bytes does not fit on the page", total);
+  if (next != ndelete) return redo_error("offset number {} to delete is out of order or exceeds the page's {} line pointers", number_at(next), count);
+  if (pg::page_lower(page) + total > pg::page_special(page)) return redo_error("corrupted item lengths: a total of {} bytes does not fit on the page", total);
   pg::set_page_lower(page, static_cast<uint16_t>(kPageHeaderSize + nkept * kItemIdSize));
   compact(page, std::span(kept).first(nkept));
   return {};
@@ -249,7 +249,7 @@ Status overwrite_index_item(MutableByteView page, uint16_t number, ByteView item
   const uint32_t new_size = max_align(static_cast<uint32_t>(item.size()));
   const uint32_t upper = pg::page_upper(page);
   if (item.empty() || new_size > old_size + (upper - pg::page_lower(page)))
-    return bad("not enough free space on the page to overwrite item {} with {} bytes", number, item.size());
+    return redo_error("not enough free space on the page to overwrite item {} with {} bytes", number, item.size());
 
   const int delta = static_cast<int>(old_size) - static_cast<int>(new_size);
   if (delta != 0) {

@@ -19,7 +19,7 @@ namespace helium::redo {
 
 // Returns a kRedo error that states only the cause. The caller adds the record, page and LSN.
 template <typename... Args>
-std::unexpected<Error> bad(fmt::format_string<Args...> text, Args&&... args) {
+std::unexpected<Error> redo_error(fmt::format_string<Args...> text, Args&&... args) {
   return fail(ErrorCode::kRedo, fmt::format(text, std::forward<Args>(args)...));
 }
 
@@ -48,18 +48,18 @@ Status add_item(MutableByteView page, ByteView item, uint16_t number, AddMode mo
 Result<std::byte*> special_area(MutableByteView page, uint32_t size);
 
 // Initializes an empty page and copies the special area of `from` into it.
-Status init_like(MutableByteView page, ByteView from);
+Status init_page_copy_special(MutableByteView page, ByteView from);
 
 // Packs heap tuples against the special area in reverse order of their item ids, like PageRepairFragmentation. Trailing
-// unused item ids are removed if `cut_unused_end` is true. PostgreSQL before 15 keeps them.
-Status repair_fragmentation(MutableByteView page, bool cut_unused_end = true);
+// unused item ids are removed if `truncate_unused` is true. PostgreSQL before 15 keeps them.
+Status repair_fragmentation(MutableByteView page, bool truncate_unused = true);
 // Removes trailing unused line pointers, like PageTruncateLinePointerArray.
 void truncate_line_pointers(MutableByteView page);
 
 // The next four functions correspond to PageIndexTupleDelete, PageIndexTupleDeleteNoCompact, PageIndexMultiDelete and
 // PageIndexTupleOverwrite.
 Status delete_index_item(MutableByteView page, uint16_t number);
-Status delete_index_item_keep_numbers(MutableByteView page, uint16_t number);
+Status delete_index_item_no_compact(MutableByteView page, uint16_t number);
 // `numbers` holds ascending u16 item numbers and may be unaligned.
 Status delete_index_items(MutableByteView page, ByteView numbers);
 Status overwrite_index_item(MutableByteView page, uint16_t number, ByteView item);

@@ -32,7 +32,7 @@ TEST(PageEdit, IndexItemsMoveUpAndHeapItemsDoNot) {
   EXPECT_EQ(letters(page), "abc");
 }
 
-TEST(PageEdit, ANewOrDamagedPageTakesNoItem) {
+TEST(PageEdit, AddingAnItemToANewOrCorruptPageFails) {
   PageBytes page{};
   EXPECT_FALSE(add_item(page, item_of('a', 16), 1, AddMode::kHeap));
   page = empty_page();
@@ -43,7 +43,7 @@ TEST(PageEdit, ANewOrDamagedPageTakesNoItem) {
   EXPECT_FALSE(add_item(page, item_of('a', 16), 1, AddMode::kHeap));
 }
 
-TEST(PageEdit, RepairPacksTuplesInTheOrderOfTheirNumbersAndCutsUnusedOnes) {
+TEST(PageEdit, RepairPacksTuplesInItemOrderAndTruncatesUnusedItems) {
   PageBytes page = empty_page();
   for (uint16_t i = 1; i <= 6; ++i) ASSERT_TRUE(add_item(page, item_of(static_cast<char>('a' + i - 1), 40u + i), i, AddMode::kHeap));
   pg::set_page_item_id(page, 2, pg::ItemId{});
@@ -92,7 +92,7 @@ TEST(PageEdit, DeletingOutOfOrderIsRefused) {
   EXPECT_FALSE(delete_index_items(page, testing::pack<uint16_t>(0)));
 }
 
-TEST(PageEdit, OverwritingShiftsOnlyWhatLiesBelow) {
+TEST(PageEdit, OverwritingShiftsOnlyTuplesAtLowerOffsets) {
   for (const size_t new_size : {8u, 32u, 64u}) {
     PageBytes page = empty_page(16);
     for (uint16_t i = 1; i <= 3; ++i) ASSERT_TRUE(add_item(page, item_of(static_cast<char>('a' + i - 1), 32), i, AddMode::kIndex));

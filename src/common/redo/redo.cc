@@ -13,7 +13,7 @@ using pg::Rmgr;
 namespace {
 
 // Returns whether earlier Helium versions had no redo for this resource manager and used its check images instead.
-bool was_not_native(uint8_t rmgr) {
+bool formerly_used_check_images(uint8_t rmgr) {
   switch (static_cast<Rmgr>(rmgr)) {
     case Rmgr::kGin:
     case Rmgr::kGist:
@@ -29,7 +29,7 @@ bool has_applied_image(const pg::BlockRef& ref) { return ref.image && ref.image-
 
 Status restore(const pg::BlockImage& image, MutableByteView page) {
   if (Status restored = pg::restore_image(image, page); !restored)
-    return bad("could not restore the page image: {}", restored.error().message);
+    return redo_error("could not restore the page image: {}", restored.error().message);
   return {};
 }
 
@@ -37,7 +37,7 @@ Status restore(const pg::BlockImage& image, MutableByteView page) {
 Status redo_image(const BlockRedo& redo) {
   HELIUM_TRY(restore(*redo.ref.image, redo.page));
   if (pg::page_is_new(redo.page)) return {};
-  redo.stamp();
+  redo.set_lsn();
   switch (static_cast<Rmgr>(redo.record.rmgr)) {
     case Rmgr::kHash: return finish_hash_image(redo);
     case Rmgr::kGist: return finish_gist_image(redo);
@@ -59,7 +59,7 @@ Status redo_native(const BlockRedo& redo) {
     case Rmgr::kGin: return redo_gin(redo);
     case Rmgr::kGist: return redo_gist(redo);
     case Rmgr::kSpgist: return redo_spgist(redo);
-    default: return bad("unexpected block reference for this record type");
+    default: return redo_error("unexpected block reference for this record type");
   }
 }
 
@@ -67,11 +67,11 @@ Status redo_page(const BlockRedo& redo) {
   if (has_applied_image(redo.ref)) return redo_image(redo);
   if (redo.record.rmgr == static_cast<uint8_t>(Rmgr::kXlog)) {
     if (redo_has_no_effect(redo.record, redo.ref)) return {};
-    return bad("record has no full-page image");
+    return redo_error("record has no full-page image");
   }
   if (redo_takes_check_image(redo.record, redo.ref, redo.page)) return redo_image(redo);
   if (!redo_is_native(redo.record.rmgr))
-    return bad("record has no page image, which Helium needs for a custom resource manager (the endpoint must list it "
+    return redo_error("record has no page image, which Helium needs for a custom resource manager (the endpoint must list it "
                "in wal_consistency_checking)");
   if (redo.ref.will_init) {
     std::memset(redo.page.data(), 0, redo.page.size());
@@ -88,16 +88,16 @@ bool redo_is_native(uint8_t rmgr) { return rmgr <= pg::kLastBuiltinRmgr; }
 bool redo_takes_check_image(const pg::DecodedRecord& record, const pg::BlockRef& ref, ByteView page) {
   if (!ref.image || ref.image->apply) return false;
   if (!redo_is_native(record.rmgr)) return true;
-  return was_not_native(record.rmgr) && !ref.will_init && pg::page_is_new(page);
+  return formerly_used_check_images(record.rmgr) && !ref.will_init && pg::page_is_new(page);
 }
 
-Base redo_base(const pg::DecodedRecord& record, const pg::BlockRef& ref) {
+RedoBase redo_base(const pg::DecodedRecord& record, const pg::BlockRef& ref) {
   const bool image_is_page = ref.image && (ref.image->apply || !redo_is_native(record.rmgr));
-  return ref.will_init || image_is_page ? Base::kFromZero : Base::kNeedsOldPage;
+  return ref.will_init || image_is_page ? RedoBase::kFromZero : RedoBase::kNeedsOldPage;
 }
 
-bool redo_starts_from_nothing(const pg::DecodedRecord& record, const pg::BlockRef& ref) {
-  return redo_base(record, ref) == Base::kFromZero;
+bool redo_initializes_page(const pg::DecodedRecord& record, const pg::BlockRef& ref) {
+  return redo_base(record, ref) == RedoBase::kFromZero;
 }
 
 bool redo_has_no_effect(const pg::DecodedRecord& record, const pg::BlockRef& ref) {
@@ -112,7 +112,7 @@ Error with_redo_context(Error error, const pg::DecodedRecord& record, const Redo
 
 Status redo_block_in_place(const pg::DecodedRecord& record, const pg::BlockRef& ref, const RedoContext& context,
                            MutableByteView page) {
-  if (page.size() != pg::kBlockSize) return bad("redo: invalid page size of {} bytes", page.size());
+  if (page.size() != pg::kBlockSize) return redo_error("redo: invalid page size of {} bytes", page.size());
   Status status = redo_page(BlockRedo{record, ref, context, page});
   if (!status) return fail(with_redo_context(std::move(status).error(), record, context));
   return {};
@@ -120,7 +120,7 @@ Status redo_block_in_place(const pg::DecodedRecord& record, const pg::BlockRef& 
 
 Status redo_block(const pg::DecodedRecord& record, const pg::BlockRef& ref, const RedoContext& context,
                   MutableByteView page) {
-  if (page.size() != pg::kBlockSize) return bad("redo: invalid page size of {} bytes", page.size());
+  if (page.size() != pg::kBlockSize) return redo_error("redo: invalid page size of {} bytes", page.size());
   std::array<std::byte, pg::kBlockSize> copy;
   std::memcpy(copy.data(), page.data(), pg::kBlockSize);
   HELIUM_TRY(redo_block_in_place(record, ref, context, copy));

@@ -1,7 +1,7 @@
 // Applies one WAL record to one page, in C++ and without a PostgreSQL process.
 //
 // To reconstruct a page at an LSN, start from its newest base and apply all later records of its key in order. A base
-// is an image, a zero page, or a record for which redo_starts_from_nothing() is true. Each call takes one page and the
+// is an image, a zero page, or a record for which redo_initializes_page() is true. Each call takes one page and the
 // whole record, because the absence of other block references can affect the result.
 //
 // Units: pages are 8192 bytes. An LSN is the end of the record (EndRecPtr), which is the value stored in pd_lsn.
@@ -34,15 +34,15 @@ struct RedoContext {
   pg::RelTag rel;
 };
 
-enum class Base : uint8_t {
+enum class RedoBase : uint8_t {
   kNeedsOldPage,  // apply the record to the page as it was before
   kFromZero,      // the old page does not matter, so pass a zero page
 };
 // Returns whether redo of this block needs the previous version of the page.
-Base redo_base(const pg::DecodedRecord& record, const pg::BlockRef& ref);
+RedoBase redo_base(const pg::DecodedRecord& record, const pg::BlockRef& ref);
 // Returns whether redo_base() is kFromZero. That holds for WILL_INIT, an applied image, and a check image that replaces
 // redo. The caller must still run redo_block(), because an image is not always the final page (GiST, hash).
-bool redo_starts_from_nothing(const pg::DecodedRecord& record, const pg::BlockRef& ref);
+bool redo_initializes_page(const pg::DecodedRecord& record, const pg::BlockRef& ref);
 
 // Returns whether the reference leaves its page unchanged, so that no page version needs to be stored. That is the case
 // for an FPI_FOR_HINT record without an image.

@@ -14,7 +14,7 @@ using testing::heap_tuple_data;
 using testing::pack;
 using testing::TestRecord;
 
-TEST(Redo, HeapInsertPutsTheTupleAndStampsTheEndOfTheRecord) {
+TEST(Redo, HeapInsertAddsTheTupleAndSetsThePageLsn) {
   TestRecord insert(pg::Rmgr::kHeap, 0x00, pack<uint16_t, uint8_t>(1, 0x01));
   insert.block(0, 7, heap_tuple_data("hello"));
   PageBytes page = empty_page();
@@ -31,7 +31,7 @@ TEST(Redo, HeapInsertPutsTheTupleAndStampsTheEndOfTheRecord) {
   EXPECT_EQ(HeapTuple(item.data()).ctid_offset(), 1);
 }
 
-TEST(Redo, ARefusedRecordLeavesThePageAndNamesRecordPageAndLsn) {
+TEST(Redo, AFailedRecordLeavesThePageUnchangedAndReportsItsLocation) {
   TestRecord remove(pg::Rmgr::kHeap, 0x10, pack<uint32_t, uint16_t, uint8_t, uint8_t>(700, 300, 0, 0));
   remove.block(0, 3);
   PageBytes page = empty_page();
@@ -44,7 +44,7 @@ TEST(Redo, ARefusedRecordLeavesThePageAndNamesRecordPageAndLsn) {
   EXPECT_EQ(page, before);
 }
 
-TEST(Redo, APageThatIsAlreadyPastTheRecordStaysButNotIfItIsRebuilt) {
+TEST(Redo, ANewerPageIsSkippedUnlessTheRecordInitializesIt) {
   TestRecord insert(pg::Rmgr::kHeap, 0x00, pack<uint16_t, uint8_t>(1, 0));
   insert.block(0, 7, heap_tuple_data("hello"));
   PageBytes page = empty_page();
@@ -55,7 +55,7 @@ TEST(Redo, APageThatIsAlreadyPastTheRecordStaysButNotIfItIsRebuilt) {
 
   TestRecord init(pg::Rmgr::kHeap, 0x80, pack<uint16_t, uint8_t>(1, 0));
   init.block(0, 7, heap_tuple_data("first"), /*will_init=*/true);
-  EXPECT_TRUE(redo_starts_from_nothing(init.record, init.record.blocks[0]));
+  EXPECT_TRUE(redo_initializes_page(init.record, init.record.blocks[0]));
   ASSERT_TRUE(init.redo(0, page, Lsn(0x800)));
   EXPECT_EQ(pg::page_item_count(page), 1);
   EXPECT_EQ(pg::page_lsn(page), Lsn(0x800));
@@ -66,13 +66,13 @@ TEST(Redo, AnAppliedImageIsThePageAndACheckImageOfANativeRecordIsNot) {
   pg::set_page_lsn(image, Lsn(1));
   TestRecord lock(pg::Rmgr::kHeap, 0x60, pack<uint32_t, uint16_t, uint8_t, uint8_t>(700, 1, 0, 0));
   lock.block(0, 3).image(0, image, /*apply=*/true);
-  EXPECT_TRUE(redo_starts_from_nothing(lock.record, lock.record.blocks[0]));
+  EXPECT_TRUE(redo_initializes_page(lock.record, lock.record.blocks[0]));
   PageBytes page{};
   ASSERT_TRUE(lock.redo(0, page, Lsn(0x99)));
   EXPECT_EQ(pg::page_lsn(page), Lsn(0x99));
 
   lock.image(0, image, /*apply=*/false);
-  EXPECT_FALSE(redo_starts_from_nothing(lock.record, lock.record.blocks[0]));
+  EXPECT_FALSE(redo_initializes_page(lock.record, lock.record.blocks[0]));
   page = empty_page();
   EXPECT_FALSE(lock.redo(0, page));  // redo runs, and there is no tuple 1
 }
@@ -97,7 +97,7 @@ TEST(Redo, AHintRecordWithoutImageHasNoEffectButAFullPageImageNeedsOne) {
   EXPECT_FALSE(fpi.redo(0, page));
 }
 
-TEST(Redo, CustomResourceManagersTakeTheirCheckImageAndSayWhatIsMissing) {
+TEST(Redo, CustomResourceManagersUseTheCheckImageAndFailWithoutIt) {
   PageBytes image = empty_page(8);
   TestRecord custom(static_cast<pg::Rmgr>(pg::kFirstCustomRmgr), 0x20, {});
   custom.block(0, 3);
@@ -106,7 +106,7 @@ TEST(Redo, CustomResourceManagersTakeTheirCheckImageAndSayWhatIsMissing) {
   ASSERT_FALSE(missing);
   EXPECT_NE(missing.error().message.find("wal_consistency_checking"), std::string::npos) << missing.error().message;
   custom.image(0, image, /*apply=*/false);
-  EXPECT_TRUE(redo_starts_from_nothing(custom.record, custom.record.blocks[0]));
+  EXPECT_TRUE(redo_initializes_page(custom.record, custom.record.blocks[0]));
   ASSERT_TRUE(custom.redo(0, page, Lsn(0x77)));
   EXPECT_EQ(pg::page_lsn(page), Lsn(0x77));
 }
@@ -117,7 +117,7 @@ TEST(Redo, AnIndexPageThatDoesNotExistComesFromItsCheckImageAndOneThatDoesIsRepl
   pg::set_page_lsn(image, Lsn(5));
   TestRecord gin(pg::Rmgr::kGin, 0x20, pack<uint16_t>(0x03));
   gin.block(0, 3).image(0, image, /*apply=*/false);
-  EXPECT_FALSE(redo_starts_from_nothing(gin.record, gin.record.blocks[0]));
+  EXPECT_FALSE(redo_initializes_page(gin.record, gin.record.blocks[0]));
   PageBytes page{};
   ASSERT_TRUE(gin.redo(0, page, Lsn(0x77)));
   EXPECT_EQ(pg::page_lsn(page), Lsn(0x77));
@@ -170,7 +170,7 @@ TEST(Redo, AnUpdateMayNotTakeAPrefixFromAnotherPage) {
 }
 
 // Checks that the error message gives the record type, page and LSN before the cause.
-void expect_named(const Status& status) {
+void expect_error_context(const Status& status) {
   static const std::regex kForm(
       R"(redo: [A-Z0-9_]+/\S+ at (\d+/\d+/\d+(_fsm|_vm|_init)? blk \d+|pg_\S+ page \d+), LSN [0-9A-F]+/[0-9A-F]+: \S.*)");
   EXPECT_EQ(status.error().code, ErrorCode::kRedo);
@@ -186,7 +186,7 @@ struct DamagedReplay {
   void check(const Status& status) {
     if (status) ++replayed;
     if (status || ++refused % 32 != 0) return;  // Check only a sample, because the regex costs more than redo.
-    expect_named(status);
+    expect_error_context(status);
   }
 
   void run(const PageBytes& old_page, ByteView bytes) {
@@ -226,7 +226,7 @@ INSTANTIATE_TEST_SUITE_P(Redo, DamagedWal,
                          ::testing::Values(std::pair{"workload_14", 14}, std::pair{"workload_15", 15},
                                            std::pair{"workload_16", 16}, std::pair{"workload_18", 18},
                                            std::pair{"indexes_15", 15}, std::pair{"indexes_18", 18}));
-TEST_P(DamagedWal, IsRefusedByNameOrReplayedButNeverEscapes) {
+TEST_P(DamagedWal, IsReplayedWithinBoundsOrRejectedWithContext) {
   const auto& [name, version] = GetParam();
   const Bytes wal = testing::recorded_wal(name);
   ASSERT_FALSE(wal.empty());
@@ -244,20 +244,20 @@ TEST_P(DamagedWal, IsRefusedByNameOrReplayedButNeverEscapes) {
   EXPECT_GT(damaged.replayed, 1000u);
 }
 
-TEST(Redo, RefusalsOfSideEffectsAndSlruPagesHaveTheirPlaceToo) {
+TEST(Redo, ErrorsOfSideEffectsAndSlruPagesReportTheirLocation) {
   TestRecord truncate(pg::Rmgr::kSmgr, 0x20, pack<uint32_t>(5));
   PageBytes page = empty_page();
   pg::RelTag map = testing::kRel;
   map.forknum = pg::Fork::kVm;
   const Status cut = redo_vm_side_effect(truncate.record, {Lsn(0x1A2B3C4), 15, false, 2, map}, page);
   ASSERT_FALSE(cut);
-  expect_named(cut);
+  expect_error_context(cut);
   EXPECT_TRUE(cut.error().message.starts_with("redo: SMGR/TRUNCATE at 1663/5/16385_vm blk 2, LSN 0/1A2B3C4: ")) << cut.error().message;
 
   TestRecord create(pg::Rmgr::kMultixact, 0x20, pack<uint32_t>(5));
   const Status slru = redo_slru_page(create.record, {pg::SlruKind::kMultixactOffsets, 0}, 3, {Lsn(0x1A2B3C4), 15}, page);
   ASSERT_FALSE(slru);
-  expect_named(slru);
+  expect_error_context(slru);
 }
 
 }  // namespace

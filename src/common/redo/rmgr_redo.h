@@ -19,20 +19,20 @@ struct BlockRedo {
   MutableByteView page;
 
   // Sets the page LSN to the end of the record.
-  void stamp() const { pg::set_page_lsn(page, context.record_end_lsn); }
+  void set_lsn() const { pg::set_page_lsn(page, context.record_end_lsn); }
   // Fails unless the block's WILL_INIT flag equals `expected`.
-  Status need_will_init(bool expected) const {
-    if (ref.will_init != expected) return bad("block reference {} has an incorrect WILL_INIT flag", ref.id);
+  Status check_will_init(bool expected) const {
+    if (ref.will_init != expected) return redo_error("block reference {} has an incorrect WILL_INIT flag", ref.id);
     return {};
   }
   // Fails unless the record's main data has at least `size` bytes. Call it before reading fields.
-  Status need_main(size_t size) const {
-    if (record.main_data.size() < size) return bad("main data is too short: {} bytes, expected at least {}", record.main_data.size(), size);
+  Status check_main_data_size(size_t size) const {
+    if (record.main_data.size() < size) return redo_error("main data is too short: {} bytes, expected at least {}", record.main_data.size(), size);
     return {};
   }
   // Reads a field at a byte offset of the main data. Does not check bounds.
   template <typename T>
-  T main(size_t offset) const {
+  T main_field(size_t offset) const {
     return load<T>(record.main_data.data() + offset);
   }
 };

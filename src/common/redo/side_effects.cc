@@ -11,14 +11,14 @@ using pg::SlruKind;
 
 namespace {
 
-Status expect(const pg::DecodedRecord& record, Rmgr rmgr, uint8_t op) {
+Status check_record_type(const pg::DecodedRecord& record, Rmgr rmgr, uint8_t op) {
   if (record.rmgr != static_cast<uint8_t>(rmgr) || record.op() != op)
-    return bad("unexpected record type: resource manager {}, operation {:#x}", record.rmgr, record.op());
+    return redo_error("unexpected record type: resource manager {}, operation {:#x}", record.rmgr, record.op());
   return {};
 }
 
-Status check(const ByteReader& reader, const pg::DecodedRecord& record) {
-  if (reader.failed()) return bad("{} record is too short: {} bytes", pg::rmgr_name(record.rmgr), record.main_data.size());
+Status check_not_truncated(const ByteReader& reader, const pg::DecodedRecord& record) {
+  if (reader.failed()) return redo_error("{} record is too short: {} bytes", pg::rmgr_name(record.rmgr), record.main_data.size());
   return {};
 }
 
@@ -47,23 +47,23 @@ bool page_precedes(uint32_t a, uint32_t b, uint32_t per_page, uint32_t first) {
 }  // namespace
 
 Result<uint32_t> parse_next_oid(const pg::DecodedRecord& record) {
-  HELIUM_TRY(expect(record, Rmgr::kXlog, kXlogNextOid));
+  HELIUM_TRY(check_record_type(record, Rmgr::kXlog, kXlogNextOid));
   ByteReader reader(record.main_data);
   const uint32_t oid = reader.u32();
-  HELIUM_TRY(check(reader, record));
+  HELIUM_TRY(check_not_truncated(reader, record));
   return oid;
 }
 
 Result<bool> parse_fpw_change(const pg::DecodedRecord& record) {
-  HELIUM_TRY(expect(record, Rmgr::kXlog, kXlogFpwChange));
+  HELIUM_TRY(check_record_type(record, Rmgr::kXlog, kXlogFpwChange));
   ByteReader reader(record.main_data);
   const bool on = reader.u8() != 0;
-  HELIUM_TRY(check(reader, record));
+  HELIUM_TRY(check_not_truncated(reader, record));
   return on;
 }
 
 Result<ParameterChange> parse_parameter_change(const pg::DecodedRecord& record) {
-  HELIUM_TRY(expect(record, Rmgr::kXlog, kXlogParameterChange));
+  HELIUM_TRY(check_record_type(record, Rmgr::kXlog, kXlogParameterChange));
   ByteReader reader(record.main_data);
   ParameterChange change;
   for (int32_t* field : {&change.max_connections, &change.max_worker_processes, &change.max_wal_senders,
@@ -71,29 +71,29 @@ Result<ParameterChange> parse_parameter_change(const pg::DecodedRecord& record) 
     *field = static_cast<int32_t>(reader.u32());
   change.wal_log_hints = reader.u8() != 0;
   change.track_commit_timestamp = reader.u8() != 0;
-  HELIUM_TRY(check(reader, record));
+  HELIUM_TRY(check_not_truncated(reader, record));
   return change;
 }
 
 Result<pg::RelTag> parse_smgr_create(const pg::DecodedRecord& record) {
-  HELIUM_TRY(expect(record, Rmgr::kSmgr, kSmgrCreate));
+  HELIUM_TRY(check_record_type(record, Rmgr::kSmgr, kSmgrCreate));
   ByteReader reader(record.main_data);
   pg::RelTag rel = read_rel(reader);
   const uint32_t fork = reader.u32();
-  HELIUM_TRY(check(reader, record));
-  if (fork >= static_cast<uint32_t>(pg::kForkCount)) return bad("invalid fork number {}", fork);
+  HELIUM_TRY(check_not_truncated(reader, record));
+  if (fork >= static_cast<uint32_t>(pg::kForkCount)) return redo_error("invalid fork number {}", fork);
   rel.forknum = static_cast<pg::Fork>(fork);
   return rel;
 }
 
 Result<SmgrTruncate> parse_smgr_truncate(const pg::DecodedRecord& record) {
-  HELIUM_TRY(expect(record, Rmgr::kSmgr, kSmgrTruncate));
+  HELIUM_TRY(check_record_type(record, Rmgr::kSmgr, kSmgrTruncate));
   ByteReader reader(record.main_data);
   SmgrTruncate truncate;
   truncate.nblocks = reader.u32();
   truncate.rel = read_rel(reader);
   const uint32_t flags = reader.u32();
-  HELIUM_TRY(check(reader, record));
+  HELIUM_TRY(check_not_truncated(reader, record));
   truncate.main = flags & 0x1;
   truncate.vm = flags & 0x2;
   truncate.fsm = flags & 0x4;
@@ -101,7 +101,7 @@ Result<SmgrTruncate> parse_smgr_truncate(const pg::DecodedRecord& record) {
 }
 
 Result<DbaseRecord> parse_dbase(const pg::DecodedRecord& record, int pg_version) {
-  if (record.rmgr != static_cast<uint8_t>(Rmgr::kDbase)) return bad("not a database record");
+  if (record.rmgr != static_cast<uint8_t>(Rmgr::kDbase)) return redo_error("not a database record");
   const uint8_t drop_op = pg_version >= 15 ? kDbaseDrop : 0x10;
   ByteReader reader(record.main_data);
   DbaseRecord dbase;
@@ -114,38 +114,38 @@ Result<DbaseRecord> parse_dbase(const pg::DecodedRecord& record, int pg_version)
   } else if (record.op() == drop_op) {
     dbase.op = DbaseOp::kDrop;
     const auto count = static_cast<int32_t>(reader.u32());
-    if (count < 0 || static_cast<size_t>(count) > reader.remaining() / 4) return bad("invalid tablespace count {} in a database drop record", count);
+    if (count < 0 || static_cast<size_t>(count) > reader.remaining() / 4) return redo_error("invalid tablespace count {} in a database drop record", count);
     for (int32_t i = 0; i < count; ++i) dbase.drop_spcnodes.push_back(reader.u32());
   } else if (pg_version >= 15 && record.op() == kDbaseCreateWalLog) {
     dbase.op = DbaseOp::kCreateWalLog;
     dbase.spcnode = reader.u32();
   } else {
-    return bad("unknown operation {:#x} in a database record", record.op());
+    return redo_error("unknown operation {:#x} in a database record", record.op());
   }
-  HELIUM_TRY(check(reader, record));
+  HELIUM_TRY(check_not_truncated(reader, record));
   return dbase;
 }
 
 Result<TblspcRecord> parse_tblspc(const pg::DecodedRecord& record) {
-  if (record.rmgr != static_cast<uint8_t>(Rmgr::kTblspc) || record.op() > kTblspcDrop) return bad("not a tablespace record");
+  if (record.rmgr != static_cast<uint8_t>(Rmgr::kTblspc) || record.op() > kTblspcDrop) return redo_error("not a tablespace record");
   ByteReader reader(record.main_data);
   TblspcRecord tblspc;
   tblspc.create = record.op() == kTblspcCreate;
   tblspc.spcnode = reader.u32();
   const std::string_view path = as_text(reader.raw(reader.remaining()));
   if (tblspc.create) tblspc.path = path.substr(0, path.find('\0'));
-  HELIUM_TRY(check(reader, record));
+  HELIUM_TRY(check_not_truncated(reader, record));
   return tblspc;
 }
 
 Result<RelmapUpdate> parse_relmap_update(const pg::DecodedRecord& record) {
-  HELIUM_TRY(expect(record, Rmgr::kRelmap, kRelmapUpdate));
+  HELIUM_TRY(check_record_type(record, Rmgr::kRelmap, kRelmapUpdate));
   ByteReader reader(record.main_data);
   RelmapUpdate update;
   update.dbnode = reader.u32();
   update.spcnode = reader.u32();
   update.map = reader.blob();
-  HELIUM_TRY(check(reader, record));
+  HELIUM_TRY(check_not_truncated(reader, record));
   return update;
 }
 
@@ -153,24 +153,24 @@ Result<uint64_t> parse_slru_zero_page(const pg::DecodedRecord& record, int pg_ve
   const auto rmgr = static_cast<Rmgr>(record.rmgr);
   const bool zeroes = ((rmgr == Rmgr::kClog || rmgr == Rmgr::kCommitTs) && record.op() == kSlruZeroPage) ||
                       (rmgr == Rmgr::kMultixact && record.op() <= kMultixactZeroMemPage);
-  if (!zeroes) return bad("not a record that zeroes an SLRU page");
+  if (!zeroes) return redo_error("not a record that zeroes an SLRU page");
   ByteReader reader(record.main_data);
   const uint64_t page = read_slru_page_number(reader, pg_version);
-  HELIUM_TRY(check(reader, record));
-  if (page > UINT32_MAX) return bad("SLRU page number {} is out of range", page);
+  HELIUM_TRY(check_not_truncated(reader, record));
+  if (page > UINT32_MAX) return redo_error("SLRU page number {} is out of range", page);
   return page;
 }
 
 Result<SlruTruncate> parse_slru_truncate(const pg::DecodedRecord& record, int pg_version) {
   const bool clog = record.rmgr == static_cast<uint8_t>(Rmgr::kClog);
-  if (!clog && record.rmgr != static_cast<uint8_t>(Rmgr::kCommitTs)) return bad("not an SLRU record");
-  if (record.op() != kSlruTruncate) return bad("not a TRUNCATE record");
+  if (!clog && record.rmgr != static_cast<uint8_t>(Rmgr::kCommitTs)) return redo_error("not an SLRU record");
+  if (record.op() != kSlruTruncate) return redo_error("not a TRUNCATE record");
   ByteReader reader(record.main_data);
   SlruTruncate truncate;
   truncate.cutoff_page = read_slru_page_number(reader, pg_version);
   truncate.oldest_xid = reader.u32();
   if (clog) truncate.oldest_xid_db = reader.u32();
-  HELIUM_TRY(check(reader, record));
+  HELIUM_TRY(check_not_truncated(reader, record));
   return truncate;
 }
 
@@ -199,24 +199,24 @@ uint32_t MultixactCreate::next_offset() const {
 }
 
 Result<MultixactCreate> parse_multixact_create(const pg::DecodedRecord& record) {
-  HELIUM_TRY(expect(record, Rmgr::kMultixact, kMultixactCreateId));
+  HELIUM_TRY(check_record_type(record, Rmgr::kMultixact, kMultixactCreateId));
   ByteReader reader(record.main_data);
   MultixactCreate create;
   create.mid = reader.u32();
   create.offset = reader.u32();
   const auto count = static_cast<int32_t>(reader.u32());
-  if (count < 0 || static_cast<size_t>(count) > reader.remaining() / 8) return bad("invalid member count {} in a multixact record", count);
+  if (count < 0 || static_cast<size_t>(count) > reader.remaining() / 8) return redo_error("invalid member count {} in a multixact record", count);
   create.members.resize(static_cast<size_t>(count));
   for (MultixactMember& member : create.members) {
     member.xid = reader.u32();
     member.status = reader.u32();
   }
-  HELIUM_TRY(check(reader, record));
+  HELIUM_TRY(check_not_truncated(reader, record));
   return create;
 }
 
 Result<MultixactTruncate> parse_multixact_truncate(const pg::DecodedRecord& record) {
-  HELIUM_TRY(expect(record, Rmgr::kMultixact, kMultixactTruncateId));
+  HELIUM_TRY(check_record_type(record, Rmgr::kMultixact, kMultixactTruncateId));
   ByteReader reader(record.main_data);
   MultixactTruncate truncate;
   truncate.oldest_multi_db = reader.u32();
@@ -224,14 +224,14 @@ Result<MultixactTruncate> parse_multixact_truncate(const pg::DecodedRecord& reco
   truncate.end_off = reader.u32();
   truncate.start_memb = reader.u32();
   truncate.end_memb = reader.u32();
-  HELIUM_TRY(check(reader, record));
+  HELIUM_TRY(check_not_truncated(reader, record));
   return truncate;
 }
 
-bool multixact_segment_goes(const MultixactTruncate& truncate, pg::SlruSegment segment) {
+bool multixact_segment_is_truncated(const MultixactTruncate& truncate, pg::SlruSegment segment) {
   if (segment.kind == SlruKind::kMultixactOffsets) {
-    const uint32_t last_gone = truncate.end_off == 1 ? UINT32_MAX : truncate.end_off - 1;
-    return slru_segment_is_before(segment, last_gone / kOffsetsPerPage, 15);
+    const uint32_t last_removed = truncate.end_off == 1 ? UINT32_MAX : truncate.end_off - 1;
+    return slru_segment_is_before(segment, last_removed / kOffsetsPerPage, 15);
   }
   if (segment.kind != SlruKind::kMultixactMembers) return false;
   const uint32_t start = truncate.start_memb / kMembersPerPage / pg::kSlruSegPages;
@@ -241,7 +241,7 @@ bool multixact_segment_goes(const MultixactTruncate& truncate, pg::SlruSegment s
 }
 
 Result<RunningXacts> parse_running_xacts(const pg::DecodedRecord& record) {
-  HELIUM_TRY(expect(record, Rmgr::kStandby, kStandbyRunningXacts));
+  HELIUM_TRY(check_record_type(record, Rmgr::kStandby, kStandbyRunningXacts));
   ByteReader reader(record.main_data);
   RunningXacts running;
   const auto xcnt = static_cast<int32_t>(reader.u32());
@@ -251,29 +251,29 @@ Result<RunningXacts> parse_running_xacts(const pg::DecodedRecord& record) {
   running.next_xid = reader.u32();
   running.oldest_running_xid = reader.u32();
   running.latest_completed_xid = reader.u32();
-  const size_t room = reader.remaining() / 4;
-  if (xcnt < 0 || subxcnt < 0 || static_cast<size_t>(xcnt) > room || static_cast<size_t>(subxcnt) > room - static_cast<size_t>(xcnt))
-    return bad("invalid counts in a RUNNING_XACTS record: {} transactions, {} subtransactions", xcnt, subxcnt);
+  const size_t max_xids = reader.remaining() / 4;
+  if (xcnt < 0 || subxcnt < 0 || static_cast<size_t>(xcnt) > max_xids || static_cast<size_t>(subxcnt) > max_xids - static_cast<size_t>(xcnt))
+    return redo_error("invalid counts in a RUNNING_XACTS record: {} transactions, {} subtransactions", xcnt, subxcnt);
   running.xids.resize(static_cast<size_t>(xcnt) + static_cast<size_t>(subxcnt));
   for (uint32_t& xid : running.xids) xid = reader.u32();
-  HELIUM_TRY(check(reader, record));
+  HELIUM_TRY(check_not_truncated(reader, record));
   return running;
 }
 
 Result<ReplOriginRecord> parse_repl_origin(const pg::DecodedRecord& record) {
-  if (record.rmgr != static_cast<uint8_t>(Rmgr::kReplOrigin) || record.op() > kReplOriginDrop) return bad("not a replication origin record");
+  if (record.rmgr != static_cast<uint8_t>(Rmgr::kReplOrigin) || record.op() > kReplOriginDrop) return redo_error("not a replication origin record");
   ByteReader reader(record.main_data);
   ReplOriginRecord origin;
   origin.set = record.op() == kReplOriginSet;
   if (origin.set) origin.remote_lsn = reader.lsn();
   origin.origin_id = reader.u16();
   if (origin.set) origin.backward = reader.u8() != 0;
-  HELIUM_TRY(check(reader, record));
+  HELIUM_TRY(check_not_truncated(reader, record));
   return origin;
 }
 
 Result<LogicalMessage> parse_logical_message(const pg::DecodedRecord& record) {
-  HELIUM_TRY(expect(record, Rmgr::kLogicalMsg, kLogicalMessage));
+  HELIUM_TRY(check_record_type(record, Rmgr::kLogicalMsg, kLogicalMessage));
   ByteReader reader(record.main_data);
   LogicalMessage message;
   message.dbnode = reader.u32();
@@ -283,40 +283,40 @@ Result<LogicalMessage> parse_logical_message(const pg::DecodedRecord& record) {
   message.prefix = as_text(reader.raw(prefix_size));
   message.prefix = message.prefix.substr(0, message.prefix.find('\0'));
   message.payload = reader.raw(payload_size);
-  HELIUM_TRY(check(reader, record));
+  HELIUM_TRY(check_not_truncated(reader, record));
   return message;
 }
 
 void for_each_assigned_xid(const pg::DecodedRecord& record, int pg_version,
                            const std::function<void(uint32_t xid)>& callback) {
   constexpr uint32_t kFirstNormalXid = 3;
-  const auto name = [&](uint32_t xid) {
+  const auto report = [&](uint32_t xid) {
     if (xid >= kFirstNormalXid) callback(xid);
   };
-  name(record.xid);
-  if (record.toplevel_xid) name(*record.toplevel_xid);
+  report(record.xid);
+  if (record.toplevel_xid) report(*record.toplevel_xid);
   switch (static_cast<Rmgr>(record.rmgr)) {
     case Rmgr::kXact:
       if (const auto end = parse_xact_end(record, pg_version)) {
-        name(end->xid);
-        for (const uint32_t xid : end->subxids) name(xid);
+        report(end->xid);
+        for (const uint32_t xid : end->subxids) report(xid);
       } else if (const auto prepare = parse_xact_prepare(record, pg_version)) {
-        name(prepare->xid);
-        for (const uint32_t xid : prepare->subxids) name(xid);
+        report(prepare->xid);
+        for (const uint32_t xid : prepare->subxids) report(xid);
       } else if (const auto assignment = parse_xact_assignment(record)) {
-        name(assignment->top_xid);
-        for (const uint32_t xid : assignment->subxids) name(xid);
+        report(assignment->top_xid);
+        for (const uint32_t xid : assignment->subxids) report(xid);
       }
       break;
     case Rmgr::kMultixact:
       if (const auto create = parse_multixact_create(record))
-        for (const MultixactMember& member : create->members) name(member.xid);
+        for (const MultixactMember& member : create->members) report(member.xid);
       break;
     case Rmgr::kStandby:
       if (const auto running = parse_running_xacts(record)) {
-        for (const uint32_t xid : running->xids) name(xid);
-        name(running->latest_completed_xid);
-        if (running->next_xid > kFirstNormalXid) name(running->next_xid - 1);
+        for (const uint32_t xid : running->xids) report(xid);
+        report(running->latest_completed_xid);
+        if (running->next_xid > kFirstNormalXid) report(running->next_xid - 1);
       }
       break;
     default: break;

@@ -152,7 +152,7 @@ struct MultixactTruncate {
 };
 Result<MultixactTruncate> parse_multixact_truncate(const pg::DecodedRecord& record);
 // Returns whether the record removes this segment of the members or offsets SLRU.
-bool multixact_segment_goes(const MultixactTruncate& truncate, pg::SlruSegment segment);
+bool multixact_segment_is_truncated(const MultixactTruncate& truncate, pg::SlruSegment segment);
 
 // STANDBY/RUNNING_XACTS.
 struct RunningXacts {

@@ -16,7 +16,7 @@ std::vector<uint32_t> assigned(const pg::DecodedRecord& record) {
   return xids;
 }
 
-TEST(SideEffects, ACommitNamesDroppedRelationsStatisticsOriginAndTime) {
+TEST(SideEffects, ParsesACommitsDroppedRelationsStatisticsOriginAndTime) {
   ByteWriter main;
   main.u64(1000);                                              // time
   main.u32(1u << 0 | 1u << 1 | 1u << 2 | 1u << 3 | 1u << 5 | 1u << 8);
@@ -89,7 +89,7 @@ TEST(SideEffects, APreparedTransactionsFileIsItsRecordAndACrc) {
   EXPECT_EQ(twophase_file_name(0x1000002EE, 17), "00000001000002EE");
 }
 
-TEST(SideEffects, StorageRecordsNameForksAndTruncation) {
+TEST(SideEffects, ParsesStorageCreateAndTruncateRecords) {
   TestRecord create(pg::Rmgr::kSmgr, 0x10, pack<uint32_t, uint32_t, uint32_t, uint32_t>(1663, 5, 16385, 3));
   const auto rel = parse_smgr_create(create.record);
   ASSERT_TRUE(rel);
@@ -104,7 +104,7 @@ TEST(SideEffects, StorageRecordsNameForksAndTruncation) {
   EXPECT_FALSE(parse_smgr_truncate(create.record)) << "another operation";
 }
 
-TEST(SideEffects, DatabaseOperationsMeanSomethingElseIn14) {
+TEST(SideEffects, DatabaseOperationCodesDifferInVersion14) {
   TestRecord drop(pg::Rmgr::kDbase, 0x10, pack<uint32_t, uint32_t, uint32_t>(16400, 1, 1663));
   const auto in_14 = parse_dbase(drop.record, 14);
   ASSERT_TRUE(in_14);
@@ -137,7 +137,7 @@ TEST(SideEffects, OriginsAreSetAndDropped) {
   }
 }
 
-TEST(SideEffects, RunningTransactionsAndAssignmentsProveXids) {
+TEST(SideEffects, RunningXactsAndAssignmentsReportAssignedXids) {
   TestRecord running(pg::Rmgr::kStandby, 0x10,
                      pack<uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t>(1, 1, 0, 800, 790, 789, 790, 795),
                      0);

@@ -34,14 +34,14 @@ SlruEffect effect(SlruKind kind, uint64_t page, bool will_init) {
 using Callback = std::function<void(const SlruEffect&)>;
 
 // Reports each page of a transaction and its subtransactions once.
-void name_xid_pages(const XactEnd& end, SlruKind kind, uint32_t per_page, const Callback& callback) {
+void report_xid_pages(const XactEnd& end, SlruKind kind, uint32_t per_page, const Callback& callback) {
   if (end.subxids.empty()) return callback(effect(kind, end.xid / per_page, false));
   std::set<uint32_t> pages{end.xid / per_page};
   for (const uint32_t xid : end.subxids) pages.insert(xid / per_page);
   for (const uint32_t page : pages) callback(effect(kind, page, false));
 }
 
-void name_multixact_pages(const MultixactCreate& create, const Callback& callback) {
+void report_multixact_pages(const MultixactCreate& create, const Callback& callback) {
   const uint32_t page = create.mid / kOffsetsPerPage;
   const uint32_t next_page = create.next_mid() / kOffsetsPerPage;
   callback(effect(SlruKind::kMultixactOffsets, page, false));
@@ -117,8 +117,8 @@ void set_multixact_members(const MultixactCreate& create, uint32_t page_number, 
 // and may precede ZERO_OFF_PAGE in the WAL. Nothing else can be written to a page before it is zeroed.
 void zero_offsets_page(uint32_t page_number, MutableByteView page) {
   // Multixact 0 does not exist, so the first entry of page 0 is that of multixact 1.
-  const size_t kept = (page_number == 0 ? 2 : 1) * sizeof(uint32_t);
-  std::memset(page.data() + kept, 0, page.size() - kept);
+  const size_t preserved_bytes = (page_number == 0 ? 2 : 1) * sizeof(uint32_t);
+  std::memset(page.data() + preserved_bytes, 0, page.size() - preserved_bytes);
 }
 
 Status redo_xact_end(const pg::DecodedRecord& record, SlruKind kind, uint32_t page_number, int pg_version,
@@ -129,7 +129,7 @@ Status redo_xact_end(const pg::DecodedRecord& record, SlruKind kind, uint32_t pa
   } else if (kind == SlruKind::kCommitTs && end.commit) {
     set_commit_ts(end, record.origin_id, page_number, page);
   } else {
-    return bad("this commit or abort record does not modify {}", pg::slru_folder(kind));
+    return redo_error("this commit or abort record does not modify {}", pg::slru_dir(kind));
   }
   return {};
 }
@@ -143,13 +143,13 @@ Status apply(const pg::DecodedRecord& record, SlruKind kind, uint32_t page_numbe
     else if (kind == SlruKind::kMultixactMembers)
       set_multixact_members(create, page_number, page);
     else
-      return bad("a multixact CREATE_ID record does not modify {}", pg::slru_folder(kind));
+      return redo_error("a multixact CREATE_ID record does not modify {}", pg::slru_dir(kind));
     return {};
   }
   const std::optional<SlruKind> zeroed = zero_page_kind(record);
-  if (zeroed != kind) return bad("record does not modify {}", pg::slru_folder(kind));
+  if (zeroed != kind) return redo_error("record does not modify {}", pg::slru_dir(kind));
   HELIUM_ASSIGN(const uint64_t number, parse_slru_zero_page(record, pg_version));
-  if (number != page_number) return bad("record zeroes SLRU page {}, but was applied to page {}", number, page_number);
+  if (number != page_number) return redo_error("record zeroes SLRU page {}, but was applied to page {}", number, page_number);
   if (kind == SlruKind::kMultixactOffsets)
     zero_offsets_page(page_number, page);
   else
@@ -163,13 +163,13 @@ Status for_each_slru_effect(const pg::DecodedRecord& record, int pg_version, con
   if (is_xact_end(record)) {
     HELIUM_ASSIGN(const XactEnd end, parse_xact_end(record, pg_version));
     if (end.xid == 0) return {};
-    name_xid_pages(end, SlruKind::kClog, kClogXidsPerPage, callback);
-    if (end.commit) name_xid_pages(end, SlruKind::kCommitTs, kCommitTsPerPage, callback);
+    report_xid_pages(end, SlruKind::kClog, kClogXidsPerPage, callback);
+    if (end.commit) report_xid_pages(end, SlruKind::kCommitTs, kCommitTsPerPage, callback);
     return {};
   }
   if (is_multixact_create(record)) {
     HELIUM_ASSIGN(const MultixactCreate create, parse_multixact_create(record));
-    name_multixact_pages(create, callback);
+    report_multixact_pages(create, callback);
     return {};
   }
   if (const std::optional<SlruKind> kind = zero_page_kind(record)) {
@@ -182,7 +182,7 @@ Status for_each_slru_effect(const pg::DecodedRecord& record, int pg_version, con
 Status redo_slru_page(const pg::DecodedRecord& record, const SlruSegment& segment, uint32_t page_in_segment,
                       const RedoContext& context, MutableByteView page) {
   if (page.size() != pg::kBlockSize || page_in_segment >= pg::kSlruSegPages)
-    return bad("redo: invalid SLRU page: size {} bytes, number {} in its segment", page.size(), page_in_segment);
+    return redo_error("redo: invalid SLRU page: size {} bytes, number {} in its segment", page.size(), page_in_segment);
   const uint32_t page_number = segment.segno * pg::kSlruSegPages + page_in_segment;
   if (Status status = apply(record, segment.kind, page_number, context.pg_version, page); !status) {
     return fail(std::move(status).error().context(

@@ -9,23 +9,23 @@ using pg::SlruKind;
 using testing::pack;
 using testing::TestRecord;
 
-struct Named {
+struct SlruPageRef {
   SlruKind kind;
   uint32_t segno;
   uint32_t page;
   bool will_init;
-  friend bool operator==(const Named&, const Named&) = default;
+  friend bool operator==(const SlruPageRef&, const SlruPageRef&) = default;
 };
 
-std::vector<Named> effects(const TestRecord& test) {
-  std::vector<Named> named;
+std::vector<SlruPageRef> effects(const TestRecord& test) {
+  std::vector<SlruPageRef> pages;
   EXPECT_TRUE(for_each_slru_effect(test.record, 15, [&](const SlruEffect& effect) {
-    named.push_back({effect.segment.kind, effect.segment.segno, effect.page_in_segment, effect.will_init});
+    pages.push_back({effect.segment.kind, effect.segment.segno, effect.page_in_segment, effect.will_init});
   }));
-  return named;
+  return pages;
 }
 
-Status apply(const TestRecord& test, const Named& to, PageBytes& page) {
+Status apply(const TestRecord& test, const SlruPageRef& to, PageBytes& page) {
   return redo_slru_page(test.record, {to.kind, to.segno}, to.page, {Lsn(0x1000)}, page);
 }
 
@@ -45,7 +45,7 @@ Bytes commit_with_subxacts(std::vector<uint32_t> subxids) {
 TEST(Slru, ACommitWritesClogAndCommitTimestampsOfAllItsTransactions) {
   // xid 32767 is the last of clog page 0; its subtransactions lie on page 1 and on page 0.
   TestRecord commit(pg::Rmgr::kXact, 0x80, commit_with_subxacts({32768, 32770, 5}), 32767);
-  EXPECT_EQ(effects(commit), (std::vector<Named>{{SlruKind::kClog, 0, 0, false},
+  EXPECT_EQ(effects(commit), (std::vector<SlruPageRef>{{SlruKind::kClog, 0, 0, false},
                                                  {SlruKind::kClog, 0, 1, false},
                                                  {SlruKind::kCommitTs, 0, 0, false},
                                                  {SlruKind::kCommitTs, 1, 8, false}}));  // page 40 of 819 entries each
@@ -72,7 +72,7 @@ TEST(Slru, AnAbortWritesClogOnlyAndAPreparedOneTakesTheXidFromItsBody) {
   main.u32(900);
   const Bytes body = main.take();
   TestRecord abort(pg::Rmgr::kXact, 0xC0, body, 0);
-  EXPECT_EQ(effects(abort), (std::vector<Named>{{SlruKind::kClog, 0, 0, false}}));
+  EXPECT_EQ(effects(abort), (std::vector<SlruPageRef>{{SlruKind::kClog, 0, 0, false}}));
   PageBytes page{};
   ASSERT_TRUE(apply(abort, {SlruKind::kClog, 0, 0, false}, page));
   EXPECT_EQ(clog_status(page, 900), 2u);
@@ -90,7 +90,7 @@ TEST(Slru, AMultixactWritesItsOffsetTheNextOnesAndItsMembers) {
     main.u32(i);
   }
   TestRecord create(pg::Rmgr::kMultixact, 0x20, main.take());
-  EXPECT_EQ(effects(create), (std::vector<Named>{{SlruKind::kMultixactOffsets, 0, 0, false},
+  EXPECT_EQ(effects(create), (std::vector<SlruPageRef>{{SlruKind::kMultixactOffsets, 0, 0, false},
                                                  {SlruKind::kMultixactOffsets, 0, 1, false},
                                                  {SlruKind::kMultixactMembers, 0, 0, false},
                                                  {SlruKind::kMultixactMembers, 0, 1, false}}));
@@ -104,7 +104,7 @@ TEST(Slru, AMultixactWritesItsOffsetTheNextOnesAndItsMembers) {
   // The next page's ZERO_OFF_PAGE arrives later. It must keep the entry that CREATE_ID wrote and zero the rest.
   store<uint32_t>(next.data() + 400, 99);
   TestRecord zero(pg::Rmgr::kMultixact, 0x00, pack<uint32_t>(1));
-  EXPECT_EQ(effects(zero), (std::vector<Named>{{SlruKind::kMultixactOffsets, 0, 1, false}}));
+  EXPECT_EQ(effects(zero), (std::vector<SlruPageRef>{{SlruKind::kMultixactOffsets, 0, 1, false}}));
   ASSERT_TRUE(apply(zero, {SlruKind::kMultixactOffsets, 0, 1, false}, next));
   EXPECT_EQ(load<uint32_t>(next.data()), 1638u);
   EXPECT_EQ(load<uint32_t>(next.data() + 400), 0u);
@@ -141,19 +141,19 @@ TEST(Slru, MultixactsWrapAroundPastTheNumbersThatDoNotExist) {
   EXPECT_EQ(load<uint32_t>(page.data() + 4), 1u);
 }
 
-TEST(Slru, ZeroPageRecordsMakeTheirPageFromNothing) {
+TEST(Slru, ZeroPageRecordsInitializeTheirPage) {
   TestRecord zero(pg::Rmgr::kClog, 0x00, pack<uint32_t>(33));
-  EXPECT_EQ(effects(zero), (std::vector<Named>{{SlruKind::kClog, 1, 1, true}}));
+  EXPECT_EQ(effects(zero), (std::vector<SlruPageRef>{{SlruKind::kClog, 1, 1, true}}));
   PageBytes page;
   page.fill(std::byte{0xFF});
   ASSERT_TRUE(apply(zero, {SlruKind::kClog, 1, 1, true}, page));
   EXPECT_EQ(page, PageBytes{});
   EXPECT_FALSE(apply(zero, {SlruKind::kClog, 1, 2, true}, page)) << "another page";
   TestRecord members(pg::Rmgr::kMultixact, 0x10, pack<uint32_t>(2));
-  EXPECT_EQ(effects(members), (std::vector<Named>{{SlruKind::kMultixactMembers, 0, 2, true}}));
+  EXPECT_EQ(effects(members), (std::vector<SlruPageRef>{{SlruKind::kMultixactMembers, 0, 2, true}}));
 }
 
-TEST(Slru, ACommitThatPromisesMoreSubtransactionsThanItHasIsRefused) {
+TEST(Slru, ACommitWithTooHighASubtransactionCountIsRejected) {
   ByteWriter main;
   main.u64(1);
   main.u32(1u << 1);
@@ -168,11 +168,11 @@ TEST(Slru, TruncationFollowsTheOrderThatWrapsAround) {
   EXPECT_FALSE(slru_segment_is_before({SlruKind::kClog, 1}, 32, 15));
   EXPECT_TRUE(slru_segment_is_before({SlruKind::kClog, 0xFFF}, 0, 15)) << "after the wraparound";
   const MultixactTruncate truncate{0, 1, 2048 * 32 + 2, 0, 1636 * 32 * 2};
-  EXPECT_TRUE(multixact_segment_goes(truncate, {SlruKind::kMultixactOffsets, 0}));
-  EXPECT_FALSE(multixact_segment_goes(truncate, {SlruKind::kMultixactOffsets, 1}));
-  EXPECT_TRUE(multixact_segment_goes(truncate, {SlruKind::kMultixactMembers, 0}));
-  EXPECT_TRUE(multixact_segment_goes(truncate, {SlruKind::kMultixactMembers, 1}));
-  EXPECT_FALSE(multixact_segment_goes(truncate, {SlruKind::kMultixactMembers, 2}));
+  EXPECT_TRUE(multixact_segment_is_truncated(truncate, {SlruKind::kMultixactOffsets, 0}));
+  EXPECT_FALSE(multixact_segment_is_truncated(truncate, {SlruKind::kMultixactOffsets, 1}));
+  EXPECT_TRUE(multixact_segment_is_truncated(truncate, {SlruKind::kMultixactMembers, 0}));
+  EXPECT_TRUE(multixact_segment_is_truncated(truncate, {SlruKind::kMultixactMembers, 1}));
+  EXPECT_FALSE(multixact_segment_is_truncated(truncate, {SlruKind::kMultixactMembers, 2}));
 }
 
 }  // namespace

@@ -78,7 +78,7 @@ VmClears vm_clears(const pg::DecodedRecord& record) {
   return clears;
 }
 
-bool names_a_map_page(const pg::DecodedRecord& record) {
+bool references_vm_page(const pg::DecodedRecord& record) {
   for (const pg::BlockRef& ref : record.blocks)
     if (ref.rel.forknum == pg::Fork::kVm) return true;
   return false;
@@ -100,15 +100,15 @@ bool clear_on_map_page(const pg::DecodedRecord& record, uint32_t map_blkno, Muta
 
 // HEAP2/VISIBLE, block 0 (the map); block 1 is the heap page.
 Status set_visible(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(kVisibleSize));
+  HELIUM_TRY(redo.check_main_data_size(kVisibleSize));
   const pg::BlockRef* heap = redo.record.block(1);
-  if (heap == nullptr || vm_blkno_of(heap->blkno) != redo.context.blkno) return bad("visibility map page does not cover the record's heap block");
+  if (heap == nullptr || vm_blkno_of(heap->blkno) != redo.context.blkno) return redo_error("visibility map page does not cover the record's heap block");
   if (pg::page_is_new(redo.page)) pg::page_init(redo.page, 0);
-  const uint8_t flags = redo.main<uint8_t>(kVisibleFlagsAt) & kVmAllBits;  // 16 and later add bits of their own
+  const uint8_t flags = redo.main_field<uint8_t>(kVisibleFlagsAt) & kVmAllBits;  // 16 and later add bits of their own
   if (flags == get_vm_bits(redo.page, heap->blkno)) return {};
   const VmPosition at = vm_position(heap->blkno);
   redo.page[at.byte] |= static_cast<std::byte>(flags << at.shift);
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
@@ -142,7 +142,7 @@ void for_each_vm_effect(const pg::DecodedRecord& record, int pg_version, const s
     if (vm.clears_tail) callback(VmPage{vm_of(truncate->rel), vm.nblocks - 1});
     return;
   }
-  if (names_a_map_page(record)) return;
+  if (references_vm_page(record)) return;
   const VmClears clears = vm_clears(record);
   std::optional<VmPage> last;
   for (const VmClear& clear : clears.view()) {
@@ -154,7 +154,7 @@ void for_each_vm_effect(const pg::DecodedRecord& record, int pg_version, const s
 }
 
 Status redo_vm_side_effect(const pg::DecodedRecord& record, const RedoContext& context, MutableByteView vm_page) {
-  if (vm_page.size() != pg::kBlockSize) return bad("redo: invalid page size of {} bytes", vm_page.size());
+  if (vm_page.size() != pg::kBlockSize) return redo_error("redo: invalid page size of {} bytes", vm_page.size());
   if (pg::page_is_new(vm_page)) return {};
   if (record.rmgr != static_cast<uint8_t>(pg::Rmgr::kSmgr)) {
     clear_on_map_page(record, context.blkno, vm_page);
@@ -173,12 +173,12 @@ Status redo_vm_side_effect(const pg::DecodedRecord& record, const RedoContext& c
 Status redo_vm_block(const BlockRedo& redo) {
   const bool heap2 = redo.record.rmgr == static_cast<uint8_t>(pg::Rmgr::kHeap2);
   if (heap2 && (redo.record.info & kHeapOpMask) == kHeap2Visible) {
-    if (redo.ref.id != 0) return bad("block reference {} unexpectedly points to the visibility map", redo.ref.id);
+    if (redo.ref.id != 0) return redo_error("block reference {} unexpectedly points to the visibility map", redo.ref.id);
     return set_visible(redo);
   }
-  if (vm_clears(redo.record).count == 0) return bad("record references a visibility map page, but clears no bits");
+  if (vm_clears(redo.record).count == 0) return redo_error("record references a visibility map page, but clears no bits");
   if (pg::page_is_new(redo.page)) return {};
-  if (clear_on_map_page(redo.record, redo.context.blkno, redo.page)) redo.stamp();
+  if (clear_on_map_page(redo.record, redo.context.blkno, redo.page)) redo.set_lsn();
   return {};
 }
 

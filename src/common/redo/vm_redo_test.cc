@@ -85,7 +85,7 @@ TEST(VisibilityMap, AnUpdateMayClearBitsOnTwoMapPages) {
   EXPECT_EQ(vm_effects(hot), (std::vector<VmPage>{{vm_rel(), 0}}));
 }
 
-TEST(VisibilityMap, AMapPageThatIsNamedIsAnOrdinaryBlockAndCoversTheOldBlockToo) {
+TEST(VisibilityMap, AReferencedMapPageIsAnOrdinaryBlockAndCoversTheOldBlockToo) {
   TestRecord update(pg::Rmgr::kHeap, 0x20,
                     pack<uint32_t, uint16_t, uint8_t, uint8_t, uint32_t, uint16_t>(700, 1, 0, 0x03, 0, 1));
   update.block(0, 8).block(1, 7).block(2, 0, {}, false, pg::Fork::kVm);
@@ -103,7 +103,7 @@ TEST(VisibilityMap, AMapPageThatIsNamedIsAnOrdinaryBlockAndCoversTheOldBlockToo)
 
 // Since 17.11 and 18.6, each record that clears bits may register the map page. The block ids and flags are from
 // heapam_xlog.h.
-TEST(VisibilityMap, EachRecordThatClearsBitsMayNameItsMapPage) {
+TEST(VisibilityMap, EachRecordThatClearsBitsMayReferenceItsMapPage) {
   const auto update = [](uint8_t flags) {
     return pack<uint32_t, uint16_t, uint8_t, uint8_t, uint32_t, uint16_t>(700, 1, 0, flags, 0, 1);
   };

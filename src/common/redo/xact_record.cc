@@ -38,8 +38,8 @@ std::vector<uint32_t> read_xids(ByteReader& reader, size_t count) {
   return xids;
 }
 
-std::string_view read_c_string(ByteReader& reader, ByteView whole) {
-  const ByteView rest = whole.last(reader.remaining());
+std::string_view read_c_string(ByteReader& reader, ByteView data) {
+  const ByteView rest = data.last(reader.remaining());
   size_t size = 0;
   while (size < rest.size() && rest[size] != std::byte{0}) ++size;
   const std::string_view text = as_text(rest.first(size));
@@ -70,7 +70,7 @@ std::optional<int64_t> xact_end_time(const pg::DecodedRecord& record) {
 }
 
 Result<XactEnd> parse_xact_end(const pg::DecodedRecord& record, int pg_version) {
-  if (!is_xact_end(record)) return bad("not a commit or abort record");
+  if (!is_xact_end(record)) return redo_error("not a commit or abort record");
   XactEnd end;
   const uint8_t op = xact_op(record.info);
   end.commit = op == kXactCommit || op == kXactCommitPrepared;
@@ -115,17 +115,17 @@ Result<XactEnd> parse_xact_end(const pg::DecodedRecord& record, int pg_version) 
     end.origin_time = static_cast<int64_t>(reader.u64());
     end.has_origin = true;
   }
-  if (!valid || reader.failed()) return bad("commit or abort record of transaction {} is malformed ({} bytes)", end.xid, record.main_data.size());
+  if (!valid || reader.failed()) return redo_error("commit or abort record of transaction {} is malformed ({} bytes)", end.xid, record.main_data.size());
   return end;
 }
 
 Result<XactPrepare> parse_xact_prepare(const pg::DecodedRecord& record, int pg_version) {
-  if (!is_xact(record) || xact_op(record.info) != kXactPrepare) return bad("not a PREPARE record");
+  if (!is_xact(record) || xact_op(record.info) != kXactPrepare) return redo_error("not a PREPARE record");
   // xl_xact_prepare: magic, total_len, xid, database u32; prepared_at i64; owner, nsubxacts, … ; gidlen u16.
   const size_t gidlen_at = pg_version >= 15 ? 54 : 46;
   const size_t header_size = pg_version >= 15 ? 72 : 64;
   const ByteView data = record.main_data;
-  if (data.size() < header_size) return bad("PREPARE record is too short: {} bytes", data.size());
+  if (data.size() < header_size) return redo_error("PREPARE record is too short: {} bytes", data.size());
   XactPrepare prepare;
   prepare.xid = load<uint32_t>(data.data() + 8);
   prepare.dbnode = load<uint32_t>(data.data() + 12);
@@ -136,13 +136,13 @@ Result<XactPrepare> parse_xact_prepare(const pg::DecodedRecord& record, int pg_v
   prepare.state = data;
   const auto nsubxacts = load<int32_t>(data.data() + 28);
   const size_t gidlen = load<uint16_t>(data.data() + gidlen_at);
-  const size_t gid_room = pg::max_align(static_cast<uint32_t>(gidlen));
+  const size_t gid_aligned_size = pg::max_align(static_cast<uint32_t>(gidlen));
   const size_t left = data.size() - header_size;
-  if (nsubxacts < 0 || gid_room > left || static_cast<size_t>(nsubxacts) > (left - gid_room) / sizeof(uint32_t))
-    return bad("PREPARE record of transaction {} has {} bytes, too few for {} subtransactions", prepare.xid, data.size(), nsubxacts);
+  if (nsubxacts < 0 || gid_aligned_size > left || static_cast<size_t>(nsubxacts) > (left - gid_aligned_size) / sizeof(uint32_t))
+    return redo_error("PREPARE record of transaction {} has {} bytes, too few for {} subtransactions", prepare.xid, data.size(), nsubxacts);
   prepare.gid = as_text(data.subspan(header_size, gidlen));
   prepare.gid = prepare.gid.substr(0, prepare.gid.find('\0'));
-  ByteReader reader(data.subspan(header_size + gid_room));
+  ByteReader reader(data.subspan(header_size + gid_aligned_size));
   prepare.subxids = read_xids(reader, static_cast<size_t>(nsubxacts));
   return prepare;
 }
@@ -160,14 +160,14 @@ std::string twophase_file_name(uint64_t full_xid, int pg_version) {
 }
 
 Result<XactAssignment> parse_xact_assignment(const pg::DecodedRecord& record) {
-  if (!is_xact(record) || xact_op(record.info) != kXactAssignment) return bad("not an ASSIGNMENT record");
+  if (!is_xact(record) || xact_op(record.info) != kXactAssignment) return redo_error("not an ASSIGNMENT record");
   ByteReader reader(record.main_data);
   XactAssignment assignment;
   bool valid = true;
   assignment.top_xid = reader.u32();
   const size_t count = read_count(reader, sizeof(uint32_t), valid);
   assignment.subxids = read_xids(reader, count);
-  if (!valid || reader.failed()) return bad("ASSIGNMENT record is malformed ({} bytes)", record.main_data.size());
+  if (!valid || reader.failed()) return redo_error("ASSIGNMENT record is malformed ({} bytes)", record.main_data.size());
   return assignment;
 }
 

@@ -43,7 +43,7 @@ void MembershipChange::fail(std::string error) {
   error_ = std::move(error);
 }
 
-void MembershipChange::learn(const wire::Membership& membership) {
+void MembershipChange::add_contacts(const wire::Membership& membership) {
   for (const auto* list : {&membership.members, &membership.new_members, &membership.previous}) {
     for (const wire::Member& member : *list) contacts_.try_emplace(member.id, member);
   }
@@ -53,13 +53,13 @@ void MembershipChange::learn(const wire::Membership& membership) {
 
 void MembershipChange::on_reply(uint64_t from, const wire::MembershipReply& reply) {
   if (reply.safekeeper_id != from || !wire::is_valid_membership(reply.membership)) return;
-  learn(reply.membership);
+  add_contacts(reply.membership);
   // Replies may be reordered. An acceptor's generation and promise never decrease, so keep the highest.
-  const auto age = [](const wire::MembershipReply& r) {
+  const auto recency = [](const wire::MembershipReply& r) {
     return std::tuple(r.membership.generation, r.promised_generation, !r.filling, r.term, r.log_term, r.flush_lsn);
   };
   const auto [known, is_first] = replies_.try_emplace(from, reply);
-  if (!is_first && age(reply) > age(known->second)) known->second = reply;
+  if (!is_first && recency(reply) > recency(known->second)) known->second = reply;
   missing_.erase(from);
 }
 
@@ -113,7 +113,7 @@ bool MembershipChange::leads_to_goal(const wire::Membership& joint) const {
   return wire::is_in(joint.members, config_.remove) && ids(joint.new_members) == ids(target(before));
 }
 
-std::vector<uint64_t> MembershipChange::newcomers(const wire::Membership& joint) const {
+std::vector<uint64_t> MembershipChange::added_members(const wire::Membership& joint) const {
   std::vector<uint64_t> list;
   for (const wire::Member& member : joint.new_members) {
     if (!wire::is_in(joint.members, member.id)) list.push_back(member.id);
@@ -143,7 +143,7 @@ wire::Membership MembershipChange::next(const wire::Membership& current) const {
 // -- a round ------------------------------------------------------------------------------------------------------------
 
 void MembershipChange::advance() {
-  if (is_over()) return;
+  if (is_finished()) return;
   outbid_ = false;
   if (proposal_ && !check_proposal()) return;
   const wire::Membership* current = newest();
@@ -174,21 +174,21 @@ bool MembershipChange::check_proposal() {
 bool MembershipChange::must_create() const {
   if (!creates_) return false;
   const auto accepted = replied([&](const auto& reply) { return reply.membership == *proposal_; });
-  return !std::ranges::all_of(newcomers(*proposal_), [&](uint64_t id) { return accepted.contains(id); });
+  return !std::ranges::all_of(added_members(*proposal_), [&](uint64_t id) { return accepted.contains(id); });
 }
 
 void MembershipChange::advance_from(const wire::Membership& current) {
   const bool in_force = is_in_force(current);
   if (in_force || is_prepared(current)) {
-    check_order(current);
-    if (is_over()) return;
+    validate_request(current);
+    if (is_finished()) return;
   }
   if (in_force && is_goal(current)) {
-    if (!config_.abort && is_refused(current)) return prepare(current);
-    const auto is_left = [&](const wire::Member& member) {
+    if (!config_.abort && is_blocked_by_promise(current)) return prepare(current);
+    const auto needs_cleanup = [&](const wire::Member& member) {
       return replies_.contains(member.id) && !deleted_.contains(member.id) && !wire::is_member(current, member.id);
     };
-    const bool is_clean = config_.abort || std::ranges::none_of(current.previous, is_left);
+    const bool is_clean = config_.abort || std::ranges::none_of(current.previous, needs_cleanup);
     state_ = is_clean || ++cleaning_rounds_ > kCleaningRoundsMax ? State::kDone : State::kCleaning;
     return;
   }
@@ -198,10 +198,10 @@ void MembershipChange::advance_from(const wire::Membership& current) {
       fill_generation_ = current.generation;
     }
     if (!is_filled(current)) {
-      if (is_refused(current)) return prepare(current);
+      if (is_blocked_by_promise(current)) return prepare(current);
       const Lsn now = progress().flush_lsn;
-      stalled_rounds_ = now > filled_before_ ? 0 : stalled_rounds_ + 1;
-      filled_before_ = now;
+      stalled_rounds_ = now > previous_fill_lsn_ ? 0 : stalled_rounds_ + 1;
+      previous_fill_lsn_ = now;
       state_ = State::kFilling;
       return;
     }
@@ -210,14 +210,14 @@ void MembershipChange::advance_from(const wire::Membership& current) {
 }
 
 // Validates the requested change against the current membership, and fails if it is impossible.
-void MembershipChange::check_order(const wire::Membership& current) {
+void MembershipChange::validate_request(const wire::Membership& current) {
   if (config_.abort || is_goal(current)) return;
   if (current.is_joint()) {
     if (!leads_to_goal(current)) {
       return fail(fmt::format("another safekeeper replacement is in progress ({}); finish it, or undo it with --abort",
                               wire::to_string(current)));
     }
-    return check_lost_newcomers(current);
+    return check_added_members_exist(current);
   }
   if (!wire::is_in(current.members, config_.remove)) {
     return fail(fmt::format("safekeeper {} is not a member ({}); choose one of {}", config_.remove,
@@ -230,8 +230,8 @@ void MembershipChange::check_order(const wire::Membership& current) {
   }
 }
 
-void MembershipChange::check_lost_newcomers(const wire::Membership& current) {
-  for (const uint64_t id : newcomers(current)) {
+void MembershipChange::check_added_members_exist(const wire::Membership& current) {
+  for (const uint64_t id : added_members(current)) {
     if (!missing_.contains(id)) continue;
     fail(fmt::format("safekeeper {} lost its data while it was joining ({}) and cannot be used again; "
                      "undo the change with --abort, then use a new safekeeper",
@@ -252,19 +252,19 @@ std::optional<MembershipChange::Threshold> MembershipChange::threshold(const wir
     if (reply == replies_.end() || reply->second.membership != joint || reply->second.filling) continue;
     old.push_back(&reply->second);
   }
-  const size_t enough = majority(joint.members.size());
-  if (old.size() < enough) return std::nullopt;
+  const size_t quorum_size = majority(joint.members.size());
+  if (old.size() < quorum_size) return std::nullopt;
   std::ranges::sort(old, {}, [](const auto* reply) { return reply->term; });
-  const uint64_t lowest = old[enough - 1]->term;
+  const uint64_t lowest = old[quorum_size - 1]->term;
   std::erase_if(old, [&](const auto* reply) { return reply->term > lowest; });
   std::ranges::sort(old, {}, [](const auto* reply) { return rank(*reply); });
-  old.resize(enough);
+  old.resize(quorum_size);
   Threshold threshold{.term = 0, .log_term = old.back()->log_term, .flush_lsn = old.back()->flush_lsn};
   for (const auto* reply : old) threshold.term = std::max(threshold.term, reply->term);
   return threshold;
 }
 
-bool MembershipChange::holds(const wire::MembershipReply& reply, const Threshold& threshold) const {
+bool MembershipChange::meets_threshold(const wire::MembershipReply& reply, const Threshold& threshold) const {
   return !reply.filling && reply.term >= threshold.term &&
          rank(reply) >= std::tuple(threshold.log_term, threshold.flush_lsn);
 }
@@ -272,16 +272,16 @@ bool MembershipChange::holds(const wire::MembershipReply& reply, const Threshold
 // Returns true if all added members, and a majority of new_members, meet the threshold. The removed members are then no
 // longer needed.
 bool MembershipChange::is_filled(const wire::Membership& joint) const {
-  if (planted(Bug::kNewcomerVotesEmpty)) return true;
+  if (planted(Bug::kNewMemberVotesEmpty)) return true;
   if (!threshold_ || fill_generation_ != joint.generation) return false;
-  const auto ready = replied([&](const auto& reply) { return reply.membership == joint && holds(reply, *threshold_); });
+  const auto ready = replied([&](const auto& reply) { return reply.membership == joint && meets_threshold(reply, *threshold_); });
   return has_majority(joint.new_members, ready) &&
-         std::ranges::all_of(newcomers(joint), [&](uint64_t id) { return ready.contains(id); });
+         std::ranges::all_of(added_members(joint), [&](uint64_t id) { return ready.contains(id); });
 }
 
 // Returns true if a target member has an older generation and cannot accept this one, because it promised another
 // changer a higher one.
-bool MembershipChange::is_refused(const wire::Membership& current) const {
+bool MembershipChange::is_blocked_by_promise(const wire::Membership& current) const {
   return std::ranges::any_of(current.is_joint() ? current.new_members : current.members, [&](const wire::Member& member) {
     const auto reply = replies_.find(member.id);
     return reply != replies_.end() && reply->second.membership.generation < current.generation &&
@@ -295,7 +295,7 @@ MembershipChange::Progress MembershipChange::progress() const {
   Progress progress;
   if (threshold_ && fill_generation_ == current->generation) progress.target_lsn = threshold_->flush_lsn;
   bool is_first = true;
-  for (const uint64_t id : newcomers(*current)) {
+  for (const uint64_t id : added_members(*current)) {
     const auto reply = replies_.find(id);
     const Lsn at = reply == replies_.end() ? Lsn() : reply->second.flush_lsn;
     progress.flush_lsn = is_first ? at : std::min(progress.flush_lsn, at);
@@ -340,16 +340,16 @@ bool MembershipChange::is_prepared(const wire::Membership& current) const {
 
 // -- what to send -------------------------------------------------------------------------------------------------------
 
-void MembershipChange::ask_all(std::vector<Request>& out, const Message& message) const {
+void MembershipChange::request_from_all(std::vector<Request>& out, const Message& message) const {
   for (const auto& [id, member] : contacts_) {
     if (!deleted_.contains(id)) out.push_back({member, message});
   }
 }
 
-void MembershipChange::ask_accepts(std::vector<Request>& out) const {
+void MembershipChange::add_accept_requests(std::vector<Request>& out) const {
   const auto accepted = replied([&](const auto& reply) { return reply.membership == *proposal_; });
   if (must_create()) {
-    for (const uint64_t id : newcomers(*proposal_)) out.push_back({contacts_.at(id), Create{{*proposal_, config_.id}}});
+    for (const uint64_t id : added_members(*proposal_)) out.push_back({contacts_.at(id), Create{{*proposal_, config_.id}}});
     return;
   }
   for (const auto& [id, member] : contacts_) {
@@ -357,11 +357,11 @@ void MembershipChange::ask_accepts(std::vector<Request>& out) const {
   }
 }
 
-void MembershipChange::ask_fills(std::vector<Request>& out) const {
+void MembershipChange::add_fill_requests(std::vector<Request>& out) const {
   const wire::Membership joint = *newest();
-  const auto& wanted = threshold_;
-  if (!wanted || fill_generation_ != joint.generation) return ask_all(out, Ask{});
-  std::set<uint64_t> asked;
+  const auto& required = threshold_;
+  if (!required || fill_generation_ != joint.generation) return request_from_all(out, GetState{});
+  std::set<uint64_t> requested;
   const wire::MembershipReply* donor = nullptr;
   for (const auto& [id, reply] : replies_) {
     if (donor == nullptr || rank(reply) > rank(*donor)) donor = &reply;
@@ -369,13 +369,13 @@ void MembershipChange::ask_fills(std::vector<Request>& out) const {
   for (const wire::Member& member : joint.new_members) {
     const auto reply = replies_.find(member.id);
     if (reply == replies_.end() || reply->second.membership != joint) continue;
-    if (holds(reply->second, *wanted)) continue;
-    const bool behind = rank(reply->second) < std::tuple(wanted->log_term, wanted->flush_lsn);
-    if (!behind) {
+    if (meets_threshold(reply->second, *required)) continue;
+    const bool lags = rank(reply->second) < std::tuple(required->log_term, required->flush_lsn);
+    if (!lags) {
       out.push_back({member, wire::FillRequest{.generation = joint.generation,
-                                               .term = wanted->term,
-                                               .log_term = wanted->log_term,
-                                               .flush_lsn = wanted->flush_lsn}});
+                                               .term = required->term,
+                                               .log_term = required->log_term,
+                                               .flush_lsn = required->flush_lsn}});
     } else if (stalled_rounds_ >= kStalledRoundsMax && donor->safekeeper_id != member.id) {
       out.push_back({member, CatchUp{.donor = contacts_.at(donor->safekeeper_id),
                                      .generation = joint.generation,
@@ -385,16 +385,16 @@ void MembershipChange::ask_fills(std::vector<Request>& out) const {
     } else {
       continue;
     }
-    asked.insert(member.id);
+    requested.insert(member.id);
   }
   for (const auto& [id, member] : contacts_) {
     const auto reply = replies_.find(id);
-    if (asked.contains(id)) continue;
+    if (requested.contains(id)) continue;
     // Send the membership to members with an older generation, and poll the others.
     if (wire::is_member(joint, id) && reply != replies_.end() && reply->second.membership.generation < joint.generation) {
       out.push_back({member, wire::AcceptRequest{joint, {}}});
     } else {
-      out.push_back({member, Ask{}});
+      out.push_back({member, GetState{}});
     }
   }
 }
@@ -402,22 +402,22 @@ void MembershipChange::ask_fills(std::vector<Request>& out) const {
 std::vector<MembershipChange::Request> MembershipChange::requests() const {
   std::vector<Request> out;
   switch (state_) {
-    case State::kDiscovering: ask_all(out, Ask{}); break;
-    case State::kPreparing: ask_all(out, wire::PrepareRequest{ballot_, config_.id}); break;
+    case State::kDiscovering: request_from_all(out, GetState{}); break;
+    case State::kPreparing: request_from_all(out, wire::PrepareRequest{ballot_, config_.id}); break;
     case State::kCreating:
-    case State::kAccepting: ask_accepts(out); break;
-    case State::kFilling: ask_fills(out); break;
+    case State::kAccepting: add_accept_requests(out); break;
+    case State::kFilling: add_fill_requests(out); break;
     case State::kCleaning: {
       const wire::Membership& current = *newest();
       // Delete a removed member only when all current members have the new membership. Until then, those that have it
       // could be lost, and only a majority of the previous members could prove that nothing else was decided.
-      const auto knows = replied([&](const auto& reply) { return reply.membership == current; });
-      const bool all_know =
-          std::ranges::all_of(current.members, [&](const wire::Member& member) { return knows.contains(member.id); });
+      const auto up_to_date = replied([&](const auto& reply) { return reply.membership == current; });
+      const bool all_up_to_date =
+          std::ranges::all_of(current.members, [&](const wire::Member& member) { return up_to_date.contains(member.id); });
       for (const auto& [id, member] : contacts_) {
         if (wire::is_member(current, id)) {
-          if (!knows.contains(id)) out.push_back({member, wire::AcceptRequest{current, {}}});
-        } else if (all_know && wire::is_in(current.previous, id) && replies_.contains(id) && !deleted_.contains(id)) {
+          if (!up_to_date.contains(id)) out.push_back({member, wire::AcceptRequest{current, {}}});
+        } else if (all_up_to_date && wire::is_in(current.previous, id) && replies_.contains(id) && !deleted_.contains(id)) {
           out.push_back({member, Delete{current.generation}});
         }
       }
@@ -431,15 +431,15 @@ std::vector<MembershipChange::Request> MembershipChange::requests() const {
 
 // -- text for users ----------------------------------------------------------------------------------------------------
 
-std::string MembershipChange::waits_for() const {
-  std::string answered, silent, without;
+std::string MembershipChange::describe_status() const {
+  std::string responding, not_responding, without_timeline;
   for (const auto& [id, member] : contacts_) {
-    std::string& list = replies_.contains(id) ? answered : missing_.contains(id) ? without : silent;
+    std::string& list = replies_.contains(id) ? responding : missing_.contains(id) ? without_timeline : not_responding;
     list += fmt::format("{}{}", list.empty() ? "" : ",", id);
   }
-  std::string text = fmt::format("responding safekeepers: {}", answered.empty() ? "none" : answered);
-  if (!silent.empty()) text += "; not responding: " + silent;
-  if (!without.empty()) text += "; without this timeline: " + without;
+  std::string text = fmt::format("responding safekeepers: {}", responding.empty() ? "none" : responding);
+  if (!not_responding.empty()) text += "; not responding: " + not_responding;
+  if (!without_timeline.empty()) text += "; without this timeline: " + without_timeline;
   if (const wire::Membership* current = newest()) text += "; " + wire::to_string(*current);
   return text;
 }

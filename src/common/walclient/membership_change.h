@@ -42,7 +42,7 @@ class MembershipChange {
   explicit MembershipChange(Config config);
 
   // -- one round ------------------------------------------------------------------------------------------------------
-  struct Ask {};  // Requests the acceptor's current state.
+  struct GetState {};  // Requests the acceptor's current state.
   // Creates the timeline in the filling state with this joint membership. If the timeline exists, it acts as an accept.
   struct Create {
     wire::AcceptRequest request;
@@ -61,7 +61,7 @@ class MembershipChange {
   struct Delete {
     uint32_t generation = 0;
   };
-  using Message = std::variant<Ask, wire::PrepareRequest, wire::AcceptRequest, Create, wire::FillRequest, CatchUp, Delete>;
+  using Message = std::variant<GetState, wire::PrepareRequest, wire::AcceptRequest, Create, wire::FillRequest, CatchUp, Delete>;
   struct Request {
     wire::Member to;
     Message message;
@@ -75,7 +75,7 @@ class MembershipChange {
 
   enum class State { kDiscovering, kPreparing, kCreating, kAccepting, kFilling, kCleaning, kDone, kFailed };
   State state() const { return state_; }
-  bool is_over() const { return state_ == State::kDone || state_ == State::kFailed; }
+  bool is_finished() const { return state_ == State::kDone || state_ == State::kFailed; }
   const std::string& error() const { return error_; }  // In kFailed, the problem and how to fix it.
   // Returns true if another changer interfered in the last round. The caller should then sleep longer.
   bool was_outbid() const { return outbid_; }
@@ -89,7 +89,7 @@ class MembershipChange {
   Progress progress() const;
   // Describes for the user which safekeepers have responded, which are silent or lack the timeline, and the newest
   // membership.
-  std::string waits_for() const;
+  std::string describe_status() const;
 
  private:
   using Members = std::vector<wire::Member>;
@@ -100,31 +100,31 @@ class MembershipChange {
   };
 
   void fail(std::string error);
-  void learn(const wire::Membership& membership);
+  void add_contacts(const wire::Membership& membership);
   template <typename Condition>
   std::set<uint64_t> replied(Condition condition) const;
   bool is_in_force(const wire::Membership& membership) const;
   bool is_goal(const wire::Membership& membership) const;
   bool leads_to_goal(const wire::Membership& joint) const;
   Members target(const wire::Membership& stable) const;
-  std::vector<uint64_t> newcomers(const wire::Membership& joint) const;
+  std::vector<uint64_t> added_members(const wire::Membership& joint) const;
 
   bool check_proposal();
   bool must_create() const;
   void advance_from(const wire::Membership& current);
-  void check_order(const wire::Membership& current);
-  void check_lost_newcomers(const wire::Membership& current);
+  void validate_request(const wire::Membership& current);
+  void check_added_members_exist(const wire::Membership& current);
   std::optional<Threshold> threshold(const wire::Membership& joint) const;
-  bool holds(const wire::MembershipReply& reply, const Threshold& threshold) const;
+  bool meets_threshold(const wire::MembershipReply& reply, const Threshold& threshold) const;
   bool is_filled(const wire::Membership& joint) const;
-  bool is_refused(const wire::Membership& current) const;
+  bool is_blocked_by_promise(const wire::Membership& current) const;
   void prepare(const wire::Membership& current);
   bool is_prepared(const wire::Membership& current) const;
   wire::Membership next(const wire::Membership& current) const;
 
-  void ask_all(std::vector<Request>& out, const Message& message) const;
-  void ask_accepts(std::vector<Request>& out) const;
-  void ask_fills(std::vector<Request>& out) const;
+  void request_from_all(std::vector<Request>& out, const Message& message) const;
+  void add_accept_requests(std::vector<Request>& out) const;
+  void add_fill_requests(std::vector<Request>& out) const;
 
   const Config config_;
   State state_ = State::kDiscovering;
@@ -141,7 +141,7 @@ class MembershipChange {
   std::optional<Threshold> threshold_;                 // For the joint membership of fill_generation_.
   uint32_t fill_generation_ = 0;
   int stalled_rounds_ = 0;                             // Consecutive filling rounds without progress.
-  Lsn filled_before_;
+  Lsn previous_fill_lsn_;
 };
 
 std::string to_string(MembershipChange::State state);

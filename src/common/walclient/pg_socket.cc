@@ -15,7 +15,7 @@ namespace {
 
 using Clock = std::chrono::steady_clock;
 
-constexpr size_t kRoomMin = 16 * 1024;  // Minimum free buffer space for one recv().
+constexpr size_t kMinFreeSpace = 16 * 1024;  // Minimum free buffer space for one recv().
 
 Timeout remaining(Clock::time_point deadline) {
   const auto left = std::chrono::duration_cast<Timeout>(deadline - Clock::now());
@@ -28,23 +28,23 @@ PgSocket::PgSocket(Fd socket, uint32_t payload_max) : socket_(std::move(socket))
 
 Result<bool> PgSocket::fill(size_t need, std::optional<Timeout> timeout) {
   if (begin_ == end_) begin_ = end_ = 0;
-  if (buffer_.size() - begin_ < need || buffer_.size() - end_ < kRoomMin) {
+  if (buffer_.size() - begin_ < need || buffer_.size() - end_ < kMinFreeSpace) {
     std::copy(buffer_.begin() + begin_, buffer_.begin() + end_, buffer_.begin());
     end_ -= begin_;
     begin_ = 0;
     // Leave space after a long message for the beginning of the next.
-    if (buffer_.size() < need + kRoomMin) buffer_.resize(std::max<size_t>(2 * need, 4 * kRoomMin));
+    if (buffer_.size() < need + kMinFreeSpace) buffer_.resize(std::max<size_t>(2 * need, 4 * kMinFreeSpace));
   }
-  const MutableByteView room(buffer_.data() + end_, buffer_.size() - end_);
+  const MutableByteView free_space(buffer_.data() + end_, buffer_.size() - end_);
   if (timeout && timeout->count() == 0) {
-    const ssize_t n = recv(socket_.get(), room.data(), room.size(), MSG_DONTWAIT);
+    const ssize_t n = recv(socket_.get(), free_space.data(), free_space.size(), MSG_DONTWAIT);
     if (n > 0) {
       end_ += static_cast<size_t>(n);
       return true;
     }
     if (n < 0 && (errno == EAGAIN || errno == EINTR)) return false;
   }
-  Result<size_t> n = recv_some(socket_, room, timeout);
+  Result<size_t> n = recv_some(socket_, free_space, timeout);
   if (!n) {
     if (n.error().code == ErrorCode::kTimeout) return false;
     return fail(std::move(n).error());
@@ -58,12 +58,12 @@ Result<std::optional<PgSocket::Message>> PgSocket::receive(std::optional<Timeout
   while (true) {
     size_t need = wire::kMessageHeaderSize;
     if (end_ - begin_ >= wire::kMessageHeaderSize) {
-      const ByteView here(buffer_.data() + begin_, end_ - begin_);
-      HELIUM_ASSIGN(const wire::MessageHeader header, wire::parse_message_header(here, payload_max_));
+      const ByteView buffered(buffer_.data() + begin_, end_ - begin_);
+      HELIUM_ASSIGN(const wire::MessageHeader header, wire::parse_message_header(buffered, payload_max_));
       need += header.payload_size;
-      if (here.size() >= need) {
+      if (buffered.size() >= need) {
         begin_ += need;
-        return Message{header.type, here.subspan(wire::kMessageHeaderSize, header.payload_size)};
+        return Message{header.type, buffered.subspan(wire::kMessageHeaderSize, header.payload_size)};
       }
     }
     HELIUM_ASSIGN(const bool more, fill(need, timeout ? std::optional(remaining(deadline)) : std::nullopt));
@@ -107,23 +107,23 @@ Status PgSocket::send_message(char type, std::initializer_list<ByteView> payload
 
 Result<Bytes> PgSocket::send_copy_data_now(ByteView head, ByteView tail) {
   const auto header = wire::encode_message_header('d', head.size() + tail.size());
-  HELIUM_ASSIGN(size_t sent, send_now(socket_, {header, head, tail}));
-  Bytes left;
+  HELIUM_ASSIGN(size_t sent, send_nonblocking(socket_, {header, head, tail}));
+  Bytes unsent;
   for (const ByteView part : {ByteView(header), head, tail}) {
     const size_t done = std::min(sent, part.size());
-    left.insert(left.end(), part.begin() + static_cast<ptrdiff_t>(done), part.end());
+    unsent.insert(unsent.end(), part.begin() + static_cast<ptrdiff_t>(done), part.end());
     sent -= done;
   }
-  return left;
+  return unsent;
 }
 
 void PgSocket::shutdown_receive() { ::shutdown(socket_.get(), SHUT_RD); }
 
-void PgSocket::close_gently() {
+void PgSocket::close_gracefully() {
   ::shutdown(socket_.get(), SHUT_WR);
   const auto deadline = Clock::now() + std::chrono::seconds(1);
-  std::byte scrap[4096];
-  while (Clock::now() < deadline && recv_some(socket_, scrap, remaining(deadline))) {
+  std::byte discarded[4096];
+  while (Clock::now() < deadline && recv_some(socket_, discarded, remaining(deadline))) {
   }
 }
 
@@ -142,7 +142,7 @@ Error to_error(ByteView payload) {
 Result<PgSocket> connect_wal_service(const HostPort& address, const TenantTimelineId& timeline, Timeout timeout,
                                      std::string_view application_name) {
   const auto deadline = Clock::now() + timeout;
-  const auth::Pass pass = auth::own_pass();
+  const auth::ClientToken pass = auth::own_client_token();
   HELIUM_ASSIGN(Fd fd, auth::connect_to_daemon(address, pass, timeout));
   PgSocket socket(std::move(fd));
   std::map<std::string, std::string> parameters{
@@ -151,9 +151,9 @@ Result<PgSocket> connect_wal_service(const HostPort& address, const TenantTimeli
       {"application_name", std::string(application_name)},
       {"options", fmt::format("-c tenant_id={} -c timeline_id={}", to_string(timeline.tenant),
                               to_string(timeline.timeline))}};
-  if (const ClusterIdentity& ours = own_cluster(); ours.is_known()) {
-    parameters[kClusterIdName] = ours.id;
-    parameters[kClusterFolderName] = encode_folder(ours.folder);
+  if (const ClusterIdentity& cluster = own_cluster(); cluster.is_known()) {
+    parameters[kClusterIdName] = cluster.id;
+    parameters[kClusterDirName] = encode_dir(cluster.dir);
   }
   HELIUM_TRY(socket.send(wire::encode_startup_packet(parameters)));
   while (true) {
@@ -161,8 +161,8 @@ Result<PgSocket> connect_wal_service(const HostPort& address, const TenantTimeli
     if (!message) return fail(ErrorCode::kTimeout, fmt::format("connect to {}: timed out waiting for a response", to_string(address)));
     if (message->type == 'E') return fail(to_error(message->payload));
     if (message->type == 'Z') return socket;
-    const bool asks_for_password = message->type == 'R' && ByteReader(message->payload).u32() != 0;
-    if (asks_for_password) HELIUM_TRY(socket.send(wire::MessageWriter().begin('p').text(pass.token).end().view()));
+    const bool requests_password = message->type == 'R' && ByteReader(message->payload).u32() != 0;
+    if (requests_password) HELIUM_TRY(socket.send(wire::MessageWriter().begin('p').text(pass.token).end().view()));
   }
 }
 

@@ -50,7 +50,7 @@ class PgSocket {
   // Makes the receiver see the end of the stream; sending still works.
   void shutdown_receive();
   // Shuts down sending and reads for up to a second until the peer closes, so that the peer receives the last message.
-  void close_gently();
+  void close_gracefully();
 
  private:
   // Reads more bytes of a message whose size is `need`. Returns false on timeout.

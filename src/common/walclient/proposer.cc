@@ -10,22 +10,22 @@
 namespace helium::walclient {
 namespace {
 
-// Returns true if a message sent in generation `said_in` counts in `generation`.
-bool counts_in(uint32_t said_in, uint32_t generation) {
-  return said_in == generation || (planted(Bug::kOldGenerationAccepted) && said_in > generation);
+// Returns true if a message sent in generation `sent_in` counts in `generation`.
+bool counts_in(uint32_t sent_in, uint32_t generation) {
+  return sent_in == generation || (planted(Bug::kOldGenerationAccepted) && sent_in > generation);
 }
 
 }  // namespace
 
 // -- acceptor state ----------------------------------------------------------------------------------------------------
 
-bool Proposer::on_greeting(uint64_t safekeeper_id, const Greeted& greeted) {
-  const bool is_new = on_membership(safekeeper_id, greeted.term, greeted.membership);
+bool Proposer::on_greeting(uint64_t safekeeper_id, const AcceptorState& state) {
+  const bool is_new = on_membership(safekeeper_id, state.term, state.membership);
   Acceptor& acceptor = acceptors_[safekeeper_id];
-  if (greeted.membership.generation == acceptor.generation) {
-    acceptor.filling = greeted.filling;
-    acceptor.heard = true;
-    acceptor.has_answered = false;
+  if (state.membership.generation == acceptor.generation) {
+    acceptor.filling = state.filling;
+    acceptor.is_greeted = true;
+    acceptor.probe_replied = false;
   }
   return is_new;
 }
@@ -33,26 +33,26 @@ bool Proposer::on_greeting(uint64_t safekeeper_id, const Greeted& greeted) {
 bool Proposer::on_membership(uint64_t safekeeper_id, uint64_t term, const wire::Membership& membership) {
   if (!wire::is_valid_membership(membership)) return false;
   // Nothing can be committed in a generation below the one that last committed.
-  const bool is_over = commit_lsn_.is_valid() && membership.generation < memberships_.begin()->first;
-  const bool is_new = !is_over && memberships_.try_emplace(membership.generation, membership).second;
+  const bool is_obsolete = commit_lsn_.is_valid() && membership.generation < memberships_.begin()->first;
+  const bool is_new = !is_obsolete && memberships_.try_emplace(membership.generation, membership).second;
   Acceptor& acceptor = acceptors_[safekeeper_id];
   acceptor.generation = std::max(acceptor.generation, membership.generation);
-  see_term(safekeeper_id, term);
-  judge();
+  observe_term(safekeeper_id, term);
+  update_state();
   return is_new;
 }
 
-void Proposer::on_lost(uint64_t safekeeper_id) {
-  if (const auto found = acceptors_.find(safekeeper_id); found != acceptors_.end()) found->second.heard = false;
+void Proposer::on_disconnected(uint64_t safekeeper_id) {
+  if (const auto found = acceptors_.find(safekeeper_id); found != acceptors_.end()) found->second.is_greeted = false;
 }
 
 bool Proposer::is_known(uint64_t safekeeper_id) const {
   return std::ranges::any_of(memberships_, [&](const auto& each) { return wire::is_member(each.second, safekeeper_id); });
 }
 
-bool Proposer::is_heard(uint64_t safekeeper_id) const {
+bool Proposer::has_greeted(uint64_t safekeeper_id) const {
   const auto found = acceptors_.find(safekeeper_id);
-  return found != acceptors_.end() && found->second.heard;
+  return found != acceptors_.end() && found->second.is_greeted;
 }
 
 bool Proposer::may_vote(uint64_t safekeeper_id) const {
@@ -62,17 +62,17 @@ bool Proposer::may_vote(uint64_t safekeeper_id) const {
          wire::is_member(memberships_.at(vote_generation_), safekeeper_id);
 }
 
-void Proposer::see_term(uint64_t safekeeper_id, uint64_t term) {
+void Proposer::observe_term(uint64_t safekeeper_id, uint64_t term) {
   if (!is_known(safekeeper_id)) return;
   uint64_t& seen = acceptors_[safekeeper_id].term;
   seen = std::max(seen, term);
 }
 
-void Proposer::see_log(uint64_t safekeeper_id, uint64_t log_term) {
-  if (has_begun() && log_term > won_ && is_known(safekeeper_id)) fenced_by_ = std::max(fenced_by_.value_or(0), log_term);
+void Proposer::observe_log_term(uint64_t safekeeper_id, uint64_t log_term) {
+  if (was_ever_elected() && log_term > won_ && is_known(safekeeper_id)) fenced_by_ = std::max(fenced_by_.value_or(0), log_term);
 }
 
-bool Proposer::has_left(uint64_t safekeeper_id) const {
+bool Proposer::promised_later_term(uint64_t safekeeper_id) const {
   const auto found = acceptors_.find(safekeeper_id);
   return found != acceptors_.end() && found->second.term > term_;
 }
@@ -83,29 +83,29 @@ bool Proposer::follows_later_start(uint64_t safekeeper_id) const {
 }
 
 bool Proposer::is_abandoned(const std::set<uint64_t>& reached) const {
-  bool could_go_on = false;
+  bool could_continue = false;
   for (const auto& [generation, membership] : memberships_) {
-    std::set<uint64_t> here, following;
+    std::set<uint64_t> reachable, following;
     for (const uint64_t id : reached) {
       if (!counts_in(generation_of(id), generation) || follows_later_start(id)) continue;
-      here.insert(id);
-      if (!has_left(id)) following.insert(id);
+      reachable.insert(id);
+      if (!promised_later_term(id)) following.insert(id);
     }
     if (is_quorum(membership, following)) return false;
-    could_go_on = could_go_on || is_quorum(membership, here);
+    could_continue = could_continue || is_quorum(membership, reachable);
   }
-  return could_go_on;
+  return could_continue;
 }
 
-std::optional<wire::VoteRequest> Proposer::question(uint64_t safekeeper_id) const {
+std::optional<wire::VoteRequest> Proposer::log_term_probe(uint64_t safekeeper_id) const {
   const auto found = acceptors_.find(safekeeper_id);
-  if (!has_begun() || found == acceptors_.end()) return std::nullopt;
+  if (!was_ever_elected() || found == acceptors_.end()) return std::nullopt;
   const Acceptor& acceptor = found->second;
-  if (!acceptor.heard || acceptor.filling || acceptor.has_answered || acceptor.term <= won_) return std::nullopt;
+  if (!acceptor.is_greeted || acceptor.filling || acceptor.probe_replied || acceptor.term <= won_) return std::nullopt;
   if (election_ == Election::kWaiting && acceptor.term == term_) return std::nullopt;  // It gets a real vote request.
   const auto membership = memberships_.find(acceptor.generation);
   if (membership == memberships_.end() || !wire::is_member(membership->second, safekeeper_id)) return std::nullopt;
-  return wire::VoteRequest{.generation = acceptor.generation, .term = wire::kQuestionTerm, .proposer = id_};
+  return wire::VoteRequest{.generation = acceptor.generation, .term = wire::kProbeTerm, .proposer = id_};
 }
 
 EarlierTerms Proposer::terms() const {
@@ -116,7 +116,7 @@ EarlierTerms Proposer::terms() const {
   // A candidate that competed during our election has had its chance. One that appeared while we were committing may
   // not have.
   const uint64_t settled = commit_lsn_.is_valid() ? term_ : highest;
-  return {.highest = highest, .settled = settled, .won = won_, .was_elected = has_begun(), .owned = earlier_.owned};
+  return {.highest = highest, .settled = settled, .won = won_, .was_elected = was_ever_elected(), .owned = earlier_.owned};
 }
 
 uint32_t Proposer::generation_of(uint64_t safekeeper_id) const {
@@ -126,11 +126,11 @@ uint32_t Proposer::generation_of(uint64_t safekeeper_id) const {
 
 // -- election -----------------------------------------------------------------------------------------------------------
 
-std::set<uint64_t> Proposer::heard_in(uint32_t generation) const {
+std::set<uint64_t> Proposer::available_in(uint32_t generation) const {
   std::set<uint64_t> ids;
   for (const auto& [id, acceptor] : acceptors_) {
-    if (!acceptor.heard || acceptor.filling || !counts_in(acceptor.generation, generation)) continue;
-    if (!claim(id) && !(earlier_.was_elected && question(id))) ids.insert(id);
+    if (!acceptor.is_greeted || acceptor.filling || !counts_in(acceptor.generation, generation)) continue;
+    if (!competing_term(id) && !(earlier_.was_elected && log_term_probe(id))) ids.insert(id);
   }
   return ids;
 }
@@ -140,9 +140,9 @@ std::set<uint64_t> Proposer::heard_in(uint32_t generation) const {
 std::set<uint64_t> Proposer::followers(const wire::Membership& membership) const {
   std::set<uint64_t> ids;
   for (const wire::Member& member : wire::all_members(membership)) {
-    const uint32_t is_in = generation_of(member.id);
-    if (is_in > membership.generation && !counts_in(is_in, membership.generation)) continue;
-    if (!has_left(member.id)) ids.insert(member.id);
+    const uint32_t member_generation = generation_of(member.id);
+    if (member_generation > membership.generation && !counts_in(member_generation, membership.generation)) continue;
+    if (!promised_later_term(member.id)) ids.insert(member.id);
   }
   return ids;
 }
@@ -150,12 +150,12 @@ std::set<uint64_t> Proposer::followers(const wire::Membership& membership) const
 // Returns the newest membership that has an available quorum, or null.
 const wire::Membership* Proposer::electable() const {
   for (auto each = memberships_.rbegin(); each != memberships_.rend(); ++each) {
-    if (is_quorum(each->second, heard_in(each->first))) return &each->second;
+    if (is_quorum(each->second, available_in(each->first))) return &each->second;
   }
   return nullptr;
 }
 
-std::optional<uint64_t> Proposer::claim(uint64_t safekeeper_id) const {
+std::optional<uint64_t> Proposer::competing_term(uint64_t safekeeper_id) const {
   const auto found = acceptors_.find(safekeeper_id);
   if (follows_later_start(safekeeper_id)) return found->second.term;
   if (!earlier_.was_elected || found == acceptors_.end()) return std::nullopt;
@@ -179,7 +179,7 @@ wire::VoteRequest Proposer::request_votes(uint64_t term) {
   term_ = term;
   vote_generation_ = membership->generation;
   votes_.clear();
-  held_.clear();
+  acked_.clear();
   election_ = Election::kWaiting;
   return vote_request();
 }
@@ -189,12 +189,12 @@ wire::VoteRequest Proposer::vote_request() const {
 }
 
 Proposer::Election Proposer::on_vote(uint64_t safekeeper_id, const wire::VoteReply& reply) {
-  see_term(safekeeper_id, reply.term);
+  observe_term(safekeeper_id, reply.term);
   const auto acceptor = acceptors_.find(safekeeper_id);
   if (!reply.granted && acceptor != acceptors_.end()) {  // A member that voted for us follows no other term.
-    acceptor->second.has_answered = true;
-    see_log(safekeeper_id, log_term_at(reply.history, reply.flush_lsn));
-    if (planted(Bug::kRefusalEnds) && earlier_.was_elected && term_ != 0) fenced_by_ = reply.term;
+    acceptor->second.probe_replied = true;
+    observe_log_term(safekeeper_id, log_term_at(reply.history, reply.flush_lsn));
+    if (planted(Bug::kRefusalStopsCompute) && earlier_.was_elected && term_ != 0) fenced_by_ = reply.term;
   }
   const bool is_open = term_ != 0 && election_ == Election::kWaiting;
   // A reply with a term below term_ belongs to an earlier attempt.
@@ -202,55 +202,55 @@ Proposer::Election Proposer::on_vote(uint64_t safekeeper_id, const wire::VoteRep
                       counts_in(reply.generation, vote_generation_) &&
                       wire::is_member(memberships_.at(vote_generation_), safekeeper_id);
   if (counts) votes_.try_emplace(safekeeper_id, reply);
-  judge();
+  update_state();
   return is_open ? election_ : Election::kWaiting;
 }
 
 // Re-evaluates the election. Until the start is committed, a term without a quorum of followers is a lost election.
 // Afterwards, promises of later terms are ignored, because their candidate may never have been elected.
-void Proposer::judge() {
-  judge_starts();
-  if (!commit_lsn_.is_valid()) return judge_votes();
-  if (!planted(Bug::kPromiseEnds)) return;
+void Proposer::update_state() {
+  check_later_starts();
+  if (!commit_lsn_.is_valid()) return update_election();
+  if (!planted(Bug::kPromiseStopsCompute)) return;
   for (const auto& [id, acceptor] : acceptors_) {
     if (acceptor.term > term_) fenced_by_ = std::max(fenced_by_.value_or(0), acceptor.term);
   }
 }
 
-void Proposer::judge_starts() {
+void Proposer::check_later_starts() {
   if (newest() == nullptr || std::ranges::none_of(acceptors_, [&](const auto& each) { return follows_later_start(each.first); }))
     return;
-  std::set<uint64_t> left;
+  std::set<uint64_t> remaining;
   uint64_t latest = fenced_by_.value_or(0);
   for (const wire::Member& member : wire::all_members(*newest())) {
     if (follows_later_start(member.id)) latest = std::max(latest, acceptors_.at(member.id).term);
-    else left.insert(member.id);
+    else remaining.insert(member.id);
   }
-  if (!is_quorum(*newest(), left)) fenced_by_ = latest;
+  if (!is_quorum(*newest(), remaining)) fenced_by_ = latest;
 }
 
 // Decides whether the election is won, lost or still open. Members that refused or follow a later term cannot help to
 // win it.
-void Proposer::judge_votes() {
+void Proposer::update_election() {
   if (term_ == 0 || election_ == Election::kLost) return;
   const wire::Membership& membership = memberships_.at(vote_generation_);
-  const std::set<uint64_t> still_here = followers(membership);
+  const std::set<uint64_t> following = followers(membership);
   std::set<uint64_t> granted, possible;
   for (const wire::Member& member : wire::all_members(membership)) {
     const auto vote = votes_.find(member.id);
     if (vote != votes_.end() && vote->second.granted) granted.insert(member.id);
-    if (vote != votes_.end() ? vote->second.granted : still_here.contains(member.id)) possible.insert(member.id);
+    if (vote != votes_.end() ? vote->second.granted : following.contains(member.id)) possible.insert(member.id);
   }
   if (election_ == Election::kWaiting && is_quorum(membership, granted)) {
     win();
   } else if (election_ == Election::kWaiting &&
-             (!is_quorum(membership, possible) || !is_quorum(membership, still_here))) {
+             (!is_quorum(membership, possible) || !is_quorum(membership, following))) {
     election_ = Election::kLost;
   }
   // The start can be committed only in this generation, because members of a later one may never have voted.
-  if (election_ == Election::kWon && !is_quorum(membership, still_here)) election_ = Election::kLost;
+  if (election_ == Election::kWon && !is_quorum(membership, following)) election_ = Election::kLost;
   if (election_ == Election::kLost) {
-    for (auto& [id, acceptor] : acceptors_) acceptor.heard = false;
+    for (auto& [id, acceptor] : acceptors_) acceptor.is_greeted = false;
   }
 }
 
@@ -282,9 +282,9 @@ wire::Elected Proposer::elected_message(uint64_t safekeeper_id) const {
 // -- commit -------------------------------------------------------------------------------------------------------------
 
 bool Proposer::on_ack(uint64_t safekeeper_id, const wire::AppendReply& ack) {
-  see_term(safekeeper_id, ack.term);
-  see_log(safekeeper_id, ack.log_term);
-  judge();
+  observe_term(safekeeper_id, ack.term);
+  observe_log_term(safekeeper_id, ack.log_term);
+  update_state();
   // Rule 5: a reply from before this term's vote, or after a later vote, is void. Rule 2: a member counts once its log
   // term is this term. Rule 8: a filling member does not count.
   if (election_ != Election::kWon || ack.term != term_ || ack.log_term != term_ || ack.filling) return false;
@@ -293,13 +293,13 @@ bool Proposer::on_ack(uint64_t safekeeper_id, const wire::AppendReply& ack) {
   const auto membership = memberships_.find(generation);
   if (membership == memberships_.end() || !wire::is_member(membership->second, safekeeper_id)) return false;
   if (!commit_lsn_.is_valid() && generation != vote_generation_) return false;
-  Held& held = held_[safekeeper_id];
-  if (generation < held.generation) return false;
-  held.lsn = generation > held.generation ? ack.flush_lsn : std::max(held.lsn, ack.flush_lsn);
-  held.generation = generation;
+  AckedPosition& acked = acked_[safekeeper_id];
+  if (generation < acked.generation) return false;
+  acked.lsn = generation > acked.generation ? ack.flush_lsn : std::max(acked.lsn, ack.flush_lsn);
+  acked.generation = generation;
 
   std::map<uint64_t, Lsn> reached;
-  for (const auto& [id, each] : held_) {
+  for (const auto& [id, each] : acked_) {
     if (each.generation == generation) reached.emplace(id, each.lsn);
   }
   const Lsn counted = quorum_lsn(membership->second, reached);
@@ -311,8 +311,8 @@ bool Proposer::on_ack(uint64_t safekeeper_id, const wire::AppendReply& ack) {
 
 std::vector<uint64_t> Proposer::members_with(Lsn upto) const {
   std::vector<uint64_t> members;
-  for (const auto& [id, held] : held_) {
-    if (held.lsn >= upto) members.push_back(id);
+  for (const auto& [id, acked] : acked_) {
+    if (acked.lsn >= upto) members.push_back(id);
   }
   // The donor's log matches this term's up to X even before it adopts the history.
   if (upto <= start_lsn_ && std::ranges::find(members, donor_) == members.end()) members.push_back(donor_);

@@ -46,25 +46,25 @@ class Proposer {
  public:
   explicit Proposer(ProposerId id, EarlierTerms earlier = {}) : id_(id), earlier_(earlier), won_(earlier.won) {}
 
-  // -- acceptor state, from a greeting reply, MembershipTold or a refusal ----------------------------------------------
-  struct Greeted {
+  // -- acceptor state, from a greeting reply, MembershipUpdateReply or a refusal ----------------------------------------------
+  struct AcceptorState {
     uint64_t term = 0;
     bool filling = false;
     wire::Membership membership;
   };
   // Records an acceptor's state. Returns true if its membership is new. The host then connects to all_members(newest())
   // and sends that membership to lagging acceptors.
-  bool on_greeting(uint64_t safekeeper_id, const Greeted& greeted);
+  bool on_greeting(uint64_t safekeeper_id, const AcceptorState& state);
   // Like on_greeting(), but for a refusal. The acceptor's state is recorded, but it does not count as available.
   bool on_membership(uint64_t safekeeper_id, uint64_t term, const wire::Membership& membership);
   // Records that the connection is lost, so that the acceptor no longer counts as available.
-  void on_lost(uint64_t safekeeper_id);
+  void on_disconnected(uint64_t safekeeper_id);
 
   // Returns a probe for an acceptor that has promised a later term, or nullopt if none is needed. A promise does not
   // show that the term was won, but WAL of that term does. The probe is a vote request for term 1, which is over and so
   // raises no promise. Pass the reply, which reveals the log term, to on_vote(). A compute that was elected before does
   // not count such an acceptor until it has replied.
-  std::optional<wire::VoteRequest> question(uint64_t safekeeper_id) const;
+  std::optional<wire::VoteRequest> log_term_probe(uint64_t safekeeper_id) const;
 
   // Returns the membership with the highest reported generation, or null if none was reported.
   const wire::Membership* newest() const { return memberships_.empty() ? nullptr : &memberships_.rbegin()->second; }
@@ -76,7 +76,7 @@ class Proposer {
   // Returns true if it is a member of a generation in which WAL can still be committed.
   bool is_known(uint64_t safekeeper_id) const;
   // Returns true if it has replied to a greeting since the last election attempt and is still connected.
-  bool is_heard(uint64_t safekeeper_id) const;
+  bool has_greeted(uint64_t safekeeper_id) const;
   // Returns true if it is eligible to vote in the current attempt.
   bool may_vote(uint64_t safekeeper_id) const;
 
@@ -90,7 +90,7 @@ class Proposer {
   // - The term belongs to a later start.
   // - This compute was elected before, and the term is above the settled ones. Its candidate may win it for as long as
   //   this proposer exists. If this proposer is not elected, the compute's next proposer ignores the promise.
-  std::optional<uint64_t> claim(uint64_t safekeeper_id) const;
+  std::optional<uint64_t> competing_term(uint64_t safekeeper_id) const;
 
   // Starts an election for `term`, which comes from next_term(), and discards earlier votes. Send the request only to
   // acceptors of its generation.
@@ -121,9 +121,9 @@ class Proposer {
   // remaining members are no quorum, because such promises cannot be outbid.
   std::optional<uint64_t> fenced_by() const { return fenced_by_; }
   // Returns true if the acceptor has promised a later term, and so accepts no more WAL of this one.
-  bool has_left(uint64_t safekeeper_id) const;
+  bool promised_later_term(uint64_t safekeeper_id) const;
   // Returns true if the `reached` acceptors that follow this term are no quorum, but would be one together with those
-  // that has_left(). Unless another compute wins a later term, this compute must restart and win one.
+  // that promised_later_term(). Unless another compute wins a later term, this compute must restart and win one.
   bool is_abandoned(const std::set<uint64_t>& reached) const;
 
   // Returns the terms to pass to the same compute's next proposer.
@@ -134,23 +134,23 @@ class Proposer {
     uint64_t term = 0;
     uint32_t generation = 0;
     bool filling = false;
-    bool heard = false;      // Greeted since the last attempt, and still connected.
-    bool has_answered = false;  // Has replied to log_term_probe() since its greeting.
+    bool is_greeted = false;      // Greeted since the last attempt, and still connected.
+    bool probe_replied = false;  // Has replied to log_term_probe() since its greeting.
   };
-  struct Held {  // A member's durable position in this term's log, at least X, as reported in `generation`.
+  struct AckedPosition {  // A member's durable position in this term's log, at least X, as reported in `generation`.
     uint32_t generation = 0;
     Lsn lsn;
   };
-  bool has_begun() const { return earlier_.was_elected || commit_lsn_.is_valid(); }
+  bool was_ever_elected() const { return earlier_.was_elected || commit_lsn_.is_valid(); }
   bool follows_later_start(uint64_t safekeeper_id) const;
-  void judge_starts();
-  void see_term(uint64_t safekeeper_id, uint64_t term);
-  void see_log(uint64_t safekeeper_id, uint64_t log_term);
-  std::set<uint64_t> heard_in(uint32_t generation) const;
+  void check_later_starts();
+  void observe_term(uint64_t safekeeper_id, uint64_t term);
+  void observe_log_term(uint64_t safekeeper_id, uint64_t log_term);
+  std::set<uint64_t> available_in(uint32_t generation) const;
   std::set<uint64_t> followers(const wire::Membership& membership) const;
   const wire::Membership* electable() const;
-  void judge();
-  void judge_votes();
+  void update_state();
+  void update_election();
   void win();
 
   const ProposerId id_;
@@ -165,7 +165,7 @@ class Proposer {
   uint64_t donor_ = 0;
   Lsn start_lsn_;
   TermHistory history_;
-  std::map<uint64_t, Held> held_;
+  std::map<uint64_t, AckedPosition> acked_;
   Lsn commit_lsn_;
   std::optional<uint64_t> fenced_by_;
 };

@@ -31,7 +31,7 @@ void greet(Proposer& proposer, uint64_t id, uint64_t term, const wire::Membershi
   proposer.on_greeting(id, {.term = term, .filling = filling, .membership = membership});
 }
 
-Proposer asking(uint64_t term) {
+Proposer candidate(uint64_t term) {
   Proposer proposer(kMe);
   greet(proposer, 1, term - 1);
   greet(proposer, 2, 0);
@@ -41,8 +41,8 @@ Proposer asking(uint64_t term) {
 }
 
 // Returns a proposer elected by 1 and 2 in generation 1, with its start committed at 1000.
-Proposer leading(uint64_t term) {
-  Proposer proposer = asking(term);
+Proposer elected_proposer(uint64_t term) {
+  Proposer proposer = candidate(term);
   proposer.on_vote(1, vote(term, {}, Lsn(1000)));
   proposer.on_vote(2, vote(term, {}, Lsn(1000)));
   proposer.on_ack(1, ack(term, term, Lsn(1000)));
@@ -50,7 +50,7 @@ Proposer leading(uint64_t term) {
   return proposer;
 }
 
-TEST(ProposerElection, ATermAboveAllThatAMajorityTellsOf) {
+TEST(ProposerElection, ChoosesATermAboveAllThatAMajorityReports) {
   Proposer proposer(kMe);
   EXPECT_EQ(proposer.next_term(), std::nullopt);
   greet(proposer, 1, 4);
@@ -76,7 +76,7 @@ TEST(ProposerElection, AStartNeverOutbidsALaterOneAndEndsWhenThatLeavesNoQuorum)
 
 // Safekeepers 2 and 3 could not write for a while, so only 1 holds the votes that this compute's earlier proposers
 // requested.
-TEST(ProposerElection, VotesThatTheSameComputeAskedForEarlierAreNoRival) {
+TEST(ProposerElection, EarlierVotesForTheSameComputeAreNoConflict) {
   Proposer proposer(kMe, {.highest = 7});
   greet(proposer, 2, 4);
   greet(proposer, 3, 4);
@@ -89,7 +89,7 @@ TEST(ProposerElection, VotesThatTheSameComputeAskedForEarlierAreNoRival) {
 }
 
 // Member 3 voted for a compute that died or cannot get a second vote.
-TEST(ProposerFence, APromiseOfAMinorityEndsNobody) {
+TEST(ProposerFence, APromiseOfAMinorityDoesNotFence) {
   Proposer proposer(kMe);
   greet(proposer, 1, 5);
   greet(proposer, 2, 5);
@@ -110,8 +110,8 @@ TEST(ProposerFence, APromiseOfAMinorityEndsNobody) {
 }
 
 // Members 2 and 3 have promised a later term, and may be about to elect another compute.
-TEST(ProposerFence, PromisesOfAMajorityEndNobodyAndAreRespectedAtFirst) {
-  Proposer proposer = leading(6);
+TEST(ProposerFence, PromisesOfAMajorityDoNotFenceAndAreRespectedAtFirst) {
+  Proposer proposer = elected_proposer(6);
   greet(proposer, 2, 8);
   greet(proposer, 3, 8);
   EXPECT_EQ(proposer.fenced_by(), std::nullopt);
@@ -133,23 +133,23 @@ TEST(ProposerFence, PromisesOfAMajorityEndNobodyAndAreRespectedAtFirst) {
   EXPECT_EQ(after_that.fenced_by(), std::nullopt);
 }
 
-TEST(ProposerFence, ALogOfALaterTermTellsOfItsWinner) {
-  Proposer proposer = leading(6);
+TEST(ProposerFence, WalOfALaterTermFencesTheProposer) {
+  Proposer proposer = elected_proposer(6);
   greet(proposer, 3, 7);
-  const auto question = proposer.question(3);
-  ASSERT_TRUE(question.has_value());
-  EXPECT_LT(question->term, 6u) << "it raises no promise";
+  const auto log_term_probe = proposer.log_term_probe(3);
+  ASSERT_TRUE(log_term_probe.has_value());
+  EXPECT_LT(log_term_probe->term, 6u) << "it raises no promise";
   proposer.on_vote(3, vote(7, {{6, Lsn(1000)}}, Lsn(1500), false));
   EXPECT_EQ(proposer.fenced_by(), std::nullopt) << "a promise, and nobody has written in that term";
-  EXPECT_EQ(proposer.question(3), std::nullopt);
+  EXPECT_EQ(proposer.log_term_probe(3), std::nullopt);
   greet(proposer, 3, 7);
-  EXPECT_TRUE(proposer.question(3).has_value()) << "it is asked each time";
+  EXPECT_TRUE(proposer.log_term_probe(3).has_value()) << "it is asked each time";
   proposer.on_vote(3, vote(7, {{6, Lsn(1000)}, {7, Lsn(1500)}}, Lsn(1500), false));
   EXPECT_EQ(proposer.fenced_by(), 7u);
 }
 
 TEST(ProposerFence, BeforeItsStartIsCommittedATermIsLostAndALaterOneTried) {
-  Proposer proposer = asking(6);
+  Proposer proposer = candidate(6);
   proposer.on_vote(1, vote(6, {}, Lsn(1000)));
   ASSERT_EQ(proposer.on_vote(2, vote(6, {}, Lsn(1000))), Proposer::Election::kWon);
   proposer.on_ack(1, ack(7, 0, Lsn(1000)));
@@ -165,28 +165,28 @@ TEST(ProposerFence, BeforeItsStartIsCommittedATermIsLostAndALaterOneTried) {
 // The compute has won and committed terms up to 7, and has requested term 8.
 constexpr EarlierTerms kMine{.highest = 8, .settled = 8, .won = 7, .was_elected = true};
 
-// Simulates a member's greeting and its reply to question().
-void tell_log(Proposer& proposer, uint64_t id, uint64_t term, uint64_t log_term) {
+// Simulates a member's greeting and its reply to log_term_probe().
+void report_log_term(Proposer& proposer, uint64_t id, uint64_t term, uint64_t log_term) {
   greet(proposer, id, term);
-  ASSERT_TRUE(proposer.question(id).has_value());
+  ASSERT_TRUE(proposer.log_term_probe(id).has_value());
   proposer.on_vote(id, vote(term, {{log_term, Lsn(10)}}, Lsn(10), false));
 }
 
-TEST(ProposerComesBack, ItEndsWhenAnotherOneHasWritten) {
+TEST(ProposerRestart, IsFencedIfAnotherComputeHasWritten) {
   Proposer proposer(kMe, kMine);
   greet(proposer, 1, 7);
-  tell_log(proposer, 2, 8, 7);
+  report_log_term(proposer, 2, 8, 7);
   EXPECT_EQ(proposer.fenced_by(), std::nullopt) << "its own";
-  tell_log(proposer, 3, 8, 8);
+  report_log_term(proposer, 3, 8, 8);
   EXPECT_EQ(proposer.fenced_by(), 8u) << "somebody else won the term that it had asked for, too";
 }
 
-TEST(ProposerComesBack, WhoClaimsALaterTermIsNotOutbidBeforeItHadItsTime) {
+TEST(ProposerRestart, ACompetingCandidateIsNotOutbidAtOnce) {
   Proposer proposer(kMe, kMine);
   greet(proposer, 1, 7);
   greet(proposer, 2, 8);
   EXPECT_EQ(proposer.next_term(), std::nullopt) << "2 has not said who wrote its log";
-  tell_log(proposer, 2, 9, 7);
+  report_log_term(proposer, 2, 9, 7);
   EXPECT_EQ(proposer.next_term(), std::nullopt) << "2 and 3 may have elected another one";
   EXPECT_EQ(proposer.fenced_by(), std::nullopt);
   Proposer lucky = proposer;
@@ -196,7 +196,7 @@ TEST(ProposerComesBack, WhoClaimsALaterTermIsNotOutbidBeforeItHadItsTime) {
   EXPECT_EQ(proposer.terms(), (EarlierTerms{.highest = 9, .settled = 9, .won = 7, .was_elected = true}));
   Proposer next(kMe, proposer.terms());
   greet(next, 1, 7);
-  tell_log(next, 2, 9, 7);
+  report_log_term(next, 2, 9, 7);
   EXPECT_EQ(next.next_term(), 10u);
   // A compute that was never elected takes over at once.
   Proposer first(kMe, {.highest = 7});
@@ -206,7 +206,7 @@ TEST(ProposerComesBack, WhoClaimsALaterTermIsNotOutbidBeforeItHadItsTime) {
 }
 
 // A member whose term was raised by a membership change grants that term to no proposer.
-TEST(ProposerComesBack, AVoteThatIsRefusedIsNoRival) {
+TEST(ProposerRestart, ARefusedVoteDoesNotFence) {
   Proposer proposer(kMe, kMine);
   greet(proposer, 1, 7);
   greet(proposer, 2, 7);
@@ -215,13 +215,13 @@ TEST(ProposerComesBack, AVoteThatIsRefusedIsNoRival) {
   proposer.on_vote(1, vote(9, {{7, Lsn(10)}}, Lsn(10), false));
   EXPECT_EQ(proposer.on_vote(3, vote(9, {{7, Lsn(10)}}, Lsn(10), false)), Proposer::Election::kLost);
   EXPECT_EQ(proposer.fenced_by(), std::nullopt);
-  tell_log(proposer, 1, 9, 7);
-  tell_log(proposer, 2, 9, 7);
+  report_log_term(proposer, 1, 9, 7);
+  report_log_term(proposer, 2, 9, 7);
   EXPECT_EQ(proposer.next_term(), 10u);
 }
 
 TEST(ProposerRule1, TheLogTermDecidesBeforeTheLength) {
-  Proposer proposer = asking(6);
+  Proposer proposer = candidate(6);
   // The lagging acceptor's history, cut at its flush_lsn, does not have term 5.
   EXPECT_EQ(proposer.on_vote(1, vote(6, {{3, Lsn(100)}}, Lsn(600))), Proposer::Election::kWaiting);
   EXPECT_EQ(proposer.on_vote(2, vote(6, {{3, Lsn(100)}, {4, Lsn(500)}}, Lsn(550))), Proposer::Election::kWon);
@@ -231,7 +231,7 @@ TEST(ProposerRule1, TheLogTermDecidesBeforeTheLength) {
 }
 
 TEST(ProposerRule1, InOneLogTermTheLongerOneWins) {
-  Proposer proposer = asking(6);
+  Proposer proposer = candidate(6);
   proposer.on_vote(1, vote(6, {{4, Lsn(100)}}, Lsn(1000)));
   EXPECT_EQ(proposer.on_vote(3, vote(6, {{4, Lsn(100)}}, Lsn(600))), Proposer::Election::kWon);
   EXPECT_EQ(proposer.start_lsn(), Lsn(1000));
@@ -243,7 +243,7 @@ TEST(ProposerRule1, InOneLogTermTheLongerOneWins) {
 }
 
 TEST(ProposerRule2, TheStartIsCommittedOnceAMajorityHasAdoptedIt) {
-  Proposer proposer = asking(6);
+  Proposer proposer = candidate(6);
   proposer.on_vote(1, vote(6, {{4, Lsn(100)}}, Lsn(1000)));
   proposer.on_vote(2, vote(6, {{4, Lsn(100)}}, Lsn(600)));
   EXPECT_FALSE(proposer.commit_lsn().is_valid()) << "votes commit nothing";
@@ -254,7 +254,7 @@ TEST(ProposerRule2, TheStartIsCommittedOnceAMajorityHasAdoptedIt) {
 }
 
 TEST(ProposerRule5, AcknowledgementsOfOtherTermsAreVoid) {
-  Proposer proposer = asking(6);
+  Proposer proposer = candidate(6);
   proposer.on_vote(1, vote(6, {}, Lsn(1000)));
   proposer.on_vote(2, vote(6, {}, Lsn(1000)));
   proposer.on_ack(1, ack(6, 6, Lsn(2000)));
@@ -264,7 +264,7 @@ TEST(ProposerRule5, AcknowledgementsOfOtherTermsAreVoid) {
 }
 
 TEST(ProposerElection, RefusalsOfAMajorityLoseTheTermAndALaterOneCanBeTried) {
-  Proposer proposer = asking(6);
+  Proposer proposer = candidate(6);
   EXPECT_EQ(proposer.on_vote(1, vote(6, {}, Lsn(10), false)), Proposer::Election::kWaiting);
   EXPECT_EQ(proposer.on_vote(1, vote(6, {}, Lsn(10), false)), Proposer::Election::kWaiting) << "doubled";
   EXPECT_EQ(proposer.on_vote(2, vote(9, {}, Lsn(10), false)), Proposer::Election::kLost);
@@ -279,11 +279,11 @@ TEST(ProposerElection, RefusalsOfAMajorityLoseTheTermAndALaterOneCanBeTried) {
   EXPECT_EQ(proposer.fenced_by(), std::nullopt);
 }
 
-TEST(ProposerPreVote, WhoIsNotHeardByAQuorumAsksForNoTerm) {
+TEST(ProposerPreVote, NoTermIsRequestedWithoutAQuorumOfGreetings) {
   Proposer proposer(kMe);
   greet(proposer, 1, 4);
   greet(proposer, 2, 4);
-  proposer.on_lost(2);
+  proposer.on_disconnected(2);
   EXPECT_EQ(proposer.next_term(), std::nullopt) << "one of three is connected";
   greet(proposer, 2, 4);
   EXPECT_EQ(proposer.next_term(), 5u);
@@ -309,7 +309,7 @@ TEST(ProposerPreVote, WhoIsNotHeardByAQuorumAsksForNoTerm) {
 }
 
 TEST(ProposerRule9, AJointMembershipCommitsByBothHalvesAndTheTermStays) {
-  Proposer proposer = leading(6);
+  Proposer proposer = elected_proposer(6);
   EXPECT_TRUE(proposer.on_membership(1, 6, kJoint));
   EXPECT_FALSE(proposer.on_membership(2, 6, kJoint)) << "known";
   EXPECT_EQ(proposer.generation_of(3), 0u);
@@ -332,15 +332,15 @@ TEST(ProposerRule9, AJointMembershipCommitsByBothHalvesAndTheTermStays) {
 }
 
 TEST(ProposerRule9, AHalfMadeChangeStopsNothing) {
-  Proposer proposer = leading(6);
+  Proposer proposer = elected_proposer(6);
   proposer.on_membership(1, 6, kJoint);  // Only 1 has the joint membership, and the changer died.
   EXPECT_FALSE(proposer.on_ack(1, ack(6, 6, Lsn(2000), 2)));
   EXPECT_FALSE(proposer.on_ack(2, ack(6, 6, Lsn(2000), 1)));
   EXPECT_TRUE(proposer.on_ack(3, ack(6, 6, Lsn(2000), 1))) << "2 and 3 still are a majority of generation 1";
 }
 
-TEST(ProposerRule9, AcknowledgementsOfAnUnknownGenerationWaitForNews) {
-  Proposer proposer = leading(6);
+TEST(ProposerRule9, AcknowledgementsCountOnlyOnceTheirGenerationIsKnown) {
+  Proposer proposer = elected_proposer(6);
   proposer.on_ack(1, ack(6, 6, Lsn(2000), 2));
   EXPECT_FALSE(proposer.on_ack(2, ack(6, 6, Lsn(2000), 2)));
   EXPECT_EQ(proposer.commit_lsn(), Lsn(1000));
@@ -350,7 +350,7 @@ TEST(ProposerRule9, AcknowledgementsOfAnUnknownGenerationWaitForNews) {
 }
 
 TEST(ProposerRule8, ANewcomerThatIsBeingFilledDoesNotCount) {
-  Proposer proposer = leading(6);
+  Proposer proposer = elected_proposer(6);
   proposer.on_membership(1, 6, kJoint);
   wire::AppendReply filling = ack(6, 6, Lsn(2000), 2);
   filling.filling = true;
@@ -363,7 +363,7 @@ TEST(ProposerRule8, ANewcomerThatIsBeingFilledDoesNotCount) {
 
 TEST(ProposerRule9, ATermWhoseStartIsNotCommittedDiesWithItsGeneration) {
   // The new members never voted. They may hold more WAL of an older term and count it as committed among themselves.
-  Proposer proposer = asking(6);
+  Proposer proposer = candidate(6);
   proposer.on_vote(1, vote(6, {}, Lsn(1000)));
   proposer.on_vote(2, vote(6, {}, Lsn(1000)));
   ASSERT_EQ(proposer.election(), Proposer::Election::kWon);
@@ -381,14 +381,14 @@ TEST(ProposerRule9, ATermWhoseStartIsNotCommittedDiesWithItsGeneration) {
 }
 
 TEST(ProposerRule9, VotesOfOneGenerationOnly) {
-  Proposer proposer = asking(6);
+  Proposer proposer = candidate(6);
   proposer.on_vote(1, vote(6, {}, Lsn(1000)));
   wire::VoteReply other = vote(6, {}, Lsn(1000));
   other.generation = 2;
   EXPECT_EQ(proposer.on_vote(2, other), Proposer::Election::kWaiting);
   EXPECT_EQ(proposer.on_vote(3, vote(6, {}, Lsn(1000))), Proposer::Election::kWon);
   // The election is also lost when too many members move to a later generation.
-  Proposer left = asking(6);
+  Proposer left = candidate(6);
   left.on_membership(1, 6, kJoint);
   EXPECT_EQ(left.election(), Proposer::Election::kWaiting);
   left.on_membership(2, 6, kJoint);
@@ -412,15 +412,15 @@ TEST(WalBuffer, KeepsTheNewestBytesWhenItChangesItsSize) {
   EXPECT_EQ(buffer.end(), Lsn(12));
 }
 
-TEST(WalBuffer, KeepsTheNewestBytesAndMakesRoomOnlyBehindWhatIsNeeded) {
+TEST(WalBuffer, KeepsTheNewestBytesAndOverwritesOnlyUnneededWal) {
   WalBuffer buffer(100);
   buffer.reset(Lsn(950));
   Bytes bytes(80);
   for (size_t i = 0; i < bytes.size(); ++i) bytes[i] = static_cast<std::byte>(i);
   buffer.append(bytes);
-  EXPECT_EQ(buffer.room(Lsn(950)), 20u);
-  EXPECT_EQ(buffer.room(Lsn(1000)), 70u);
-  EXPECT_EQ(buffer.room(Lsn(5000)), 100u);
+  EXPECT_EQ(buffer.free_space(Lsn(950)), 20u);
+  EXPECT_EQ(buffer.free_space(Lsn(1000)), 70u);
+  EXPECT_EQ(buffer.free_space(Lsn(5000)), 100u);
   buffer.append(ByteView(bytes).first(60));
   EXPECT_EQ(buffer.start(), Lsn(990));
   EXPECT_EQ(buffer.end(), Lsn(1090));

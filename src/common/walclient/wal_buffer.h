@@ -26,7 +26,7 @@ class WalBuffer {
   size_t capacity() const { return capacity_; }
 
   // Returns how many bytes can be appended without overwriting WAL from `needed_from` on.
-  size_t room(Lsn needed_from) const {
+  size_t free_space(Lsn needed_from) const {
     const Lsn keep = std::clamp(needed_from, start_, end_);
     return capacity_ - (end_ - keep);
   }

@@ -44,7 +44,7 @@ Status WalFeed::feedback(Lsn received, Lsn disk_consistent, Hurry hurry) {
       wire::pg_time_now())});
 }
 
-bool WalFeed::is_quiet() const { return impl_->socket.was_drained() && !readable_now(impl_->socket.fd()); }
+bool WalFeed::would_block() const { return impl_->socket.was_drained() && !is_readable(impl_->socket.fd()); }
 
 void WalFeed::stop() { impl_->socket.shutdown(); }
 

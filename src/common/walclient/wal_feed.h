@@ -3,7 +3,7 @@
 //
 // Only committed WAL arrives, in order and without gaps. Chunks may split records, but a keepalive's commit_lsn is
 // always a record end. The term history arrives first, and again whenever it changes. A reader that already has WAL
-// must refuse the stream unless fit_history(its history, its last LSN, announced history, commit_lsn) is kAgrees (rule
+// must refuse the stream unless compare_histories(its history, its last LSN, announced history, commit_lsn) is kAgrees (rule
 // 6). The commit_lsn of a keepalive or WAL message always belongs to the history announced last.
 // If the start is after the safekeeper's commit_lsn, the feed waits. Keepalives arrive at least once per second.
 //
@@ -36,7 +36,7 @@ class WalFeed {
  public:
   // After sending all committed WAL, the safekeeper batches further commits for this long, unless the reader sends
   // Hurry::kYes.
-  static constexpr Timeout kGatherTime{50};
+  static constexpr Timeout kBatchDelay{50};
 
   struct History {
     TermHistory entries;  // The entries up to the safekeeper's commit_lsn.
@@ -65,7 +65,7 @@ class WalFeed {
   Status feedback(Lsn received, Lsn disk_consistent, Hurry hurry = Hurry::kNo);
 
   // Returns true if next() would block.
-  bool is_quiet() const;
+  bool would_block() const;
 
   void stop();
 

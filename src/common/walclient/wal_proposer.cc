@@ -20,7 +20,7 @@ void WalProposer::Impl::check_fenced() {
                                             {"term", core.term()},
                                             {"newer_term", *core.fenced_by()}});
   if (options.on_fenced) {
-    fence_thread = std::thread([tell = options.on_fenced, term = *core.fenced_by()] { tell(term); });
+    fence_thread = std::thread([callback = options.on_fenced, term = *core.fenced_by()] { callback(term); });
   }
 }
 
@@ -44,11 +44,11 @@ void WalProposer::append(Lsn start, ByteView whole_records) {
   MutexLock lock(impl_->mutex_);
   CHECK(impl_->fenced || impl_->stopping || start == impl_->buffer.end());
   // Only whole records can be committed, so each must fit into the buffer. It grows temporarily for a large append.
-  const size_t wanted = std::max(impl_->options.buffer_bytes, whole_records.size());
-  const size_t capacity = impl_->buffer.capacity(), uncommitted = capacity - impl_->buffer.room(impl_->core.commit_lsn());
-  if (wanted != capacity && uncommitted <= wanted) impl_->buffer.resize(wanted);
+  const size_t required_capacity = std::max(impl_->options.buffer_bytes, whole_records.size());
+  const size_t capacity = impl_->buffer.capacity(), uncommitted = capacity - impl_->buffer.free_space(impl_->core.commit_lsn());
+  if (required_capacity != capacity && uncommitted <= required_capacity) impl_->buffer.resize(required_capacity);
   while (!whole_records.empty() && !impl_->stopping && !impl_->fenced) {
-    const size_t size = std::min(whole_records.size(), impl_->buffer.room(impl_->core.commit_lsn()));
+    const size_t size = std::min(whole_records.size(), impl_->buffer.free_space(impl_->core.commit_lsn()));
     if (size == 0) {
       impl_->wait_for_commits(lock, kHeartbeatInterval);
       continue;
@@ -65,7 +65,7 @@ bool WalProposer::is_abandoned() const {
   if (impl_->stopping || impl_->fenced || !committed.is_valid() || impl_->buffer.end() <= committed) return false;
   std::set<uint64_t> reached;
   for (const auto& peer : impl_->peers) {
-    if (peer->streaming || peer->left) reached.insert(peer->safekeeper.id);
+    if (peer->streaming || peer->promised_later_term) reached.insert(peer->safekeeper.id);
   }
   return impl_->core.is_abandoned(reached);
 }
@@ -93,7 +93,7 @@ std::vector<WalProposer::SafekeeperState> WalProposer::safekeepers() const {
   std::vector<SafekeeperState> states;
   for (const auto& peer : impl_->peers) {
     if (peer->removed) continue;
-    states.push_back({peer->safekeeper.id, peer->safekeeper.address, peer->streaming, peer->flush_lsn, impl_->trouble_with(*peer)});
+    states.push_back({peer->safekeeper.id, peer->safekeeper.address, peer->streaming, peer->flush_lsn, impl_->peer_error_text(*peer)});
   }
   return states;
 }
@@ -104,7 +104,7 @@ TermHistory WalProposer::term_history() const {
 }
 
 void WalProposer::stop() {
-  const MutexLock one_at_a_time(impl_->stop_mutex);
+  const MutexLock stop_lock(impl_->stop_mutex);
   std::vector<std::thread*> peer_threads;  // No peer is added once `stopping` is set.
   {
     const MutexLock lock(impl_->mutex_);

@@ -90,17 +90,17 @@ class WalProposer {
   class Loop {
    public:
     // `wakeup_fd` is an eventfd that wakes run_once() when it is written, or -1. The caller must not read it.
-    Loop(WalProposer& proposer, int bell);
+    Loop(WalProposer& proposer, int wakeup_fd);
     ~Loop();
     Loop(const Loop&) = delete;
     Loop& operator=(const Loop&) = delete;
-    // Runs one iteration, which sends what is due and handles responses. It waits at most `longest`, and returns at the
+    // Runs one iteration, which sends what is due and handles responses. It waits at most `max_wait`, and returns at the
     // first response or write to `wakeup_fd`, or earlier.
-    void turn(Timeout longest);
+    void run_once(Timeout max_wait);
 
    private:
     Impl& impl_;
-    const int bell_;
+    const int wakeup_fd_;
   };
 
   // Returns true if WAL is waiting to be committed, and the members needed for that have promised a later term. If this
@@ -127,7 +127,7 @@ class WalProposer {
   void stop();
 
  private:
-  friend struct WalProposerInside;  // For tests.
+  friend struct WalProposerTestAccess;  // For tests.
   std::unique_ptr<Impl> impl_;
 };
 

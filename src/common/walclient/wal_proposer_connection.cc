@@ -20,35 +20,35 @@ constexpr Backoff kLeftMemberBackoff{Timeout(20), Timeout(5000)};
 void WalProposer::Impl::run_peer(Peer& peer) {
   Timeout backoff = kReconnectBackoff.first;
   while (true) {
-    const auto began = Clock::now();
+    const auto start_time = Clock::now();
     const Status ended = serve_connection(peer);
     MutexLock lock(mutex_);
     peer.socket.reset();
     const bool was_streaming = std::exchange(peer.streaming, false);
     if (stopping) return;  // We closed the connection, so this is not a safekeeper failure.
-    core.on_lost(peer.safekeeper.id);
+    core.on_disconnected(peer.safekeeper.id);
     const bool has_greeted = !peer.last_error;
-    peer.left = has_greeted && core.election() == Proposer::Election::kWon && core.has_left(peer.safekeeper.id);
-    const bool news = !peer.left && (has_greeted || peer.last_error->message != ended.error().message);
+    peer.promised_later_term = has_greeted && core.election() == Proposer::Election::kWon && core.promised_later_term(peer.safekeeper.id);
+    const bool is_new_error = !peer.promised_later_term && (has_greeted || peer.last_error->message != ended.error().message);
     peer.last_error = ended.error();
     changed.notify_all();
     if (fenced || peer.removed) return;
     if (std::exchange(peer.retry_now, false)) continue;  // Happens once per generation, so no backoff is needed.
-    if (news || was_streaming) {
+    if (is_new_error || was_streaming) {
       log::info("connection to safekeeper failed; retrying", {{"safekeeper", peer.safekeeper.id},
                                                   {"address", to_string(peer.safekeeper.address)},
                                                   {"timeline", to_string(options.timeline)},
                                                   {"error", ended.error()}});
     }
-    if (was_streaming && Clock::now() - began > kReconnectBackoff.max) backoff = kReconnectBackoff.first;
-    if (peer.left && backoff >= kReconnectBackoff.max && std::exchange(peer.warned_of, peer.promised) != peer.promised) {
+    if (was_streaming && Clock::now() - start_time > kReconnectBackoff.max) backoff = kReconnectBackoff.first;
+    if (peer.promised_later_term && backoff >= kReconnectBackoff.max && std::exchange(peer.warned_term, peer.promised) != peer.promised) {
       log::warn("a safekeeper accepts no WAL until this compute restarts, because it promised a later term that no compute won",
                 {{"timeline", to_string(options.timeline)}, {"safekeeper", peer.safekeeper.id}, {"term", core.term()},
                  {"promised", peer.promised}});
     }
     changed.wait_for(lock, backoff, [&]() REQUIRES(mutex_) { return stopping || fenced || peer.removed; });
     if (stopping || fenced || peer.removed) return;
-    backoff = (peer.left ? kLeftMemberBackoff : kReconnectBackoff).next(backoff);
+    backoff = (peer.promised_later_term ? kLeftMemberBackoff : kReconnectBackoff).next(backoff);
   }
 }
 
@@ -84,10 +84,10 @@ Status WalProposer::Impl::serve_connection(Peer& peer) {
     check_fenced();
     changed.notify_all();
   }
-  HELIUM_TRY(tell_membership(peer, *socket));
-  HELIUM_TRY(ask_for_log(peer, *socket));
+  HELIUM_TRY(send_membership(peer, *socket));
+  HELIUM_TRY(probe_log_term(peer, *socket));
   HELIUM_TRY(vote(peer, *socket));
-  set_send_timeout(socket->fd(), kAnswerTimeout);
+  set_send_timeout(socket->fd(), kResponseTimeout);
   HELIUM_TRY(announce(peer, *socket));
   return fail(stream(peer, *socket));
 }
@@ -105,16 +105,16 @@ Error WalProposer::Impl::stream(Peer& peer, PgSocket& socket) {
       if (reached) {
         peer.next = *reached;
       } else {
-        take_answers(peer);  // The safekeeper may have sent the reason.
+        receive_acks(peer);  // The safekeeper may have sent the reason.
         leave_loop(peer, reached.error());
       }
       peer.relaying = false;
       wake_loop();
     } else {
-      for_threads.wait(lock);
+      thread_wakeup.wait(lock);
     }
   }
-  return peer.why_left_loop;
+  return peer.loop_exit_error;
 }
 
 }  // namespace helium::walclient

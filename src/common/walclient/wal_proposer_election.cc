@@ -18,7 +18,7 @@ namespace {
 constexpr int kElectionAttempts = 20;
 // How long to wait for the remaining safekeepers' terms once a quorum has responded. They may hold votes for a killed
 // compute, and could not follow a lower term that was won without them.
-constexpr Timeout kOthersPatience{100};
+constexpr Timeout kRemainingGreetingsTimeout{100};
 
 }  // namespace
 
@@ -32,15 +32,15 @@ void WalProposer::Impl::start_peers() {
   }
 }
 
-void WalProposer::Impl::ask_for_votes() {
+void WalProposer::Impl::start_vote() {
   core.request_votes(*core.next_term());
-  votes_wanted = true;
+  is_requesting_votes = true;
   changed.notify_all();
 }
 
-bool WalProposer::Impl::all_have_spoken() const {
+bool WalProposer::Impl::all_greeted_or_failed() const {
   return std::ranges::all_of(peers, [&](const std::unique_ptr<Peer>& peer) REQUIRES(mutex_) {
-    return peer->removed || peer->last_error || core.is_heard(peer->safekeeper.id);
+    return peer->removed || peer->last_error || core.has_greeted(peer->safekeeper.id);
   });
 }
 
@@ -53,34 +53,34 @@ Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
   const auto deadline = Clock::now() + timeout;
   MutexLock lock(mutex_);
   start_peers();
-  const auto is_over = [&]() REQUIRES(mutex_) { return stopping || core.fenced_by(); };
+  const auto must_give_up = [&]() REQUIRES(mutex_) { return stopping || core.fenced_by(); };
   for (int attempt = 1;;) {
-    const bool heard = changed.wait_until(
-        lock, deadline, [&]() REQUIRES(mutex_) { return is_over() || core.next_term().has_value() || hopeless().has_value(); });
+    const bool is_ready = changed.wait_until(
+        lock, deadline, [&]() REQUIRES(mutex_) { return must_give_up() || core.next_term().has_value() || permanent_error().has_value(); });
     if (core.next_term()) {
-      changed.wait_until(lock, std::min(deadline, Clock::now() + kOthersPatience),
-                         [&]() REQUIRES(mutex_) { return is_over() || all_have_spoken(); });
+      changed.wait_until(lock, std::min(deadline, Clock::now() + kRemainingGreetingsTimeout),
+                         [&]() REQUIRES(mutex_) { return must_give_up() || all_greeted_or_failed(); });
     }
     if (stopping) return fail(ErrorCode::kCanceled, "the proposer was stopped");
     if (core.fenced_by()) return fail(fenced_error());
     if (!core.next_term()) {
-      if (!heard) return fail(timed_out());
-      if (const auto why = hopeless()) return fail(*why);
+      if (!is_ready) return fail(timeout_error());
+      if (const auto error = permanent_error()) return fail(*error);
       continue;  // The quorum was lost again during the wait.
     }
-    ask_for_votes();
+    start_vote();
     changed.wait_until(lock, deadline,
-                       [&]() REQUIRES(mutex_) { return is_over() || core.election() != Proposer::Election::kWaiting || hopeless(); });
+                       [&]() REQUIRES(mutex_) { return must_give_up() || core.election() != Proposer::Election::kWaiting || permanent_error(); });
     if (stopping) return fail(ErrorCode::kCanceled, "the proposer was stopped");
     if (core.election() == Proposer::Election::kWon) {
       if (auto finished = finish_election(lock, deadline)) return std::move(*finished);
     }
     if (core.fenced_by()) return fail(fenced_error());
     if (core.election() == Proposer::Election::kWaiting) {
-      const auto why = hopeless();
-      return fail(why ? *why : timed_out());
+      const auto error = permanent_error();
+      return fail(error ? *error : timeout_error());
     }
-    votes_wanted = false;
+    is_requesting_votes = false;
     wake_all();  // Every peer thread sends a new greeting.
     if (attempt++ == kElectionAttempts) {
       // A compute that was elected before is fenced only by WAL of a later term.
@@ -109,7 +109,7 @@ std::optional<Result<WalProposer::Elected>> WalProposer::Impl::finish_election(M
     }
     return std::nullopt;
   }
-  if (!ended) return fail(timed_out());
+  if (!ended) return fail(timeout_error());
   const uint64_t donor = core.members_with(core.start_lsn()).front();
   WalProposer::Elected elected{.term = core.term(),
                                .start_lsn = core.start_lsn(),
@@ -127,40 +127,40 @@ std::optional<Result<WalProposer::Elected>> WalProposer::Impl::finish_election(M
 }
 
 // Returns an error if so many safekeepers have permanent errors that no quorum is left.
-std::optional<Error> WalProposer::Impl::hopeless() const {
-  std::set<uint64_t> left;
-  size_t against = 0;
+std::optional<Error> WalProposer::Impl::permanent_error() const {
+  std::set<uint64_t> usable;
+  size_t failed_count = 0;
   const Error* error = nullptr;
   for (const auto& peer : peers) {
     const ErrorCode code = peer->last_error ? peer->last_error->code : ErrorCode::kUnavailable;
     if (code != ErrorCode::kNotFound && code != ErrorCode::kInvalid && code != ErrorCode::kTooNew &&
         code != ErrorCode::kCorrupt) {
-      left.insert(peer->safekeeper.id);
+      usable.insert(peer->safekeeper.id);
       continue;
     }
-    ++against;
+    ++failed_count;
     error = &*peer->last_error;
   }
-  const bool is_left = core.newest() ? is_quorum(*core.newest(), left) : left.size() >= majority(peers.size());
-  if (against == 0 || is_left) return std::nullopt;
+  const bool has_quorum = core.newest() ? is_quorum(*core.newest(), usable) : usable.size() >= majority(peers.size());
+  if (failed_count == 0 || has_quorum) return std::nullopt;
   return *error;
 }
 
-Error WalProposer::Impl::timed_out() const {
+Error WalProposer::Impl::timeout_error() const {
   std::string text = "timed out waiting for a majority of safekeepers:";
   for (const auto& peer : peers) {
-    const std::string trouble = trouble_with(*peer);
-    if (trouble.empty()) continue;
-    text += fmt::format(" safekeeper {} at {}: {};", peer->safekeeper.id, to_string(peer->safekeeper.address), trouble);
+    const std::string error = peer_error_text(*peer);
+    if (error.empty()) continue;
+    text += fmt::format(" safekeeper {} at {}: {};", peer->safekeeper.id, to_string(peer->safekeeper.address), error);
   }
   text.pop_back();
   return {ErrorCode::kTimeout, std::move(text)};
 }
 
-std::string WalProposer::Impl::trouble_with(const Peer& peer) const {
+std::string WalProposer::Impl::peer_error_text(const Peer& peer) const {
   if (peer.last_error) return peer.last_error->full_text();
-  if (const auto claim = core.claim(peer.safekeeper.id)) return fmt::format("it has promised term {} to another compute", *claim);
-  return core.is_heard(peer.safekeeper.id) ? "" : "no response yet";
+  if (const auto claim = core.competing_term(peer.safekeeper.id)) return fmt::format("it has promised term {} to another compute", *claim);
+  return core.has_greeted(peer.safekeeper.id) ? "" : "no response yet";
 }
 
 // -- with one safekeeper ------------------------------------------------------------------------------------------------
@@ -184,15 +184,15 @@ Result<wire::GreetingReply> WalProposer::Impl::greet(Peer& peer, PgSocket& socke
 }
 
 // Queries the log term of a safekeeper that has promised a later term, to learn whether that term was won.
-Status WalProposer::Impl::ask_for_log(Peer& peer, PgSocket& socket) {
-  std::optional<wire::VoteRequest> question;
+Status WalProposer::Impl::probe_log_term(Peer& peer, PgSocket& socket) {
+  std::optional<wire::VoteRequest> probe;
   {
     const MutexLock lock(mutex_);
-    question = core.question(peer.safekeeper.id);
+    probe = core.log_term_probe(peer.safekeeper.id);
   }
-  if (!question) return {};
-  HELIUM_TRY(socket.send_copy_data({wire::encode(wire::ProposerMessage(*question))}));
-  HELIUM_ASSIGN(const auto reply, receive<wire::VoteReply>(peer, socket, kAnswerTimeout));
+  if (!probe) return {};
+  HELIUM_TRY(socket.send_copy_data({wire::encode(wire::ProposerMessage(*probe))}));
+  HELIUM_ASSIGN(const auto reply, receive<wire::VoteReply>(peer, socket, kResponseTimeout));
   const MutexLock lock(mutex_);
   peer.promised = reply.term;
   core.on_vote(peer.safekeeper.id, reply);
@@ -203,13 +203,13 @@ Status WalProposer::Impl::ask_for_log(Peer& peer, PgSocket& socket) {
 
 // Raises a safekeeper's term in steps, with votes that are not counted. An acceptor refuses a term far above its own,
 // which happens after it was offline for very long.
-Status WalProposer::Impl::lead_up(Peer& peer, PgSocket& socket, wire::VoteRequest step) {
+Status WalProposer::Impl::raise_term_in_steps(Peer& peer, PgSocket& socket, wire::VoteRequest step) {
   if (!options.earlier.owned.is_all()) return {};  // With a token, any step is allowed.
   const uint64_t target = step.term;
   while (peer.promised < target && target - peer.promised > wire::kTermStep) {
     step.term = peer.promised + wire::kTermStep;
     HELIUM_TRY(socket.send_copy_data({wire::encode(wire::ProposerMessage(step))}));
-    HELIUM_ASSIGN(const wire::VoteReply reply, receive<wire::VoteReply>(peer, socket, kAnswerTimeout));
+    HELIUM_ASSIGN(const wire::VoteReply reply, receive<wire::VoteReply>(peer, socket, kResponseTimeout));
     if (reply.term < step.term) return fail(ErrorCode::kCorrupt, "the safekeeper did not raise its term in response to a vote request");
     peer.promised = reply.term;
   }
@@ -223,23 +223,23 @@ Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
   uint64_t voted = 0;
   while (true) {
     wire::ProposerMessage request;
-    bool greets = false;
+    bool must_greet = false;
     {
       MutexLock lock(mutex_);
       const auto is_won = [&]() REQUIRES(mutex_) { return core.election() == Proposer::Election::kWon; };
       changed.wait(lock, [&]() REQUIRES(mutex_) {
-        return stopping || fenced || is_won() || !core.is_heard(safekeeper) ||
-               (votes_wanted && core.vote_request().term > voted && core.may_vote(safekeeper));
+        return stopping || fenced || is_won() || !core.has_greeted(safekeeper) ||
+               (is_requesting_votes && core.vote_request().term > voted && core.may_vote(safekeeper));
       });
       if (stopping || fenced) return fail(ErrorCode::kCanceled, "the proposer is stopping");
       if (is_won()) return {};
-      greets = !core.is_heard(safekeeper);
-      if (!greets) {
+      must_greet = !core.has_greeted(safekeeper);
+      if (!must_greet) {
         request = core.vote_request();
         voted = core.vote_request().term;
       }
     }
-    if (greets) {
+    if (must_greet) {
       HELIUM_ASSIGN(const wire::GreetingReply greeting, greet(peer, socket));
       {
         const MutexLock lock(mutex_);
@@ -247,14 +247,14 @@ Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
                          {.term = greeting.term, .filling = greeting.filling, .membership = greeting.membership});
         follow_membership();
         changed.notify_all();
-        if (!core.is_heard(safekeeper)) return fail(ErrorCode::kUnavailable, "the safekeeper responded with an outdated membership");
+        if (!core.has_greeted(safekeeper)) return fail(ErrorCode::kUnavailable, "the safekeeper responded with an outdated membership");
       }
-      HELIUM_TRY(ask_for_log(peer, socket));
+      HELIUM_TRY(probe_log_term(peer, socket));
       continue;
     }
-    HELIUM_TRY(lead_up(peer, socket, std::get<wire::VoteRequest>(request)));
+    HELIUM_TRY(raise_term_in_steps(peer, socket, std::get<wire::VoteRequest>(request)));
     HELIUM_TRY(socket.send_copy_data({wire::encode(request)}));
-    HELIUM_ASSIGN(const wire::VoteReply reply, receive<wire::VoteReply>(peer, socket, kAnswerTimeout));
+    HELIUM_ASSIGN(const wire::VoteReply reply, receive<wire::VoteReply>(peer, socket, kResponseTimeout));
     const MutexLock lock(mutex_);
     peer.promised = reply.term;
     const bool was_won = core.election() == Proposer::Election::kWon;
@@ -273,7 +273,7 @@ Status WalProposer::Impl::announce(Peer& peer, PgSocket& socket) {
   {
     const MutexLock lock(mutex_);
     if (core.election() != Proposer::Election::kWon) return fail(ErrorCode::kUnavailable, "the proposer abandoned the term");
-    if (core.has_left(peer.safekeeper.id)) {
+    if (core.promised_later_term(peer.safekeeper.id)) {
       return fail(ErrorCode::kUnavailable, fmt::format("it has promised term {}, which no compute won, and accepts no WAL of term {} "
                                                        "until this compute restarts", peer.promised, core.term()));
     }
@@ -281,11 +281,11 @@ Status WalProposer::Impl::announce(Peer& peer, PgSocket& socket) {
     message = core.elected_message(peer.safekeeper.id);
   }
   const auto& elected = std::get<wire::Elected>(message);
-  HELIUM_TRY(lead_up(peer, socket, {.generation = elected.generation, .term = elected.term, .proposer = id}));
+  HELIUM_TRY(raise_term_in_steps(peer, socket, {.generation = elected.generation, .term = elected.term, .proposer = id}));
   HELIUM_TRY(socket.send_copy_data({wire::encode(message)}));
-  HELIUM_ASSIGN(const wire::AppendReply reply, receive<wire::AppendReply>(peer, socket, kAnswerTimeout));
+  HELIUM_ASSIGN(const wire::AppendReply reply, receive<wire::AppendReply>(peer, socket, kResponseTimeout));
   const MutexLock lock(mutex_);
-  peer.pace = {};
+  peer.flush_latency = {};
   HELIUM_TRY(on_ack(peer, reply));
   peer.streaming = true;
   peer.relaying = false;

@@ -21,7 +21,7 @@
 #include <variant>
 
 #include "common/base/threads/mutex.h"
-#include "common/walclient/pace.h"
+#include "common/walclient/flush_latency.h"
 #include "common/walclient/pg_socket.h"
 #include "common/walclient/proposer.h"
 #include "common/walclient/wal_buffer.h"
@@ -31,7 +31,7 @@
 namespace helium::walclient {
 
 inline constexpr Timeout kConnectTimeout = std::chrono::seconds(2);
-inline constexpr Timeout kAnswerTimeout = std::chrono::seconds(10);  // Reconnect after this long without a response.
+inline constexpr Timeout kResponseTimeout = std::chrono::seconds(10);  // Reconnect after this long without a response.
 inline constexpr Timeout kHeartbeatInterval = std::chrono::seconds(1);
 
 struct WalProposer::Impl {
@@ -47,27 +47,27 @@ struct WalProposer::Impl {
     Lsn flush_lsn;
     std::optional<Error> last_error;   // Why there is no connection.
     uint32_t generation = 0;           // The membership generation used on this connection.
-    uint32_t told_generation = 0;      // The newest generation that was sent to this safekeeper.
+    uint32_t sent_generation = 0;      // The newest generation that was sent to this safekeeper.
     bool retry_now = false;            // The connection ended for a membership change, so reconnect without backoff.
     bool removed = false;              // It is no longer a member, and its thread exits.
 
     // The fields below are used while streaming.
     bool in_loop = false;
-    Error why_left_loop;
+    Error loop_exit_error;
     bool relaying = false;             // The peer's thread, not the event loop, is sending WAL from a donor.
     bool counts = false;               // According to its last response, it counts toward commits.
     bool is_due = false;               // A message is due in this loop iteration.
-    Pace pace;
+    FlushLatency flush_latency;
     Lsn next;                          // WAL up to here was sent.
     Lsn commit_sent;
     Bytes unsent;                      // The rest of a message that did not fit into the socket.
     Clock::time_point sent_at;
-    std::optional<Clock::time_point> asked_at;  // Time of the oldest request since its last response.
+    std::optional<Clock::time_point> requested_at;  // Time of the oldest request since its last response.
     Clock::time_point heartbeat_due;
     uint64_t term = 0;                 // The term that was announced to it.
     uint64_t promised = 0;             // The term that it last reported on this connection.
-    bool left = false;  // It responded on the last connection, and has promised a later term than the one won.
-    uint64_t warned_of = 0;            // The promised term that a warning was last logged for.
+    bool promised_later_term = false;  // It responded on the last connection, and has promised a later term than the one won.
+    uint64_t warned_term = 0;            // The promised term that a warning was last logged for.
   };
 
   explicit Impl(Options o)
@@ -87,21 +87,21 @@ struct WalProposer::Impl {
   // -- election -----------------------------------------------------------------------------------------------------
   Result<WalProposer::Elected> elect(Timeout timeout);
   void start_peers() REQUIRES(mutex_);
-  void ask_for_votes() REQUIRES(mutex_);  // core.next_term() must have a value.
+  void start_vote() REQUIRES(mutex_);  // core.next_term() must have a value.
   // Returns true if each safekeeper has reported its term or is unreachable.
-  bool all_have_spoken() const REQUIRES(mutex_);
+  bool all_greeted_or_failed() const REQUIRES(mutex_);
   // Waits until the term's start is committed. Returns nullopt if the term was lost first, as when its generation ends.
   std::optional<Result<WalProposer::Elected>> finish_election(MutexLock& lock, Clock::time_point deadline)
       REQUIRES(mutex_);
-  std::optional<Error> hopeless() const REQUIRES(mutex_);
-  Error timed_out() const REQUIRES(mutex_);
-  std::string trouble_with(const Peer& peer) const REQUIRES(mutex_);  // Empty if there is no error.
+  std::optional<Error> permanent_error() const REQUIRES(mutex_);
+  Error timeout_error() const REQUIRES(mutex_);
+  std::string peer_error_text(const Peer& peer) const REQUIRES(mutex_);  // Empty if there is no error.
   Error fenced_error() const REQUIRES(mutex_);  // core.fenced_by() must have a value.
   Result<wire::GreetingReply> greet(Peer& peer, PgSocket& socket);
-  Status ask_for_log(Peer& peer, PgSocket& socket);
+  Status probe_log_term(Peer& peer, PgSocket& socket);
   Status vote(Peer& peer, PgSocket& socket);
   Status announce(Peer& peer, PgSocket& socket);
-  Status lead_up(Peer& peer, PgSocket& socket, wire::VoteRequest step);
+  Status raise_term_in_steps(Peer& peer, PgSocket& socket, wire::VoteRequest step);
 
   // -- one safekeeper's connection ----------------------------------------------------------------------------------
   void run_peer(Peer& peer);
@@ -110,21 +110,21 @@ struct WalProposer::Impl {
   template <typename Reply>
   Result<Reply> receive(Peer& peer, PgSocket& socket, Timeout timeout);
   template <typename Reply>
-  Result<Reply> understand(Peer& peer, const PgSocket::Message& message) REQUIRES(mutex_);
+  Result<Reply> decode_reply(Peer& peer, const PgSocket::Message& message) REQUIRES(mutex_);
 
   // -- the event loop --------------------------------------------------------------------------------------------------
   void start_loop() REQUIRES(mutex_);
   void wake_loop() REQUIRES(mutex_);
-  void turn(MutexLock& lock, Timeout longest) REQUIRES(mutex_);
-  void wait_for_commits(MutexLock& lock, Timeout longest) REQUIRES(mutex_);  // May return early.
+  void run_once(MutexLock& lock, Timeout max_wait) REQUIRES(mutex_);
+  void wait_for_commits(MutexLock& lock, Timeout max_wait) REQUIRES(mutex_);  // May return early.
   void enter_loop(Peer& peer) REQUIRES(mutex_);
-  void leave_loop(Peer& peer, Error why) REQUIRES(mutex_);
-  void watch_for_room(Peer& peer) REQUIRES(mutex_);
-  void take_answers(Peer& peer) REQUIRES(mutex_);
+  void leave_loop(Peer& peer, Error error) REQUIRES(mutex_);
+  void update_epoll_events(Peer& peer) REQUIRES(mutex_);
+  void receive_acks(Peer& peer) REQUIRES(mutex_);
   Status on_ack(Peer& peer, const wire::AppendReply& ack) REQUIRES(mutex_);
 
   // -- the membership, as the safekeepers report it --------------------------------------------------------------------
-  Status tell_membership(Peer& peer, PgSocket& socket);
+  Status send_membership(Peer& peer, PgSocket& socket);
   void on_refusal(Peer& peer, const wire::Refusal& refusal) REQUIRES(mutex_);
   void follow_membership() REQUIRES(mutex_);  // Connects to new members and updates lagging ones.
   void drop_removed() REQUIRES(mutex_);
@@ -135,7 +135,7 @@ struct WalProposer::Impl {
   bool is_prompt(const Peer& peer, Clock::time_point now) const REQUIRES(mutex_);
   Clock::time_point due_at(const Peer& peer, Clock::time_point now) const REQUIRES(mutex_);
   void send_next(Peer& peer, Clock::time_point now) REQUIRES(mutex_);
-  void send_rest(Peer& peer) REQUIRES(mutex_);
+  void send_unsent(Peer& peer) REQUIRES(mutex_);
   const Safekeeper* choose_donor(const Peer& peer, Lsn upto) REQUIRES(mutex_);
   Result<Lsn> relay(Peer& peer, PgSocket& socket, Lsn from, MutexLock& lock) REQUIRES(mutex_);
 
@@ -143,7 +143,7 @@ struct WalProposer::Impl {
   void check_fenced() REQUIRES(mutex_);
   void wake_all() REQUIRES(mutex_) {
     changed.notify_all();
-    for_threads.notify_all();
+    thread_wakeup.notify_all();
     wake_loop();
   }
 
@@ -152,7 +152,7 @@ struct WalProposer::Impl {
 
   mutable Mutex mutex_;
   CondVar changed;
-  CondVar for_threads;  // Wakes streaming peers' threads and loop_thread. Commits do not signal it.
+  CondVar thread_wakeup;  // Wakes streaming peers' threads and loop_thread. Commits do not signal it.
   int commit_waiters GUARDED_BY(mutex_) = 0;  // Threads waiting on `changed` for a commit.
   Proposer core GUARDED_BY(mutex_);
   WalBuffer buffer GUARDED_BY(mutex_);
@@ -160,18 +160,18 @@ struct WalProposer::Impl {
   bool started GUARDED_BY(mutex_) = false;
   bool stopping GUARDED_BY(mutex_) = false;
   bool fenced GUARDED_BY(mutex_) = false;
-  size_t donor_turn GUARDED_BY(mutex_) = 0;
-  bool votes_wanted GUARDED_BY(mutex_) = false;  // True while votes are being requested for core's term.
+  size_t next_donor_index GUARDED_BY(mutex_) = 0;
+  bool is_requesting_votes GUARDED_BY(mutex_) = false;  // True while votes are being requested for core's term.
   uint32_t followed_generation GUARDED_BY(mutex_) = 0;  // Members of generations up to this one have a Peer.
   uint32_t dropped_generation GUARDED_BY(mutex_) = 0;   // Safekeepers in no generation from this one on have been removed.
   uint64_t system_id GUARDED_BY(mutex_) = 0;
   Lsn timeline_start GUARDED_BY(mutex_);
   std::thread fence_thread;
 
-  Fd epoll, bell;  // start_loop() sets them before any thread uses them.
+  Fd epoll, wakeup_fd;  // start_loop() sets them before any thread uses them.
   std::thread loop_thread;
-  std::thread::id driver GUARDED_BY(mutex_);  // The thread that holds a Loop. loop_thread sleeps meanwhile.
-  bool turns_itself GUARDED_BY(mutex_) = false;  // True while loop_thread is still running the loop.
+  std::thread::id loop_owner GUARDED_BY(mutex_);  // The thread that holds a Loop. loop_thread sleeps meanwhile.
+  bool loop_thread_active GUARDED_BY(mutex_) = false;  // True while loop_thread is still running the loop.
   bool loop_sleeps GUARDED_BY(mutex_) = false;
 
   Mutex stop_mutex;  // Serializes stop(), so that every caller waits for the threads.
@@ -182,11 +182,11 @@ Result<Reply> WalProposer::Impl::receive(Peer& peer, PgSocket& socket, Timeout t
   HELIUM_ASSIGN(const auto message, socket.receive(timeout));
   if (!message) return fail(ErrorCode::kTimeout, "timed out waiting for the safekeeper's response");
   const MutexLock lock(mutex_);
-  return understand<Reply>(peer, *message);
+  return decode_reply<Reply>(peer, *message);
 }
 
 template <typename Reply>
-Result<Reply> WalProposer::Impl::understand(Peer& peer, const PgSocket::Message& message) {
+Result<Reply> WalProposer::Impl::decode_reply(Peer& peer, const PgSocket::Message& message) {
   if (message.type == 'E') return fail(to_error(message.payload));
   if (message.type != 'd') return fail(ErrorCode::kClosed, "the safekeeper ended the WAL stream");
   HELIUM_ASSIGN(wire::AcceptorMessage decoded, wire::decode_acceptor_message(message.payload));

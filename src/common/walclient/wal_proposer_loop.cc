@@ -9,15 +9,15 @@
 namespace helium::walclient {
 namespace {
 
-constexpr int kEventsPerTurn = 16;
+constexpr int kEventsPerIteration = 16;
 
-void control(const Fd& epoll, int operation, int fd, uint32_t events, void* owner = nullptr) {
+void epoll_control(const Fd& epoll, int operation, int fd, uint32_t events, void* owner = nullptr) {
   epoll_event event{.events = events, .data = {.ptr = owner}};
   CHECK(::epoll_ctl(epoll.get(), operation, fd, &event) == 0);
 }
 
 // The eventfd is edge-triggered, so it never has to be read.
-void watch_bell(const Fd& epoll, int bell) { control(epoll, EPOLL_CTL_ADD, bell, EPOLLIN | EPOLLET); }
+void watch_wakeup_fd(const Fd& epoll, int wakeup_fd) { epoll_control(epoll, EPOLL_CTL_ADD, wakeup_fd, EPOLLIN | EPOLLET); }
 
 }  // namespace
 
@@ -25,85 +25,85 @@ void watch_bell(const Fd& epoll, int bell) { control(epoll, EPOLL_CTL_ADD, bell,
 
 void WalProposer::Impl::start_loop() {
   epoll = Fd(::epoll_create1(EPOLL_CLOEXEC));
-  bell = Fd(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
-  watch_bell(epoll, bell.get());
+  wakeup_fd = Fd(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
+  watch_wakeup_fd(epoll, wakeup_fd.get());
   loop_thread = std::thread([this] {
     MutexLock lock(mutex_);
     while (!stopping) {
-      if (driver == std::thread::id()) {
-        turns_itself = true;
-        turn(lock, kHeartbeatInterval);
+      if (loop_owner == std::thread::id()) {
+        loop_thread_active = true;
+        run_once(lock, kHeartbeatInterval);
       } else {
-        if (std::exchange(turns_itself, false)) changed.notify_all();
-        for_threads.wait(lock);
+        if (std::exchange(loop_thread_active, false)) changed.notify_all();
+        thread_wakeup.wait(lock);
       }
     }
   });
 }
 
 void WalProposer::Impl::wake_loop() {
-  if (std::exchange(loop_sleeps, false)) ::eventfd_write(bell.get(), 1);
+  if (std::exchange(loop_sleeps, false)) ::eventfd_write(wakeup_fd.get(), 1);
 }
 
-WalProposer::Loop::Loop(WalProposer& proposer, int bell) : impl_(*proposer.impl_), bell_(bell) {
+WalProposer::Loop::Loop(WalProposer& proposer, int wakeup_fd) : impl_(*proposer.impl_), wakeup_fd_(wakeup_fd) {
   MutexLock lock(impl_.mutex_);
-  CHECK(impl_.started && impl_.driver == std::thread::id());
-  impl_.driver = std::this_thread::get_id();
+  CHECK(impl_.started && impl_.loop_owner == std::thread::id());
+  impl_.loop_owner = std::this_thread::get_id();
   impl_.wake_loop();
-  impl_.changed.wait(lock, [&]() REQUIRES(impl_.mutex_) { return !impl_.turns_itself || impl_.stopping; });
-  if (bell_ >= 0) watch_bell(impl_.epoll, bell_);
+  impl_.changed.wait(lock, [&]() REQUIRES(impl_.mutex_) { return !impl_.loop_thread_active || impl_.stopping; });
+  if (wakeup_fd_ >= 0) watch_wakeup_fd(impl_.epoll, wakeup_fd_);
 }
 
 WalProposer::Loop::~Loop() {
   const MutexLock lock(impl_.mutex_);
-  if (bell_ >= 0) control(impl_.epoll, EPOLL_CTL_DEL, bell_, 0);
-  impl_.driver = {};
-  impl_.for_threads.notify_all();
+  if (wakeup_fd_ >= 0) epoll_control(impl_.epoll, EPOLL_CTL_DEL, wakeup_fd_, 0);
+  impl_.loop_owner = {};
+  impl_.thread_wakeup.notify_all();
 }
 
-void WalProposer::Loop::turn(Timeout longest) {
+void WalProposer::Loop::run_once(Timeout max_wait) {
   MutexLock lock(impl_.mutex_);
-  impl_.turn(lock, longest);
+  impl_.run_once(lock, max_wait);
 }
 
-void WalProposer::Impl::wait_for_commits(MutexLock& lock, Timeout longest) {
-  if (driver == std::this_thread::get_id()) return turn(lock, longest);
+void WalProposer::Impl::wait_for_commits(MutexLock& lock, Timeout max_wait) {
+  if (loop_owner == std::this_thread::get_id()) return run_once(lock, max_wait);
   ++commit_waiters;
-  changed.wait_for(lock, longest);
+  changed.wait_for(lock, max_wait);
   --commit_waiters;
 }
 
 // -- one iteration -----------------------------------------------------------------------------------------------------
 
 // The analysis is off because it cannot follow `lock`, which this function releases during epoll_wait().
-void WalProposer::Impl::turn(MutexLock& lock, Timeout longest) NO_THREAD_SAFETY_ANALYSIS {
+void WalProposer::Impl::run_once(MutexLock& lock, Timeout max_wait) NO_THREAD_SAFETY_ANALYSIS {
   const auto now = Clock::now();
-  const auto due = std::clamp(send_due(now), now, now + longest);
-  epoll_event events[kEventsPerTurn];
+  const auto due = std::clamp(send_due(now), now, now + max_wait);
+  epoll_event events[kEventsPerIteration];
   loop_sleeps = true;
   lock.unlock();
   const int count =
-      ::epoll_wait(epoll.get(), events, kEventsPerTurn, static_cast<int>(std::chrono::ceil<Timeout>(due - now).count()));
+      ::epoll_wait(epoll.get(), events, kEventsPerIteration, static_cast<int>(std::chrono::ceil<Timeout>(due - now).count()));
   lock.lock();
   loop_sleeps = false;
   for (int i = 0; i < count; ++i) {
     auto* peer = static_cast<Peer*>(events[i].data.ptr);
-    if (peer != nullptr && (events[i].events & ~EPOLLOUT) != 0) take_answers(*peer);
-    if (peer != nullptr && (events[i].events & EPOLLOUT) != 0) send_rest(*peer);
+    if (peer != nullptr && (events[i].events & ~EPOLLOUT) != 0) receive_acks(*peer);
+    if (peer != nullptr && (events[i].events & EPOLLOUT) != 0) send_unsent(*peer);
   }
   for (const auto& peer : peers) {
     // A full socket blocks heartbeats, so start the timeout.
-    if (!peer->unsent.empty() && !peer->asked_at) peer->asked_at = now;
-    if (peer->asked_at && now - *peer->asked_at > kAnswerTimeout) leave_loop(*peer, {ErrorCode::kTimeout, "timed out waiting for the safekeeper's response"});
+    if (!peer->unsent.empty() && !peer->requested_at) peer->requested_at = now;
+    if (peer->requested_at && now - *peer->requested_at > kResponseTimeout) leave_loop(*peer, {ErrorCode::kTimeout, "timed out waiting for the safekeeper's response"});
   }
 }
 
-void WalProposer::Impl::take_answers(Peer& peer) {
+void WalProposer::Impl::receive_acks(Peer& peer) {
   const auto take = [&]() REQUIRES(mutex_) -> Status {
     do {
       HELIUM_ASSIGN(const auto message, peer.socket->receive(Timeout(0)));
       if (!message) break;
-      HELIUM_ASSIGN(const auto ack, understand<wire::AppendReply>(peer, *message));
+      HELIUM_ASSIGN(const auto ack, decode_reply<wire::AppendReply>(peer, *message));
       HELIUM_TRY(on_ack(peer, ack));
     } while (!peer.socket->was_drained());
     return {};
@@ -114,14 +114,14 @@ void WalProposer::Impl::take_answers(Peer& peer) {
 
 Status WalProposer::Impl::on_ack(Peer& peer, const wire::AppendReply& ack) {
   const bool is_electing = !core.commit_lsn().is_valid();
-  const bool rose = core.on_ack(peer.safekeeper.id, ack);
+  const bool advanced = core.on_ack(peer.safekeeper.id, ack);
   peer.flush_lsn = ack.flush_lsn;
   peer.counts = !ack.filling && ack.log_term == core.term() && ack.generation == core.newest()->generation;
-  peer.asked_at.reset();
-  peer.pace.on_flushed(ack.flush_lsn, Clock::now());
+  peer.requested_at.reset();
+  peer.flush_latency.on_flushed(ack.flush_lsn, Clock::now());
   check_fenced();
   if (stopping || fenced) return fail(ErrorCode::kCanceled, "the proposer is stopping");
-  if (!rose) return {};
+  if (!advanced) return {};
   if (options.on_commit) options.on_commit(core.commit_lsn());
   drop_removed();
   if (is_electing || commit_waiters > 0) changed.notify_all();
@@ -132,22 +132,22 @@ Status WalProposer::Impl::on_ack(Peer& peer, const wire::AppendReply& ack) {
 
 void WalProposer::Impl::enter_loop(Peer& peer) {
   peer.in_loop = true;
-  peer.asked_at.reset();
-  control(epoll, EPOLL_CTL_ADD, peer.socket->fd().get(), EPOLLIN, &peer);
-  take_answers(peer);  // epoll does not report messages that are already in our buffer.
+  peer.requested_at.reset();
+  epoll_control(epoll, EPOLL_CTL_ADD, peer.socket->fd().get(), EPOLLIN, &peer);
+  receive_acks(peer);  // epoll does not report messages that are already in our buffer.
   wake_loop();
 }
 
-void WalProposer::Impl::watch_for_room(Peer& peer) {
-  control(epoll, EPOLL_CTL_MOD, peer.socket->fd().get(), peer.unsent.empty() ? EPOLLIN : EPOLLIN | EPOLLOUT, &peer);
+void WalProposer::Impl::update_epoll_events(Peer& peer) {
+  epoll_control(epoll, EPOLL_CTL_MOD, peer.socket->fd().get(), peer.unsent.empty() ? EPOLLIN : EPOLLIN | EPOLLOUT, &peer);
 }
 
-void WalProposer::Impl::leave_loop(Peer& peer, Error why) {
+void WalProposer::Impl::leave_loop(Peer& peer, Error error) {
   if (!std::exchange(peer.in_loop, false)) return;
-  control(epoll, EPOLL_CTL_DEL, peer.socket->fd().get(), 0);
+  epoll_control(epoll, EPOLL_CTL_DEL, peer.socket->fd().get(), 0);
   peer.socket->shutdown();
-  peer.why_left_loop = std::move(why);
-  for_threads.notify_all();
+  peer.loop_exit_error = std::move(error);
+  thread_wakeup.notify_all();
 }
 
 }  // namespace helium::walclient

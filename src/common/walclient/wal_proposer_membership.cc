@@ -11,18 +11,18 @@ namespace helium::walclient {
 
 // Sends the newest membership to a safekeeper that has an older one. The safekeeper may refuse it if a later change is
 // in progress there, and then continues in its own generation.
-Status WalProposer::Impl::tell_membership(Peer& peer, PgSocket& socket) {
-  wire::TellMembership news;
+Status WalProposer::Impl::send_membership(Peer& peer, PgSocket& socket) {
+  wire::MembershipUpdate request;
   {
     const MutexLock lock(mutex_);
     if (!core.lags(peer.safekeeper.id)) return {};
-    news.membership = *core.newest();
-    peer.told_generation = news.membership.generation;
+    request.membership = *core.newest();
+    peer.sent_generation = request.membership.generation;
   }
-  HELIUM_TRY(socket.send_copy_data({wire::encode(wire::ProposerMessage(news))}));
-  HELIUM_ASSIGN(const auto told, receive<wire::MembershipTold>(peer, socket, kAnswerTimeout));
+  HELIUM_TRY(socket.send_copy_data({wire::encode(wire::ProposerMessage(request))}));
+  HELIUM_ASSIGN(const auto reply, receive<wire::MembershipUpdateReply>(peer, socket, kResponseTimeout));
   const MutexLock lock(mutex_);
-  core.on_greeting(peer.safekeeper.id, {.term = told.term, .filling = told.filling, .membership = told.membership});
+  core.on_greeting(peer.safekeeper.id, {.term = reply.term, .filling = reply.filling, .membership = reply.membership});
   follow_membership();
   check_fenced();
   changed.notify_all();
@@ -55,7 +55,7 @@ void WalProposer::Impl::follow_membership() {
   }
   for (const auto& peer : peers) {
     // Make a lagging safekeeper reconnect, because the membership is sent during connection setup.
-    if (!peer->streaming || !core.lags(peer->safekeeper.id) || peer->told_generation >= newest->generation) continue;
+    if (!peer->streaming || !core.lags(peer->safekeeper.id) || peer->sent_generation >= newest->generation) continue;
     peer->retry_now = true;
     if (peer->socket) peer->socket->shutdown();
   }

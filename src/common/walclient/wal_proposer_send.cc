@@ -14,8 +14,8 @@ namespace {
 
 constexpr Timeout kDonorRetry{100};
 constexpr size_t kSendBytes = 512 * 1024;
-constexpr size_t kPieceBytes = 256 * 1024;  // A batch this large is sent at once, even if no commit waits for it.
-constexpr int kPiecesPerTurn = 4;           // Keeps a member that is catching up from delaying commits for long.
+constexpr size_t kBatchBytes = 256 * 1024;  // A batch this large is sent at once, even if no commit waits for it.
+constexpr int kBatchesPerIteration = 4;           // Keeps a member that is catching up from delaying commits for long.
 static_assert(kSendBytes <= wire::kMaxAppendBytes);
 
 Status send_append(PgSocket& socket, const wire::Append& append) {
@@ -35,7 +35,7 @@ bool WalProposer::Impl::may_send(const Peer& peer) const {
 bool WalProposer::Impl::is_prompt(const Peer& peer, Clock::time_point now) const {
   const wire::Membership& membership = *core.newest();
   if (membership.is_joint() || membership.generation != core.oldest_generation() || !peer.counts) return true;
-  const auto rank = [&](const Peer& each) { return std::pair(each.pace.latency(now), each.safekeeper.id); };
+  const auto rank = [&](const Peer& each) { return std::pair(each.flush_latency.latency(now), each.safekeeper.id); };
   const auto before = std::ranges::count_if(peers, [&](const std::unique_ptr<Peer>& other) REQUIRES(mutex_) {
     return other->counts && may_send(*other) && (other->next == buffer.end() || rank(*other) < rank(peer));
   });
@@ -45,7 +45,7 @@ bool WalProposer::Impl::is_prompt(const Peer& peer, Clock::time_point now) const
 WalProposer::Impl::Clock::time_point WalProposer::Impl::due_at(const Peer& peer, Clock::time_point now) const {
   const bool has_wal = peer.next < buffer.end();
   const bool is_awaited = has_wal && core.commit_lsn() < buffer.end() && is_prompt(peer, now);
-  if (is_awaited || (has_wal && buffer.end() - peer.next >= kPieceBytes)) return now;
+  if (is_awaited || (has_wal && buffer.end() - peer.next >= kBatchBytes)) return now;
   if (!has_wal && core.commit_lsn() <= peer.commit_sent) return peer.heartbeat_due;
   // A starting compute waits for the first commit_lsn, so send that at once.
   return peer.commit_sent.is_valid() ? peer.sent_at + kSendInterval : now;
@@ -57,7 +57,7 @@ WalProposer::Impl::Clock::time_point WalProposer::Impl::send_due(Clock::time_poi
   // one.
   for (const auto& peer : peers) peer->is_due = may_send(*peer) && due_at(*peer, now) <= now;
   for (const auto& peer : peers) {
-    for (int pieces = 0; peer->is_due && pieces < kPiecesPerTurn; ++pieces) {
+    for (int pieces = 0; peer->is_due && pieces < kBatchesPerIteration; ++pieces) {
       send_next(*peer, now);
       peer->is_due = may_send(*peer) && peer->next < buffer.end();
     }
@@ -71,13 +71,13 @@ WalProposer::Impl::Clock::time_point WalProposer::Impl::send_due(Clock::time_poi
 void WalProposer::Impl::send_next(Peer& peer, Clock::time_point now) {
   if (peer.next < buffer.start()) {
     peer.relaying = true;
-    if (!peer.asked_at) peer.asked_at = now;
-    return for_threads.notify_all();
+    if (!peer.requested_at) peer.requested_at = now;
+    return thread_wakeup.notify_all();
   }
   const ByteView wal = buffer.piece(peer.next, kSendBytes);
   const wire::Append append{.generation = peer.generation,
                             .term = peer.term,
-                            .wants_reply = !wal.empty() || now >= peer.heartbeat_due,
+                            .reply_requested = !wal.empty() || now >= peer.heartbeat_due,
                             .start_lsn = peer.next,
                             .commit_lsn = core.commit_lsn(),
                             .wal = wal};
@@ -85,20 +85,20 @@ void WalProposer::Impl::send_next(Peer& peer, Clock::time_point now) {
   peer.sent_at = now;
   peer.next = peer.next + wal.size();
   peer.commit_sent = append.commit_lsn;
-  if (append.wants_reply && !peer.asked_at) peer.asked_at = now;
-  if (append.wants_reply) peer.heartbeat_due = now + kHeartbeatInterval;
-  if (!wal.empty()) peer.pace.on_sent(peer.next, now);
+  if (append.reply_requested && !peer.requested_at) peer.requested_at = now;
+  if (append.reply_requested) peer.heartbeat_due = now + kHeartbeatInterval;
+  if (!wal.empty()) peer.flush_latency.on_sent(peer.next, now);
   if (!unsent) return peer.socket->shutdown();  // The event loop then reads the reason.
   peer.unsent = std::move(*unsent);
-  if (!peer.unsent.empty()) watch_for_room(peer);
+  if (!peer.unsent.empty()) update_epoll_events(peer);
 }
 
-void WalProposer::Impl::send_rest(Peer& peer) {
+void WalProposer::Impl::send_unsent(Peer& peer) {
   if (!peer.in_loop || peer.unsent.empty()) return;
-  const Result<size_t> sent = send_now(peer.socket->fd(), {peer.unsent});
+  const Result<size_t> sent = send_nonblocking(peer.socket->fd(), {peer.unsent});
   if (!sent) return peer.socket->shutdown();
   peer.unsent.erase(peer.unsent.begin(), peer.unsent.begin() + static_cast<ptrdiff_t>(*sent));
-  if (peer.unsent.empty()) watch_for_room(peer);
+  if (peer.unsent.empty()) update_epoll_events(peer);
 }
 
 // Picks another safekeeper that has WAL up to `upto`, round robin and preferring connected ones. Returns null if there
@@ -113,7 +113,7 @@ const Safekeeper* WalProposer::Impl::choose_donor(const Peer& peer, Lsn upto) {
   if (std::ranges::any_of(donors, &Peer::streaming)) {
     std::erase_if(donors, [](const Peer* donor) { return !donor->streaming; });
   }
-  return &donors[donor_turn++ % donors.size()]->safekeeper;
+  return &donors[next_donor_index++ % donors.size()]->safekeeper;
 }
 
 // Relays WAL that is no longer in the buffer from a donor to this peer. Returns the position reached.
@@ -135,10 +135,10 @@ Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, Mut
                                              {"donor", donor->id}});
   Status sent;
   Lsn reached = from;
-  const Status got = read_wal(donor->address, options.timeline, term, from, upto, kAnswerTimeout, [&](Lsn start, ByteView wal) {
+  const Status read_status = read_wal(donor->address, options.timeline, term, from, upto, kResponseTimeout, [&](Lsn start, ByteView wal) {
     while (sent && !wal.empty()) {
       const ByteView part = wal.first(std::min(wal.size(), wire::kMaxAppendBytes));
-      sent = send_append(socket, {.generation = generation, .term = term, .wants_reply = true,
+      sent = send_append(socket, {.generation = generation, .term = term, .reply_requested = true,
                                   .start_lsn = start, .commit_lsn = Lsn(), .wal = part});
       start = start + part.size();
       wal = wal.subspan(part.size());
@@ -148,14 +148,14 @@ Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, Mut
   });
   // The WAL may have expired. An append with a gap makes the safekeeper check that, skip the expired WAL and end the
   // connection.
-  if (sent && !got && got.error().code == ErrorCode::kLsnTooOld) {
-    sent = send_append(socket, {.generation = generation, .term = term, .wants_reply = true, .start_lsn = upto,
+  if (sent && !read_status && read_status.error().code == ErrorCode::kLsnTooOld) {
+    sent = send_append(socket, {.generation = generation, .term = term, .reply_requested = true, .start_lsn = upto,
                                 .commit_lsn = Lsn(), .wal = {}});
   }
   lock.lock();
   if (!sent) return fail(sent.error());
-  if (!got) {
-    log::info("could not read WAL from a donor; trying another one", {{"donor", donor->id}, {"error", got.error()}});
+  if (!read_status) {
+    log::info("could not read WAL from a donor; trying another one", {{"donor", donor->id}, {"error", read_status.error()}});
     changed.wait_for(lock, kDonorRetry, [&]() REQUIRES(mutex_) { return stopping || fenced; });
   }
   return reached;

@@ -21,12 +21,12 @@
 
 namespace helium::walclient {
 
-struct WalProposerInside {
+struct WalProposerTestAccess {
   static void begin_election(WalProposer& proposer) {
     MutexLock lock(proposer.impl_->mutex_);
     proposer.impl_->start_peers();
     proposer.impl_->changed.wait(lock, [&]() REQUIRES(proposer.impl_->mutex_) { return proposer.impl_->core.next_term().has_value(); });
-    proposer.impl_->ask_for_votes();
+    proposer.impl_->start_vote();
   }
 };
 
@@ -74,9 +74,9 @@ class FakeSafekeeper {
     const MutexLock lock(mutex_);
     return log_;
   }
-  Lsn told_commit() const {
+  Lsn received_commit_lsn() const {
     const MutexLock lock(mutex_);
-    return told_commit_;
+    return received_commit_lsn_;
   }
 
   std::atomic<int> pause_us = 0;  // Delay before handling each append.
@@ -114,8 +114,8 @@ class FakeSafekeeper {
     while (true) {
       HELIUM_ASSIGN(const auto message, socket.receive(std::nullopt));
       HELIUM_ASSIGN(const wire::ProposerMessage decoded, wire::decode_proposer_message(message->payload));
-      const std::optional<wire::AcceptorMessage> answer = std::visit([this](const auto& m) { return on(m); }, decoded);
-      if (answer) HELIUM_TRY(socket.send_copy_data({wire::encode(*answer)}));
+      const std::optional<wire::AcceptorMessage> response = std::visit([this](const auto& m) { return on(m); }, decoded);
+      if (response) HELIUM_TRY(socket.send_copy_data({wire::encode(*response)}));
     }
   }
   std::optional<wire::AcceptorMessage> on(const wire::Greeting& greeting) {
@@ -124,7 +124,7 @@ class FakeSafekeeper {
     return wire::GreetingReply{.generation = 1, .safekeeper_id = id_, .term = term_, .pg_version = greeting.pg_version,
                                .system_id = 7, .timeline_start_lsn = kEnd, .membership = kMembership};
   }
-  std::optional<wire::AcceptorMessage> on(const wire::TellMembership&) { return std::nullopt; }
+  std::optional<wire::AcceptorMessage> on(const wire::MembershipUpdate&) { return std::nullopt; }
   std::optional<wire::AcceptorMessage> on(const wire::VoteRequest& request) {
     const MutexLock lock(mutex_);
     if (request.term > term_ + wire::kTermStep) return too_far(request.term);
@@ -144,10 +144,10 @@ class FakeSafekeeper {
     pieces += !append.wal.empty();
     if (pause_us > 0) std::this_thread::sleep_for(std::chrono::microseconds(pause_us));
     const MutexLock lock(mutex_);
-    told_commit_ = std::max(told_commit_, append.commit_lsn);
+    received_commit_lsn_ = std::max(received_commit_lsn_, append.commit_lsn);
     EXPECT_EQ(append.start_lsn, flush_lsn()) << "a gap or an overlap";
     log_.insert(log_.end(), append.wal.begin(), append.wal.end());
-    if (!append.wants_reply) return std::nullopt;
+    if (!append.reply_requested) return std::nullopt;
     return progress();
   }
   wire::AcceptorMessage too_far(uint64_t term) const REQUIRES(mutex_) {
@@ -165,7 +165,7 @@ class FakeSafekeeper {
   uint64_t term_ GUARDED_BY(mutex_) = 0;
   TermHistory history_ GUARDED_BY(mutex_);
   Bytes log_ GUARDED_BY(mutex_);
-  Lsn told_commit_ GUARDED_BY(mutex_);
+  Lsn received_commit_lsn_ GUARDED_BY(mutex_);
   std::list<std::weak_ptr<PgSocket>> sockets_ GUARDED_BY(mutex_);
   std::list<std::thread> connections_;
   std::thread acceptor_;
@@ -183,12 +183,12 @@ struct ThreeSafekeepers {
 // The other threads may win the election, announce it and send commit_lsn before the thread in elect() wakes up. A
 // sender once found the buffer not yet positioned at X, and sent uninitialized memory. In this test, elect() requests
 // votes and never wakes up.
-TEST(WalProposer, SendersThatAreFasterThanElectSendNothingButTheNews) {
+TEST(WalProposer, SendersThatRunBeforeElectReturnsSendOnlyTheCommitLsn) {
   ThreeSafekeepers safekeepers;
   WalProposer proposer(safekeepers.options());
-  WalProposerInside::begin_election(proposer);
+  WalProposerTestAccess::begin_election(proposer);
   for (FakeSafekeeper* each : safekeepers.all()) {
-    EXPECT_TRUE(eventually([&] { return each->told_commit() == kEnd; }));
+    EXPECT_TRUE(eventually([&] { return each->received_commit_lsn() == kEnd; }));
     EXPECT_TRUE(each->log().empty());
   }
   EXPECT_EQ(proposer.commit_lsn(), kEnd);
@@ -196,7 +196,7 @@ TEST(WalProposer, SendersThatAreFasterThanElectSendNothingButTheNews) {
 
 // The safekeeper that responds last holds a vote for a killed compute. Without waiting for it, too low a term would be
 // won.
-TEST(WalProposer, WaitsAMomentForThoseWhoHaveNotToldTheirTerm) {
+TEST(WalProposer, WaitsBrieflyForTheTermsOfTheRemainingSafekeepers) {
   ThreeSafekeepers safekeepers;
   safekeepers.one.promise(9);
   safekeepers.one.greeting_pause_ms = 20;
@@ -206,7 +206,7 @@ TEST(WalProposer, WaitsAMomentForThoseWhoHaveNotToldTheirTerm) {
   EXPECT_GE(elected->term, 10u);
 }
 
-TEST(WalProposer, SafekeepersThatWereAwayForVeryManyTermsAreLedUp) {
+TEST(WalProposer, AFarOutdatedTermIsRaisedInSteps) {
   ThreeSafekeepers safekeepers;
   safekeepers.one.promise(5 * wire::kTermStep + 7);
   WalProposer proposer(safekeepers.options());
@@ -218,11 +218,11 @@ TEST(WalProposer, SafekeepersThatWereAwayForVeryManyTermsAreLedUp) {
   }));
 }
 
-TEST(WalProposer, AComputeThatComesBackEndsWhenAnotherHadTheTimeline) {
+TEST(WalProposer, ARestartedComputeIsFencedIfAnotherHadTheTimeline) {
   ThreeSafekeepers safekeepers;
-  std::atomic<uint64_t> told = 0;
+  std::atomic<uint64_t> reply = 0;
   WalProposer::Options options = safekeepers.options();
-  options.on_fenced = [&](uint64_t newer) { told = newer; };
+  options.on_fenced = [&](uint64_t newer) { reply = newer; };
   WalProposer first(options);
   ASSERT_TRUE(first.elect(20s).has_value());
   options.earlier = first.terms();
@@ -242,15 +242,15 @@ TEST(WalProposer, AComputeThatComesBackEndsWhenAnotherHadTheTimeline) {
   const auto refused = third.elect(20s);
   ASSERT_FALSE(refused.has_value());
   EXPECT_EQ(refused.error().code, ErrorCode::kFenced);
-  EXPECT_TRUE(eventually([&] { return told == successor; }));
+  EXPECT_TRUE(eventually([&] { return reply == successor; }));
 }
 
 // Member 3 votes for a compute that dies before it gets a second vote.
-TEST(WalProposer, PromisesOfALaterTermEndNobodyAndItsWinnerDoes) {
+TEST(WalProposer, OnlyTheWinnerOfALaterTermFencesNotItsPromises) {
   ThreeSafekeepers safekeepers;
-  std::atomic<uint64_t> told = 0;
+  std::atomic<uint64_t> reply = 0;
   WalProposer::Options options = safekeepers.options();
-  options.on_fenced = [&](uint64_t newer) { told = newer; };
+  options.on_fenced = [&](uint64_t newer) { reply = newer; };
   WalProposer proposer(options);
   const auto elected = proposer.elect(20s);
   ASSERT_TRUE(elected.has_value()) << elected.error().message;
@@ -267,33 +267,33 @@ TEST(WalProposer, PromisesOfALaterTermEndNobodyAndItsWinnerDoes) {
   EXPECT_FALSE(proposer.is_abandoned()) << "nothing waits";
   proposer.append(kEnd + 100, Bytes(100));
   EXPECT_TRUE(eventually([&] { return proposer.is_abandoned(); }));
-  EXPECT_EQ(told, 0u);
+  EXPECT_EQ(reply, 0u);
   safekeepers.three.adopt(elected->term + 1);
-  EXPECT_TRUE(eventually([&] { return told == elected->term + 1; }));
+  EXPECT_TRUE(eventually([&] { return reply == elected->term + 1; }));
 }
 
-TEST(WalProposer, OnItsCallersThreadAMajorityGetsEachCommitAndTheRestGetsPieces) {
+TEST(WalProposer, OnItsCallersThreadAMajorityGetsEachCommitAndOthersGetBatches) {
   constexpr int kCommits = 600;
   ThreeSafekeepers safekeepers;
   WalProposer::Options options = safekeepers.options();
-  std::thread::id told_on;
-  options.on_commit = [&](Lsn) { told_on = std::this_thread::get_id(); };
+  std::thread::id callback_thread;
+  options.on_commit = [&](Lsn) { callback_thread = std::this_thread::get_id(); };
   WalProposer proposer(options);
   ASSERT_TRUE(proposer.elect(20s).has_value());
   ASSERT_TRUE(eventually([&] { return std::ranges::all_of(proposer.safekeepers(), &WalProposer::SafekeeperState::connected); }));
-  const auto began = std::chrono::steady_clock::now();
+  const auto start_time = std::chrono::steady_clock::now();
   {
     const WalProposer::Loop loop(proposer, -1);
     for (int i = 0; i < kCommits; ++i) {
       proposer.append(kEnd + i * 100, Bytes(100));
       ASSERT_TRUE(proposer.wait_commit(kEnd + (i + 1) * 100, 20s));
-      EXPECT_EQ(told_on, std::this_thread::get_id());
+      EXPECT_EQ(callback_thread, std::this_thread::get_id());
     }
   }
-  const auto intervals = (std::chrono::steady_clock::now() - began) / kSendInterval;
+  const auto intervals = (std::chrono::steady_clock::now() - start_time) / kSendInterval;
   int pieces = 0;
   for (FakeSafekeeper* each : safekeepers.all()) {
-    EXPECT_TRUE(eventually([&] { return each->told_commit() == kEnd + kCommits * 100 && each->log().size() == kCommits * 100; }));
+    EXPECT_TRUE(eventually([&] { return each->received_commit_lsn() == kEnd + kCommits * 100 && each->log().size() == kCommits * 100; }));
     pieces += each->pieces;
   }
   EXPECT_LE(pieces, 2 * kCommits + 3 * (intervals + 2));
@@ -308,7 +308,7 @@ TEST(WalProposer, WhicheverMemberStallsCommitsGoOn) {
     each->stalls = true;
     for (int i = 0; i < 20 && !HasFailure(); ++i, at = at + 100) {
       proposer.append(at, Bytes(100));
-      EXPECT_TRUE(proposer.wait_commit(at + 100, kAnswerTimeout / 2));
+      EXPECT_TRUE(proposer.wait_commit(at + 100, kResponseTimeout / 2));
     }
     each->stalls = false;
     each->stalls.notify_all();
@@ -340,7 +340,7 @@ TEST(WalProposer, WhatIsAppendedArrivesOnceAndInOrderEverywhere) {
   for (FakeSafekeeper* each : safekeepers.all()) {
     EXPECT_TRUE(eventually([&] { return each->log().size() == all.size(); }));
     EXPECT_TRUE(each->log() == all);
-    EXPECT_TRUE(eventually([&] { return each->told_commit() == at; }));
+    EXPECT_TRUE(eventually([&] { return each->received_commit_lsn() == at; }));
   }
 }
 

@@ -27,7 +27,7 @@ TEST(JsonReader, TypesAndRangesAreChecked) {
   EXPECT_FALSE(json_field<bool>(nlohmann::json::array(), "b"));
 }
 
-TEST(JsonReader, TheFirstErrorIsKeptWithItsPath) {
+TEST(JsonReader, TheFirstErrorIsReportedWithItsPath) {
   const auto object = *parse_json_object(R"({"list": [{"id": 1}, {}, {"id": 3}]})");
   JsonReader reader(object);
   EXPECT_EQ(reader.get_or<uint32_t>("absent", 7), 7u);

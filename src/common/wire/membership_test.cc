@@ -14,7 +14,7 @@ std::vector<Member> list(std::vector<uint64_t> ids) {
   return members;
 }
 
-TEST(Membership, ComesBackFromItsBytesAndEveryTruncationIsNoticed) {
+TEST(Membership, RoundTripsAndRejectsEveryTruncation) {
   for (const Membership& membership : {Membership{1, list({1}), {}, {}}, Membership{7, list({1, 2, 3}), list({1, 2, 4}), {}},
                                        Membership{8, list({1, 2, 4}), {}, list({1, 2, 3})}}) {
     ByteWriter out;
@@ -33,7 +33,7 @@ TEST(Membership, ComesBackFromItsBytesAndEveryTruncationIsNoticed) {
   }
 }
 
-TEST(Membership, WhatNoChangeWouldMakeIsInvalid) {
+TEST(Membership, ImpossibleMembershipsAreInvalid) {
   EXPECT_TRUE(is_valid_membership({1, list({1, 2, 3}), {}, {}}));
   EXPECT_FALSE(is_valid_membership({0, list({1, 2, 3}), {}, {}}));
   EXPECT_FALSE(is_valid_membership({1, {}, {}, {}}));
@@ -42,7 +42,7 @@ TEST(Membership, WhatNoChangeWouldMakeIsInvalid) {
   EXPECT_FALSE(is_valid_membership({1, list({1}), list({2}), list({3})}));
 }
 
-TEST(Membership, SaysWhoItIs) {
+TEST(Membership, ToStringListsTheMembers) {
   const Membership joint{3, list({1, 2, 3}), list({1, 2, 4}), {}};
   EXPECT_EQ(to_string(joint), "generation 3: 1,2,3 to 1,2,4");
   EXPECT_EQ(all_members(joint), list({1, 2, 3, 4}));
@@ -50,7 +50,7 @@ TEST(Membership, SaysWhoItIs) {
   EXPECT_FALSE(is_member(Membership{4, list({1, 2, 4}), {}, list({1, 2, 3})}, 3));
 }
 
-TEST(MembershipJson, MessagesComeBackAndWhatIsWrongIsNamed) {
+TEST(MembershipJson, MessagesRoundTripAndErrorsNameTheField) {
   const Membership joint{3, list({1, 2, 3}), list({1, 2, 4}), {}};
   EXPECT_EQ(*decode_membership_json(encode_json(joint)), joint);
   const ChangerId changer{{7, 8}};

@@ -79,10 +79,10 @@ class FrameReader : public ByteReader {
     refuse_unless(value <= 1);
     return value == 1;
   }
-  // Reads a count of elements of at least `least` bytes each. Rejects a count that the frame cannot hold.
-  size_t count(size_t least) {
+  // Reads a count of elements of at least `min_element_size` bytes each. Rejects a count that the frame cannot hold.
+  size_t count(size_t min_element_size) {
     const uint32_t n = u32();
-    refuse_unless(n <= remaining() / least);
+    refuse_unless(n <= remaining() / min_element_size);
     return ok() ? n : 0;
   }
   std::vector<SlruSize> slru_sizes() {
@@ -140,7 +140,7 @@ Result<ClientMessage> decode_hello(FrameReader& in) {
 Result<ClientMessage> decode_cluster_name(FrameReader& in) {
   ClusterName message;
   message.cluster.id = in.text();
-  message.cluster.folder = in.text();
+  message.cluster.dir = in.text();
   const bool has_token = in.remaining() > 0;
   if (has_token) message.token = in.text();
   if (!in.complete() || has_token == message.token.empty()) return malformed("ClusterName");
@@ -275,12 +275,12 @@ Result<ServerMessage> decode_get_pages_reply(FrameReader& in) {
   message.request_id = in.u64();
   message.pages.resize(in.count(2));
   if (message.pages.size() > kMaxPagesPerRequest) return malformed("GetPagesReply");
-  for (PageAnswer& answer : message.pages) {
+  for (PageResult& result : message.pages) {
     const uint16_t code = in.u16();
     if (code == 0)
-      answer.page = in.raw(kPageSize);
+      result.page = in.raw(kPageSize);
     else
-      answer.error = Error{static_cast<ErrorCode>(code), in.text()};
+      result.error = Error{static_cast<ErrorCode>(code), in.text()};
   }
   if (!in.complete()) return malformed("GetPagesReply");
   return message;
@@ -317,10 +317,10 @@ Result<ServerMessage> decode_bootstrap_reply(FrameReader& in) {
   const ByteView checkpoint = in.blob();
   const ByteView control_file = in.blob();
   message.control_file.assign(control_file.begin(), control_file.end());
-  message.folders.resize(in.count(4));
-  for (std::string& folder : message.folders) {
-    folder = in.text();
-    in.refuse_unless(is_inner_path(folder));
+  message.dirs.resize(in.count(4));
+  for (std::string& dir : message.dirs) {
+    dir = in.text();
+    in.refuse_unless(is_inner_path(dir));
   }
   message.files.resize(in.count(4 + 4 + 4));
   for (BootstrapFile& file : message.files) {
@@ -371,7 +371,7 @@ Result<ServerMessage> decode_reply_part(FrameReader& in) {
 Bytes encode(const ClusterName& message) {
   FrameWriter out(PageMessageType::kClusterName);
   out.text(message.cluster.id);
-  out.text(message.cluster.folder);
+  out.text(message.cluster.dir);
   if (!message.token.empty()) out.text(message.token);
   return out.finish();
 }
@@ -537,9 +537,9 @@ Bytes GetPagesReplyWriter::finish() {
 
 Bytes encode(const GetPagesReply& message) {
   GetPagesReplyWriter out(message.request_id, message.pages.size());
-  for (const PageAnswer& answer : message.pages) {
-    if (answer.error) out.add(*answer.error);
-    else out.add(answer.page);
+  for (const PageResult& result : message.pages) {
+    if (result.error) out.add(*result.error);
+    else out.add(result.page);
   }
   return out.finish();
 }
@@ -560,8 +560,8 @@ Bytes encode(const BootstrapReply& message) {
   out.lsn(message.prev_record_start);
   out.blob(pg::encode_checkpoint(message.checkpoint, static_cast<int>(message.pg_version)));
   out.blob(message.control_file);
-  out.u32(static_cast<uint32_t>(message.folders.size()));
-  for (const std::string& folder : message.folders) out.text(folder);
+  out.u32(static_cast<uint32_t>(message.dirs.size()));
+  for (const std::string& dir : message.dirs) out.text(dir);
   out.u32(static_cast<uint32_t>(message.files.size()));
   for (const BootstrapFile& file : message.files) {
     out.text(file.path);
@@ -607,13 +607,13 @@ Result<Bytes> frames_of_reply(Bytes reply, uint64_t request_id, uint16_t client_
     return fail(ErrorCode::kInvalid, "the response of " + std::to_string(length) + " bytes exceeds the protocol's limit of " +
                                          std::to_string(kMaxReplyLength));
   Bytes frames;
-  ByteView rest = ByteView(reply).subspan(sizeof(uint32_t));
+  ByteView remaining_bytes = ByteView(reply).subspan(sizeof(uint32_t));
   const size_t part_length = std::min(kReplyPartLength, frame_max);
   frames.reserve(length + (length / part_length + 1) * 16);
-  while (!rest.empty()) {
-    const ByteView bytes = rest.first(std::min(rest.size(), part_length));
-    rest = rest.subspan(bytes.size());
-    const Bytes frame = encode(ReplyPart{request_id, rest.empty(), bytes});
+  while (!remaining_bytes.empty()) {
+    const ByteView bytes = remaining_bytes.first(std::min(remaining_bytes.size(), part_length));
+    remaining_bytes = remaining_bytes.subspan(bytes.size());
+    const Bytes frame = encode(ReplyPart{request_id, remaining_bytes.empty(), bytes});
     frames.insert(frames.end(), frame.begin(), frame.end());
   }
   return frames;
@@ -622,20 +622,20 @@ Result<Bytes> frames_of_reply(Bytes reply, uint64_t request_id, uint16_t client_
 Result<std::optional<ServerMessage>> ReplyAssembler::add(ServerMessage message) {
   const auto* part = std::get_if<ReplyPart>(&message);
   if (part == nullptr) return std::optional(std::move(message));
-  if (held_ + part->bytes.size() > kMaxReplyLength)
+  if (buffered_bytes_ + part->bytes.size() > kMaxReplyLength)
     return fail(ErrorCode::kCorrupt, "decode page service message: incomplete replies exceed " + std::to_string(kMaxReplyLength) + " bytes");
-  Bytes& open = open_[part->request_id];
+  Bytes& open = incomplete_[part->request_id];
   open.insert(open.end(), part->bytes.begin(), part->bytes.end());
-  held_ += part->bytes.size();
+  buffered_bytes_ += part->bytes.size();
   if (!part->last) return std::nullopt;
-  whole_ = std::move(open);
-  held_ -= whole_.size();
-  open_.erase(part->request_id);
-  const uint8_t type = load<uint8_t>(whole_.data());
+  complete_reply_ = std::move(open);
+  buffered_bytes_ -= complete_reply_.size();
+  incomplete_.erase(part->request_id);
+  const uint8_t type = load<uint8_t>(complete_reply_.data());
   if (type == static_cast<uint8_t>(PageMessageType::kReplyPart)) return malformed("ReplyPart");
-  HELIUM_ASSIGN(ServerMessage whole, decode_server_message(type, ByteView(whole_).subspan(1)));
-  if (request_id_of(whole) != part->request_id) return malformed("ReplyPart: its request id differs from the reply's");
-  return std::optional(std::move(whole));
+  HELIUM_ASSIGN(ServerMessage reply, decode_server_message(type, ByteView(complete_reply_).subspan(1)));
+  if (request_id_of(reply) != part->request_id) return malformed("ReplyPart: its request id differs from the reply's");
+  return std::optional(std::move(reply));
 }
 
 Result<FrameHeader> decode_frame_header(std::span<const std::byte, kFrameHeaderSize> bytes) {

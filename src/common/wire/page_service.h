@@ -216,13 +216,13 @@ struct ListRelsReply {
 };
 
 // The result for one requested page. Results are in request order, and an error on one page does not affect the others.
-struct PageAnswer {
+struct PageResult {
   std::optional<Error> error;  // Empty if `page` is valid.
   ByteView page;               // kPageSize bytes, or empty with an error
 };
 struct GetPagesReply {
   uint64_t request_id = 0;
-  std::vector<PageAnswer> pages;
+  std::vector<PageResult> pages;
 };
 
 // Encodes a GetPagesReply one page at a time. Each page is copied while it is still in the CPU cache, and the caller
@@ -265,7 +265,7 @@ struct BootstrapReply {
   Lsn prev_record_start;             // Start of the record that ends at `lsn`.
   pg::Checkpoint checkpoint;         // Holds the counters as of `lsn`. The compute sets `redo` and `time`.
   Bytes control_file;                // 8192 bytes, a template
-  std::vector<std::string> folders;  // "base/1", …
+  std::vector<std::string> dirs;  // "base/1", …
   // PG_VERSION, relation maps and similar files. A version 1 client also gets the two-phase and auxiliary files here.
   std::vector<BootstrapFile> files;
   std::vector<SlruSize> slru_segments;
@@ -356,9 +356,9 @@ class ReplyAssembler {
   Result<std::optional<ServerMessage>> add(ServerMessage message);
 
  private:
-  std::map<uint64_t, Bytes> open_;
-  size_t held_ = 0;
-  Bytes whole_;
+  std::map<uint64_t, Bytes> incomplete_;
+  size_t buffered_bytes_ = 0;
+  Bytes complete_reply_;
 };
 
 }  // namespace helium::wire

@@ -66,7 +66,7 @@ BootstrapReply bootstrap_reply() {
   reply.checkpoint.next_full_xid = 733;
   reply.checkpoint.next_oid = 16384;
   reply.control_file = Bytes(64, std::byte{1});
-  reply.folders = {"base/1", "base/5"};
+  reply.dirs = {"base/1", "base/5"};
   reply.files = {{"base/1/PG_VERSION", 0600, Bytes(3, std::byte{'1'})}};
   reply.slru_segments = {{{pg::SlruKind::kClog, 0}, 1}};
   reply.is_branch = true;
@@ -137,7 +137,7 @@ TEST(PageService, PartsOfSeveralRepliesMayMix) {
 }
 
 // The reply lists four million forks and has 68 MB.
-TEST(PageService, AReplyPastTheFrameLimitEndsNobody) {
+TEST(PageService, AReplyOverTheFrameLimitDoesNotCrash) {
   ListRelsReply reply{3, std::vector<RelSize>(kMaxFrameLength / 17 + 1, {{1663, 5, 16384, pg::Fork::kMain}, 7})};
   const auto frames = frames_of_reply(encode(reply), 3, 2);
   ASSERT_TRUE(frames.has_value());
@@ -158,7 +158,7 @@ TEST(PageService, APieceLiesInsideItsFile) {
   }
 }
 
-TEST(PageService, AnEarlierClientIsGreeted) {
+TEST(PageService, HelloOfAnEarlierVersionIsAccepted) {
   Bytes frame = encode(Hello{});
   frame[kFrameHeaderSize + 4] = std::byte{1};
   const auto decoded = decode_client_message(header_of(frame).type, payload_of(frame));
@@ -201,7 +201,7 @@ TEST(PageService, ServerMessagesSurviveTheTrip) {
   EXPECT_EQ(Bytes(part.bytes.begin(), part.bytes.end()), content);
 }
 
-TEST(PageService, APageThatCannotBeGivenDoesNotSpoilTheOthers) {
+TEST(PageService, AnErrorForOnePageDoesNotAffectTheOthers) {
   const Bytes page(kPageSize, std::byte{0x5A});
   GetPagesReply reply;
   reply.request_id = 8;

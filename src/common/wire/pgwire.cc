@@ -37,7 +37,7 @@ class BigEndianReader {
   uint64_t u64() { return swap_if_little(in_.u64()); }
   Lsn lsn() { return Lsn(u64()); }
   ByteView raw(size_t size) { return in_.raw(size); }
-  ByteView rest() { return in_.raw(in_.remaining()); }
+  ByteView read_remaining() { return in_.raw(in_.remaining()); }
   size_t remaining() const { return in_.remaining(); }
   bool failed() const { return in_.failed(); }
   bool done() const { return in_.done(); }
@@ -47,11 +47,11 @@ class BigEndianReader {
 };
 
 // Removes a zero-terminated string from the start of `rest` and returns it. Returns nullopt if there is no terminator.
-std::optional<std::string_view> take_text(std::string_view& rest) {
-  const size_t end = rest.find('\0');
+std::optional<std::string_view> take_text(std::string_view& remaining_text) {
+  const size_t end = remaining_text.find('\0');
   if (end == std::string_view::npos) return std::nullopt;
-  const std::string_view text = rest.substr(0, end);
-  rest.remove_prefix(end + 1);
+  const std::string_view text = remaining_text.substr(0, end);
+  remaining_text.remove_prefix(end + 1);
   return text;
 }
 
@@ -75,16 +75,16 @@ Result<StartupPacket> parse_startup_packet(ByteView body) {
                                                      code & 0xFFFF));
       }
   }
-  std::string_view rest = as_text(in.rest());
+  std::string_view remaining_text = as_text(in.read_remaining());
   while (true) {
-    const auto name = take_text(rest);
+    const auto name = take_text(remaining_text);
     if (!name) return malformed_packet("startup packet: the parameter list has no terminator");
     if (name->empty()) break;
-    const auto value = take_text(rest);
+    const auto value = take_text(remaining_text);
     if (!value) return malformed_packet("startup packet: a parameter has no value");
     packet.parameters[std::string(*name)] = std::string(*value);
   }
-  if (!rest.empty()) return malformed_packet("startup packet: extra bytes after the terminator");
+  if (!remaining_text.empty()) return malformed_packet("startup packet: extra bytes after the terminator");
   return packet;
 }
 
@@ -233,12 +233,12 @@ Result<std::vector<std::string>> parse_data_row(ByteView payload) {
 }
 
 Result<ErrorFields> parse_error_response(ByteView payload) {
-  std::string_view rest = as_text(payload);
+  std::string_view remaining_text = as_text(payload);
   ErrorFields fields;
-  while (!rest.empty() && rest[0] != '\0') {
-    const char code = rest[0];
-    rest.remove_prefix(1);
-    const auto value = take_text(rest);
+  while (!remaining_text.empty() && remaining_text[0] != '\0') {
+    const char code = remaining_text[0];
+    remaining_text.remove_prefix(1);
+    const auto value = take_text(remaining_text);
     if (!value) return malformed_packet("error response");
     if (code == 'S') fields.severity = *value;
     if (code == 'C') fields.sqlstate = *value;
@@ -285,7 +285,7 @@ Result<FeedMessage> parse_feed_message(ByteView payload) {
       data.wal_end = in.lsn();
       in.u64();
       if (in.failed()) return malformed_packet("WAL data message");
-      data.bytes = in.rest();
+      data.bytes = in.read_remaining();
       if (data.start.bytes() > UINT64_MAX - data.bytes.size()) return malformed_packet("WAL data message");
       return data;
     }

@@ -5,7 +5,7 @@
 namespace helium::wire {
 namespace {
 
-TEST(PgWire, StartupPacketsComeBack) {
+TEST(PgWire, StartupPacketsRoundTrip) {
   const Bytes packet = encode_startup_packet({{"user", "me"}, {"options", "-c a=b"}});
   const auto parsed = parse_startup_packet(ByteView(packet).subspan(4));
   ASSERT_TRUE(parsed.has_value());
@@ -86,7 +86,7 @@ TEST(PgWire, CommandsForSlots) {
   }
 }
 
-TEST(PgWire, FeedMessagesComeBack) {
+TEST(PgWire, FeedMessagesRoundTrip) {
   const TermHistory history{{1, Lsn(8)}, {2, Lsn(16)}};
   EXPECT_EQ(std::get<TermHistory>(*parse_feed_message(encode_feed_history(history))), history);
   EXPECT_EQ(std::get<Keepalive>(*parse_feed_message(encode_keepalive({Lsn(77), true}, 5))).wal_end, Lsn(77));

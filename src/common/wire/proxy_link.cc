@@ -18,17 +18,17 @@ struct LinkEncoder {
                        m.is_superuser ? " superuser" : "");
   }
   std::string operator()(const LinkFailed&) const { return "failed\n"; }
-  std::string operator()(const LinkAsk& m) const { return fmt::format("ask {}\n", m.name); }
+  std::string operator()(const LinkRoleRequest& m) const { return fmt::format("ask {}\n", m.name); }
   std::string operator()(const LinkVote& m) const { return fmt::format("{} {}\n", m.agrees ? "agree" : "busy", m.epoch); }
 };
 
 // Reads words leniently. The caller validates a line by encoding the parsed message again and comparing the two.
 class LinkWords {
  public:
-  explicit LinkWords(std::string_view line) : rest_(line) {}
+  explicit LinkWords(std::string_view line) : remaining_(line) {}
   std::string word() {
-    std::string taken(rest_.substr(0, rest_.find_first_of(" \n")));
-    rest_.remove_prefix(std::min(taken.size() + 1, rest_.size()));
+    std::string taken(remaining_.substr(0, remaining_.find_first_of(" \n")));
+    remaining_.remove_prefix(std::min(taken.size() + 1, remaining_.size()));
     return taken;
   }
   std::string digits() {
@@ -44,7 +44,7 @@ class LinkWords {
   }
 
  private:
-  std::string_view rest_;
+  std::string_view remaining_;
 };
 
 std::optional<LinkMessage> parse_link_line(std::string_view line) {
@@ -55,7 +55,7 @@ std::optional<LinkMessage> parse_link_line(std::string_view line) {
   if (verb == "quiesce") message = LinkQuiesce{in.number<uint64_t>()};
   if (verb == "role")
     message = LinkRole{in.digits(), in.number<uint32_t>(), in.number<uint64_t>(), in.word(), in.word() == "superuser"};
-  if (verb == "ask") message = LinkAsk{in.digits()};
+  if (verb == "ask") message = LinkRoleRequest{in.digits()};
   if (verb == "agree" || verb == "busy") message = LinkVote{in.number<uint64_t>(), verb == "agree"};
   if (encode_link_message(message) != line) return std::nullopt;
   return message;

@@ -17,8 +17,8 @@
 
 namespace helium::wire {
 
-// File names in an endpoint's directory. The agent's socket is in kSocketFolder, next to PostgreSQL's socket.
-inline constexpr const char* kSocketFolder = "sock";
+// File names in an endpoint's directory. The agent's socket is in kSocketDir, next to PostgreSQL's socket.
+inline constexpr const char* kSocketDir = "sock";
 inline constexpr const char* kAgentSocket = "agent.sock";
 inline constexpr const char* kRolesCopy = "roles";
 // This file holds a line with the timeline id, then the response of GET /v1/catalog when the primary was suspended.
@@ -45,7 +45,7 @@ struct LinkOpen {  // PostgreSQL accepts clients. Any quiesce in progress is can
 struct LinkQuiesce {
   uint64_t epoch = 0;
 };
-struct LinkRole {  // The response to the oldest pending LinkAsk.
+struct LinkRole {  // The response to the oldest pending LinkRoleRequest.
   std::string name;
   uint32_t oid = 0;  // 0 if no role with this name can log in with SCRAM.
   uint64_t valid_until = 0;  // seconds since 1970
@@ -56,7 +56,7 @@ struct LinkRole {  // The response to the oldest pending LinkAsk.
 struct LinkFailed {};  // Sent instead of LinkRole if pg_authid cannot be read at the moment.
 
 // Messages from a proxy.
-struct LinkAsk {
+struct LinkRoleRequest {
   std::string name;
 };
 struct LinkVote {
@@ -64,7 +64,7 @@ struct LinkVote {
   bool agrees = false;
 };
 
-using LinkMessage = std::variant<LinkOpen, LinkQuiesce, LinkRole, LinkFailed, LinkAsk, LinkVote>;
+using LinkMessage = std::variant<LinkOpen, LinkQuiesce, LinkRole, LinkFailed, LinkRoleRequest, LinkVote>;
 
 std::string encode_link_message(const LinkMessage& message);
 // Removes the first line from `received` and parses it. Returns nullopt while the line is incomplete.

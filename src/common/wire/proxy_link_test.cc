@@ -20,7 +20,7 @@ std::string golden_text(const std::string& name) {
 const LinkRole kAnn{"616e6e", 16384, 1'800'000'000, "SCRAM-SHA-256$4096:c2FsdA==$a:b"};
 
 TEST(ProxyLink, TheGoldenLinesAreReadHoweverTheyAreCut) {
-  const std::vector<LinkMessage> messages{LinkOpen{55432, "de20"}, LinkAsk{hex_name("ann")}, kAnn, LinkFailed{},
+  const std::vector<LinkMessage> messages{LinkOpen{55432, "de20"}, LinkRoleRequest{hex_name("ann")}, kAnn, LinkFailed{},
                                           LinkQuiesce{7}, LinkVote{7, true}, LinkVote{7, false}};
   std::string written, read, received;
   for (const LinkMessage& message : messages) written += encode_link_message(message);
@@ -31,14 +31,14 @@ TEST(ProxyLink, TheGoldenLinesAreReadHoweverTheyAreCut) {
   EXPECT_EQ(read, written);
 }
 
-TEST(ProxyLink, WhatWouldNotBeWrittenIsRefused) {
+TEST(ProxyLink, NonCanonicalLinesAreRefused) {
   for (std::string line : {"\n", "ask 61';--\n", "open 65536 de\n", "agree\n", "agree 1 2\n", "agree -1\n", "stop\n"})
     EXPECT_FALSE(take_link_message(line)) << line;
   std::string endless(kLinkLineBytes, 'a');
   EXPECT_FALSE(take_link_message(endless));
 }
 
-TEST(ProxyLink, ACopyOfRolesCountsWholeAndForItsTimeline) {
+TEST(ProxyLink, ACopyOfRolesMustBeCompleteAndOfTheSameTimeline) {
   const std::string copy = golden_text("roles_copy_v1.txt");
   EXPECT_EQ(copy, encode_roles_copy("de20", {kAnn}));
   EXPECT_EQ(find_in_roles_copy(copy, "de20", kAnn.name).value().verifier, kAnn.verifier);

@@ -20,21 +20,21 @@ namespace helium::wire {
 // sends LinkOpen to all of them, unless it stops PostgreSQL.
 class Quiesce {
  public:
-  enum class State { kOff, kAsking, kAgreed, kRefused };
+  enum class State { kOff, kVoting, kAgreed, kRefused };
 
   LinkQuiesce begin(std::set<int> proxies) {
     undecided_ = std::move(proxies);
-    state_ = undecided_.empty() ? State::kAgreed : State::kAsking;
+    state_ = undecided_.empty() ? State::kAgreed : State::kVoting;
     return {++epoch_};
   }
   void on_vote(int proxy, const LinkVote& vote) {
     if (state_ == State::kOff || vote.epoch != epoch_) return;
     if (!vote.agrees) state_ = State::kRefused;
-    on_gone(proxy);
+    on_disconnected(proxy);
   }
-  void on_gone(int proxy) {  // The proxy has disconnected, and so have its clients.
+  void on_disconnected(int proxy) {  // The proxy has disconnected, and so have its clients.
     undecided_.erase(proxy);
-    if (state_ == State::kAsking && undecided_.empty()) state_ = State::kAgreed;
+    if (state_ == State::kVoting && undecided_.empty()) state_ = State::kAgreed;
   }
   void end() { state_ = State::kOff; }
   State state() const { return state_; }
@@ -65,7 +65,7 @@ class Gate {
   }
   // Called when a client waits at the closed gate. The first call returns a vote that withdraws the agreement. That
   // vote may reach the agent too late, so the gate stays closed.
-  std::optional<LinkVote> on_knock() {
+  std::optional<LinkVote> on_client_waiting() {
     if (!agreed_) return std::nullopt;
     return LinkVote{*std::exchange(agreed_, std::nullopt), false};
   }

@@ -12,11 +12,11 @@
 namespace helium::wire {
 namespace {
 
-enum class SleepBug { kNone, kOldVoteCounts, kAgreesWhileBusy, kKnockOpens, kEndOfLinkOpens, kOpensToNewcomer, kSilenceAgrees };
+enum class SuspendBug { kNone, kOldVoteCounts, kAgreesWhileBusy, kWaitingClientOpens, kEndOfLinkOpens, kOpensToNewcomer, kSilenceAgrees };
 
-class SleepModel {
+class SuspendModel {
  public:
-  SleepModel(uint32_t seed, SleepBug bug) : random_(seed), bug_(bug) {}
+  SuspendModel(uint32_t seed, SuspendBug bug) : random_(seed), bug_(bug) {}
 
   // Returns false if PostgreSQL stops while a connected client is waiting for a response.
   bool run() {
@@ -61,16 +61,16 @@ class SleepModel {
   void client_sends(Proxy& proxy) {
     if (proxy.gate.is_open()) {
       proxy.unanswered = true;
-    } else if (const auto vote = proxy.gate.on_knock()) {
+    } else if (const auto vote = proxy.gate.on_client_waiting()) {
       proxy.outbox.push_back(*vote);
-      if (bug_ == SleepBug::kKnockOpens) proxy.gate.on_open();
+      if (bug_ == SuspendBug::kWaitingClientOpens) proxy.gate.on_open();
     }
   }
   void proxy_reads(Proxy& proxy) {
-    if (stopped_ && bug_ == SleepBug::kEndOfLinkOpens) proxy.gate.on_open();
+    if (stopped_ && bug_ == SuspendBug::kEndOfLinkOpens) proxy.gate.on_open();
     if (proxy.inbox.empty()) return;
     if (const auto* quiesce = std::get_if<LinkQuiesce>(&proxy.inbox.front())) {
-      proxy.outbox.push_back(proxy.gate.on_quiesce(*quiesce, proxy.unanswered && bug_ != SleepBug::kAgreesWhileBusy));
+      proxy.outbox.push_back(proxy.gate.on_quiesce(*quiesce, proxy.unanswered && bug_ != SuspendBug::kAgreesWhileBusy));
     } else {
       proxy.gate.on_open();
     }
@@ -78,13 +78,13 @@ class SleepModel {
   }
   void replace(int number) {
     proxies_[number] = Proxy();
-    quiesce_.on_gone(number);
-    if (bug_ == SleepBug::kOpensToNewcomer && !stopped_) proxies_[number].inbox.emplace_back(LinkOpen());
+    quiesce_.on_disconnected(number);
+    if (bug_ == SuspendBug::kOpensToNewcomer && !stopped_) proxies_[number].inbox.emplace_back(LinkOpen());
   }
   void agent_reads(int number) {
     std::deque<LinkVote>& votes = proxies_[number].outbox;
     if (votes.empty()) return;
-    if (bug_ == SleepBug::kOldVoteCounts) votes.front().epoch = asked_.epoch;
+    if (bug_ == SuspendBug::kOldVoteCounts) votes.front().epoch = asked_.epoch;
     quiesce_.on_vote(number, votes.front());
     votes.pop_front();
   }
@@ -93,7 +93,7 @@ class SleepModel {
       if (!std::exchange(proxy.opened, true)) proxy.inbox.emplace_back(LinkOpen());
     }
   }
-  void ask_all() {
+  void request_votes() {
     std::set<int> asked;
     for (int number = 0; number < std::ssize(proxies_); ++number) {
       if (std::exchange(proxies_[number].opened, false)) asked.insert(number);
@@ -106,39 +106,39 @@ class SleepModel {
     const Quiesce::State state = quiesce_.state();
     if (state == kOff) {
       open_to_all();
-      if (random_() % 8 == 0) ask_all();
-    } else if (state != kAsking || random_() % 16 == 0) {  // The random case models the agent's timeout.
-      stopped_ = state == kAgreed || (state == kAsking && bug_ == SleepBug::kSilenceAgrees);
+      if (random_() % 8 == 0) request_votes();
+    } else if (state != kVoting || random_() % 16 == 0) {  // The random case models the agent's timeout.
+      stopped_ = state == kAgreed || (state == kVoting && bug_ == SuspendBug::kSilenceAgrees);
       quiesce_.end();
     }
   }
 
   std::minstd_rand random_;
-  const SleepBug bug_;
+  const SuspendBug bug_;
   std::array<Proxy, 3> proxies_;
   Quiesce quiesce_;
   LinkQuiesce asked_;
   bool stopped_ = false;
 };
 
-constexpr uint32_t kSleepSchedules = 10'000;
+constexpr uint32_t kSuspendSchedules = 10'000;
 
-TEST(Quiesce, LeavesNoClientInDoubtOrWaiting) {
+TEST(Quiesce, LeavesNoClientWaitingOrWithAnUnknownOutcome) {
   uint32_t sleeps = 0;
-  for (uint32_t seed = 1; seed <= kSleepSchedules; ++seed) {
-    SleepModel model(seed, SleepBug::kNone);
+  for (uint32_t seed = 1; seed <= kSuspendSchedules; ++seed) {
+    SuspendModel model(seed, SuspendBug::kNone);
     ASSERT_TRUE(model.run() && model.settles()) << "seed " << seed;
     sleeps += model.stopped();
   }
-  EXPECT_GT(sleeps, kSleepSchedules / 20);
+  EXPECT_GT(sleeps, kSuspendSchedules / 20);
 }
 
 TEST(Quiesce, TheModelFindsEachPlantedBug) {
-  using enum SleepBug;
-  for (const SleepBug bug : {kOldVoteCounts, kAgreesWhileBusy, kKnockOpens, kEndOfLinkOpens, kOpensToNewcomer, kSilenceAgrees}) {
+  using enum SuspendBug;
+  for (const SuspendBug bug : {kOldVoteCounts, kAgreesWhileBusy, kWaitingClientOpens, kEndOfLinkOpens, kOpensToNewcomer, kSilenceAgrees}) {
     uint32_t seed = 1;
-    while (seed < kSleepSchedules && SleepModel(seed, bug).run()) ++seed;
-    EXPECT_LT(seed, kSleepSchedules) << "bug " << static_cast<int>(bug);
+    while (seed < kSuspendSchedules && SuspendModel(seed, bug).run()) ++seed;
+    EXPECT_LT(seed, kSuspendSchedules) << "bug " << static_cast<int>(bug);
   }
 }
 

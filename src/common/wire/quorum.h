@@ -35,8 +35,8 @@ inline bool has_majority(const std::vector<wire::Member>& list, const std::set<u
 // Returns whether `ids` contains a majority of the members and, for a joint membership, also a majority of the new
 // members. Other ids are ignored.
 inline bool is_quorum(const wire::Membership& membership, const std::set<uint64_t>& ids) {
-  const bool both = membership.is_joint() && !planted(Bug::kJointNeedsOneHalf);
-  return has_majority(membership.members, ids) && (!both || has_majority(membership.new_members, ids));
+  const bool needs_both_lists = membership.is_joint() && !planted(Bug::kJointIgnoresNewMembers);
+  return has_majority(membership.members, ids) && (!needs_both_lists || has_majority(membership.new_members, ids));
 }
 
 // Returns whether a member's reported log counts when the members compute the commit LSN without a proposer (rule 7).
@@ -44,21 +44,21 @@ inline bool is_quorum(const wire::Membership& membership, const std::set<uint64_
 // after a promise, because a later winner's log contains WAL of the older term. An election in between may have been
 // decided on the shorter log.
 inline bool counts_without_proposer(uint64_t term, uint64_t log_term) {
-  return log_term == term || planted(Bug::kPromisedCounts);
+  return log_term == term || planted(Bug::kCountsAfterLaterPromise);
 }
 
 // Returns the highest LSN that a quorum has reached, or an invalid LSN if `reached` has too few members.
 inline Lsn quorum_lsn(const wire::Membership& membership, const std::map<uint64_t, Lsn>& reached) {
-  const auto of = [&](const std::vector<wire::Member>& list) {
+  const auto lsn_of_list = [&](const std::vector<wire::Member>& list) {
     std::vector<Lsn> lsns;
     for (const wire::Member& member : list) {
       if (const auto found = reached.find(member.id); found != reached.end()) lsns.push_back(found->second);
     }
     return quorum_lsn(std::move(lsns), majority(list.size()));
   };
-  const Lsn old_half = of(membership.members);
-  const bool both = membership.is_joint() && !planted(Bug::kJointNeedsOneHalf);
-  return both ? std::min(old_half, of(membership.new_members)) : old_half;
+  const Lsn old_members_lsn = lsn_of_list(membership.members);
+  const bool needs_both_lists = membership.is_joint() && !planted(Bug::kJointIgnoresNewMembers);
+  return needs_both_lists ? std::min(old_members_lsn, lsn_of_list(membership.new_members)) : old_members_lsn;
 }
 
 }  // namespace helium

@@ -55,7 +55,7 @@ bool Route::allows(const IpAddress& address) const {
 }
 
 std::string encode_route(const Route& route) {
-  nlohmann::json out{{"folder", route.folder},         {"project", route.project},
+  nlohmann::json out{{"folder", route.dir},         {"project", route.project},
                      {"branch", route.branch},         {"timeline", route.timeline},
                      {"roles_from", route.roles_from}, {"allowed_ips", route.allowed_ips},
                      {"disabled", route.disabled},     {"gated", route.gated}};
@@ -70,7 +70,7 @@ Result<Route> parse_route(std::string_view text) {
   try {
     const nlohmann::json in = nlohmann::json::parse(text);
     Route route;
-    in.at("folder").get_to(route.folder);
+    in.at("folder").get_to(route.dir);
     in.at("project").get_to(route.project);
     in.at("branch").get_to(route.branch);
     in.at("timeline").get_to(route.timeline);

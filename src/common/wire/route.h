@@ -14,8 +14,8 @@
 
 namespace helium::wire {
 
-inline constexpr const char* kRoutesFolder = "run/routes";
-inline constexpr const char* kWakeSocket = "wake.sock";  // in kRoutesFolder
+inline constexpr const char* kRoutesDir = "run/routes";
+inline constexpr const char* kWakeSocket = "wake.sock";  // in kRoutesDir
 
 using IpAddress = std::array<uint8_t, 16>;  // IPv4 as ::ffff:a.b.c.d
 struct IpRange {
@@ -25,7 +25,7 @@ struct IpRange {
 Result<IpRange> parse_ip_range(std::string_view text);
 
 struct Route {
-  std::string folder;  // The endpoint's directory under endpoints/. Empty for a branch.
+  std::string dir;  // The endpoint's directory under endpoints/. Empty for a branch.
   std::string project;
   std::string branch;
   std::string timeline;

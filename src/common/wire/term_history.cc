@@ -51,26 +51,26 @@ TermHistory cut_history(std::span<const TermSwitch> history, Lsn flush_lsn) {
   return cut;
 }
 
-std::optional<Lsn> fork_point(std::span<const TermSwitch> mine, Lsn my_flush_lsn, std::span<const TermSwitch> theirs) {
+std::optional<Lsn> fork_point(std::span<const TermSwitch> local, Lsn local_flush_lsn, std::span<const TermSwitch> remote) {
   // Skip the entries of one history that the other has pruned.
-  size_t my_next = mine.size(), their_next = theirs.size();
-  if (!mine.empty() && !theirs.empty()) {
-    my_next = first_from(mine, theirs.front().term);
-    their_next = first_from(theirs, mine.front().term);
+  size_t local_next = local.size(), remote_next = remote.size();
+  if (!local.empty() && !remote.empty()) {
+    local_next = first_from(local, remote.front().term);
+    remote_next = first_from(remote, local.front().term);
   }
   // A shared entry proves a common prefix, because each term starts at exactly one position in exactly one log.
   const auto is_common = [&] {
-    return my_next < mine.size() && their_next < theirs.size() && mine[my_next] == theirs[their_next];
+    return local_next < local.size() && remote_next < remote.size() && local[local_next] == remote[remote_next];
   };
-  const bool have_met = is_common();
-  if (!have_met) my_next = their_next = 0;  // Only the WAL before both histories is known to be shared.
-  while (is_common()) ++my_next, ++their_next;
+  const bool has_common_entry = is_common();
+  if (!has_common_entry) local_next = remote_next = 0;  // Only the WAL before both histories is known to be shared.
+  while (is_common()) ++local_next, ++remote_next;
   // After the common entries, both logs continue in the last common term until one of them switches terms.
-  Lsn fork = my_flush_lsn;
-  if (my_next < mine.size()) fork = std::min(fork, mine[my_next].lsn);
-  if (their_next < theirs.size()) fork = std::min(fork, theirs[their_next].lsn);
-  const bool begin_together = !mine.empty() && !theirs.empty() && mine.front().lsn == theirs.front().lsn;
-  if (fork < my_flush_lsn && !have_met && !begin_together) return std::nullopt;
+  Lsn fork = local_flush_lsn;
+  if (local_next < local.size()) fork = std::min(fork, local[local_next].lsn);
+  if (remote_next < remote.size()) fork = std::min(fork, remote[remote_next].lsn);
+  const bool begin_together = !local.empty() && !remote.empty() && local.front().lsn == remote.front().lsn;
+  if (fork < local_flush_lsn && !has_common_entry && !begin_together) return std::nullopt;
   return fork;
 }
 
@@ -78,18 +78,18 @@ bool histories_agree(std::span<const TermSwitch> a, std::span<const TermSwitch> 
   return fork_point(a, upto, b) == upto;
 }
 
-HistoryFit fit_history(std::span<const TermSwitch> ours, Lsn have, std::span<const TermSwitch> theirs,
-                       Lsn their_commit_lsn) {
+HistoryMatch compare_histories(std::span<const TermSwitch> reader_history, Lsn reader_lsn, std::span<const TermSwitch> remote,
+                       Lsn remote_commit_lsn) {
   // The first byte at which the histories have different terms.
-  const std::optional<Lsn> parting = fork_point(ours, have, theirs);
-  if (parting == have) return HistoryFit::kAgrees;
-  if (parting) return their_commit_lsn <= *parting ? HistoryFit::kLags : HistoryFit::kDisagrees;
-  if (theirs.empty()) return HistoryFit::kLags;
-  if (!ours.empty() && theirs.back().term < ours.front().term) {
+  const std::optional<Lsn> fork_lsn = fork_point(reader_history, reader_lsn, remote);
+  if (fork_lsn == reader_lsn) return HistoryMatch::kAgrees;
+  if (fork_lsn) return remote_commit_lsn <= *fork_lsn ? HistoryMatch::kLags : HistoryMatch::kDisagrees;
+  if (remote.empty()) return HistoryMatch::kLags;
+  if (!reader_history.empty() && remote.back().term < reader_history.front().term) {
     // All of their terms are older than our first one, so their committed WAL must end where that one begins.
-    return std::min(have, their_commit_lsn) <= ours.front().lsn ? HistoryFit::kLags : HistoryFit::kDisagrees;
+    return std::min(reader_lsn, remote_commit_lsn) <= reader_history.front().lsn ? HistoryMatch::kLags : HistoryMatch::kDisagrees;
   }
-  return have <= theirs.front().lsn ? HistoryFit::kAgrees : HistoryFit::kForgotten;
+  return reader_lsn <= remote.front().lsn ? HistoryMatch::kAgrees : HistoryMatch::kPruned;
 }
 
 std::string to_string(std::span<const TermSwitch> history) {

@@ -20,7 +20,7 @@ TEST(TermHistoryWitness, ProvesThatALogHasCommittedWal) {
   EXPECT_FALSE(passes_through(TermHistory{}, at, 3));
 }
 
-TEST(TermHistory, TheOwnerOfAnEndIsTheLastEntryAtOrBeforeIt) {
+TEST(TermHistory, TheLogTermIsThatOfTheLastEntryAtOrBeforeTheEnd) {
   const TermHistory history{{1, Lsn(100)}, {3, Lsn(200)}, {4, Lsn(200)}, {6, Lsn(300)}};
   EXPECT_EQ(log_term_at(history, Lsn(99)), 0u);
   EXPECT_EQ(log_term_at(history, Lsn(100)), 1u);
@@ -51,67 +51,67 @@ TEST(TermHistory, LogsForkWhereTheirTermsPart) {
 }
 
 TEST(TermHistory, AReaderAgreesIfEveryByteItHasIsOfTheSameTerm) {
-  const TermHistory mine{{1, Lsn(100)}, {2, Lsn(300)}};
-  EXPECT_TRUE(histories_agree(mine, TermHistory{{1, Lsn(100)}, {3, Lsn(300)}}, Lsn(300)));
-  EXPECT_FALSE(histories_agree(mine, TermHistory{{1, Lsn(100)}, {3, Lsn(300)}}, Lsn(301)));
-  EXPECT_TRUE(histories_agree(mine, TermHistory{{1, Lsn(100)}}, Lsn(300)));
-  EXPECT_FALSE(histories_agree(mine, TermHistory{{1, Lsn(100)}}, Lsn(400)));
-  EXPECT_TRUE(histories_agree({}, mine, Lsn(100)));
+  const TermHistory local{{1, Lsn(100)}, {2, Lsn(300)}};
+  EXPECT_TRUE(histories_agree(local, TermHistory{{1, Lsn(100)}, {3, Lsn(300)}}, Lsn(300)));
+  EXPECT_FALSE(histories_agree(local, TermHistory{{1, Lsn(100)}, {3, Lsn(300)}}, Lsn(301)));
+  EXPECT_TRUE(histories_agree(local, TermHistory{{1, Lsn(100)}}, Lsn(300)));
+  EXPECT_FALSE(histories_agree(local, TermHistory{{1, Lsn(100)}}, Lsn(400)));
+  EXPECT_TRUE(histories_agree({}, local, Lsn(100)));
 }
 
 // The reader's history has terms 1, 2 and 4. Term 3 was elected at 300 and committed nothing.
 TEST(TermHistory, ASafekeeperDisagreesOnlyIfItHasCommittedWalOfAnotherTerm) {
-  const TermHistory ours{{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}};
-  const auto fit = [&](uint64_t have, const TermHistory& theirs, uint64_t commit) {
-    return fit_history(ours, Lsn(have), theirs, Lsn(commit));
+  const TermHistory reader_history{{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}};
+  const auto fit = [&](uint64_t reader_lsn, const TermHistory& remote, uint64_t commit) {
+    return compare_histories(reader_history, Lsn(reader_lsn), remote, Lsn(commit));
   };
   const TermHistory two{{1, Lsn(100)}, {2, Lsn(200)}};
   const auto then = [](TermHistory history, uint64_t term, uint64_t lsn) {
     history.push_back({term, Lsn(lsn)});
     return history;
   };
-  EXPECT_EQ(fit(400, ours, 350), HistoryFit::kAgrees);
-  EXPECT_EQ(fit(400, then(ours, 7, 400), 500), HistoryFit::kAgrees);
-  EXPECT_EQ(fit(300, two, 250), HistoryFit::kAgrees);
-  EXPECT_EQ(fit(301, two, 300), HistoryFit::kLags);
-  EXPECT_EQ(fit(400, {{1, Lsn(100)}}, 200), HistoryFit::kLags);
-  EXPECT_EQ(fit(400, then(two, 3, 300), 300), HistoryFit::kLags);
-  EXPECT_EQ(fit(400, then(two, 5, 300), 301), HistoryFit::kDisagrees);
-  EXPECT_EQ(fit(400, then(ours, 5, 350), 351), HistoryFit::kDisagrees);
+  EXPECT_EQ(fit(400, reader_history, 350), HistoryMatch::kAgrees);
+  EXPECT_EQ(fit(400, then(reader_history, 7, 400), 500), HistoryMatch::kAgrees);
+  EXPECT_EQ(fit(300, two, 250), HistoryMatch::kAgrees);
+  EXPECT_EQ(fit(301, two, 300), HistoryMatch::kLags);
+  EXPECT_EQ(fit(400, {{1, Lsn(100)}}, 200), HistoryMatch::kLags);
+  EXPECT_EQ(fit(400, then(two, 3, 300), 300), HistoryMatch::kLags);
+  EXPECT_EQ(fit(400, then(two, 5, 300), 301), HistoryMatch::kDisagrees);
+  EXPECT_EQ(fit(400, then(reader_history, 5, 350), 351), HistoryMatch::kDisagrees);
   // Conflicting committed WAL is a disagreement even if the safekeeper's last term is older.
-  EXPECT_EQ(fit(301, two, 301), HistoryFit::kDisagrees);
-  EXPECT_EQ(fit(400, then(two, 3, 300), 301), HistoryFit::kDisagrees);
+  EXPECT_EQ(fit(301, two, 301), HistoryMatch::kDisagrees);
+  EXPECT_EQ(fit(400, then(two, 3, 300), 301), HistoryMatch::kDisagrees);
   // A later last term does not conflict as long as it has committed nothing.
-  EXPECT_EQ(fit(400, then(two, 5, 300), 300), HistoryFit::kLags);
-  EXPECT_EQ(fit_history({}, Lsn(50), ours, Lsn(400)), HistoryFit::kAgrees);
+  EXPECT_EQ(fit(400, then(two, 5, 300), 300), HistoryMatch::kLags);
+  EXPECT_EQ(compare_histories({}, Lsn(50), reader_history, Lsn(400)), HistoryMatch::kAgrees);
 }
 
 // A complete history. from_term() returns it with its beginning pruned.
-const TermHistory kWhole{{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}, {5, Lsn(400)}};
+const TermHistory kFullHistory{{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}, {5, Lsn(400)}};
 TermHistory from_term(uint64_t term) {
-  TermHistory rest = kWhole;
-  std::erase_if(rest, [&](const TermSwitch& entry) { return entry.term < term; });
-  return rest;
+  TermHistory remaining_text = kFullHistory;
+  std::erase_if(remaining_text, [&](const TermSwitch& entry) { return entry.term < term; });
+  return remaining_text;
 }
 
-TEST(TermHistory, ForgettingABeginningChangesNoForkPointThatCanBeProven) {
+TEST(TermHistory, PruningChangesNoProvableForkPoint) {
   const TermHistory logs[] = {{{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}, {6, Lsn(350)}},
                               {{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}, {5, Lsn(400)}, {7, Lsn(450)}},
-                              kWhole};
+                              kFullHistory};
   int proven = 0;
   for (const TermHistory& other : logs) {
-    for (size_t i = 0; i < kWhole.size(); ++i) {
+    for (size_t i = 0; i < kFullHistory.size(); ++i) {
       for (size_t j = 0; j < other.size(); ++j) {
-        const TermHistory mine(kWhole.begin() + static_cast<ptrdiff_t>(i), kWhole.end());
-        const TermHistory theirs(other.begin() + static_cast<ptrdiff_t>(j), other.end());
+        const TermHistory local(kFullHistory.begin() + static_cast<ptrdiff_t>(i), kFullHistory.end());
+        const TermHistory remote(other.begin() + static_cast<ptrdiff_t>(j), other.end());
         for (uint64_t flush = 100; flush <= 500; flush += 25) {
           // Only final entries are pruned, so skip the cases in which a history would begin after the fork.
-          const Lsn fork = *fork_point(kWhole, Lsn(flush), other);
-          if (theirs.front().lsn > *fork_point(kWhole, Lsn(500), other) || mine.front().lsn > *fork_point(kWhole, Lsn(500), other)) continue;
-          const auto found = fork_point(mine, Lsn(flush), theirs);
+          const Lsn fork = *fork_point(kFullHistory, Lsn(flush), other);
+          if (remote.front().lsn > *fork_point(kFullHistory, Lsn(500), other) || local.front().lsn > *fork_point(kFullHistory, Lsn(500), other)) continue;
+          const auto found = fork_point(local, Lsn(flush), remote);
           if (!found) continue;
           ++proven;
-          EXPECT_EQ(*found, fork) << to_string(mine) << " up to " << flush << " beside " << to_string(theirs);
+          EXPECT_EQ(*found, fork) << to_string(local) << " up to " << flush << " beside " << to_string(remote);
         }
       }
     }
@@ -119,22 +119,22 @@ TEST(TermHistory, ForgettingABeginningChangesNoForkPointThatCanBeProven) {
   EXPECT_GT(proven, 400);
 }
 
-TEST(TermHistory, WhatNothingProvesIsNotClaimed) {
+TEST(TermHistory, AnUnprovableForkPointIsUnknown) {
   EXPECT_EQ(fork_point(TermHistory{{1, Lsn(100)}, {2, Lsn(200)}}, Lsn(250), from_term(4)), std::nullopt);
   EXPECT_EQ(fork_point(from_term(4), Lsn(350), TermHistory{{1, Lsn(100)}, {2, Lsn(200)}}), std::nullopt);
-  EXPECT_EQ(fork_point({}, Lsn(250), kWhole), std::nullopt);
+  EXPECT_EQ(fork_point({}, Lsn(250), kFullHistory), std::nullopt);
   EXPECT_EQ(fork_point(from_term(2), Lsn(450), from_term(4)), Lsn(450));
   EXPECT_EQ(fork_point(from_term(5), Lsn(250), from_term(4)), Lsn(250)) << "it holds what all share";
   EXPECT_FALSE(histories_agree(TermHistory{{1, Lsn(100)}, {2, Lsn(200)}}, from_term(4), Lsn(250)));
 
   const TermHistory early{{1, Lsn(100)}, {2, Lsn(200)}};
-  EXPECT_EQ(fit_history(early, Lsn(250), from_term(4), Lsn(500)), HistoryFit::kAgrees) << "a reader that was set back to an earlier state";
-  EXPECT_EQ(fit_history(early, Lsn(350), from_term(4), Lsn(500)), HistoryFit::kForgotten);
-  EXPECT_EQ(fit_history(early, Lsn(250), from_term(2), Lsn(500)), HistoryFit::kAgrees);
-  EXPECT_EQ(fit_history(from_term(4), Lsn(350), early, Lsn(300)), HistoryFit::kLags);
-  EXPECT_EQ(fit_history(from_term(4), Lsn(350), early, Lsn(301)), HistoryFit::kDisagrees);
-  EXPECT_EQ(fit_history(from_term(4), Lsn(350), {}, Lsn(100)), HistoryFit::kLags);
-  EXPECT_EQ(fit_history(from_term(4), Lsn(450), from_term(5), Lsn(500)), HistoryFit::kAgrees);
+  EXPECT_EQ(compare_histories(early, Lsn(250), from_term(4), Lsn(500)), HistoryMatch::kAgrees) << "a reader that was set back to an earlier state";
+  EXPECT_EQ(compare_histories(early, Lsn(350), from_term(4), Lsn(500)), HistoryMatch::kPruned);
+  EXPECT_EQ(compare_histories(early, Lsn(250), from_term(2), Lsn(500)), HistoryMatch::kAgrees);
+  EXPECT_EQ(compare_histories(from_term(4), Lsn(350), early, Lsn(300)), HistoryMatch::kLags);
+  EXPECT_EQ(compare_histories(from_term(4), Lsn(350), early, Lsn(301)), HistoryMatch::kDisagrees);
+  EXPECT_EQ(compare_histories(from_term(4), Lsn(350), {}, Lsn(100)), HistoryMatch::kLags);
+  EXPECT_EQ(compare_histories(from_term(4), Lsn(450), from_term(5), Lsn(500)), HistoryMatch::kAgrees);
 }
 
 TEST(TermHistory, AHistoryThatIsCutKeepsItsFirstEntry) {
@@ -143,24 +143,24 @@ TEST(TermHistory, AHistoryThatIsCutKeepsItsFirstEntry) {
 }
 
 TEST(PrimaryHistory, APageserverConflictsIfItHoldsWalOutsideThePrimarysLog) {
-  using wire::PrimaryFit;
+  using wire::PrimaryHistoryMatch;
   const TermHistory elected{{1, Lsn(100)}, {2, Lsn(200)}, {5, Lsn(300)}};
-  const auto fit = [&](const TermHistory& ours, uint64_t have) { return wire::fit_primary(ours, Lsn(have), elected); };
-  EXPECT_EQ(fit({}, 100), PrimaryFit::kNotYet);
-  EXPECT_EQ(fit({{1, Lsn(100)}}, 150), PrimaryFit::kNotYet);
-  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {3, Lsn(300)}}, 300), PrimaryFit::kNotYet) << "term 3 committed nothing";
-  EXPECT_EQ(fit(elected, 300), PrimaryFit::kNotYet);
-  EXPECT_EQ(fit(elected, 301), PrimaryFit::kSame);
-  EXPECT_EQ(fit({{5, Lsn(300)}, {6, Lsn(400)}}, 500), PrimaryFit::kSame) << "it was replaced, which the fence handles";
-  EXPECT_EQ(fit({{6, Lsn(400)}}, 500), PrimaryFit::kNotYet) << "likewise";
+  const auto fit = [&](const TermHistory& reader_history, uint64_t reader_lsn) { return wire::compare_primary_history(reader_history, Lsn(reader_lsn), elected); };
+  EXPECT_EQ(fit({}, 100), PrimaryHistoryMatch::kNotYet);
+  EXPECT_EQ(fit({{1, Lsn(100)}}, 150), PrimaryHistoryMatch::kNotYet);
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {3, Lsn(300)}}, 300), PrimaryHistoryMatch::kNotYet) << "term 3 committed nothing";
+  EXPECT_EQ(fit(elected, 300), PrimaryHistoryMatch::kNotYet);
+  EXPECT_EQ(fit(elected, 301), PrimaryHistoryMatch::kSame);
+  EXPECT_EQ(fit({{5, Lsn(300)}, {6, Lsn(400)}}, 500), PrimaryHistoryMatch::kSame) << "it was replaced, which the fence handles";
+  EXPECT_EQ(fit({{6, Lsn(400)}}, 500), PrimaryHistoryMatch::kNotYet) << "likewise";
 
-  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}}, 301), PrimaryFit::kConflicts) << "an earlier term went on";
-  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {6, Lsn(300)}}, 400), PrimaryFit::kConflicts);
-  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {5, Lsn(350)}}, 400), PrimaryFit::kConflicts) << "a term was used twice";
-  EXPECT_EQ(fit({{1, Lsn(100)}, {3, Lsn(200)}}, 300), PrimaryFit::kConflicts) << "other WAL of the same length";
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}}, 301), PrimaryHistoryMatch::kConflicts) << "an earlier term went on";
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {6, Lsn(300)}}, 400), PrimaryHistoryMatch::kConflicts);
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {5, Lsn(350)}}, 400), PrimaryHistoryMatch::kConflicts) << "a term was used twice";
+  EXPECT_EQ(fit({{1, Lsn(100)}, {3, Lsn(200)}}, 300), PrimaryHistoryMatch::kConflicts) << "other WAL of the same length";
 }
 
-TEST(Quorum, TheHighestPositionThatSoManyHaveReached) {
+TEST(Quorum, QuorumLsnIsTheHighestThatAQuorumHasReached) {
   EXPECT_EQ(majority(1), 1u);
   EXPECT_EQ(majority(2), 2u);
   EXPECT_EQ(majority(3), 2u);

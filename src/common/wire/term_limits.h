@@ -13,6 +13,6 @@ inline constexpr uint64_t kTermMax = uint64_t{1} << 62;
 // several steps. Reaching kTermMax therefore takes 2^42 votes.
 inline constexpr uint64_t kTermStep = uint64_t{1} << 20;
 // A pageserver accepts a compute's term if it exceeds the highest known term by at most this much.
-inline constexpr uint64_t kGreetedTermStep = uint64_t{1} << 40;
+inline constexpr uint64_t kHelloTermStep = uint64_t{1} << 40;
 
 }  // namespace helium::wire

@@ -15,7 +15,7 @@ namespace helium::wire {
 
 inline constexpr uint64_t kTermsPerStart = uint64_t{1} << 24;
 // A vote request for this term only queries the state of the acceptor's log.
-inline constexpr uint64_t kQuestionTerm = 1;
+inline constexpr uint64_t kProbeTerm = 1;
 
 struct TermRange {
   uint64_t begin = 0;  // The default range has all terms, because terms have no owner without authentication.
@@ -34,11 +34,11 @@ struct TermRange {
 // Returns kInvalid if a proposer's message uses a term outside `owned`. The caller checks this before it passes the
 // message to the acceptor.
 inline Status check_owned(const TermRange& owned, const ProposerMessage& message) {
-  if (const auto* append = std::get_if<Append>(&message); append && !planted(Bug::kAppendOfAnyStart))
+  if (const auto* append = std::get_if<Append>(&message); append && !planted(Bug::kAppendInUnownedTerm))
     return owned.check(append->term);
-  if (const auto* won = std::get_if<Elected>(&message); won && !planted(Bug::kElectedOfAnyStart)) return owned.check(won->term);
+  if (const auto* won = std::get_if<Elected>(&message); won && !planted(Bug::kElectedInUnownedTerm)) return owned.check(won->term);
   const auto* vote = std::get_if<VoteRequest>(&message);
-  return vote && vote->term != kQuestionTerm && !planted(Bug::kVoteOfAnyStart) ? owned.check(vote->term) : Status();
+  return vote && vote->term != kProbeTerm && !planted(Bug::kVoteInUnownedTerm) ? owned.check(vote->term) : Status();
 }
 
 }  // namespace helium::wire

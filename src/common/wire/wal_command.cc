@@ -11,28 +11,28 @@ namespace {
 
 class Words {
  public:
-  explicit Words(std::string_view text) : rest_(text) {}
+  explicit Words(std::string_view text) : remaining_(text) {}
 
   // Returns the next word without surrounding single or double quotes, or an empty view at the end. The parentheses and
   // commas of an option list are treated as separators.
   std::string_view next() {
-    const size_t start = rest_.find_first_not_of(kSeparators);
-    if (start == std::string_view::npos) return rest_ = {};
-    rest_.remove_prefix(start);
-    if (rest_[0] == '"' || rest_[0] == '\'') {
-      const size_t end = rest_.find(rest_[0], 1);
-      const std::string_view word = rest_.substr(1, end == std::string_view::npos ? end : end - 1);
-      rest_.remove_prefix(end == std::string_view::npos ? rest_.size() : end + 1);
+    const size_t start = remaining_.find_first_not_of(kSeparators);
+    if (start == std::string_view::npos) return remaining_ = {};
+    remaining_.remove_prefix(start);
+    if (remaining_[0] == '"' || remaining_[0] == '\'') {
+      const size_t end = remaining_.find(remaining_[0], 1);
+      const std::string_view word = remaining_.substr(1, end == std::string_view::npos ? end : end - 1);
+      remaining_.remove_prefix(end == std::string_view::npos ? remaining_.size() : end + 1);
       return word;
     }
-    const std::string_view word = rest_.substr(0, rest_.find_first_of(kSeparators));
-    rest_.remove_prefix(word.size());
+    const std::string_view word = remaining_.substr(0, remaining_.find_first_of(kSeparators));
+    remaining_.remove_prefix(word.size());
     return word;
   }
 
  private:
   static constexpr std::string_view kSeparators = " \t\r\n;(),";
-  std::string_view rest_;
+  std::string_view remaining_;
 };
 
 std::string upper(std::string_view text) {
@@ -134,7 +134,7 @@ Result<WalCommand> parse_wal_command(std::string_view text) {
   } else if (verb == "DROP_REPLICATION_SLOT") {
     HELIUM_ASSIGN(std::string slot, parse_slot_name(words));
     command = DropReplicationSlot{std::move(slot)};
-    if (Words rest = words; upper(rest.next()) == "WAIT") words = rest;
+    if (Words lookahead = words; upper(lookahead.next()) == "WAIT") words = lookahead;
   } else if (verb == "BASE_BACKUP") {
     return BaseBackup{};
   } else if (verb == "START_WAL_PUSH") {

@@ -17,8 +17,8 @@ enum class Tag : uint8_t {
   kAppend = 'a',
   kAppendReply = 'A',
   kRefusal = 'R',
-  kTellMembership = 'm',
-  kMembershipTold = 'M',
+  kMembershipUpdate = 'm',
+  kMembershipUpdateReply = 'M',
 };
 
 void put_tag(ByteWriter& out, Tag tag) { out.u8(static_cast<uint8_t>(tag)); }
@@ -129,12 +129,12 @@ struct Encoder {
     out.text(m.text);
     put_membership(out, m.membership);
   }
-  void operator()(const TellMembership& m) {
-    put_tag(out, Tag::kTellMembership);
+  void operator()(const MembershipUpdate& m) {
+    put_tag(out, Tag::kMembershipUpdate);
     put_membership(out, m.membership);
   }
-  void operator()(const MembershipTold& m) {
-    put_tag(out, Tag::kMembershipTold);
+  void operator()(const MembershipUpdateReply& m) {
+    put_tag(out, Tag::kMembershipUpdateReply);
     out.u64(m.term);
     out.u8(m.filling ? 1 : 0);
     put_membership(out, m.membership);
@@ -209,7 +209,7 @@ Append decode_append(ByteReader& in, bool& valid) {
   Append m;
   m.generation = in.u32();
   m.term = get_term(in, valid);
-  m.wants_reply = get_flag(in, valid);
+  m.reply_requested = get_flag(in, valid);
   m.start_lsn = in.lsn();
   m.commit_lsn = in.lsn();
   m.wal = in.raw(in.remaining());
@@ -239,8 +239,8 @@ Refusal decode_refusal(ByteReader& in, bool& valid) {
   return m;
 }
 
-MembershipTold decode_membership_told(ByteReader& in, bool& valid) {
-  MembershipTold m;
+MembershipUpdateReply decode_membership_update_reply(ByteReader& in, bool& valid) {
+  MembershipUpdateReply m;
   m.term = get_term(in, valid);
   m.filling = get_flag(in, valid);
   m.membership = get_membership(in, valid);
@@ -270,7 +270,7 @@ std::array<std::byte, kAppendHeaderSize> encode_append_header(const Append& appe
   put_tag(out, Tag::kAppend);
   out.u32(append.generation);
   out.u64(append.term);
-  out.u8(append.wants_reply ? 1 : 0);
+  out.u8(append.reply_requested ? 1 : 0);
   out.lsn(append.start_lsn);
   out.lsn(append.commit_lsn);
   CHECK(out.size() == kAppendHeaderSize);
@@ -292,7 +292,7 @@ Result<ProposerMessage> decode_proposer_message(ByteView bytes) {
     case Tag::kVoteRequest: message = decode_vote_request(in, valid); break;
     case Tag::kElected: message = decode_elected(in, valid); break;
     case Tag::kAppend: message = decode_append(in, valid); break;
-    case Tag::kTellMembership: message = TellMembership{get_membership(in, valid)}; break;
+    case Tag::kMembershipUpdate: message = MembershipUpdate{get_membership(in, valid)}; break;
     default: return malformed_message(tag);
   }
   if (!valid || !in.done()) return malformed_message(tag);
@@ -309,7 +309,7 @@ Result<AcceptorMessage> decode_acceptor_message(ByteView bytes) {
     case Tag::kVoteReply: message = decode_vote_reply(in, valid); break;
     case Tag::kAppendReply: message = decode_append_reply(in, valid); break;
     case Tag::kRefusal: message = decode_refusal(in, valid); break;
-    case Tag::kMembershipTold: message = decode_membership_told(in, valid); break;
+    case Tag::kMembershipUpdateReply: message = decode_membership_update_reply(in, valid); break;
     default: return malformed_message(tag);
   }
   if (!valid || !in.done()) return malformed_message(tag);

@@ -14,14 +14,14 @@
 //   'V'  VoteReply      acceptor  u32 generation, u64 term, u8 granted, u64 flush_lsn, u64 commit_lsn,
 //                                 u32 n, n x {u64 term, u64 lsn}
 //   'e'  Elected        proposer  u32 generation, u64 term, proposer 16, u32 n, n x {u64 term, u64 lsn}
-//   'a'  Append         proposer  u32 generation, u64 term, u8 wants_reply, u64 start_lsn, u64 commit_lsn, WAL bytes
+//   'a'  Append         proposer  u32 generation, u64 term, u8 reply_requested, u64 start_lsn, u64 commit_lsn, WAL bytes
 //   'A'  AppendReply    acceptor  u32 generation, u64 term, u64 log_term, u64 flush_lsn, u64 commit_lsn, u8 filling
 //   'R'  Refusal        acceptor  u32 generation, u64 term, u16 code (ErrorCode), u32 size, text, membership
-//   'm'  TellMembership proposer  membership
-//   'M'  MembershipTold acceptor  u64 term, u8 filling, membership
+//   'm'  MembershipUpdate proposer  membership
+//   'M'  MembershipUpdateReply acceptor  u64 term, u8 filling, membership
 //
 // common/wire/membership.h describes the encoding of a membership. An acceptor reports its membership in GreetingReply,
-// MembershipTold and Refusal.
+// MembershipUpdateReply and Refusal.
 //
 // Decoding returns kCorrupt for any bytes that encode() would not have written. A Greeting of a later version gives
 // kTooNew, and one of an earlier version gives kInvalid.
@@ -101,7 +101,7 @@ struct Elected {
 struct Append {
   uint32_t generation = 0;
   uint64_t term = 0;
-  bool wants_reply = true;
+  bool reply_requested = true;
   Lsn start_lsn;
   Lsn commit_lsn;
   ByteView wal;  // points into the decoded buffer
@@ -129,22 +129,22 @@ struct Refusal {
 };
 
 // Sends a membership to an acceptor whose own generation is lower.
-struct TellMembership {
+struct MembershipUpdate {
   Membership membership;
-  friend bool operator==(const TellMembership&, const TellMembership&) = default;
+  friend bool operator==(const MembershipUpdate&, const MembershipUpdate&) = default;
 };
 
-// The response to TellMembership, with the acceptor's resulting membership. The acceptor keeps its old one if it has
+// The response to MembershipUpdate, with the acceptor's resulting membership. The acceptor keeps its old one if it has
 // promised a later change.
-struct MembershipTold {
+struct MembershipUpdateReply {
   uint64_t term = 0;
   bool filling = false;
   Membership membership;
-  friend bool operator==(const MembershipTold&, const MembershipTold&) = default;
+  friend bool operator==(const MembershipUpdateReply&, const MembershipUpdateReply&) = default;
 };
 
-using ProposerMessage = std::variant<Greeting, VoteRequest, Elected, Append, TellMembership>;
-using AcceptorMessage = std::variant<GreetingReply, VoteReply, AppendReply, Refusal, MembershipTold>;
+using ProposerMessage = std::variant<Greeting, VoteRequest, Elected, Append, MembershipUpdate>;
+using AcceptorMessage = std::variant<GreetingReply, VoteReply, AppendReply, Refusal, MembershipUpdateReply>;
 
 Bytes encode(const ProposerMessage& message);
 Bytes encode(const AcceptorMessage& message);

@@ -23,17 +23,17 @@ std::vector<ProposerMessage> proposer_messages() {
           Elected{7, 9, kProposer, {{3, Lsn(0x100)}, {9, Lsn(0x200)}}},
           Append{7, 9, true, Lsn(0x200), Lsn(0x180), wal},
           Append{7, 9, false, Lsn(0x200), Lsn(0x180), {}},
-          TellMembership{kJoint}};
+          MembershipUpdate{kJoint}};
 }
 std::vector<AcceptorMessage> acceptor_messages() {
   return {GreetingReply{2, 7, 2, 8, 15, 42, Lsn(0x80), false, kJoint},
           VoteReply{7, 9, true, Lsn(0x200), Lsn(0x180), {{3, Lsn(0x100)}}},
           AppendReply{7, 9, 9, Lsn(0x210), Lsn(0x200), true},
           Refusal{7, 9, ErrorCode::kNoSpace, "disk full", kJoint},
-          MembershipTold{9, true, kJoint}};
+          MembershipUpdateReply{9, true, kJoint}};
 }
 
-TEST(WalCommitCodec, EveryMessageComesBackAndEveryTruncationIsRefused) {
+TEST(WalCommitCodec, EveryMessageRoundTripsAndEveryTruncationIsRefused) {
   for (const ProposerMessage& message : proposer_messages()) {
     const Bytes bytes = encode(message);
     const auto back = decode_proposer_message(bytes);
@@ -61,7 +61,7 @@ TEST(WalCommitCodec, EveryMessageComesBackAndEveryTruncationIsRefused) {
   }
 }
 
-TEST(WalCommitCodec, WhatNobodyWouldWriteIsRefused) {
+TEST(WalCommitCodec, InvalidEncodingsAreRefused) {
   EXPECT_FALSE(decode_proposer_message(encode(ProposerMessage(Elected{7, 9, kProposer, {}}))).has_value());
   EXPECT_FALSE(decode_proposer_message(encode(ProposerMessage(Elected{7, 9, kProposer, {{8, Lsn(8)}}}))).has_value());
   EXPECT_FALSE(decode_acceptor_message(encode(AcceptorMessage(VoteReply{7, 9, true, Lsn(8), Lsn(8), {{1, Lsn(16)}}})))

@@ -21,7 +21,7 @@
 #include "common/io/durable_file.h"
 #include "common/wire/unclean_stop.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 using std::chrono::milliseconds;
@@ -29,12 +29,12 @@ using Clock = std::chrono::steady_clock;
 
 constexpr milliseconds kReadinessPoll{2};
 constexpr milliseconds kIdlePoll{1000};
-constexpr milliseconds kStorageLook{500};
-constexpr milliseconds kImmediateStopPatience{2000};
+constexpr milliseconds kStorageCheckInterval{500};
+constexpr milliseconds kImmediateStopTimeout{2000};
 constexpr Backoff kRestartBackoff{milliseconds(50), milliseconds(10000)};
-constexpr milliseconds kStableLife{30000};  // A run that lasts this long resets the backoff.
+constexpr milliseconds kStableRunTime{30000};  // A run that lasts this long resets the backoff.
 constexpr size_t kLogLinesShown = 8;
-constexpr int kRefusalsBelieved = 2;
+constexpr int kFailuresBeforeDisablingSettings = 2;
 
 Fd open_signals() {
   sigset_t set;
@@ -50,7 +50,7 @@ std::string describe_exit(int wait_status) {
 }
 
 // Returns the last FATAL line in `tail`, which is the end of PostgreSQL's log.
-std::string reason_of(const std::string& tail) {
+std::string last_fatal_line(const std::string& tail) {
   const size_t fatal = tail.rfind("FATAL:  ");
   if (fatal == std::string::npos) return "see postgres.log for the reason";
   return tail.substr(fatal, tail.find('\n', fatal) - fatal);
@@ -81,8 +81,8 @@ std::string_view to_string(ComputeStatus status) {
 Compute::Compute(Options options)
     : options_(std::move(options)),
       signals_(open_signals()),
-      bell_(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
-      life_started_(options_.started) {}
+      wakeup_fd_(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
+      run_started_(options_.started) {}
 
 Compute::~Compute() { stop_cleaner(); }
 
@@ -96,12 +96,12 @@ void Compute::stop_cleaner() {
 
 void Compute::wake() {
   const uint64_t one = 1;
-  if (::write(bell_.get(), &one, sizeof(one)) < 0 && errno != EAGAIN) log::error("could not wake the main thread");
+  if (::write(wakeup_fd_.get(), &one, sizeof(one)) < 0 && errno != EAGAIN) log::error("could not wake the main thread");
 }
 
 void Compute::request_stop(StopMode mode) {
-  StopMode present = stop_.load();
-  while (present < mode && !stop_.compare_exchange_weak(present, mode)) {
+  StopMode current = stop_.load();
+  while (current < mode && !stop_.compare_exchange_weak(current, mode)) {
   }
   wake();
 }
@@ -110,7 +110,7 @@ void Compute::set_pageservers(std::vector<HostPort> pageservers) {
   log::info("received new pageserver addresses", {{"first", to_string(pageservers.front())}, {"last", to_string(pageservers.back())}});
   const MutexLock lock(mutex_);
   pageservers_ = std::move(pageservers);
-  if (life_) life_->set_pageservers(pageservers_);
+  if (run_) run_->set_pageservers(pageservers_);
 }
 
 bool Compute::wait_ended(milliseconds timeout) {
@@ -124,13 +124,13 @@ Compute::State Compute::state() const {
 }
 
 bool Compute::was_elected() const {
-  if (const std::shared_ptr<ComputeLife> present = life()) return present->heritage().terms.won != 0;
-  return ended_elected_.load();
+  if (const std::shared_ptr<ComputeRun> current = current_run()) return current->restart_state().terms.won != 0;
+  return elected_at_exit_.load();
 }
 
-std::shared_ptr<ComputeLife> Compute::life() const {
+std::shared_ptr<ComputeRun> Compute::current_run() const {
   const MutexLock lock(mutex_);
-  return life_;
+  return run_;
 }
 
 void Compute::set_status(ComputeStatus status) {
@@ -147,59 +147,59 @@ void Compute::set_error(std::string error) {
 
 // Sleeps until a signal, a wake() or the timeout. Converts signals into stop requests.
 bool Compute::wait_for_event(milliseconds timeout) {
-  ++main_loop_turns_;
-  pollfd fds[] = {{signals_.get(), POLLIN, 0}, {bell_.get(), POLLIN, 0}};
+  ++main_loop_iterations_;
+  pollfd fds[] = {{signals_.get(), POLLIN, 0}, {wakeup_fd_.get(), POLLIN, 0}};
   if (::poll(fds, 2, static_cast<int>(timeout.count())) <= 0) return false;
   signalfd_siginfo signal{};
   while (::read(signals_.get(), &signal, sizeof(signal)) == sizeof(signal)) {
     if (signal.ssi_signo == SIGTERM) request_stop(StopMode::kFast);
     if (signal.ssi_signo == SIGINT || signal.ssi_signo == SIGQUIT) request_stop(StopMode::kImmediate);
   }
-  uint64_t rings = 0;
-  if (::read(bell_.get(), &rings, sizeof(rings)) < 0 && errno != EAGAIN) log::error("could not read the wakeup eventfd");
+  uint64_t wakeups = 0;
+  if (::read(wakeup_fd_.get(), &wakeups, sizeof(wakeups)) < 0 && errno != EAGAIN) log::error("could not read the wakeup eventfd");
   return true;
 }
 
 // Logs when the compute starts and stops waiting for storage, and runs the role's periodic work.
 void Compute::watch_storage() {
   const Clock::time_point now = Clock::now();
-  if (now - storage_looked_at_ < kStorageLook) return;
-  storage_looked_at_ = now;
-  for (const StorageWatch::News& news : storage_watch_.observe(now, life()->waits())) {
-    log::info(news.is_over ? "storage is available again" : "waiting for storage",
-              {{"for", news.wait.what}, {"whom", news.wait.whom}, {"ms", static_cast<uint64_t>(news.lasted.count())}});
+  if (now - storage_checked_at_ < kStorageCheckInterval) return;
+  storage_checked_at_ = now;
+  for (const StorageWatch::Event& event : storage_watch_.observe(now, current_run()->waits())) {
+    log::info(event.has_ended ? "storage is available again" : "waiting for storage",
+              {{"for", event.wait.what}, {"whom", event.wait.details}, {"ms", static_cast<uint64_t>(event.duration.count())}});
   }
-  life()->look_after(now);
+  current_run()->run_periodic_checks(now);
 }
 
 int Compute::run() {
-  uint64_t crashes_in_a_row = 0;
+  uint64_t consecutive_crashes = 0;
   Outcome outcome;
   while (true) {
-    outcome = run_life();
-    if (try_kept_settings_otherwise()) {
-      life_started_ = Clock::now();
+    outcome = run_once();
+    if (retry_start_for_saved_settings()) {
+      run_started_ = Clock::now();
       continue;
     }
     if (outcome != Outcome::kCrashed) break;
-    crashes_in_a_row = Clock::now() - life_started_ > kStableLife ? 1 : crashes_in_a_row + 1;
+    consecutive_crashes = Clock::now() - run_started_ > kStableRunTime ? 1 : consecutive_crashes + 1;
     {
       const MutexLock lock(mutex_);
       state_.restarts++;
       state_.status = ComputeStatus::kStarting;
     }
-    if (!wait_backoff(crashes_in_a_row)) {
+    if (!wait_backoff(consecutive_crashes)) {
       outcome = Outcome::kStopped;
       break;
     }
-    life_started_ = Clock::now();
+    run_started_ = Clock::now();
   }
   report_stop(outcome);
   {
     const MutexLock lock(mutex_);
     if (outcome == Outcome::kFailed) state_.status = ComputeStatus::kFailed;
-    ended_elected_ = heritage_.terms.won != 0;
-    life_.reset();
+    elected_at_exit_ = restart_state_.terms.won != 0;
+    run_.reset();
     ended_ = true;
   }
   ended_changed_.notify_all();
@@ -213,11 +213,11 @@ int Compute::run() {
 // Records whether the stop was clean. A read-only endpoint saves nothing across a stop, so an unclean stop loses
 // nothing there.
 void Compute::report_stop(Outcome outcome) {
-  const std::shared_ptr<ComputeLife> last = life();
+  const std::shared_ptr<ComputeRun> last_run = current_run();
   std::string reason;
-  if (outcome == Outcome::kStopped && stop_sent_ != StopMode::kNone && last->primary() != nullptr) {
+  if (outcome == Outcome::kStopped && stop_sent_ != StopMode::kNone && last_run->primary() != nullptr) {
     if (has_shutdown_checkpoint(options_.spec.pg_version)) {
-      if (options_.spec.warmth.keeps && !last->has_kept_cache()) reason = "its cache could not be saved";
+      if (options_.spec.warm_start.saves_cache && !last_run->has_saved_cache()) reason = "its cache could not be saved";
     } else if (!stall_reason_.empty()) {
       reason = stall_reason_;
     } else {
@@ -243,79 +243,79 @@ void Compute::note_stop_progress(Clock::time_point at) {
 // Handles a failed start that the ALTER SYSTEM settings may have caused. The first retry still uses the settings,
 // because the server may have been killed or its port may have been in use. The second retry runs without them. If that
 // fails too, the settings were not the cause and are restored. Returns true if the caller should retry at once.
-bool Compute::try_kept_settings_otherwise() {
+bool Compute::retry_start_for_saved_settings() {
   if (ready_) return false;
-  if (set_aside_) {
-    bring_settings_back();
+  if (auto_conf_disabled_) {
+    reenable_saved_settings();
     return false;
   }
-  const std::shared_ptr<ComputeLife> last = life();
-  if (!refused_ || blameless_ || last->fenced() || last->damaged() || stop_.load() != StopMode::kNone) return false;
-  if (last->kept_settings().settings.empty()) return false;
-  if (++refusals_ < kRefusalsBelieved) {
+  const std::shared_ptr<ComputeRun> last_run = current_run();
+  if (!exited_before_ready_ || failed_without_auto_conf_ || last_run->fenced() || last_run->needs_restart() || stop_.load() != StopMode::kNone) return false;
+  if (last_run->saved_settings().settings.empty()) return false;
+  if (++failed_starts_ < kFailuresBeforeDisablingSettings) {
     if (was_ready_) return false;  // The caller retries anyway, after the backoff.
     set_error("");
     return true;
   }
-  if (Status aside = set_kept_aside("."); !aside) {
-    log::error("could not disable the ALTER SYSTEM settings", {{"error", aside.error()}});
+  if (Status disabled = disable_saved_settings("."); !disabled) {
+    log::error("could not disable the ALTER SYSTEM settings", {{"error", disabled.error()}});
     return false;
   }
-  set_aside_ = true;
+  auto_conf_disabled_ = true;
   const MutexLock lock(mutex_);
   state_.notices = {fmt::format("PostgreSQL could not start with the ALTER SYSTEM settings ({}) and now runs without "
                                 "them. They are saved in {}. Use ALTER SYSTEM to set the valid ones again.",
-                                reason_of(last_lines("postgres.log", kLogLinesShown)), kRefusedFile)};
+                                last_fatal_line(last_lines("postgres.log", kLogLinesShown)), kRejectedSettingsFile)};
   state_.error.clear();
   return true;
 }
 
-void Compute::bring_settings_back() {
-  set_aside_ = false;
-  blameless_ = true;
-  if (Status back = bring_kept_back("."); !back) log::error("could not restore the ALTER SYSTEM settings", {{"error", back.error()}});
+void Compute::reenable_saved_settings() {
+  auto_conf_disabled_ = false;
+  failed_without_auto_conf_ = true;
+  if (Status restored = restore_saved_settings("."); !restored) log::error("could not restore the ALTER SYSTEM settings", {{"error", restored.error()}});
   const MutexLock lock(mutex_);
   state_.notices.clear();
 }
 
 // Sleeps before a restart, except after the first crash. Returns false if a stop was requested in the meantime.
-bool Compute::wait_backoff(uint64_t crashes_in_a_row) {
+bool Compute::wait_backoff(uint64_t consecutive_crashes) {
   milliseconds backoff{0};
-  if (crashes_in_a_row > 1) backoff = kRestartBackoff.at(crashes_in_a_row);
+  if (consecutive_crashes > 1) backoff = kRestartBackoff.at(consecutive_crashes);
   const Clock::time_point until = Clock::now() + backoff;
   while (stop_.load() == StopMode::kNone) {
-    const auto left = std::chrono::duration_cast<milliseconds>(until - Clock::now());
-    if (left.count() <= 0) return true;
-    wait_for_event(std::min(left, kIdlePoll));
+    const auto remaining = std::chrono::duration_cast<milliseconds>(until - Clock::now());
+    if (remaining.count() <= 0) return true;
+    wait_for_event(std::min(remaining, kIdlePoll));
   }
   return false;
 }
 
-Compute::Outcome Compute::run_life() {
+Compute::Outcome Compute::run_once() {
   stop_cleaner();  // The new run moves directories into the trash that the cleaner is emptying.
-  auto life = std::make_shared<ComputeLife>(options_.spec, heritage_, peers_, [this] { wake(); });
+  auto current_run = std::make_shared<ComputeRun>(options_.spec, restart_state_, peers_, [this] { wake(); });
   {
     const MutexLock lock(mutex_);
-    life_ = life;
-    life->set_pageservers(pageservers_);
+    run_ = current_run;
+    current_run->set_pageservers(pageservers_);
     state_.postgres_pid = 0;
   }
   ready_ = false;
-  refused_ = false;
+  exited_before_ready_ = false;
   stop_sent_ = StopMode::kNone;
   storage_watch_ = {};
 
   Status prepared;
   prepare_done_ = false;
   std::thread preparing([&] {
-    prepared = life->prepare();
+    prepared = current_run->prepare();
     prepare_done_ = true;
     wake();
   });
   HeldPostgres postgres;
   Outcome outcome = wait_prepared(preparing, prepared, postgres);
-  if (prepared && stop_.load() == StopMode::kNone && !life->fenced()) {
-    const Result<pid_t> pid = postgres.release(life->command(bare_command()));
+  if (prepared && stop_.load() == StopMode::kNone && !current_run->fenced()) {
+    const Result<pid_t> pid = postgres.release(current_run->command(base_command()));
     if (pid) {
       {
         const MutexLock lock(mutex_);
@@ -327,17 +327,17 @@ Compute::Outcome Compute::run_life() {
       outcome = was_ready_ ? Outcome::kCrashed : Outcome::kFailed;
     }
   }
-  if (life->fenced()) outcome = Outcome::kFenced;
+  if (current_run->fenced()) outcome = Outcome::kFenced;
   is_saving_ = outcome == Outcome::kStopped;
   // That cache holds the only copy of the unlogged tables.
-  const bool has_unused_cache = refused_ && life->why_cold().empty();
-  if (outcome == Outcome::kStopped || has_unused_cache) life->on_stopped();
-  life->end();
-  heritage_ = life->heritage();  // It cannot change after end().
+  const bool has_unused_cache = exited_before_ready_ && current_run->why_cold().empty();
+  if (outcome == Outcome::kStopped || has_unused_cache) current_run->on_stopped();
+  current_run->end();
+  restart_state_ = current_run->restart_state();  // It cannot change after end().
   return outcome;
 }
 
-PostgresCommand Compute::bare_command() const {
+PostgresCommand Compute::base_command() const {
   return {.program = options_.spec.pg_bin_dir + "/postgres", .arguments = {}, .environment = {}, .inherited_fds = {},
           .library_fd = options_.library.get(), .log_fd = options_.log.get()};
 }
@@ -345,12 +345,12 @@ PostgresCommand Compute::bare_command() const {
 // Waits for prepare() to finish. Returns the outcome of the run for the case that postgres is not spawned.
 Compute::Outcome Compute::wait_prepared(std::thread& preparing, const Status& prepared, HeldPostgres& postgres) {
   bool canceled = false;
-  std::optional<PostgresCommand> foreseen;
+  std::optional<PostgresCommand> predicted;
   while (!prepare_done_) {
     wait_for_event(kIdlePoll);
-    if (!foreseen && (foreseen = life()->foreseen_command(bare_command()))) postgres.hold(*foreseen);
+    if (!predicted && (predicted = current_run()->predicted_command(base_command()))) postgres.hold(*predicted);
     watch_storage();
-    if (stop_.load() != StopMode::kNone && !std::exchange(canceled, true)) life()->cancel();
+    if (stop_.load() != StopMode::kNone && !std::exchange(canceled, true)) current_run()->cancel();
   }
   preparing.join();
   if (prepared || stop_.load() != StopMode::kNone) return Outcome::kStopped;
@@ -359,8 +359,8 @@ Compute::Outcome Compute::wait_prepared(std::thread& preparing, const Status& pr
     log::info("fenced while starting", {{"error", prepared.error()}});
     return Outcome::kFenced;
   }
-  const bool is_gone = options_.spec.mode == EndpointMode::kStatic && prepared.error().code == ErrorCode::kLsnTooOld;
-  if (was_ready_ && !is_gone) {
+  const bool history_expired = options_.spec.mode == EndpointMode::kStatic && prepared.error().code == ErrorCode::kLsnTooOld;
+  if (was_ready_ && !history_expired) {
     log::error("could not restart PostgreSQL", {{"error", prepared.error()}});
     return Outcome::kCrashed;
   }
@@ -376,115 +376,115 @@ std::optional<int> Compute::reap(pid_t pid) {
   return postmaster;
 }
 
-void Compute::look_for_readiness() {
+void Compute::check_readiness() {
   const Result<std::string> lock_file = read_text_file(std::filesystem::path(kPgdata) / "postmaster.pid");
   if (!lock_file || postmaster_status(*lock_file) != "ready") return;
-  if (!life()->interception_proven()) {
+  if (!current_run()->interception_proven()) {
     log::error("PostgreSQL did not load the file layer", {{"pg_bin_dir", options_.spec.pg_bin_dir}});
     set_error("PostgreSQL did not load the file layer (libhelium_vfs.so). Make sure that postgres is not a static "
               "binary.");
-    life()->kill_postgres();
+    current_run()->kill_postgres();
     kill_children();
     return;
   }
-  if (!life()->role().is_ready()) return;
-  life()->role().on_ready();
-  life()->prewarm();
+  if (!current_run()->role().is_ready()) return;
+  current_run()->role().on_ready();
+  current_run()->prewarm();
   ready_ = true;
   was_ready_ = true;
-  refusals_ = 0;
-  blameless_ = false;
-  const bool started_without = std::exchange(set_aside_, false);
-  if (started_without) {
-    if (Status refused = refuse_kept("."); !refused) log::error("could not rename the file with the rejected ALTER "
-                                                                "SYSTEM settings", {{"error", refused.error()}});
+  failed_starts_ = 0;
+  failed_without_auto_conf_ = false;
+  const bool started_without_auto_conf = std::exchange(auto_conf_disabled_, false);
+  if (started_without_auto_conf) {
+    if (Status renamed = reject_saved_settings("."); !renamed) log::error("could not rename the file with the rejected ALTER "
+                                                                "SYSTEM settings", {{"error", renamed.error()}});
   }
-  const std::vector<std::string> left_out = life()->kept_settings().dropped;
-  const double took = milliseconds_since(life_started_);
+  const std::vector<std::string> skipped_settings = current_run()->saved_settings().dropped;
+  const double start_ms = milliseconds_since(run_started_);
   {
     const MutexLock lock(mutex_);
     state_.status = ComputeStatus::kRunning;
-    state_.start_milliseconds = took;
+    state_.start_milliseconds = start_ms;
     state_.error.clear();
-    if (!started_without) state_.notices = left_out;
+    if (!started_without_auto_conf) state_.notices = skipped_settings;
   }
-  announce_ready();
+  notify_ready();
   for (const std::string& notice : state().notices) log::warn("PostgreSQL started without some ALTER SYSTEM settings", {{"why", notice}});
   log::info("PostgreSQL accepts connections", {{"port", options_.spec.pg_address.port},
                                                {"pid", state().postgres_pid},
-                                               {"term", life()->role().term()},
-                                               {"lsn", life()->role().start_lsn()},
-                                               {"elected_ms", life()->phases().elected_ms},
-                                               {"bootstrapped_ms", life()->phases().bootstrapped_ms},
-                                               {"prepared_ms", life()->phases().prepared_ms},
-                                               {"start_ms", took}});
+                                               {"term", current_run()->role().term()},
+                                               {"lsn", current_run()->role().start_lsn()},
+                                               {"elected_ms", current_run()->phases().elected_ms},
+                                               {"bootstrapped_ms", current_run()->phases().bootstrapped_ms},
+                                               {"prepared_ms", current_run()->phases().prepared_ms},
+                                               {"start_ms", start_ms}});
   stop_cleaner();
   cleaner_ = std::thread([this] {
-    SharedMemoryFolder::remove_orphans();
+    SharedMemoryDir::remove_orphans();
     remove_trash(".", cleaner_stop_);
   });
 }
 
-void Compute::drive_stop(pid_t pid) {
-  const StopMode wanted = stop_.load();
-  if (wanted > stop_sent_) {
+void Compute::advance_stop(pid_t pid) {
+  const StopMode requested = stop_.load();
+  if (requested > stop_sent_) {
     note_stop_progress(Clock::now());
     set_status(ComputeStatus::kStopping);
-    if (life()->primary() != nullptr) write_unclean_stop_file("compute_ctl exited before the stop was complete");
-    stop_sent_ = wanted;
-    life()->role().on_stop_asked();
-    stop_deadline_ = Clock::now() + kImmediateStopPatience;
-    if (wanted == StopMode::kFast) fast_stop_.emplace(pid, options_.spec.pg_version, Clock::now());
-    log::info("stopping PostgreSQL", {{"mode", wanted == StopMode::kFast ? "fast" : "immediate"}});
-    ::kill(pid, wanted == StopMode::kFast ? SIGINT : SIGQUIT);
+    if (current_run()->primary() != nullptr) write_unclean_stop_file("compute_ctl exited before the stop was complete");
+    stop_sent_ = requested;
+    current_run()->role().on_stop_requested();
+    stop_deadline_ = Clock::now() + kImmediateStopTimeout;
+    if (requested == StopMode::kFast) fast_stop_.emplace(pid, options_.spec.pg_version, Clock::now());
+    log::info("stopping PostgreSQL", {{"mode", requested == StopMode::kFast ? "fast" : "immediate"}});
+    ::kill(pid, requested == StopMode::kFast ? SIGINT : SIGQUIT);
     return;
   }
   if (stop_sent_ == StopMode::kFast) {
-    const bool is_stalled = fast_stop_->is_stalled(Clock::now(), life()->storage_progress());
+    const bool is_stalled = fast_stop_->is_stalled(Clock::now(), current_run()->storage_progress());
     note_stop_progress(fast_stop_->progress_at());
     if (!is_stalled) return;
-    const std::vector<StorageWait> waits = life()->waits();
+    const std::vector<StorageWait> waits = current_run()->waits();
     stall_reason_ = "PostgreSQL's shutdown made no progress";
     if (!waits.empty()) stall_reason_ += " while it waited for " + waits.front().what;
     log::info("the fast shutdown has stalled, switching to immediate shutdown", {{"why", stall_reason_}});
     request_stop(StopMode::kImmediate);
   } else if (stop_sent_ == StopMode::kImmediate && Clock::now() >= stop_deadline_) {
-    life()->kill_postgres();
+    current_run()->kill_postgres();
     ::kill(pid, SIGKILL);
   }
 }
 
 Compute::Outcome Compute::supervise(pid_t pid) {
-  const std::shared_ptr<ComputeLife> present = life();
+  const std::shared_ptr<ComputeRun> current = current_run();
   while (true) {
-    drive_stop(pid);
+    advance_stop(pid);
     watch_storage();
-    if (present->fenced() || present->damaged()) ::kill(pid, SIGKILL);
+    if (current->fenced() || current->needs_restart()) ::kill(pid, SIGKILL);
     if (const std::optional<int> status = reap(pid)) {
       const bool was_ready = ready_;
-      if (present->fenced()) return Outcome::kFenced;
+      if (current->fenced()) return Outcome::kFenced;
       if (stop_sent_ != StopMode::kNone || (was_ready && *status == 0)) {
         note_stop_progress(Clock::now());
         log::info("PostgreSQL exited", {{"how", describe_exit(*status)}});
         return Outcome::kStopped;
       }
       // The WAL role has logged the reason.
-      if (present->damaged() && present->primary() == nullptr) return Outcome::kCrashed;
+      if (current->needs_restart() && current->primary() == nullptr) return Outcome::kCrashed;
       const std::string tail = last_lines("postgres.log", kLogLinesShown);
       std::string error = state().error;
       if (error.empty()) error = fmt::format("PostgreSQL exited ({}); last lines of its log:\n{}", describe_exit(*status), tail);
       set_error(error);
-      refused_ = !was_ready;
+      exited_before_ready_ = !was_ready;
       if (!was_ready_) return Outcome::kFailed;
       log::info("PostgreSQL crashed, restarting from the safekeepers' WAL", {{"how", describe_exit(*status)}});
       return Outcome::kCrashed;
     }
-    if (!ready_ && stop_sent_ == StopMode::kNone) look_for_readiness();
-    milliseconds patience = kIdlePoll;
-    if (!ready_) patience = kReadinessPoll;
-    if (stop_sent_ != StopMode::kNone || present->fenced()) patience = milliseconds(20);
-    wait_for_event(patience);
+    if (!ready_ && stop_sent_ == StopMode::kNone) check_readiness();
+    milliseconds timeout = kIdlePoll;
+    if (!ready_) timeout = kReadinessPoll;
+    if (stop_sent_ != StopMode::kNone || current->fenced()) timeout = milliseconds(20);
+    wait_for_event(timeout);
   }
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

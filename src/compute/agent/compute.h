@@ -1,4 +1,4 @@
-// Compute supervises one endpoint. It performs one run (ComputeLife) after another until the endpoint stops.
+// Compute supervises one endpoint. It performs one run (ComputeRun) after another until the endpoint stops.
 //
 //   prepare (own thread) → postgres starting → running ─┬─ stop requested: fast (SIGINT), immediate (SIGQUIT) → exit 0
 //        ▲                                              ├─ fenced by a later term: everything killed → exit 3
@@ -21,12 +21,12 @@
 
 #include "common/base/result.h"
 #include "common/base/threads/mutex.h"
-#include "compute/agent/compute_life.h"
+#include "compute/agent/compute_run.h"
 #include "compute/agent/endpoint_spec.h"
 #include "compute/agent/postgres/fast_stop.h"
 #include "common/io/fd.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 inline constexpr int kExitStopped = 0;
 inline constexpr int kExitFailed = 1;
@@ -77,9 +77,9 @@ class Compute {
   // Returns true if any run has won a majority of votes. From that moment, another compute may learn of this one's WAL.
   bool was_elected() const;
   // Returns the current run, or null before the first one and after the last one.
-  std::shared_ptr<ComputeLife> life() const;
+  std::shared_ptr<ComputeRun> current_run() const;
   // Counts the iterations of the main thread's loops. It rises at least once a second, unless is_saving() is true.
-  uint64_t main_loop_turns() const { return main_loop_turns_.load(); }
+  uint64_t main_loop_iterations() const { return main_loop_iterations_.load(); }
   // Returns true once PostgreSQL has stopped for the last time and the main thread is saving what the next start needs.
   bool is_saving() const { return is_saving_.load(); }
   Peers& peers() { return peers_; }
@@ -88,51 +88,51 @@ class Compute {
  private:
   enum class Outcome : uint8_t { kStopped, kFenced, kCrashed, kFailed };
 
-  Outcome run_life();
+  Outcome run_once();
   Outcome wait_prepared(std::thread& preparing, const Status& prepared, HeldPostgres& postgres);
-  PostgresCommand bare_command() const;
+  PostgresCommand base_command() const;
   Outcome supervise(pid_t pid);
   bool wait_for_event(std::chrono::milliseconds timeout);  // Handles signals. Returns false on timeout.
   std::optional<int> reap(pid_t pid);                      // Returns the postmaster's wait status once it has exited.
-  void drive_stop(pid_t pid);
+  void advance_stop(pid_t pid);
   void note_stop_progress(std::chrono::steady_clock::time_point at);
   void report_stop(Outcome outcome);
-  void look_for_readiness();
+  void check_readiness();
   void set_status(ComputeStatus status);
   void set_error(std::string error);
   void wake();
   void stop_cleaner();
   void watch_storage();
-  bool wait_backoff(uint64_t crashes_in_a_row);
-  bool try_kept_settings_otherwise();
-  void bring_settings_back();
+  bool wait_backoff(uint64_t consecutive_crashes);
+  bool retry_start_for_saved_settings();
+  void reenable_saved_settings();
 
   const Options options_;
   Peers peers_{options_.spec};
   Fd signals_;
-  Fd bell_;
+  Fd wakeup_fd_;
   std::atomic<StopMode> stop_{StopMode::kNone};
   std::atomic<bool> prepare_done_{false};
-  std::atomic<uint64_t> main_loop_turns_{0};
+  std::atomic<uint64_t> main_loop_iterations_{0};
   std::atomic<bool> is_saving_{false};
-  std::atomic<bool> ended_elected_{false};  // The result of was_elected() after the last run has ended.
+  std::atomic<bool> elected_at_exit_{false};  // The result of was_elected() after the last run has ended.
 
   // Only the main thread uses the following fields.
-  std::chrono::steady_clock::time_point life_started_;
+  std::chrono::steady_clock::time_point run_started_;
   StopMode stop_sent_ = StopMode::kNone;
   std::chrono::steady_clock::time_point stop_deadline_;  // When an immediate stop escalates to SIGKILL.
   std::optional<FastStop> fast_stop_;
   std::string stall_reason_;  // Why the agent turned a fast stop into an immediate one.
   bool ready_ = false;
   bool was_ready_ = false;  // PostgreSQL accepted connections in this or an earlier run.
-  bool refused_ = false;    // In this run, PostgreSQL exited by itself before it was ready.
+  bool exited_before_ready_ = false;    // In this run, PostgreSQL exited by itself before it was ready.
   // The next three fields track failed starts with the ALTER SYSTEM settings since PostgreSQL was last ready.
-  int refusals_ = 0;        // Number of failed starts with these settings.
-  bool set_aside_ = false;  // The current attempt runs without these settings.
-  bool blameless_ = false;  // PostgreSQL also failed to start without these settings.
-  Heritage heritage_;  // State from the previous run, since the safekeeper membership can change at any time.
+  int failed_starts_ = 0;        // Number of failed starts with these settings.
+  bool auto_conf_disabled_ = false;  // The current attempt runs without these settings.
+  bool failed_without_auto_conf_ = false;  // PostgreSQL also failed to start without these settings.
+  RestartState restart_state_;  // State from the previous run, since the safekeeper membership can change at any time.
   StorageWatch storage_watch_;
-  std::chrono::steady_clock::time_point storage_looked_at_;
+  std::chrono::steady_clock::time_point storage_checked_at_;
   std::thread cleaner_;  // Removes the files of earlier runs.
   std::atomic<bool> cleaner_stop_{false};
 
@@ -140,8 +140,8 @@ class Compute {
   CondVar ended_changed_;
   State state_ GUARDED_BY(mutex_);
   std::vector<HostPort> pageservers_ GUARDED_BY(mutex_) = options_.spec.pageservers;
-  std::shared_ptr<ComputeLife> life_ GUARDED_BY(mutex_);
+  std::shared_ptr<ComputeRun> run_ GUARDED_BY(mutex_);
   bool ended_ GUARDED_BY(mutex_) = false;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

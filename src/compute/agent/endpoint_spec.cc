@@ -10,13 +10,13 @@
 #include "common/base/pg_version.h"
 #include "common/wire/json_reader.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 using nlohmann::json;
 
 
-std::unexpected<Error> bad(std::string_view field, std::string_view problem) {
+std::unexpected<Error> field_error(std::string_view field, std::string_view problem) {
   return fail(ErrorCode::kInvalid, fmt::format("endpoint.json: \"{}\" {}", field, problem));
 }
 
@@ -35,7 +35,7 @@ std::string text_field_or(const json& object, const char* field, std::string fal
 
 Result<uint64_t> number_field(const json& object, const char* field, uint64_t min, uint64_t max) {
   HELIUM_ASSIGN(const uint64_t value, spec_field<uint64_t>(object, field));
-  if (value < min || value > max) return bad(field, fmt::format("must be between {} and {}", min, max));
+  if (value < min || value > max) return field_error(field, fmt::format("must be between {} and {}", min, max));
   return value;
 }
 
@@ -46,22 +46,22 @@ Result<uint16_t> port_field(const json& object, const char* field) {
 
 Result<std::vector<SafekeeperAddress>> parse_safekeepers(const json& object) {
   const auto it = object.find("safekeepers");
-  if (it == object.end() || !it->is_array() || it->empty()) return bad("safekeepers", "must be a non-empty list");
+  if (it == object.end() || !it->is_array() || it->empty()) return field_error("safekeepers", "must be a non-empty list");
   std::vector<SafekeeperAddress> list;
   std::set<uint64_t> ids;
   for (const json& member : *it) {
-    if (!member.is_object()) return bad("safekeepers", "must be a list of objects");
-    SafekeeperAddress one;
-    HELIUM_ASSIGN(one.id, number_field(member, "id", 1, UINT64_MAX));
+    if (!member.is_object()) return field_error("safekeepers", "must be a list of objects");
+    SafekeeperAddress address;
+    HELIUM_ASSIGN(address.id, number_field(member, "id", 1, UINT64_MAX));
     const std::string host = text_field_or(member, "host", "127.0.0.1");
     HELIUM_ASSIGN(const uint16_t pg_port, port_field(member, "pg_port"));
-    one.wal = HostPort{host, pg_port};
+    address.wal = HostPort{host, pg_port};
     if (member.contains("http_port")) {
       HELIUM_ASSIGN(const uint16_t http_port, port_field(member, "http_port"));
-      one.http = HostPort{host, http_port};
+      address.http = HostPort{host, http_port};
     }
-    if (!ids.insert(one.id).second) return bad("safekeepers", fmt::format("lists safekeeper {} twice", one.id));
-    list.push_back(std::move(one));
+    if (!ids.insert(address.id).second) return field_error("safekeepers", fmt::format("lists safekeeper {} twice", address.id));
+    list.push_back(std::move(address));
   }
   return list;
 }
@@ -71,7 +71,7 @@ Result<std::map<std::string, std::string>> parse_settings(const json& object) {
   std::map<std::string, std::string> settings;
   const auto it = object.find("settings");
   if (it == object.end() || it->is_null()) return settings;
-  if (!it->is_object()) return bad("settings", "must be an object of names and values");
+  if (!it->is_object()) return field_error("settings", "must be an object of names and values");
   for (const auto& [name, value] : it->items()) {
     std::string lower = name;
     std::ranges::transform(lower, lower.begin(), [](unsigned char c) { return std::tolower(c); });
@@ -82,7 +82,7 @@ Result<std::map<std::string, std::string>> parse_settings(const json& object) {
     } else if (value.is_number()) {
       settings[lower] = value.dump();
     } else {
-      return bad("settings", fmt::format("has a value for {} that is not a string, number or boolean", name));
+      return field_error("settings", fmt::format("has a value for {} that is not a string, number or boolean", name));
     }
   }
   return settings;
@@ -100,10 +100,10 @@ Result<std::vector<HostPort>> pageserver_fields(const json& object) {
 
 Result<std::vector<HostPort>> address_list(const json& object, const char* field) {
   const json list = object.is_object() ? object.value(field, json::array()) : json();
-  if (!list.is_array()) return bad(field, "must be a list of host:port");
+  if (!list.is_array()) return field_error(field, "must be a list of host:port");
   std::vector<HostPort> addresses;
   for (const json& each : list) {
-    if (!each.is_string()) return bad(field, "must be a list of host:port");
+    if (!each.is_string()) return field_error(field, "must be a list of host:port");
     HELIUM_ASSIGN(addresses.emplace_back(), parse_host_port(each.get<std::string>()));
   }
   return addresses;
@@ -116,7 +116,7 @@ Status read_mode(const json& object, EndpointSpec& spec) {
   HELIUM_ASSIGN(spec.mode, parse_endpoint_mode(mode));
   if (spec.mode == EndpointMode::kPrimary) return {};
   HELIUM_ASSIGN(spec.pageserver_apis, address_list(object, "pageserver_apis"));
-  if (spec.pageserver_apis.empty()) return bad("pageserver_apis", "is missing");
+  if (spec.pageserver_apis.empty()) return field_error("pageserver_apis", "is missing");
   HELIUM_ASSIGN(spec.primary_apis, address_list(object, "primary_apis"));
   if (spec.mode == EndpointMode::kStandby) return {};
   HELIUM_ASSIGN(const std::string lsn, text_field(object, "lsn"));
@@ -125,16 +125,16 @@ Status read_mode(const json& object, EndpointSpec& spec) {
 }
 
 Status read_lag_limits(const json& object, ByLag<LagLimit>& limits) {
-  const json given = object.value("backpressure", json::object());
-  if (!given.is_object()) return bad("backpressure", "must be an object that maps lag names to limits");
-  for (const auto& [name, value] : given.items())
+  const json limits_json = object.value("backpressure", json::object());
+  if (!limits_json.is_object()) return field_error("backpressure", "must be an object that maps lag names to limits");
+  for (const auto& [name, value] : limits_json.items())
     HELIUM_TRY(set_lag_limit(limits, name, value.is_string() ? value.get<std::string>() : value.dump()));
   return {};
 }
 
 Result<double> seconds_field(const json& object, const char* field) {
   const auto it = object.find(field);
-  if (it == object.end() || !it->is_number() || it->get<double>() < 0) return bad(field, "must be a non-negative number");
+  if (it == object.end() || !it->is_number() || it->get<double>() < 0) return field_error(field, "must be a non-negative number");
   return it->get<double>();
 }
 
@@ -182,9 +182,9 @@ Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {
     spec.generation = static_cast<uint32_t>(generation);
   }
   HELIUM_ASSIGN(spec.pg_bin_dir, text_field(object, "pg_bin_dir"));
-  if (spec.pg_bin_dir.empty() || spec.pg_bin_dir[0] != '/') return bad("pg_bin_dir", "must be an absolute path");
+  if (spec.pg_bin_dir.empty() || spec.pg_bin_dir[0] != '/') return field_error("pg_bin_dir", "must be an absolute path");
   HELIUM_ASSIGN(spec.settings, parse_settings(object));
   return spec;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -21,7 +21,7 @@
 #include "common/io/net.h"
 #include "common/wire/endpoint_mode.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 struct SafekeeperAddress {
   uint64_t id = 0;
@@ -31,10 +31,10 @@ struct SafekeeperAddress {
 };
 
 // Warm start options of one compute_ctl process. They come from its arguments and environment, not from the file.
-struct Warmth {
+struct WarmStartOptions {
   bool starts_cold = false;  // Ignore a saved cache, and prewarm only if `prewarms` is set.
   bool prewarms = false;     // Always prewarm.
-  bool keeps = true;         // Save the list of hot blocks, and the cache at a clean stop.
+  bool saves_cache = true;         // Save the list of hot blocks, and the cache at a clean stop.
 };
 
 // These come from the agent's command line. See vfs::CacheOptions.
@@ -60,7 +60,7 @@ struct EndpointSpec {
   std::vector<HostPort> pageservers;  // The tenant's pageserver, then the one that the tenant is moving to, if any.
   ByLag<LagLimit> lag_limits = kDefaultLagLimits;
   uint64_t cache_bytes = 0;  // The cache budget. 0 derives it from the free disk space.
-  Warmth warmth;
+  WarmStartOptions warm_start;
   DiskLimits disk_limits{};
   // See primary_lock.h. Opened from a command line argument, and kept open until compute_ctl exits.
   int primary_lock_fd = -1;
@@ -81,4 +81,4 @@ Result<std::vector<HostPort>> parse_pageservers(std::string_view json);
 // Parses a field of a JSON object as a list of "host:port". Returns an empty list if the field is missing.
 Result<std::vector<HostPort>> parse_addresses(std::string_view json, const char* field);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

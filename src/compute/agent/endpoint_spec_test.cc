@@ -7,7 +7,7 @@
 
 #include <nlohmann/json.hpp>
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 using nlohmann::json;
@@ -82,4 +82,4 @@ TEST(EndpointSpec, EveryTruncationIsRefusedWithoutHarm) {
 }
 
 }  // namespace
-}  // namespace helium::compute
+}  // namespace helium::agent

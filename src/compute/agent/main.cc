@@ -28,25 +28,25 @@
 #include "compute/agent/postgres/data_directory.h"
 #include "compute/agent/server/heartbeat.h"
 #include "compute/agent/server/http_api.h"
-#include "compute/agent/saved_state/kept_settings.h"
+#include "compute/agent/saved_state/saved_settings.h"
 #include "compute/agent/postgres/postgres_process.h"
 #include "compute/agent/postgres/settings.h"
 #include "compute/agent/postgres/settings_trial.h"
-#include "compute/agent/postgres/shared_memory_folder.h"
+#include "compute/agent/postgres/shared_memory_dir.h"
 #include "common/io/durable_file.h"
 #include "common/io/privileges.h"
 #include "common/io/untrusted_file.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 namespace fs = std::filesystem;
 
-constexpr std::chrono::seconds kDiscardPatience{3};
+constexpr std::chrono::seconds kDiscardTimeout{3};
 constexpr const char* kPostgresLog = "postgres.log";
 constexpr size_t kSpecBytesMax = 1 << 20;
 
-Result<fs::path> own_folder() {
+Result<fs::path> executable_dir() {
   std::error_code error;
   const fs::path self = fs::read_symlink("/proc/self/exe", error);
   if (error) return fail(ErrorCode::kIo, fmt::format("could not find the path of compute_ctl: {}", error.message()));
@@ -56,8 +56,8 @@ Result<fs::path> own_folder() {
 // Opens the file layer library. This happens before root privileges are dropped, because PostgreSQL's user may have no
 // access to the library's parent directories.
 Result<Fd> open_library() {
-  HELIUM_ASSIGN(const fs::path folder, own_folder());
-  const fs::path path = folder / "libhelium_vfs.so";
+  HELIUM_ASSIGN(const fs::path dir, executable_dir());
+  const fs::path path = dir / "libhelium_vfs.so";
   Result<Fd> library = open_file(path, O_RDONLY);
   if (!library) return fail(std::move(library).error().context("could not open the file layer library in the "
                                                                "directory of compute_ctl"));
@@ -71,7 +71,7 @@ Result<Fd> open_library() {
 }
 
 // Ensures that only one compute_ctl runs in the directory. The lock is held until the process exits.
-Result<Fd> lock_folder() {
+Result<Fd> lock_dir() {
   HELIUM_ASSIGN(Fd lock, open_untrusted_file("compute_ctl.lock", O_CREAT | O_RDWR, 0600));
   if (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
     return fail(ErrorCode::kExists, "another compute_ctl is running in this directory",
@@ -85,7 +85,7 @@ Result<Fd> lock_folder() {
 constexpr const char* kFencedFile = "fenced";
 constexpr const char* kElectedFile = "elected";
 
-void leave_word(const char* name, std::string_view text) {
+void write_marker_file(const char* name, std::string_view text) {
   const Result<Fd> file = open_file(name, O_CREAT | O_TRUNC | O_WRONLY, 0600);
   const Status written = file ? pwrite_all(*file, as_bytes(text), 0) : Status(fail(file.error()));
   if (!written) log::warn("could not write a marker file", {{"file", name}, {"error", written.error()}});
@@ -97,8 +97,8 @@ Result<EndpointSpec> read_spec(const std::string& text) {
   return spec;
 }
 
-SettingsInput trial_input(const EndpointSpec& spec, std::vector<pg::SystemSetting> kept) {
-  return {.user = spec.settings, .kept = std::move(kept), .pg_version = spec.pg_version, .pg_address = spec.pg_address, .floors = {},
+SettingsInput trial_input(const EndpointSpec& spec, std::vector<pg::SystemSetting> saved) {
+  return {.user = spec.settings, .saved = std::move(saved), .pg_version = spec.pg_version, .pg_address = spec.pg_address, .minimums = {},
           .mode = spec.mode};
 }
 
@@ -113,27 +113,27 @@ Status check_can_serve(const EndpointSpec& spec, bool takes_over) {
     return fail(std::move(error));
   }
   if (!takes_over) return {};  // A failed start stops no other compute, and a trial takes as long as the start itself.
-  HELIUM_TRY(make_empty_folders("."));  // If an earlier run filled the disk, there is no space for a trial either.
+  HELIUM_TRY(make_empty_dirs("."));  // If an earlier run filled the disk, there is no space for a trial either.
   // ALTER SYSTEM settings never block a start. If only they keep PostgreSQL from starting, they are set aside later,
   // with a notice.
-  HELIUM_ASSIGN(KeptSettings kept, load_kept_settings("."));
-  if (!kept.settings.empty() && try_settings(program, trial_input(spec, std::move(kept.settings)))) return {};
-  Status tried = try_settings(program, trial_input(spec, {}));
-  if (!tried && tried.error().code == ErrorCode::kInvalid && tried.error().hint.empty()) {
-    tried.error().hint = "Change them with 'helium endpoint set NAME -c name=value' or '--unset name'.";
+  HELIUM_ASSIGN(SavedSettings saved, load_saved_settings("."));
+  if (!saved.settings.empty() && try_settings(program, trial_input(spec, std::move(saved.settings)))) return {};
+  Status trial_result = try_settings(program, trial_input(spec, {}));
+  if (!trial_result && trial_result.error().code == ErrorCode::kInvalid && trial_result.error().hint.empty()) {
+    trial_result.error().hint = "Change them with 'helium endpoint set NAME -c name=value' or '--unset name'.";
   }
-  return tried;
+  return trial_result;
 }
 
 // Stops the compute if its directory is deleted, because its files would be lost and it could no longer be stopped in
 // the normal way.
-void end_without_folder(const std::stop_token& stop, const FolderWatch& folder, Compute& compute) {
-  constexpr std::chrono::milliseconds kInterval{1000}, kPatience{10'000};
+void stop_if_dir_deleted(const std::stop_token& stop, const DirWatch& dir, Compute& compute) {
+  constexpr std::chrono::milliseconds kInterval{1000}, kTimeout{10'000};
   while (!stop.stop_requested()) {
-    if (folder.is_gone()) {
-      log::error("stopping because the endpoint's directory was deleted or replaced", {{"folder", folder.folder()}});
+    if (dir.was_removed()) {
+      log::error("stopping because the endpoint's directory was deleted or replaced", {{"folder", dir.dir()}});
       compute.request_stop(StopMode::kImmediate);
-      if (!compute.wait_ended(kPatience)) std::_Exit(kExitFailed);
+      if (!compute.wait_ended(kTimeout)) std::_Exit(kExitFailed);
       return;
     }
     if (compute.wait_ended(kInterval)) return;
@@ -143,28 +143,28 @@ void end_without_folder(const std::stop_token& stop, const FolderWatch& folder, 
 // Cancels a take-over if the process that requested it has exited or given up, so that it does not happen unexpectedly
 // later. Once this compute is elected, the other one is fenced, so this one keeps running. The argument is a pipe that
 // carries no data. The requester closes it to cancel.
-void give_up_with(const std::stop_token& stop, const Fd& leash, Compute& compute) {
+void cancel_takeover_on_hangup(const std::stop_token& stop, const Fd& cancel_pipe, Compute& compute) {
   constexpr int kInterval = 100;
-  constexpr std::chrono::milliseconds kEndPatience{60'000};
-  pollfd end{leash.get(), 0, 0};  // Wait only for hangup.
+  constexpr std::chrono::milliseconds kEndTimeout{60'000};
+  pollfd end{cancel_pipe.get(), 0, 0};  // Wait only for hangup.
   while (!stop.stop_requested() && !compute.was_elected()) {
     if (::poll(&end, 1, kInterval) <= 0) continue;
     if (compute.was_elected()) break;
     log::info("canceling the take-over because the requesting process stopped waiting before the election was won");
     compute.request_stop(StopMode::kImmediate);
-    compute.wait_ended(kEndPatience);  // The election may still succeed.
+    compute.wait_ended(kEndTimeout);  // The election may still succeed.
     break;
   }
-  if (compute.was_elected()) leave_word(kElectedFile, "the timeline was taken over\n");
+  if (compute.was_elected()) write_marker_file(kElectedFile, "the timeline was taken over\n");
 }
 
 // Moves the pipe on stdin to a close-on-exec descriptor, so that no child inherits it.
-Result<Fd> take_leash() {
-  Fd leash(::fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1));
-  if (!leash) return fail_errno("duplicate stdin", errno);
-  HELIUM_ASSIGN(const Fd nothing, open_file("/dev/null", O_RDONLY));
-  if (::dup2(nothing.get(), STDIN_FILENO) < 0) return fail_errno("close stdin", errno);
-  return leash;
+Result<Fd> take_cancel_pipe() {
+  Fd cancel_pipe(::fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1));
+  if (!cancel_pipe) return fail_errno("duplicate stdin", errno);
+  HELIUM_ASSIGN(const Fd dev_null, open_file("/dev/null", O_RDONLY));
+  if (::dup2(dev_null.get(), STDIN_FILENO) < 0) return fail_errno("close stdin", errno);
+  return cancel_pipe;
 }
 
 // Implements --check-spec for the control plane. Reads an endpoint.json from stdin and checks that PostgreSQL accepts
@@ -172,37 +172,37 @@ Result<Fd> take_leash() {
 Result<int> check_spec() {
   const std::string text{std::istreambuf_iterator<char>(std::cin), std::istreambuf_iterator<char>()};
   HELIUM_ASSIGN(const EndpointSpec spec, read_spec(text));
-  std::string folder = (fs::temp_directory_path() / "helium_settings_XXXXXX").string();
-  if (::mkdtemp(folder.data()) == nullptr || ::chdir(folder.c_str()) != 0) return fail_errno(fmt::format("create directory '{}'", folder), errno);
+  std::string dir = (fs::temp_directory_path() / "helium_settings_XXXXXX").string();
+  if (::mkdtemp(dir.data()) == nullptr || ::chdir(dir.c_str()) != 0) return fail_errno(fmt::format("create directory '{}'", dir), errno);
   become_subreaper();
-  const Status tried = try_settings(spec.pg_bin_dir + "/postgres", trial_input(spec, {}));
+  const Status trial_result = try_settings(spec.pg_bin_dir + "/postgres", trial_input(spec, {}));
   std::error_code ignored;
-  fs::remove_all(folder, ignored);
-  HELIUM_TRY(tried);
+  fs::remove_all(dir, ignored);
+  HELIUM_TRY(trial_result);
   return 0;
 }
 
 // Rotates postgres.log in place, because PostgreSQL's processes keep it open and cannot be made to reopen it.
-void keep_postgres_log_small(const std::stop_token& stop, Compute& compute) {
+void rotate_postgres_log(const std::stop_token& stop, Compute& compute) {
   constexpr std::chrono::milliseconds kInterval{1000};
   while (!stop.stop_requested() && !compute.wait_ended(kInterval)) rotate_shared_log(kPostgresLog);
 }
 
 Result<int> run(const std::string& endpoint_dir, const std::string& credentials, const std::string& primary_lock_path,
-                bool takes_over, Warmth warmth, DiskLimits disk_limits) {
+                bool takes_over, WarmStartOptions warm_start, DiskLimits disk_limits) {
   const auto started = std::chrono::steady_clock::now();
   ::umask(0077);
-  Fd leash;
+  Fd cancel_pipe;
   if (takes_over) {
-    HELIUM_ASSIGN(leash, take_leash());
+    HELIUM_ASSIGN(cancel_pipe, take_cancel_pipe());
   }
-  HELIUM_TRY(auth::adopt_credentials(credentials));
+  HELIUM_TRY(auth::load_credentials(credentials));
   HELIUM_ASSIGN(Fd library, open_library());
   if (::chdir(endpoint_dir.c_str()) != 0) return fail_errno(fmt::format("change to the endpoint's directory '{}'", endpoint_dir), errno);
-  const FolderWatch folder(endpoint_dir);
+  const DirWatch dir(endpoint_dir);
   HELIUM_ASSIGN(const std::string text, read_untrusted_file("endpoint.json", kSpecBytesMax));
   HELIUM_ASSIGN(EndpointSpec spec, read_spec(text));
-  spec.warmth = warmth;
+  spec.warm_start = warm_start;
   spec.disk_limits = disk_limits;
   Fd primary_lock;  // Opened before root privileges are dropped, because PostgreSQL's user has no access to it.
   if (!primary_lock_path.empty()) {
@@ -210,40 +210,40 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
     spec.primary_lock_fd = primary_lock.get();
   }
   set_own_cluster(spec.cluster);
-  HELIUM_ASSIGN(const Fd lock, lock_folder());
+  HELIUM_ASSIGN(const Fd lock, lock_dir());
   ::unlink(kFencedFile);
-  HELIUM_ASSIGN(const std::optional<RunAs> user, choose_user());
+  HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
   if (user) {
-    HELIUM_TRY(give_folder(".", *user, "endpoint.json"));
-    HELIUM_TRY(step_down(*user));
+    HELIUM_TRY(chown_tree(".", *user, "endpoint.json"));
+    HELIUM_TRY(drop_privileges(*user));
   }
   become_subreaper();
-  SharedMemoryFolder::make_room();
-  HELIUM_TRY(bring_kept_back("."));
+  SharedMemoryDir::remove_orphans_if_low_on_space();
+  HELIUM_TRY(restore_saved_settings("."));
   HELIUM_TRY(check_can_serve(spec, takes_over));
   HELIUM_ASSIGN(Fd log, open_file(kPostgresLog, O_CREAT | O_WRONLY | O_APPEND, 0600));
 
   Compute compute(Compute::Options{spec, std::move(library), std::move(log), started});
   const Heartbeat heartbeat(compute);
-  Doorman doorman(compute);
-  HELIUM_TRY(doorman.start());
+  SuspendController suspend_controller(compute);
+  HELIUM_TRY(suspend_controller.start());
   http::Server server(make_metrics(compute));
-  add_routes(server, compute, doorman);
+  add_routes(server, compute, suspend_controller);
   HELIUM_TRY(server.start(spec.http_address));
   log::info("compute_ctl started", {{"endpoint", spec.name},
                                     {"timeline", spec.timeline.timeline},
                                     {"http_port", spec.http_address.port},
                                     {"user", user ? user->name : std::string("unchanged")}});
 
-  const std::jthread watch([&](const std::stop_token& stop) { end_without_folder(stop, folder, compute); });
-  std::jthread leash_watch;
-  if (leash) leash_watch = std::jthread([&](const std::stop_token& stop) { give_up_with(stop, leash, compute); });
-  const std::jthread log_keeper([&](const std::stop_token& asked) { keep_postgres_log_small(asked, compute); });
+  const std::jthread watch([&](const std::stop_token& stop) { stop_if_dir_deleted(stop, dir, compute); });
+  std::jthread cancel_watch;
+  if (cancel_pipe) cancel_watch = std::jthread([&](const std::stop_token& stop) { cancel_takeover_on_hangup(stop, cancel_pipe, compute); });
+  const std::jthread log_rotator([&](const std::stop_token& stop_token) { rotate_postgres_log(stop_token, compute); });
   const int status = compute.run();
   const Compute::State state = compute.state();
   server.stop();
-  if (status == kExitFenced) leave_word(kFencedFile, "another compute took the timeline over\n");
-  discard_local_files(".", kDiscardPatience);
+  if (status == kExitFenced) write_marker_file(kFencedFile, "another compute took the timeline over\n");
+  discard_local_files(".", kDiscardTimeout);
   if (status == kExitFailed) {
     return fail(ErrorCode::kInternal, fmt::format("endpoint {} cannot start: {}", spec.name, state.error));
   }
@@ -252,7 +252,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
 }
 
 }  // namespace
-}  // namespace helium::compute
+}  // namespace helium::agent
 
 constexpr int kExitUsage = 2;
 
@@ -261,44 +261,44 @@ int main(int argc, char** argv) {
   helium::take_ready_pipe();
   CLI::App app("compute_ctl: runs one endpoint's PostgreSQL on Helium's storage");
   std::string endpoint_dir, credentials, primary_lock;
-  bool only_check = false, takes_over = false;
-  CLI::Option* folder = app.add_option("--endpoint-dir", endpoint_dir, "Directory of the endpoint. It must contain "
+  bool check_only = false, takes_over = false;
+  CLI::Option* dir = app.add_option("--endpoint-dir", endpoint_dir, "Directory of the endpoint. It must contain "
                                                                        "endpoint.json.");
   app.add_option("--credentials", credentials, helium::auth::kCredentialsHelp);
   app.add_option("--primary-lock", primary_lock,
                  "Absolute path of an empty file that all primaries of the timeline on this machine share. A new "
                  "primary uses it to find and kill the PostgreSQL of older ones.");
-  app.add_flag("--check-spec", only_check, "Read an endpoint.json from stdin, check that PostgreSQL accepts its "
+  app.add_flag("--check-spec", check_only, "Read an endpoint.json from stdin, check that PostgreSQL accepts its "
                                            "settings, and exit.")
-      ->excludes(folder);
+      ->excludes(dir);
   app.add_flag("--take-over", takes_over, "Take the timeline over from a running primary. Tests the settings first, "
                                           "and cancels the take-over if stdin is closed before the election is won.");
-  helium::compute::Warmth warmth;
-  app.add_flag("--cold", warmth.starts_cold, "Discard the cache saved at the last stop. Prewarm only if --prewarm is "
+  helium::agent::WarmStartOptions warm_start;
+  app.add_flag("--cold", warm_start.starts_cold, "Discard the cache saved at the last stop. Prewarm only if --prewarm is "
                                              "given.");
-  app.add_flag("--prewarm", warmth.prewarms, "Fetch the timeline's hot blocks in the background.");
-  helium::compute::DiskLimits disk_limits;
+  app.add_flag("--prewarm", warm_start.prewarms, "Fetch the timeline's hot blocks in the background.");
+  helium::agent::DiskLimits disk_limits;
   app.add_option("--temp-limit-bytes", disk_limits.temporary_limit_bytes,
                  "Maximum total size of temporary files, in bytes. 0 derives the limit from the disk.");
   app.add_option("--disk-reserve-bytes", disk_limits.disk_reserve_bytes,
                  "Disk space that the cache and temporary files must leave free, in bytes.");
   try {
     app.parse(argc, argv);
-    if (endpoint_dir.empty() && !only_check) throw CLI::RequiredError("--endpoint-dir");
+    if (endpoint_dir.empty() && !check_only) throw CLI::RequiredError("--endpoint-dir");
   } catch (const CLI::ParseError& error) {
     return app.exit(error) == 0 ? 0 : kExitUsage;
   }
 
   if (const char* cold = std::getenv("HELIUM_COLD"); cold != nullptr && std::string_view(cold) == "1") {
-    warmth.starts_cold = true;
-    warmth.keeps = false;
+    warm_start.starts_cold = true;
+    warm_start.saves_cache = false;
   }
   const helium::Result<int> status =
-      only_check ? helium::compute::check_spec()
-                 : helium::compute::run(endpoint_dir, credentials, primary_lock, takes_over, warmth, disk_limits);
+      check_only ? helium::agent::check_spec()
+                 : helium::agent::run(endpoint_dir, credentials, primary_lock, takes_over, warm_start, disk_limits);
   if (!status) {
     std::fprintf(stderr, "compute_ctl: %s\n", status.error().full_text().c_str());
-    return helium::compute::kExitFailed;
+    return helium::agent::kExitFailed;
   }
   return *status;
 }

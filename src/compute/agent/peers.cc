@@ -9,17 +9,17 @@
 #include "common/http/client.h"
 #include "common/wire/membership_json.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 using nlohmann::json;
 
-constexpr Timeout kPeerPatience{2000};
+constexpr Timeout kPeerTimeout{2000};
 
 // Sends a GET request. Returns an empty object if there is no valid response.
-json ask_peer(const HostPort& api, const std::string& path, const auth::Pass& pass) {
-  json answer = json::parse(http::expect_ok(http::request(pass, api, "GET", path, "", kPeerPatience)).value_or(""), nullptr, false);
-  return answer.is_object() ? answer : json::object();
+json get_json(const HostPort& api, const std::string& path, const auth::ClientToken& pass) {
+  json response = json::parse(http::expect_ok(http::request(pass, api, "GET", path, "", kPeerTimeout)).value_or(""), nullptr, false);
+  return response.is_object() ? response : json::object();
 }
 
 Lsn lsn_or_none(const json& value) { return value.is_string() ? parse_lsn(value.get<std::string>()).value_or(Lsn()) : Lsn(); }
@@ -49,14 +49,14 @@ void Peers::set_primary_apis(std::vector<HostPort> apis) {
   primary_apis_ = std::move(apis);
 }
 
-std::optional<Peers::Primary> Peers::ask_for_primary() const {
+std::optional<Peers::Primary> Peers::find_primary() const {
   MutexLock lock(mutex_);
   const std::vector<HostPort> apis = primary_apis_;
   lock.unlock();
   std::optional<Primary> found;
   uint64_t latest_term = 0;
   for (const HostPort& api : apis) {
-    json status = ask_peer(api, "/v1/status", {.token = "", .server = ::geteuid()});
+    json status = get_json(api, "/v1/status", {.token = "", .server_uid = ::geteuid()});
     if (status["status"] != "running" || status["timeline_id"] != to_string(timeline_.timeline)) continue;
     if (!status["term"].is_number_unsigned() || !status["pg_port"].is_number_unsigned() || !status["pid"].is_number_unsigned())
       continue;
@@ -78,9 +78,9 @@ std::vector<HostPort> Peers::standby_apis() const {
   return standby_apis_;
 }
 
-std::optional<Peers::Feedback> Peers::ask_for_feedback(const HostPort& api) const {
+std::optional<Peers::Feedback> Peers::fetch_feedback(const HostPort& api) const {
   const Result<std::string> text =
-      http::expect_ok(http::request({.token = "", .server = ::geteuid()}, api, "GET", "/v1/status", "", kPeerPatience));
+      http::expect_ok(http::request({.token = "", .server_uid = ::geteuid()}, api, "GET", "/v1/status", "", kPeerTimeout));
   if (!text && text.error().code == ErrorCode::kTimeout) return std::nullopt;
   json status = json::parse(text.value_or(""), nullptr, false);
   if (!status.is_object() || status["timeline_id"] != to_string(timeline_.timeline) || !status["standby"].is_object()) {
@@ -90,37 +90,37 @@ std::optional<Peers::Feedback> Peers::ask_for_feedback(const HostPort& api) cons
   return Feedback{number(status["standby"]["feedback_xmin"]), number(status["standby"]["feedback_term"])};
 }
 
-void Peers::ask_safekeepers() {
+void Peers::poll_safekeepers() {
   const std::string path = fmt::format("/v1/tenant/{}/timeline/{}", to_string(timeline_.tenant), to_string(timeline_.timeline));
-  std::vector<Safekeeper> answering;
+  std::vector<Safekeeper> responding;
   MutexLock lock(mutex_);
-  for (const SafekeeperAddress& asked : std::vector(members_)) {
+  for (const SafekeeperAddress& safekeeper : std::vector(members_)) {
     lock.unlock();
-    json status = ask_peer(asked.http, path, auth::own_pass());
+    json status = get_json(safekeeper.http, path, auth::own_client_token());
     if (status["filling"] != true)
-      note_history(status["term_history"], lsn_or_none(status["commit_lsn"]), fmt::format("safekeeper {}", asked.id));
+      check_term_history(status["term_history"], lsn_or_none(status["commit_lsn"]), fmt::format("safekeeper {}", safekeeper.id));
     lock.lock();
     const Lsn start_lsn = lsn_or_none(status["start_lsn"]), commit_lsn = std::max(lsn_or_none(status["commit_lsn"]), start_lsn);
     if (!start_lsn.is_valid()) continue;
-    answering.push_back({asked.id, asked.wal, commit_lsn});
+    responding.push_back({safekeeper.id, safekeeper.wal, commit_lsn});
     wal_service_.start_lsn = start_lsn;
     wal_service_.commit_lsn = std::max(wal_service_.commit_lsn, commit_lsn);
-    const Result<wire::Membership> told = wire::decode_membership_json(status["membership"].dump());
-    if (!told || told->generation <= generation_) continue;
-    generation_ = told->generation;
+    const Result<wire::Membership> membership = wire::decode_membership_json(status["membership"].dump());
+    if (!membership || membership->generation <= generation_) continue;
+    generation_ = membership->generation;
     members_.clear();
-    for (const wire::Member& each : told->members) members_.push_back({each.id, {each.host, each.pg_port}, {each.host, each.http_port}});
+    for (const wire::Member& each : membership->members) members_.push_back({each.id, {each.host, each.pg_port}, {each.host, each.http_port}});
   }
-  std::ranges::sort(answering, std::greater(), &Safekeeper::commit_lsn);
-  wal_service_.answering = std::move(answering);
+  std::ranges::sort(responding, std::greater(), &Safekeeper::commit_lsn);
+  wal_service_.responding = std::move(responding);
 }
 
-void Peers::note_commit(Lsn commit_lsn) {
+void Peers::advance_commit_lsn(Lsn commit_lsn) {
   const MutexLock lock(mutex_);
   wal_service_.commit_lsn = std::max(wal_service_.commit_lsn, commit_lsn);
 }
 
-void Peers::note_history(const json& entries, Lsn commit_lsn, const std::string& source) {
+void Peers::check_term_history(const json& entries, Lsn commit_lsn, const std::string& source) {
   if (!entries.is_array() || entries.empty()) return;
   TermHistory history;
   for (json entry : entries) {
@@ -131,7 +131,7 @@ void Peers::note_history(const json& entries, Lsn commit_lsn, const std::string&
   history = cut_history(history, commit_lsn);
   const MutexLock lock(mutex_);
   if (!history_conflict_) return;
-  if (!history_.empty() && fit_history(history_, history_end_lsn_, history, commit_lsn) == HistoryFit::kDisagrees) {
+  if (!history_.empty() && compare_histories(history_, history_end_lsn_, history, commit_lsn) == HistoryMatch::kDisagrees) {
     history_conflict_ =
         fail(ErrorCode::kExists,
              fmt::format("parts of storage were put back to an earlier state: {} has the term history {}, but this "
@@ -154,4 +154,4 @@ Peers::WalService Peers::wal_service() const {
   return wal_service_;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -17,7 +17,7 @@
 #include "compute/agent/endpoint_spec.h"
 #include "common/wire/term_history.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class Peers {
  public:
@@ -34,7 +34,7 @@ class Peers {
   };
   void set_primary_apis(std::vector<HostPort> apis);
   // Returns the running primary of this timeline that has the highest term.
-  std::optional<Primary> ask_for_primary() const;
+  std::optional<Primary> find_primary() const;
 
   // A primary uses the next three methods to request hot standby feedback from its standbys.
   struct Feedback {
@@ -43,7 +43,7 @@ class Peers {
   };
   void set_standby_apis(std::vector<HostPort> apis);
   std::vector<HostPort> standby_apis() const;
-  std::optional<Feedback> ask_for_feedback(const HostPort& api) const;  // returns nothing after a timeout
+  std::optional<Feedback> fetch_feedback(const HostPort& api) const;  // returns nothing after a timeout
 
   struct Safekeeper {
     uint64_t id = 0;
@@ -51,19 +51,19 @@ class Peers {
     Lsn commit_lsn;
   };
   struct WalService {
-    std::vector<Safekeeper> answering;  // Those that responded to the last poll, highest commit_lsn first.
+    std::vector<Safekeeper> responding;  // Those that responded to the last poll, highest commit_lsn first.
     Lsn start_lsn;                      // where the timeline's own WAL begins
     Lsn commit_lsn;                     // The highest value reported so far.
   };
   // Requests the status of every safekeeper, and updates wal_service() and the membership from the responses.
-  void ask_safekeepers();
+  void poll_safekeepers();
   // Records that WAL is committed at least up to `commit_lsn`.
-  void note_commit(Lsn commit_lsn);
+  void advance_commit_lsn(Lsn commit_lsn);
   WalService wal_service() const;
 
   // Compares the "term_history" of a safekeeper's or pageserver's response, which has WAL committed up to `commit_lsn`,
   // with the longest history seen so far. `source` names that server in the error.
-  void note_history(const nlohmann::json& entries, Lsn commit_lsn, const std::string& source);
+  void check_term_history(const nlohmann::json& entries, Lsn commit_lsn, const std::string& source);
   // Returns kExists, permanently, once two responses have shown different committed WAL (docs/concepts/restored-state.md).
   Status check_histories_agree() const;
 
@@ -82,4 +82,4 @@ class Peers {
   Status history_conflict_ GUARDED_BY(mutex_);
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

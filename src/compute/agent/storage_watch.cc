@@ -4,35 +4,35 @@
 
 #include <algorithm>
 
-namespace helium::compute {
+namespace helium::agent {
 
 std::string describe(const std::vector<StorageWait>& waits) {
   std::string text;
   for (const StorageWait& wait : waits) {
     text += fmt::format("{}{}", text.empty() ? "" : "; ", wait.what);
-    if (!wait.whom.empty()) text += fmt::format(" ({})", wait.whom);
+    if (!wait.details.empty()) text += fmt::format(" ({})", wait.details);
   }
   return text;
 }
 
-std::vector<StorageWatch::News> StorageWatch::observe(Clock::time_point now, const std::vector<StorageWait>& waits) {
-  std::vector<News> news;
-  const auto lasted = [&](const Open& open) { return std::chrono::duration_cast<std::chrono::milliseconds>(now - open.since); };
-  std::erase_if(open_, [&](const auto& entry) {
-    const Open& open = entry.second;
-    const auto present = std::ranges::find(waits, open.wait.what, &StorageWait::what);
-    if (present != waits.end() && present->progress == open.wait.progress) return false;
-    if (open.was_told) news.push_back({.is_over = true, .wait = open.wait, .lasted = lasted(open)});
+std::vector<StorageWatch::Event> StorageWatch::observe(Clock::time_point now, const std::vector<StorageWait>& waits) {
+  std::vector<Event> events;
+  const auto duration = [&](const OngoingWait& ongoing) { return std::chrono::duration_cast<std::chrono::milliseconds>(now - ongoing.since); };
+  std::erase_if(ongoing_, [&](const auto& entry) {
+    const OngoingWait& ongoing = entry.second;
+    const auto current = std::ranges::find(waits, ongoing.wait.what, &StorageWait::what);
+    if (current != waits.end() && current->progress == ongoing.wait.progress) return false;
+    if (ongoing.was_reported) events.push_back({.has_ended = true, .wait = ongoing.wait, .duration = duration(ongoing)});
     return true;
   });
   for (const StorageWait& wait : waits) {
-    Open& open = open_.try_emplace(wait.what, Open{wait, now}).first->second;
-    open.wait.whom = wait.whom;
-    if (open.was_told || lasted(open) < kPatience) continue;
-    open.was_told = true;
-    news.push_back({.is_over = false, .wait = wait, .lasted = lasted(open)});
+    OngoingWait& ongoing = ongoing_.try_emplace(wait.what, OngoingWait{wait, now}).first->second;
+    ongoing.wait.details = wait.details;
+    if (ongoing.was_reported || duration(ongoing) < kReportAfter) continue;
+    ongoing.was_reported = true;
+    events.push_back({.has_ended = false, .wait = wait, .duration = duration(ongoing)});
   }
-  return news;
+  return events;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -2,7 +2,7 @@
 // clock and no threads.
 //
 // A compute waits briefly for storage all the time. A wait is reported only after it has made no progress for
-// kPatience. It ends when there is progress, or when the compute is no longer waiting.
+// kReportAfter. It ends when there is progress, or when the compute is no longer waiting.
 // Threads: one caller at a time.
 
 #pragma once
@@ -13,12 +13,12 @@
 #include <string>
 #include <vector>
 
-namespace helium::compute {
+namespace helium::agent {
 
 // Something that the compute is currently waiting for.
 struct StorageWait {
   std::string what;  // The kind of wait, such as "a commit". It is one of a few fixed strings and identifies the wait.
-  std::string whom;       // For example, "safekeeper 1 at 127.0.0.1:5454: connection refused".
+  std::string details;       // For example, "safekeeper 1 at 127.0.0.1:5454: connection refused".
   uint64_t progress = 0;  // Changes whenever the wait makes progress.
   friend bool operator==(const StorageWait&, const StorageWait&) = default;
 };
@@ -30,24 +30,24 @@ std::string describe(const std::vector<StorageWait>& waits);
 class StorageWatch {
  public:
   using Clock = std::chrono::steady_clock;
-  static constexpr std::chrono::milliseconds kPatience{1500};
+  static constexpr std::chrono::milliseconds kReportAfter{1500};
 
-  struct News {
-    bool is_over = false;  // True if the wait has ended, false if it has just exceeded kPatience.
+  struct Event {
+    bool has_ended = false;  // True if the wait has ended, false if it has just exceeded kReportAfter.
     StorageWait wait;
-    std::chrono::milliseconds lasted{0};
-    friend bool operator==(const News&, const News&) = default;
+    std::chrono::milliseconds duration{0};
+    friend bool operator==(const Event&, const Event&) = default;
   };
   // Takes the current waits and returns the changes to log. Call it about once a second.
-  std::vector<News> observe(Clock::time_point now, const std::vector<StorageWait>& waits);
+  std::vector<Event> observe(Clock::time_point now, const std::vector<StorageWait>& waits);
 
  private:
-  struct Open {
+  struct OngoingWait {
     StorageWait wait;
     Clock::time_point since;
-    bool was_told = false;
+    bool was_reported = false;
   };
-  std::map<std::string, Open> open_;  // Keyed by `what`.
+  std::map<std::string, OngoingWait> ongoing_;  // Keyed by `what`.
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

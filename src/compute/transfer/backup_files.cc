@@ -4,7 +4,7 @@
 #include <charconv>
 
 #include "compute/agent/postgres/data_directory.h"
-#include "common/pg/files/data_folder.h"
+#include "common/pg/files/data_dir.h"
 #include "common/pg/files/origin_file.h"
 
 namespace helium::transfer {
@@ -15,7 +15,7 @@ bool is_one_of(std::string_view name, std::initializer_list<std::string_view> na
 }
 
 // Returns the text after `before`, up to the first character in `ends`. The result is empty if `before` is absent.
-std::string_view text_behind(std::string_view text, std::string_view before, std::string_view ends) {
+std::string_view text_after(std::string_view text, std::string_view before, std::string_view ends) {
   const size_t at = text.find(before);
   if (at == text.npos) return "";
   text.remove_prefix(at + before.size());
@@ -33,19 +33,19 @@ std::optional<Number> number_of(std::string_view text, int base) {
 
 bool is_needed(std::string_view path) {
   if (path.contains("/pgsql_tmp") || path.contains("/pg_internal.init") || path.contains("/lost+found")) return false;
-  const std::string_view top = path.substr(0, path.find('/')), rest = path.substr(std::min(top.size() + 1, path.size()));
+  const std::string_view top = path.substr(0, path.find('/')), remainder = path.substr(std::min(top.size() + 1, path.size()));
   if (top == "pg_wal") {
-    const size_t digits = std::min(rest.find_first_not_of("0123456789ABCDEF"), rest.size());
-    return rest.empty() || (digits == 24 && rest.size() == 24) || (digits == 8 && rest.substr(8) == ".history");
+    const size_t digits = std::min(remainder.find_first_not_of("0123456789ABCDEF"), remainder.size());
+    return remainder.empty() || (digits == 24 && remainder.size() == 24) || (digits == 8 && remainder.substr(8) == ".history");
   }
-  if (top == "pg_tblspc") return rest.empty() || pg::parse_decimal(rest.substr(0, rest.find('/'))).has_value();
+  if (top == "pg_tblspc") return remainder.empty() || pg::parse_decimal(remainder.substr(0, remainder.find('/'))).has_value();
   return is_one_of(top, {"base", "global", "pg_xact", "pg_multixact", "pg_commit_ts", "pg_twophase"}) ||
          is_one_of(path, {"PG_VERSION", "backup_label", "backup_manifest", "tablespace_map", "pg_logical", pg::kOriginFile});
 }
 
 std::optional<uint32_t> tablespace_of(std::string_view path) {
-  constexpr std::string_view kFolder = "pg_tblspc/";
-  return path.starts_with(kFolder) ? pg::parse_decimal(path.substr(kFolder.size())) : std::nullopt;
+  constexpr std::string_view kDir = "pg_tblspc/";
+  return path.starts_with(kDir) ? pg::parse_decimal(path.substr(kDir.size())) : std::nullopt;
 }
 
 Result<std::string> member_path(std::string_view name) {
@@ -53,14 +53,14 @@ Result<std::string> member_path(std::string_view name) {
   while (path.starts_with("./")) path.remove_prefix(2);
   if (path.empty() || path == ".") return "";
   if (path.ends_with('/')) path.remove_suffix(1);
-  if (compute::is_safe_relative_path(path)) return std::string(path);
+  if (agent::is_safe_relative_path(path)) return std::string(path);
   std::string shown(name.substr(0, 200));
   std::ranges::replace_if(shown, [](unsigned char c) { return c < ' '; }, '?');
   return fail(ErrorCode::kInvalid, "tar member '" + shown + "' is not a path inside a data directory",
               "Use a tar file created by pg_basebackup.");
 }
 
-std::optional<std::string> place_of_tar(std::string_view file_name) {
+std::optional<std::string> tar_destination(std::string_view file_name) {
   const std::string_view stem = file_name.substr(0, file_name.find('.'));
   if (!is_one_of(file_name.substr(stem.size()), {".tar", ".tar.gz", ".tar.lz4", ".tar.zst", ".tar.xz", ".tar.bz2"})) return std::nullopt;
   if (stem == "base") return "";
@@ -73,7 +73,7 @@ Result<Lsn> parse_backup_label(std::string_view text) {
   if (text.contains("\nINCREMENTAL FROM LSN: "))
     return fail(ErrorCode::kInvalid, "cannot import an incremental backup",
                 "Run pg_combinebackup and import its output.");
-  const Result<Lsn> start = parse_lsn(text_behind(text, "START WAL LOCATION: ", " \n"));
+  const Result<Lsn> start = parse_lsn(text_after(text, "START WAL LOCATION: ", " \n"));
   if (!start) return fail(ErrorCode::kInvalid, "backup_label has no start WAL location",
                           "Take the backup again.");
   return *start;
@@ -101,11 +101,11 @@ Result<Locations> parse_tablespace_map(std::string_view text) {
 }
 
 std::optional<ManifestFile> parse_manifest_line(std::string_view line) {
-  const std::string_view path = text_behind(line, R"({ "Path": ")", "\"");
-  const auto bytes = number_of<uint64_t>(text_behind(line, R"("Size": )", ","), 10);
-  if (!bytes || path.contains('\\') || !compute::is_safe_relative_path(path)) return std::nullopt;
+  const std::string_view path = text_after(line, R"({ "Path": ")", "\"");
+  const auto bytes = number_of<uint64_t>(text_after(line, R"("Size": )", ","), 10);
+  if (!bytes || path.contains('\\') || !agent::is_safe_relative_path(path)) return std::nullopt;
   ManifestFile file{std::string(path), *bytes, std::nullopt};
-  if (const auto sum = number_of<uint32_t>(text_behind(line, R"("CRC32C", "Checksum": ")", "\""), 16))
+  if (const auto sum = number_of<uint32_t>(text_after(line, R"("CRC32C", "Checksum": ")", "\""), 16))
     file.crc32c = __builtin_bswap32(*sum);  // The manifest prints the bytes in memory order.
   return file;
 }

@@ -26,7 +26,7 @@ std::optional<uint32_t> tablespace_of(std::string_view path);
 Result<std::string> member_path(std::string_view name);
 // Returns where in the data directory a pg_basebackup tar is unpacked: "" (for example for base.tar.gz), "pg_wal/" or
 // "pg_tblspc/OID/". Returns nullopt for any other file name.
-std::optional<std::string> place_of_tar(std::string_view file_name);
+std::optional<std::string> tar_destination(std::string_view file_name);
 
 // Returns the LSN at which recovery starts. Rejects an incremental backup.
 Result<Lsn> parse_backup_label(std::string_view text);

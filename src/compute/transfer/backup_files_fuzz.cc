@@ -14,7 +14,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     return (std::filesystem::path("/data") / path).lexically_normal().string().starts_with("/data/");
   };
   if (const auto path = member_path(text)) CHECK(stays_inside(*path));
-  if (const auto place = place_of_tar(text)) CHECK(stays_inside(*place));
+  if (const auto destination = tar_destination(text)) CHECK(stays_inside(*destination));
   if (const auto file = parse_manifest_line(text)) CHECK(stays_inside(file->path));
   (void)is_needed(text);
   (void)parse_backup_label(text);

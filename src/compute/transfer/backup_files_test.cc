@@ -5,7 +5,7 @@
 namespace helium::transfer {
 namespace {
 
-TEST(BackupFiles, DataIsNeededAndWhatWouldActIsNot) {
+TEST(BackupFiles, DataFilesAreNeededAndConfigurationIsNot) {
   for (const char* path : {"PG_VERSION", "base/5/1259.1", "pg_wal", "pg_wal/0000000200000000000000A1", "pg_wal/00000002.history",
                            "pg_tblspc/16400/PG_15_202209061/5/16401", "pg_logical/replorigin_checkpoint", "pg_twophase/000002E0"})
     EXPECT_TRUE(is_needed(path)) << path;
@@ -20,11 +20,11 @@ TEST(BackupFiles, NoMemberLeadsOutside) {
   for (const char* name : {"/", "/etc/passwd", ".//etc", "..", "base/../../x", "./../x"}) EXPECT_FALSE(member_path(name)) << name;
 }
 
-TEST(BackupFiles, TarsFindTheirPlaces) {
-  EXPECT_EQ(place_of_tar("base.tar.zst"), "");
-  EXPECT_EQ(place_of_tar("pg_wal.tar"), "pg_wal/");
-  EXPECT_EQ(place_of_tar("16400.tar.gz"), "pg_tblspc/16400/");
-  for (const char* name : {"base", "base.tar.sha256", "../1.tar"}) EXPECT_FALSE(place_of_tar(name)) << name;
+TEST(BackupFiles, TarNamesMapToTheirDestinations) {
+  EXPECT_EQ(tar_destination("base.tar.zst"), "");
+  EXPECT_EQ(tar_destination("pg_wal.tar"), "pg_wal/");
+  EXPECT_EQ(tar_destination("16400.tar.gz"), "pg_tblspc/16400/");
+  for (const char* name : {"base", "base.tar.sha256", "../1.tar"}) EXPECT_FALSE(tar_destination(name)) << name;
 }
 
 TEST(BackupFiles, ALabelNamesTheStartOfAFullBackup) {

@@ -11,7 +11,7 @@
 #include "common/io/durable_file.h"
 #include "common/io/privileges.h"
 #include "common/pg/constants.h"
-#include "common/pg/files/data_folder.h"
+#include "common/pg/files/data_dir.h"
 #include "compute/transfer/progress.h"
 
 namespace helium::transfer {
@@ -54,31 +54,31 @@ struct DirectoryWriter {
 
   // Creates the directories. Tablespaces are placed inside the export, because their recorded location may belong to
   // another cluster, for example after an import.
-  Status make_all_folders() {
-    HELIUM_TRY(compute::make_data_folders(pgdata, pg_version));
-    HELIUM_ASSIGN(const auto tablespaces, compute::tablespaces_of(bootstrap));
+  Status make_all_dirs() {
+    HELIUM_TRY(agent::make_data_dirs(pgdata, pg_version));
+    HELIUM_ASSIGN(const auto tablespaces, agent::tablespaces_of(bootstrap));
     std::error_code error;
     const fs::path locations = fs::current_path(error) / "tablespaces";
     if (error) return fail_errno("get the path of the export directory", error.value());
-    for (const compute::Tablespace& tablespace : tablespaces) {
+    for (const agent::Tablespace& tablespace : tablespaces) {
       const std::string oid = std::to_string(tablespace.oid);
-      HELIUM_TRY(make_folders(pgdata / "tablespaces" / oid));
+      HELIUM_TRY(make_dirs(pgdata / "tablespaces" / oid));
       if (::symlink((locations / oid).c_str(), (pgdata / "pg_tblspc" / oid).c_str()) != 0)
         return fail_errno("link tablespace " + oid, errno);
     }
-    for (const std::string& folder : bootstrap.folders) {
-      if (!compute::is_safe_relative_path(folder)) return fail(ErrorCode::kInvalid, "the pageserver sent an invalid directory path '" + folder + "'");
-      HELIUM_TRY(make_folders(pgdata / folder));
+    for (const std::string& dir : bootstrap.dirs) {
+      if (!agent::is_safe_relative_path(dir)) return fail(ErrorCode::kInvalid, "the pageserver sent an invalid directory path '" + dir + "'");
+      HELIUM_TRY(make_dirs(pgdata / dir));
     }
     return {};
   }
 
   Result<std::vector<ForkCopy>> list_forks() {
-    std::vector<std::string> folders = bootstrap.folders;
-    folders.push_back("global");
+    std::vector<std::string> dirs = bootstrap.dirs;
+    dirs.push_back("global");
     std::vector<ForkCopy> plan;
-    for (const std::string& folder : folders) {
-      const auto any_file = pg::parse_rel_path(folder + "/1");
+    for (const std::string& dir : dirs) {
+      const auto any_file = pg::parse_rel_path(dir + "/1");
       if (!any_file) continue;  // This is the top directory of a tablespace, not a database.
       HELIUM_ASSIGN(const wire::ListRelsReply listed, reader.list_rels(any_file->rel.spcnode, any_file->rel.dbnode));
       plan_forks(listed.rels, plan);
@@ -91,42 +91,42 @@ struct DirectoryWriter {
     uint64_t blocks = 0;
     for (const ForkCopy& fork : plan) blocks += fork.from.nblocks;
     for (const wire::SlruSize& slru : bootstrap.slru_segments) blocks += slru.npages;
-    HELIUM_TRY(check_room_for(pgdata, blocks * pg::kBlockSize));
+    HELIUM_TRY(check_free_space_for(pgdata, blocks * pg::kBlockSize));
     Progress progress("Writing", blocks * pg::kBlockSize);
     for (const ForkCopy& fork : plan) {
-      const auto take = [this, &progress, rel = fork.to](uint32_t blkno, ByteView pages) {
+      const auto consume = [this, &progress, rel = fork.to](uint32_t blkno, ByteView pages) {
         progress.add(pages.size());
-        const fs::path folder = pgdata / pg::database_folder(rel.spcnode, rel.dbnode, pg_version, control.catalog_version());
-        return write_at(folder / pg::rel_file_name({rel, blkno / pg::kRelSegBlocks}), pages, blkno % pg::kRelSegBlocks * pg::kBlockSize);
+        const fs::path dir = pgdata / pg::database_dir(rel.spcnode, rel.dbnode, pg_version, control.catalog_version());
+        return write_at(dir / pg::rel_file_name({rel, blkno / pg::kRelSegBlocks}), pages, blkno % pg::kRelSegBlocks * pg::kBlockSize);
       };
-      HELIUM_TRY(fork.from.nblocks == 0 ? take(0, {}) : reader.read_pages(fork.from.rel, fork.from.nblocks, take));
+      HELIUM_TRY(fork.from.nblocks == 0 ? consume(0, {}) : reader.read_pages(fork.from.rel, fork.from.nblocks, consume));
     }
     for (const wire::SlruSize& slru : bootstrap.slru_segments) {
-      const auto take = [&progress, path = pgdata / to_string(slru.segment)](uint32_t page, ByteView pages) {
+      const auto consume = [&progress, path = pgdata / to_string(slru.segment)](uint32_t page, ByteView pages) {
         progress.add(pages.size());
         return write_at(path, pages, page * pg::kBlockSize);
       };
-      HELIUM_TRY(reader.read_pages(slru.segment, slru.npages, take));
+      HELIUM_TRY(reader.read_pages(slru.segment, slru.npages, consume));
     }
     return reader.finish_pages();
   }
 
   // Writes the two-phase state files. Replication slots are omitted, because they would need WAL from before the
   // export.
-  Result<compute::FileNeeds> write_prepared_transactions() {
-    compute::BootstrapFiles files(pgdata);
+  Result<agent::FileRequirements> write_prepared_transactions() {
+    agent::BootstrapFiles files(pgdata);
     Bytes cursor;
     do {
-      HELIUM_ASSIGN(wire::BootstrapFilesReply some, reader.files(cursor));
-      for (const wire::BootstrapPiece& piece : some.pieces)
+      HELIUM_ASSIGN(wire::BootstrapFilesReply batch, reader.files(cursor));
+      for (const wire::BootstrapPiece& piece : batch.pieces)
         if (piece.path.starts_with("pg_twophase/")) HELIUM_TRY(files.add(piece));
-      cursor = std::move(some.next);
+      cursor = std::move(batch.next);
     } while (!cursor.empty());
     return files.finish();
   }
 
-  Result<compute::PgSettings> stock_settings(const compute::FileNeeds& needs) const {
-    compute::SettingsInput input;
+  Result<agent::PgSettings> stock_settings(const agent::FileRequirements& needs) const {
+    agent::SettingsInput input;
     input.pg_version = pg_version;
     input.user = {{"full_page_writes", "on"},
                   {"wal_level", control.wal_level() > 1 ? "logical" : "replica"},
@@ -134,9 +134,9 @@ struct DirectoryWriter {
                   {"max_locks_per_transaction", std::to_string(control.max_locks_per_xact())},
                   {"max_prepared_transactions", std::to_string(control.max_prepared_xacts())},
                   {"track_commit_timestamp", control.track_commit_timestamp() ? "on" : "off"}};
-    input.floors.prepared_transactions = needs.prepared_transactions;
-    HELIUM_ASSIGN(input.floors.replication_origins, compute::count_replication_origins(bootstrap));
-    HELIUM_ASSIGN(compute::PgSettings settings, compute::make_settings(input));
+    input.minimums.prepared_transactions = needs.prepared_transactions;
+    HELIUM_ASSIGN(input.minimums.replication_origins, agent::count_replication_origins(bootstrap));
+    HELIUM_ASSIGN(agent::PgSettings settings, agent::make_settings(input));
     std::string& text = settings.postgresql_conf;
     text.replace(0, text.find("\n\n"), "# Written by 'helium timeline export', as of " + to_string(bootstrap.lsn));
     text += "\n"
@@ -147,15 +147,15 @@ struct DirectoryWriter {
 
   // The export gets a new system identifier, so that its WAL can never be mistaken for the branch's WAL.
   Status write_control_and_wal() {
-    HELIUM_ASSIGN(const compute::FileNeeds needs, write_prepared_transactions());
-    HELIUM_ASSIGN(const compute::PgSettings settings, stock_settings(needs));
-    pg::give_new_identity(control);
+    HELIUM_ASSIGN(const agent::FileRequirements needs, write_prepared_transactions());
+    HELIUM_ASSIGN(const agent::PgSettings settings, stock_settings(needs));
+    pg::assign_new_identity(control);
     bootstrap.control_file = control.encode();
     bootstrap.system_identifier = control.system_identifier();
     std::erase_if(bootstrap.files, [](const wire::BootstrapFile& file) { return file.path == "PG_VERSION"; });
     const int64_t now = std::time(nullptr);
-    const pg::SyntheticCheckpoint checkpoint = compute::make_start_checkpoint(bootstrap, settings, now);
-    HELIUM_TRY(compute::write_data_directory(pgdata, {bootstrap, checkpoint, settings, now}));
+    const pg::SyntheticCheckpoint checkpoint = agent::make_start_checkpoint(bootstrap, settings, now);
+    HELIUM_TRY(agent::write_data_directory(pgdata, {bootstrap, checkpoint, settings, now}));
     // PostgreSQL assumes that the segment in which it continues writing is fully allocated.
     const std::string name = pg::wal_segment_name(1, pg::wal_segment_number(Lsn(checkpoint.end_lsn.bytes() - 1)));
     HELIUM_ASSIGN(const Fd segment, open_file(pgdata / "pg_wal" / name, O_RDWR));
@@ -166,14 +166,14 @@ struct DirectoryWriter {
 
 // Lets the owner of the files log in as cloud_admin over the Unix socket, because that role may have no password.
 Status write_access_rules(const fs::path& pgdata, const std::string& owner) {
-  std::string rules = compute::make_backup_pg_hba();
+  std::string rules = agent::make_backup_pg_hba();
   rules.replace(0, rules.find('\n'), "local all cloud_admin peer map=owner");
   HELIUM_TRY(write_durable(pgdata / "pg_hba.conf", as_bytes(rules)));
   return write_durable(pgdata / "pg_ident.conf", as_bytes(fmt::format("owner \"{}\" cloud_admin\n", owner)));
 }
 
 Result<RunAs> owner_for(const struct stat& status) {
-  HELIUM_ASSIGN(const auto chosen, choose_user());
+  HELIUM_ASSIGN(const auto chosen, choose_postgres_user());
   if (chosen && status.st_uid == 0) return *chosen;
   const passwd* entry = ::getpwuid(status.st_uid);
   return RunAs{entry ? entry->pw_name : std::to_string(status.st_uid), status.st_uid, entry ? entry->pw_gid : status.st_gid};
@@ -187,7 +187,7 @@ Status fill_and_publish(const ExportSource& source, const std::string& owner, co
   HELIUM_ASSIGN(wire::BootstrapReply bootstrap, reader.bootstrap());
   HELIUM_ASSIGN(pg::ControlFile control, pg::ControlFile::parse(bootstrap.control_file, source.pg_version));
   DirectoryWriter writer{reader, pgdata, source.pg_version, std::move(bootstrap), std::move(control)};
-  HELIUM_TRY(writer.make_all_folders());
+  HELIUM_TRY(writer.make_all_dirs());
   HELIUM_TRY(writer.write_blocks());
   HELIUM_TRY(writer.write_control_and_wal());
   HELIUM_TRY(write_access_rules(pgdata, owner));
@@ -196,7 +196,7 @@ Status fill_and_publish(const ExportSource& source, const std::string& owner, co
   // syncfs reports every write error since its descriptor was opened, and this one was opened before the first write.
   if (::syncfs(version_file.get()) != 0) return fail_errno(fmt::format("sync '{}'", pgdata.string()), errno);
   if (::rename((pgdata / kUnfinishedVersion).c_str(), (pgdata / "PG_VERSION").c_str()) != 0) return fail_errno("rename PG_VERSION.unfinished to PG_VERSION", errno);
-  return sync_folder(pgdata);
+  return sync_dir(pgdata);
 }
 
 // Exports into the working directory. An absolute path is not used, because the owner may lack access to the parent
@@ -230,36 +230,36 @@ Result<std::string> export_as_owner(const ExportSource& source, const std::atomi
 
 // Changes into the directory, which must be empty. Root does not follow a symlink here. It later changes the
 // directory's owner, and a symlink would let another user choose which directory that is.
-Status enter_empty_folder(const fs::path& folder) {
-  const int no_link = ::geteuid() == 0 ? O_NOFOLLOW : 0;
-  const Result<Fd> opened = open_file(folder, O_RDONLY | O_DIRECTORY | no_link);
+Status enter_empty_dir(const fs::path& dir) {
+  const int nofollow_flag = ::geteuid() == 0 ? O_NOFOLLOW : 0;
+  const Result<Fd> opened = open_file(dir, O_RDONLY | O_DIRECTORY | nofollow_flag);
   std::error_code error;
   if (opened && ::fchdir(opened->get()) == 0 && fs::is_empty(".", error)) return {};
-  if (no_link && fs::is_symlink(folder, error)) {
-    return fail(ErrorCode::kExists, fmt::format("'{}' is a symbolic link", folder.string()),
+  if (nofollow_flag && fs::is_symlink(dir, error)) {
+    return fail(ErrorCode::kExists, fmt::format("'{}' is a symbolic link", dir.string()),
                 "Specify the directory itself.");
   }
-  if (fs::exists(folder / kUnfinishedVersion, error)) {
-    return fail(ErrorCode::kExists, fmt::format("'{}' contains an unfinished export", folder.string()),
+  if (fs::exists(dir / kUnfinishedVersion, error)) {
+    return fail(ErrorCode::kExists, fmt::format("'{}' contains an unfinished export", dir.string()),
                 "Remove it, or specify another directory.");
   }
-  return fail(ErrorCode::kExists, fmt::format("'{}' is not an empty directory", folder.string()),
+  return fail(ErrorCode::kExists, fmt::format("'{}' is not an empty directory", dir.string()),
               "Specify a new directory.");
 }
 
 }  // namespace
 
-Result<std::string> export_timeline(const ExportSource& source, const fs::path& named, const std::atomic<bool>& interrupted) {
+Result<std::string> export_timeline(const ExportSource& source, const fs::path& given_path, const std::atomic<bool>& interrupted) {
   std::error_code error;
-  fs::path folder = fs::absolute(named, error);
-  while (folder.has_relative_path() && (!folder.has_filename() || folder.filename() == ".")) folder = folder.parent_path();
-  const bool is_new = ::mkdir(folder.c_str(), 0700) == 0;
-  if (!is_new && errno != EEXIST) return fail_errno(fmt::format("create directory '{}'", named.string()), errno);
-  HELIUM_TRY(enter_empty_folder(folder));
+  fs::path dir = fs::absolute(given_path, error);
+  while (dir.has_relative_path() && (!dir.has_filename() || dir.filename() == ".")) dir = dir.parent_path();
+  const bool is_new = ::mkdir(dir.c_str(), 0700) == 0;
+  if (!is_new && errno != EEXIST) return fail_errno(fmt::format("create directory '{}'", given_path.string()), errno);
+  HELIUM_TRY(enter_empty_dir(dir));
   Result<std::string> owner = export_as_owner(source, interrupted);
   if (owner) return owner;
-  if (is_new) ::rmdir(folder.c_str());
-  return fail(std::move(owner).error().context(fmt::format("export to '{}'", named.string())));
+  if (is_new) ::rmdir(dir.c_str());
+  return fail(std::move(owner).error().context(fmt::format("export to '{}'", given_path.string())));
 }
 
 }  // namespace helium::transfer

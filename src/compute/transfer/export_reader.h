@@ -27,7 +27,7 @@ struct ExportSource {
 
 class ExportReader {
  public:
-  using TakePages = std::function<Status(uint32_t first_blkno, ByteView pages)>;
+  using PageConsumer = std::function<Status(uint32_t first_blkno, ByteView pages)>;
 
   ExportReader(ExportSource source, const std::atomic<bool>& interrupted);
 
@@ -35,9 +35,9 @@ class ExportReader {
   Result<wire::BootstrapFilesReply> files(const Bytes& cursor);
   Result<wire::ListRelsReply> list_rels(uint32_t spcnode, uint32_t dbnode);
 
-  // Requests all pages of a fork or SLRU segment, in runs that never cross the end of a segment file. `take` receives
+  // Requests all pages of a fork or SLRU segment, in runs that never cross the end of a segment file. `consume` receives
   // each run on the calling thread, during this call, a later one, or at the latest finish_pages().
-  Status read_pages(const wire::BlockOwner& owner, uint32_t nblocks, const TakePages& take);
+  Status read_pages(const wire::BlockOwner& owner, uint32_t nblocks, const PageConsumer& consume);
   Status finish_pages();
 
  private:
@@ -45,19 +45,19 @@ class ExportReader {
   struct Run {
     uint32_t first_blkno;
     std::future<Result<Bytes>> pages;
-    TakePages take;
+    PageConsumer consume;
   };
 
   template <typename Value>
-  Result<Value> await(std::future<Result<Value>> answer);
+  Result<Value> await(std::future<Result<Value>> response);
   void renew_lease_if_due();
-  Status take_oldest_run();
+  Status consume_oldest_run();
 
   const ExportSource source_;
   const std::atomic<bool>& interrupted_;
   Clock::time_point renewed_at_ = Clock::now();
   std::deque<Run> runs_;
-  compute::PageClient client_;
+  agent::PageClient client_;
 };
 
 }  // namespace helium::transfer

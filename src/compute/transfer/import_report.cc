@@ -19,7 +19,7 @@ using Findings = std::map<std::string, std::vector<std::string>>;  // names by k
 
 constexpr size_t kDatabasesExamined = 100;  // Limited because each database needs a start of PostgreSQL.
 
-// The query returns (kind, name) rows. {0} is compute::kIsSuperuser, and {1} is the catalog query.
+// The query returns (kind, name) rows. {0} is agent::kIsSuperuser, and {1} is the catalog query.
 constexpr const char* kClusterFindings = R"(
   WITH logins AS (SELECT r.*, {0} AS is_super FROM pg_authid r WHERE rolcanlogin AND rolname <> 'cloud_admin')
   SELECT 'catalog', ({1})::text
@@ -89,8 +89,8 @@ Status add_findings(const std::filesystem::path& postgres, const std::string& da
 
 Result<ImportReport> report_on_copy(const std::filesystem::path& postgres) {
   Findings findings;
-  const std::string catalog = compute::catalog_query("pg_current_wal_flush_lsn()");
-  HELIUM_TRY(add_findings(postgres, "postgres", fmt::format(kClusterFindings, compute::kIsSuperuser, catalog),
+  const std::string catalog = agent::catalog_query("pg_current_wal_flush_lsn()");
+  HELIUM_TRY(add_findings(postgres, "postgres", fmt::format(kClusterFindings, agent::kIsSuperuser, catalog),
                           findings));
   const std::vector<std::string> databases = findings["database"];
   for (size_t i = 0; i < databases.size(); ++i) {

@@ -18,10 +18,10 @@
 #include "common/io/durable_file.h"
 #include "common/io/pg_distribution.h"
 #include "common/io/privileges.h"
-#include "common/pg/files/data_folder.h"
+#include "common/pg/files/data_dir.h"
 #include "compute/transfer/export.h"
 #include "compute/transfer/import_report.h"
-#include "compute/transfer/settle.h"
+#include "compute/transfer/prepare_cluster.h"
 #include "compute/transfer/sources.h"
 
 namespace helium::transfer {
@@ -36,15 +36,15 @@ Status copy_path(const fs::path& source, const CheckVersion& check_version, Scra
     return fail(ErrorCode::kInvalid, fmt::format("could not read '{}': {}", source.string(), std::strerror(errno)),
                 "Specify a data directory or backup that this user can read, or use --from-server.");
   }
-  return is_there(source / "PG_VERSION") ? copy_folder(source, check_version, copy) : copy_tars(source, copy);
+  return path_exists(source / "PG_VERSION") ? copy_dir(source, check_version, copy) : copy_tars(source, copy);
 }
 
 Status enter_as_postgres_user(const fs::path& pgdata) {
   if (::chdir(pgdata.c_str()) != 0) return fail_errno(fmt::format("change to directory '{}'", pgdata.string()), errno);
-  HELIUM_ASSIGN(const auto user, choose_user());
+  HELIUM_ASSIGN(const auto user, choose_postgres_user());
   if (!user) return {};
-  HELIUM_TRY(give_folder(".", *user));
-  HELIUM_TRY(step_down(*user));
+  HELIUM_TRY(chown_tree(".", *user));
+  HELIUM_TRY(drop_privileges(*user));
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // Changing the user clears this setting.
   ::prctl(PR_SET_DUMPABLE, 0);         // The environment contains root's passwords and keys.
   return {};
@@ -63,7 +63,7 @@ Status stage(bool from_server, const std::string& source, const fs::path& pgdata
   HELIUM_ASSIGN(const int pg_version, pg::parse_version_file(version));
   HELIUM_TRY(find_programs(pg_version));
   HELIUM_TRY(enter_as_postgres_user(pgdata));
-  HELIUM_ASSIGN(const auto notes, settle(bin_dir / "postgres", pg_version, locations));
+  HELIUM_ASSIGN(const auto notes, prepare_cluster(bin_dir / "postgres", pg_version, locations));
   HELIUM_ASSIGN(const ImportReport report, report_on_copy(bin_dir / "postgres"));
   fmt::print("{}\n", report.catalog_json);
   for (const auto& part : {report.notes, notes, notes_on_config(copy.config())}) {
@@ -72,32 +72,32 @@ Status stage(bool from_server, const std::string& source, const fs::path& pgdata
   return {};
 }
 
-Status export_to(const std::vector<std::string>& words) {
-  HELIUM_TRY(auth::adopt_credentials(words[9]));
+Status export_to(const std::vector<std::string>& args) {
+  HELIUM_TRY(auth::load_credentials(args[9]));
   ExportSource source;
-  HELIUM_ASSIGN(source.page_service, parse_host_port(words[2]));
-  HELIUM_ASSIGN(source.http, parse_host_port(words[3]));
-  HELIUM_ASSIGN(source.timeline.tenant, parse_tenant_id(words[4]));
-  HELIUM_ASSIGN(source.timeline.timeline, parse_timeline_id(words[5]));
-  HELIUM_ASSIGN(source.pg_version, pg::parse_version_file(words[6]));
-  HELIUM_ASSIGN(source.lsn, parse_lsn(words[7]));
-  HELIUM_ASSIGN(source.renewal_lsn, parse_lsn(words[8]));
+  HELIUM_ASSIGN(source.page_service, parse_host_port(args[2]));
+  HELIUM_ASSIGN(source.http, parse_host_port(args[3]));
+  HELIUM_ASSIGN(source.timeline.tenant, parse_tenant_id(args[4]));
+  HELIUM_ASSIGN(source.timeline.timeline, parse_timeline_id(args[5]));
+  HELIUM_ASSIGN(source.pg_version, pg::parse_version_file(args[6]));
+  HELIUM_ASSIGN(source.lsn, parse_lsn(args[7]));
+  HELIUM_ASSIGN(source.renewal_lsn, parse_lsn(args[8]));
   for (const int signal : {SIGINT, SIGTERM}) std::signal(signal, [](int) { interrupted = true; });
-  HELIUM_ASSIGN(const std::string owner, export_timeline(source, words[1], interrupted));
+  HELIUM_ASSIGN(const std::string owner, export_timeline(source, args[1], interrupted));
   fmt::print("Exported timeline '{0}' at Lsn {1} to '{2}'\n"
              "As user {3}, with PostgreSQL {4}: pg_ctl -D '{2}' -o '-k /tmp' start; psql -h /tmp -U cloud_admin postgres\n",
-             words[5], to_string(source.lsn), words[1], owner, source.pg_version);
+             args[5], to_string(source.lsn), args[1], owner, source.pg_version);
   return {};
 }
 
-int run(const std::vector<std::string>& words) {
-  if (words.size() == 5 && words[0] == "stage") {
-    const Status done = stage(words[1] == "server", words[2], words[3], words[4]);
+int run(const std::vector<std::string>& args) {
+  if (args.size() == 5 && args[0] == "stage") {
+    const Status done = stage(args[1] == "server", args[2], args[3], args[4]);
     if (!done) fmt::print("{}", done.error().full_text());
     return done ? 0 : 1;
   }
-  if (words.size() == 10 && words[0] == "export") {
-    const Status done = export_to(words);
+  if (args.size() == 10 && args[0] == "export") {
+    const Status done = export_to(args);
     if (!done) fmt::print(stderr, "error: {}\n", done.error().full_text());
     return done ? 0 : 1;
   }

@@ -16,11 +16,11 @@ namespace fs = std::filesystem;
 
 bool is_all_zero(ByteView bytes) { return bytes[0] == std::byte{0} && std::memcmp(bytes.data(), bytes.data() + 1, bytes.size() - 1) == 0; }
 
-Result<bool> is_as_listed(const fs::path& pgdata, const ManifestFile& file, Progress& progress) {
+Result<bool> matches_manifest(const fs::path& pgdata, const ManifestFile& file, Progress& progress) {
   std::error_code error;
   if (fs::file_size(pgdata / file.path, error) != file.bytes || error) return false;
   if (!file.crc32c) return true;
-  HELIUM_ASSIGN(const NextBytes next, pieces_of_file(pgdata / file.path));
+  HELIUM_ASSIGN(const ChunkReader next, read_file_chunks(pgdata / file.path));
   for (Crc32c sum;;) {
     HELIUM_ASSIGN(const ByteView piece, next());
     if (piece.empty()) return sum.value() == *file.crc32c;
@@ -31,7 +31,7 @@ Result<bool> is_as_listed(const fs::path& pgdata, const ManifestFile& file, Prog
 
 }  // namespace
 
-bool is_there(const fs::path& path) { return ::access(path.c_str(), F_OK) == 0; }
+bool path_exists(const fs::path& path) { return ::access(path.c_str(), F_OK) == 0; }
 
 Error missing_tablespace(uint32_t oid) {
   return {.code = ErrorCode::kInvalid,
@@ -39,37 +39,37 @@ Error missing_tablespace(uint32_t oid) {
           .hint = fmt::format("Put {0}.tar next to base.tar, or make pg_tblspc/{0} point to the files.", oid)};
 }
 
-Result<NextBytes> pieces_of_file(const fs::path& path, int more_flags) {
+Result<ChunkReader> read_file_chunks(const fs::path& path, int more_flags) {
   HELIUM_ASSIGN(Fd opened, open_file(path, O_RDONLY | more_flags));
-  return pieces_of(std::move(opened), path);
+  return read_chunks(std::move(opened), path);
 }
 
-NextBytes pieces_of(Fd opened, const fs::path& path) {
-  return NextBytes([path, file = std::make_shared<Fd>(std::move(opened)), buffer = Bytes(kPieceBytes)]() mutable -> Result<ByteView> {
-    const ssize_t got = ::read(file->get(), buffer.data(), buffer.size());
-    if (got < 0) return fail_errno(fmt::format("read '{}'", path.string()), errno);
-    return ByteView(buffer).first(static_cast<size_t>(got));
+ChunkReader read_chunks(Fd opened, const fs::path& path) {
+  return ChunkReader([path, file = std::make_shared<Fd>(std::move(opened)), buffer = Bytes(kChunkBytes)]() mutable -> Result<ByteView> {
+    const ssize_t bytes_read = ::read(file->get(), buffer.data(), buffer.size());
+    if (bytes_read < 0) return fail_errno(fmt::format("read '{}'", path.string()), errno);
+    return ByteView(buffer).first(static_cast<size_t>(bytes_read));
   });
 }
 
-Status ScratchCopy::add_folder(const std::string& path) {
-  CHECK(compute::is_safe_relative_path(path));
+Status ScratchCopy::add_dir(const std::string& path) {
+  CHECK(agent::is_safe_relative_path(path));
   std::error_code error;
   fs::create_directories(pgdata_ / path, error);
   if (error) return fail_errno(fmt::format("create directory '{}'", (pgdata_ / path).string()), error.value());
   return {};
 }
 
-Status ScratchCopy::add_file(const std::string& path, const NextBytes& next) {
-  CHECK(compute::is_safe_relative_path(path));
-  if (path.contains('/')) HELIUM_TRY(add_folder(path.substr(0, path.rfind('/'))));
+Status ScratchCopy::add_file(const std::string& path, const ChunkReader& next) {
+  CHECK(agent::is_safe_relative_path(path));
+  if (path.contains('/')) HELIUM_TRY(add_dir(path.substr(0, path.rfind('/'))));
   HELIUM_ASSIGN(const Fd file, open_file(pgdata_ / path, O_CREAT | O_TRUNC | O_WRONLY, 0600));
   uint64_t size = 0;
   while (true) {
     HELIUM_ASSIGN(const ByteView piece, next());
     if (piece.empty()) break;
     if (!is_all_zero(piece)) {
-      HELIUM_TRY(check_room_for(pgdata_, piece.size()));
+      HELIUM_TRY(check_free_space_for(pgdata_, piece.size()));
       HELIUM_TRY(pwrite_all(file, piece, size));
     }
     size += piece.size();
@@ -78,7 +78,7 @@ Status ScratchCopy::add_file(const std::string& path, const NextBytes& next) {
   return {};
 }
 
-Status ScratchCopy::add_config_file(const std::string& name, const NextBytes& next) {
+Status ScratchCopy::add_config_file(const std::string& name, const ChunkReader& next) {
   std::string text;
   while (text.size() < kConfigFileBytes) {
     HELIUM_ASSIGN(const ByteView piece, next());
@@ -98,8 +98,8 @@ Status ScratchCopy::check_manifest() const {
   }
   Progress progress("Comparing with backup_manifest", bytes);
   for (const ManifestFile& file : files) {
-    HELIUM_ASSIGN(const bool is_right, is_as_listed(pgdata_, file, progress));
-    if (is_right) continue;
+    HELIUM_ASSIGN(const bool matches, matches_manifest(pgdata_, file, progress));
+    if (matches) continue;
     return fail(ErrorCode::kCorrupt, fmt::format("'{}' is missing or does not match backup_manifest", file.path),
                 "Take the backup again.");
   }
@@ -107,22 +107,22 @@ Status ScratchCopy::check_manifest() const {
 }
 
 Result<Locations> ScratchCopy::finish() {
-  if (!is_there(pgdata_ / "PG_VERSION") || !is_there(pgdata_ / "global/pg_control")) {
+  if (!path_exists(pgdata_ / "PG_VERSION") || !path_exists(pgdata_ / "global/pg_control")) {
     return fail(ErrorCode::kInvalid, "the source has no PG_VERSION or global/pg_control in its top directory",
                 "Specify a complete data directory, the base.tar of a finished backup, or a tar file created with "
                 "'tar -C DATADIR -cf FILE .'.");
   }
   const fs::path map = pgdata_ / "tablespace_map";
   // Without a label, any tablespace map or manifest is left over from an earlier restore.
-  const bool is_backup = is_there(pgdata_ / "backup_label");
-  if (is_backup && is_there(map)) {
+  const bool is_backup = path_exists(pgdata_ / "backup_label");
+  if (is_backup && path_exists(map)) {
     HELIUM_ASSIGN(const std::string text, read_text_file(map));
     HELIUM_ASSIGN(Locations mapped, parse_tablespace_map(text));
     locations_.merge(mapped);
   }
   for (const auto& [oid, location] : locations_)
-    if (!is_there(pgdata_ / "pg_tblspc" / std::to_string(oid))) return fail(missing_tablespace(oid));
-  if (is_backup && is_there(pgdata_ / "backup_manifest")) HELIUM_TRY(check_manifest());
+    if (!path_exists(pgdata_ / "pg_tblspc" / std::to_string(oid))) return fail(missing_tablespace(oid));
+  if (is_backup && path_exists(pgdata_ / "backup_manifest")) HELIUM_TRY(check_manifest());
   if (::unlink(map.c_str()) != 0 && errno != ENOENT) return fail_errno("remove the copy of tablespace_map", errno);
   return locations_;
 }

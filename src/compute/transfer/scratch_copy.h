@@ -20,11 +20,11 @@
 namespace helium::transfer {
 
 // Returns the next chunk of a file or stream, which is valid until the next call. The chunk is empty at the end.
-using NextBytes = std::function<Result<ByteView>()>;
-inline constexpr size_t kPieceBytes = 256 * 1024;
+using ChunkReader = std::function<Result<ByteView>()>;
+inline constexpr size_t kChunkBytes = 256 * 1024;
 // These two functions read a file in chunks. The second takes an open file, and uses `path` only in errors.
-Result<NextBytes> pieces_of_file(const std::filesystem::path& path, int more_flags = 0);
-NextBytes pieces_of(Fd opened, const std::filesystem::path& path);
+Result<ChunkReader> read_file_chunks(const std::filesystem::path& path, int more_flags = 0);
+ChunkReader read_chunks(Fd opened, const std::filesystem::path& path);
 
 class ScratchCopy {
  public:
@@ -32,11 +32,11 @@ class ScratchCopy {
   explicit ScratchCopy(std::filesystem::path pgdata) : pgdata_(std::move(pgdata)) {}
 
   const std::filesystem::path& path() const { return pgdata_; }
-  Status add_folder(const std::string& path);
-  Status add_file(const std::string& path, const NextBytes& next);
+  Status add_dir(const std::string& path);
+  Status add_file(const std::string& path, const ChunkReader& next);
   void add_location(uint32_t tablespace, std::string location) { locations_[tablespace] = std::move(location); }
   // Reads one of kConfigFiles into config(). The file does not become a part of the copy.
-  Status add_config_file(const std::string& name, const NextBytes& next);
+  Status add_config_file(const std::string& name, const ChunkReader& next);
   SourceConfig& config() { return config_; }
 
   // Must be called after the last file. Checks that all tablespaces are present and that a backup matches its manifest,
@@ -52,7 +52,7 @@ class ScratchCopy {
   SourceConfig config_;
 };
 
-bool is_there(const std::filesystem::path& path);
+bool path_exists(const std::filesystem::path& path);
 // Returns the error for a source that lacks the files of this tablespace.
 Error missing_tablespace(uint32_t oid);
 

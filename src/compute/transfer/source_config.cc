@@ -25,19 +25,19 @@ std::vector<std::string> access_rules(const std::string& text) {
 
 }  // namespace
 
-std::string list_for_note(const std::vector<std::string>& names, size_t most) {
+std::string list_for_note(const std::vector<std::string>& names, size_t max_names) {
   std::string list;
-  for (size_t i = 0; i < std::min(names.size(), most); ++i) list += (i == 0 ? "" : ", ") + names[i].substr(0, 200);
+  for (size_t i = 0; i < std::min(names.size(), max_names); ++i) list += (i == 0 ? "" : ", ") + names[i].substr(0, 200);
   std::ranges::replace_if(list, [](unsigned char c) { return c < ' ' || c == 0x7f; }, '?');
-  return names.size() > most ? fmt::format("{} and {} more", list, names.size() - most) : list;
+  return names.size() > max_names ? fmt::format("{} and {} more", list, names.size() - max_names) : list;
 }
 
 std::vector<std::string> notes_on_config(const SourceConfig& config) {
-  constexpr const char* kElsewhere = "The file is not in the source's data directory, so check it yourself";
+  constexpr const char* kNotInDataDirectory = "The file is not in the source's data directory, so check it yourself";
   std::vector<std::string> notes;
   const auto hba = config.files.find("pg_hba.conf");
   const std::string rules =
-      hba == config.files.end() ? kElsewhere : "Its rules were: " + list_for_note(access_rules(hba->second));
+      hba == config.files.end() ? kNotInDataDirectory : "Its rules were: " + list_for_note(access_rules(hba->second));
   notes.push_back("pg_hba.conf is not imported: every role with a SCRAM password can log in to every database, "
                   "from any address that the project's allowed_ips permit. " + rules);
 
@@ -55,7 +55,7 @@ std::vector<std::string> notes_on_config(const SourceConfig& config) {
   }
   if (!config.files.contains("postgresql.conf"))
     notes.push_back(fmt::format("postgresql.conf is not imported. {}, especially for shared_preload_libraries",
-                                kElsewhere));
+                                kNotInDataDirectory));
   if (!names.empty()) notes.push_back("These settings are not imported: " + list_for_note(names));
   if (!libraries.empty())
     notes.push_back("Libraries are not preloaded unless the endpoint is created with -c: " + list_for_note(libraries));

@@ -16,8 +16,8 @@ TEST(SourceConfig, NotesNameRulesSettingsAndSlotsWithoutSecrets) {
       {"standby\x1b"}};
   std::string text;
   for (const std::string& note : notes_on_config(config)) text += note + "\n";
-  for (const char* said : {"'host all ann 10.0.0.0/8 ldap'", "primary_conninfo", "= 'pg_cron'", "standby?"})
-    EXPECT_TRUE(text.contains(said)) << said << " in " << text;
+  for (const char* notes_text : {"'host all ann 10.0.0.0/8 ldap'", "primary_conninfo", "= 'pg_cron'", "standby?"})
+    EXPECT_TRUE(text.contains(notes_text)) << notes_text << " in " << text;
   for (const char* unsaid : {"secret", "'old'", "port,"}) EXPECT_FALSE(text.contains(unsaid)) << unsaid;
 }
 

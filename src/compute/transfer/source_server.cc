@@ -11,7 +11,7 @@
 #include <algorithm>
 
 #include "common/base/ids.h"
-#include "common/pg/files/data_folder.h"
+#include "common/pg/files/data_dir.h"
 #include "compute/transfer/progress.h"
 #include "compute/transfer/sources.h"
 
@@ -43,7 +43,7 @@ Result<ServerConnection> connect_for_replication(const std::string& connection_s
 
 // Tries to create a temporary slot, so that the WAL still exists when the server sends it at the end of the backup. The
 // slot is dropped when the connection closes.
-void keep_wal(PGconn* server) {
+void create_temporary_slot(PGconn* server) {
   const std::string command = fmt::format("CREATE_REPLICATION_SLOT helium_import_{:016x} TEMPORARY PHYSICAL RESERVE_WAL", random_u64());
   const ServerResult made(PQexec(server, command.c_str()), PQclear);
   if (PQresultStatus(made.get()) == PGRES_TUPLES_OK) return;
@@ -53,48 +53,48 @@ void keep_wal(PGconn* server) {
 
 class BaseBackup {
  public:
-  BaseBackup(PGconn* server, int pg_version) : server_(server), has_letters_(pg_version >= 15) {}
+  BaseBackup(PGconn* server, int pg_version) : server_(server), has_typed_messages_(pg_version >= 15) {}
 
   Status receive(ScratchCopy& copy) {
     fmt::print(stderr, "Waiting for the server's checkpoint ...\n");
-    const char* command = has_letters_ ? "BASE_BACKUP (LABEL 'helium import', PROGRESS, CHECKPOINT 'fast', WAL, WAIT false, TABLESPACE_MAP)"
+    const char* command = has_typed_messages_ ? "BASE_BACKUP (LABEL 'helium import', PROGRESS, CHECKPOINT 'fast', WAL, WAIT false, TABLESPACE_MAP)"
                                        : "BASE_BACKUP LABEL 'helium import' PROGRESS FAST WAL NOWAIT TABLESPACE_MAP";
-    if (!PQsendQuery(server_, command)) return fail(why());
+    if (!PQsendQuery(server_, command)) return fail(last_error());
     HELIUM_TRY(expect(PGRES_TUPLES_OK));
     HELIUM_ASSIGN(const ServerResult tablespaces, expect(PGRES_TUPLES_OK));
-    if (PQnfields(tablespaces.get()) < 3) return fail(why());
-    std::vector<std::string> places;
+    if (PQnfields(tablespaces.get()) < 3) return fail(last_error());
+    std::vector<std::string> destinations;
     uint64_t bytes = 0;
     for (int row = 0; row < PQntuples(tablespaces.get()); ++row) {
       const auto oid = pg::parse_decimal(PQgetvalue(tablespaces.get(), row, 0));
-      places.push_back(oid ? fmt::format("pg_tblspc/{}/", *oid) : "");
+      destinations.push_back(oid ? fmt::format("pg_tblspc/{}/", *oid) : "");
       bytes += std::strtoull(PQgetvalue(tablespaces.get(), row, 2), nullptr, 10) * 1024;
     }
-    HELIUM_TRY(check_room_for(copy.path(), bytes));
+    HELIUM_TRY(check_free_space_for(copy.path(), bytes));
     progress_.emplace("Receiving a base backup", bytes);
-    for (const std::string& place : places) HELIUM_TRY(receive_tar(place, copy));
+    for (const std::string& destination : destinations) HELIUM_TRY(receive_tar(destination, copy));
     HELIUM_TRY(expect(PGRES_TUPLES_OK));
     HELIUM_TRY(expect(PGRES_COMMAND_OK));  // The server reports checksum failures only here.
     return {};
   }
 
  private:
-  Error why() const { return {ErrorCode::kUnavailable, "the server's base backup failed: " + first_line_of_error(server_)}; }
+  Error last_error() const { return {ErrorCode::kUnavailable, "the server's base backup failed: " + first_line_of_error(server_)}; }
 
   Result<ServerResult> expect(ExecStatusType status) {
     ServerResult result(PQgetResult(server_), PQclear);
-    if (PQresultStatus(result.get()) != status) return fail(why());
+    if (PQresultStatus(result.get()) != status) return fail(last_error());
     return result;
   }
 
-  Status receive_tar(const std::string& place, ScratchCopy& copy) {
+  Status receive_tar(const std::string& destination, ScratchCopy& copy) {
     if (!in_copy_) {
       HELIUM_TRY(expect(PGRES_COPY_OUT));
       in_copy_ = in_tar_ = true;
-      if (has_letters_) HELIUM_TRY(skip_to_next_tar());
+      if (has_typed_messages_) HELIUM_TRY(skip_to_next_tar());
     }
     in_tar_ = true;
-    const Result<bool> unpacked = unpack_tar([this] { return next_piece(); }, place, copy);
+    const Result<bool> unpacked = unpack_tar([this] { return next_chunk(); }, destination, copy);
     if (unpacked) return skip_to_next_tar();
     // Prefer the server's error, which explains why the stream ended.
     if (!in_copy_) HELIUM_TRY(expect(PGRES_TUPLES_OK));
@@ -102,27 +102,27 @@ class BaseBackup {
   }
 
   Status skip_to_next_tar() {
-    while (in_tar_) HELIUM_TRY(next_piece());
+    while (in_tar_) HELIUM_TRY(next_chunk());
     return {};
   }
 
-  Result<ByteView> next_piece() {
+  Result<ByteView> next_chunk() {
     while (in_tar_) {
       char* received = nullptr;
       const int size = PQgetCopyData(server_, &received, 0);
       message_.reset(received);
-      if (size < -1) return fail(why());
+      if (size < -1) return fail(last_error());
       in_copy_ = size > 0;
-      in_tar_ = in_copy_ && !(has_letters_ && received[0] == 'n');
-      if (!in_tar_ || (has_letters_ && (received[0] != 'd' || size == 1))) continue;
+      in_tar_ = in_copy_ && !(has_typed_messages_ && received[0] == 'n');
+      if (!in_tar_ || (has_typed_messages_ && (received[0] != 'd' || size == 1))) continue;
       progress_->add(static_cast<uint64_t>(size));
-      return as_bytes(std::string_view(received, static_cast<size_t>(size))).subspan(has_letters_ ? 1 : 0);
+      return as_bytes(std::string_view(received, static_cast<size_t>(size))).subspan(has_typed_messages_ ? 1 : 0);
     }
     return ByteView();
   }
 
   PGconn* const server_;
-  const bool has_letters_;
+  const bool has_typed_messages_;
   bool in_copy_ = false, in_tar_ = false;
   std::unique_ptr<char, void (*)(void*)> message_{nullptr, PQfreemem};
   std::optional<Progress> progress_;
@@ -134,7 +134,7 @@ Status copy_server(const std::string& connection_string, const CheckVersion& che
   HELIUM_ASSIGN(const ServerConnection server, connect_for_replication(connection_string));
   HELIUM_ASSIGN(const int pg_version, pg::parse_version_file(std::to_string(PQserverVersion(server.get()) / 10000)));
   HELIUM_TRY(check_version(pg_version));
-  keep_wal(server.get());
+  create_temporary_slot(server.get());
   return BaseBackup(server.get(), pg_version).receive(copy);
 }
 

@@ -14,22 +14,22 @@ namespace fs = std::filesystem;
 
 class TarReader {
  public:
-  explicit TarReader(const NextBytes& next) : next_(next) {}
+  explicit TarReader(const ChunkReader& next) : next_(next) {}
 
-  Result<bool> unpack(const std::string& place, ScratchCopy& copy) {
+  Result<bool> unpack(const std::string& destination, ScratchCopy& copy) {
     for (const auto support : {archive_read_support_format_tar, archive_read_support_filter_gzip, archive_read_support_filter_lz4,
                                archive_read_support_filter_zstd, archive_read_support_filter_xz, archive_read_support_filter_bzip2})
       support(tar_.get());
-    if (archive_read_open(tar_.get(), this, nullptr, &TarReader::feed, nullptr) != ARCHIVE_OK) return fail(why());
+    if (archive_read_open(tar_.get(), this, nullptr, &TarReader::feed, nullptr) != ARCHIVE_OK) return fail(last_error());
     while (true) {
       archive_entry* member = nullptr;
       const int read = archive_read_next_header(tar_.get(), &member);
       if (read == ARCHIVE_EOF && !input_error_) return archive_filter_bytes(tar_.get(), 0) > archive_read_header_position(tar_.get());
-      if ((read != ARCHIVE_OK && read != ARCHIVE_WARN) || !archive_entry_pathname(member)) return fail(why());
+      if ((read != ARCHIVE_OK && read != ARCHIVE_WARN) || !archive_entry_pathname(member)) return fail(last_error());
       HELIUM_ASSIGN(const std::string path, member_path(archive_entry_pathname(member)));
-      HELIUM_ASSIGN(const std::string placed, member_path(place + path));
-      if (is_needed(placed)) HELIUM_TRY(take(member, placed, copy));
-      else if (archive_entry_filetype(member) == AE_IFREG) HELIUM_TRY(note_config(placed, copy));
+      HELIUM_ASSIGN(const std::string destination_path, member_path(destination + path));
+      if (is_needed(destination_path)) HELIUM_TRY(unpack_member(member, destination_path, copy));
+      else if (archive_entry_filetype(member) == AE_IFREG) HELIUM_TRY(note_config(destination_path, copy));
     }
   }
 
@@ -45,7 +45,7 @@ class TarReader {
     return static_cast<la_ssize_t>(piece->size());
   }
 
-  Error why() const {
+  Error last_error() const {
     const char* text = archive_error_string(tar_.get());
     return input_error_.value_or(
         Error{.code = ErrorCode::kCorrupt,
@@ -53,9 +53,9 @@ class TarReader {
               .hint = "Take the backup again."});
   }
 
-  Status take(archive_entry* member, const std::string& path, ScratchCopy& copy) {
+  Status unpack_member(archive_entry* member, const std::string& path, ScratchCopy& copy) {
     const auto type = archive_entry_filetype(member);
-    if (type == AE_IFDIR) return copy.add_folder(path);
+    if (type == AE_IFDIR) return copy.add_dir(path);
     if (const auto tablespace = tablespace_of(path); tablespace && archive_entry_symlink(member)) {
       copy.add_location(*tablespace, archive_entry_symlink(member));
       return {};
@@ -63,31 +63,31 @@ class TarReader {
     if (type != AE_IFREG || archive_entry_hardlink(member))
       return fail(ErrorCode::kInvalid, fmt::format("tar member '{}' is not a regular file or directory", path),
                   "Use a tar file created by pg_basebackup.");
-    return copy.add_file(path, pieces_of_member());
+    return copy.add_file(path, read_member_chunks());
   }
 
   Status note_config(const fs::path& path, ScratchCopy& copy) {
     if (path.parent_path().parent_path() == "pg_replslot") copy.config().slots.insert(path.parent_path().filename());
     const bool is_config = std::ranges::find(kConfigFiles, path.string()) != std::end(kConfigFiles);
-    return is_config ? copy.add_config_file(path, pieces_of_member()) : Status();
+    return is_config ? copy.add_config_file(path, read_member_chunks()) : Status();
   }
 
-  NextBytes pieces_of_member() {
-    return NextBytes([this]() -> Result<ByteView> {
-      const la_ssize_t got = archive_read_data(tar_.get(), buffer_.data(), buffer_.size());
-      if (got < 0) return fail(why());
-      return ByteView(buffer_).first(static_cast<size_t>(got));
+  ChunkReader read_member_chunks() {
+    return ChunkReader([this]() -> Result<ByteView> {
+      const la_ssize_t bytes_read = archive_read_data(tar_.get(), buffer_.data(), buffer_.size());
+      if (bytes_read < 0) return fail(last_error());
+      return ByteView(buffer_).first(static_cast<size_t>(bytes_read));
     });
   }
 
-  const NextBytes& next_;
+  const ChunkReader& next_;
   std::optional<Error> input_error_;
-  Bytes buffer_ = Bytes(kPieceBytes);
+  Bytes buffer_ = Bytes(kChunkBytes);
   const std::unique_ptr<archive, int (*)(archive*)> tar_{archive_read_new(), archive_read_free};
 };
 
-Status unpack_file(const fs::path& file, const std::string& place, ScratchCopy& copy) {
-  HELIUM_ASSIGN(const NextBytes next, pieces_of_file(file));
+Status unpack_file(const fs::path& file, const std::string& destination, ScratchCopy& copy) {
+  HELIUM_ASSIGN(const ChunkReader next, read_file_chunks(file));
   std::error_code is_pipe;
   const uint64_t bytes = fs::file_size(file, is_pipe);
   Progress progress("Unpacking " + file.filename().string(), is_pipe ? 0 : bytes);
@@ -96,44 +96,44 @@ Status unpack_file(const fs::path& file, const std::string& place, ScratchCopy& 
     if (piece) progress.add(piece->size());
     return piece;
   };
-  Result<bool> has_end = unpack_tar(counted, place, copy);
+  Result<bool> has_end = unpack_tar(counted, destination, copy);
   if (!has_end) return fail(std::move(has_end).error().context(fmt::format("unpack '{}'", file.string())));
   if (*has_end) return {};
   return fail(ErrorCode::kCorrupt, fmt::format("'{}' is truncated", file.string()),
               "Take the backup again.");
 }
 
-// Returns the backup's tar files, keyed by place_of_tar().
-Result<std::map<std::string, fs::path>> tars_in(const fs::path& folder) {
+// Returns the backup's tar files, keyed by tar_destination().
+Result<std::map<std::string, fs::path>> tars_in(const fs::path& dir) {
   std::map<std::string, fs::path> tars;
   std::error_code error;
-  for (fs::directory_iterator it(folder, error), end; !error && it != end; it.increment(error)) {
-    const auto place = place_of_tar(it->path().filename().string());
-    if (!place || tars.emplace(*place, it->path()).second) continue;
-    return fail(ErrorCode::kInvalid, fmt::format("both '{}' and '{}' exist", tars[*place].string(), it->path().string()),
+  for (fs::directory_iterator it(dir, error), end; !error && it != end; it.increment(error)) {
+    const auto destination = tar_destination(it->path().filename().string());
+    if (!destination || tars.emplace(*destination, it->path()).second) continue;
+    return fail(ErrorCode::kInvalid, fmt::format("both '{}' and '{}' exist", tars[*destination].string(), it->path().string()),
                 "Move one of them out of the directory.");
   }
-  if (error) return fail_errno(fmt::format("list '{}'", folder.string()), error.value());
+  if (error) return fail_errno(fmt::format("list '{}'", dir.string()), error.value());
   if (tars.contains("")) return tars;
-  return fail(ErrorCode::kInvalid, fmt::format("'{}' has neither PG_VERSION nor base.tar", folder.string()),
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' has neither PG_VERSION nor base.tar", dir.string()),
               "Specify a backup, or the server's data_directory (on Debian: /var/lib/postgresql/VERSION/main).");
 }
 
 }  // namespace
 
-Result<bool> unpack_tar(const NextBytes& next, const std::string& place, ScratchCopy& copy) {
-  return TarReader(next).unpack(place, copy);
+Result<bool> unpack_tar(const ChunkReader& next, const std::string& destination, ScratchCopy& copy) {
+  return TarReader(next).unpack(destination, copy);
 }
 
 Status copy_tars(const fs::path& source, ScratchCopy& copy) {
   std::error_code error;
-  const bool is_folder = fs::is_directory(source, error);
-  if (!is_folder && place_of_tar(source.filename().string()) != "") return unpack_file(source, "", copy);
-  const fs::path folder = is_folder ? source : (fs::path(".") / source).parent_path();
-  HELIUM_ASSIGN(const auto tars, tars_in(folder));
-  for (const auto& [place, file] : tars) HELIUM_TRY(unpack_file(file, place, copy));
-  if (!is_there(folder / "backup_manifest")) return {};
-  HELIUM_ASSIGN(const NextBytes manifest, pieces_of_file(folder / "backup_manifest", O_NOFOLLOW));
+  const bool is_dir = fs::is_directory(source, error);
+  if (!is_dir && tar_destination(source.filename().string()) != "") return unpack_file(source, "", copy);
+  const fs::path dir = is_dir ? source : (fs::path(".") / source).parent_path();
+  HELIUM_ASSIGN(const auto tars, tars_in(dir));
+  for (const auto& [destination, file] : tars) HELIUM_TRY(unpack_file(file, destination, copy));
+  if (!path_exists(dir / "backup_manifest")) return {};
+  HELIUM_ASSIGN(const ChunkReader manifest, read_file_chunks(dir / "backup_manifest", O_NOFOLLOW));
   return copy.add_file("backup_manifest", manifest);
 }
 

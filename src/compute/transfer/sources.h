@@ -11,14 +11,14 @@ namespace helium::transfer {
 using CheckVersion = std::function<Status(int pg_version)>;
 
 // Copies a data directory with no running server, or a plain-format backup.
-Status copy_folder(const std::filesystem::path& folder, const CheckVersion& check_version, ScratchCopy& copy);
+Status copy_dir(const std::filesystem::path& dir, const CheckVersion& check_version, ScratchCopy& copy);
 
 // Unpacks one tar of a whole data directory, or pg_basebackup's tars. For the latter, `source` is their directory or
 // base.tar.
 Status copy_tars(const std::filesystem::path& source, ScratchCopy& copy);
-// Unpacks one tar, which may be compressed, to `place` (see place_of_tar()). Returns whether the tar had an
+// Unpacks one tar, which may be compressed, to `destination` (see tar_destination()). Returns whether the tar had an
 // end-of-archive marker. PostgreSQL 14 does not send one.
-Result<bool> unpack_tar(const NextBytes& next, const std::string& place, ScratchCopy& copy);
+Result<bool> unpack_tar(const ChunkReader& next, const std::string& destination, ScratchCopy& copy);
 
 // Takes a base backup, including its WAL, over one replication connection.
 Status copy_server(const std::string& connection_string, const CheckVersion& check_version, ScratchCopy& copy);

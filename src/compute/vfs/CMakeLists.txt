@@ -3,9 +3,9 @@ add_component(vfs DEPS base io pg EXCLUDE preload testing
 
 # The library that LD_PRELOAD loads into PostgreSQL. It depends only on libc, and exports only the calls that it replaces.
 add_library(helium_vfs SHARED preload/read_only.cc
-  preload/real.cc preload/process.cc preload/place.cc preload/blocks.cc preload/files.cc preload/wal.cc
-  preload/auxiliary.cc preload/postgres/system_settings.cc preload/room.cc preload/fd_place.cc preload/hooks.cc preload/other_ways.cc
-  preload/block_writes.cc preload/postgres/errand.cc preload/postgres/shutdown.cc shared/block_slots.cc shared/futex.cc
+  preload/real.cc preload/process.cc preload/resolved_path.cc preload/blocks.cc preload/files.cc preload/wal.cc
+  preload/auxiliary.cc preload/postgres/system_settings.cc preload/full_disk.cc preload/fd_location.cc preload/hooks.cc preload/extension_hooks.cc
+  preload/block_writes.cc preload/postgres/backend_tasks.cc preload/postgres/shutdown.cc shared/block_slots.cc shared/futex.cc
   preload/postgres/base_backup.cc preload/postgres/cancellation.cc shared/process_identity.cc
   preload/outbox.cc preload/postgres/statistics.cc preload/postgres/old_wal.cc preload/postgres/launcher.cc preload/postgres/shared_memory.cc
   preload/postgres/new_files.cc preload/postgres/new_sequences.cc
@@ -27,7 +27,7 @@ add_executable(vfs_dir_agent testing/dir_agent_main.cc)
 target_link_libraries(vfs_dir_agent PRIVATE vfs_testing)
 set_target_properties(vfs_dir_agent PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
 
-add_executable(vfs_preload_program testing/preload_program_main.cc testing/other_ways.cc)
+add_executable(vfs_preload_program testing/preload_program_main.cc testing/access_methods.cc)
 target_include_directories(vfs_preload_program PRIVATE ${PROJECT_SOURCE_DIR}/src)
 target_link_options(vfs_preload_program PRIVATE -rdynamic -fno-sanitize=all)
 target_compile_options(vfs_preload_program PRIVATE -O2 -fno-sanitize=all)

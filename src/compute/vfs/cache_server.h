@@ -8,7 +8,7 @@
 // and the cache creates its own subdirectories.
 //
 // Ownership: Destroy it after PostgreSQL has exited. The arena and the cache files are useless afterwards, unless
-// keep() has saved them.
+// save() has saved them.
 // Errors: A failed fetch is logged once, and the waiting process gets EIO.
 // Threads: Thread-safe. start() starts background threads.
 // See docs/formats/compute_shared_memory.md for the format, and docs/internals/file-layer.md for states and rules.
@@ -36,12 +36,12 @@
 #include "compute/vfs/cache/cache_inspector.h"
 #include "compute/vfs/cache/cache_metrics.h"
 #include "compute/vfs/warm_start/hot_blocks.h"
-#include "compute/vfs/warm_start/kept_cache.h"
+#include "compute/vfs/warm_start/saved_cache.h"
 #include "compute/vfs/cache/outbox.h"
 #include "compute/vfs/page_source.h"
 #include "compute/vfs/shared/wal_request.h"
 #include "compute/vfs/shared/wal_reserve.h"
-#include "compute/vfs/cache/wal_words.h"
+#include "compute/vfs/cache/wal_channel.h"
 
 namespace helium::vfs {
 
@@ -64,8 +64,8 @@ struct CacheOptions {
   uint64_t temporary_limit_bytes = 0;
   uint64_t disk_reserve_bytes = 0;              // The cache and temporary files leave this much of the disk free.
   // How long writers wait for storage to receive the written blocks that fill the cache. After that, the cache grows.
-  std::chrono::milliseconds patience{10'000};
-  uint32_t packing_moves_max = 32768;           // Maximum number of blocks that keep() moves into gaps.
+  std::chrono::milliseconds stall_timeout{10'000};
+  uint32_t max_packing_moves = 32768;           // Maximum number of blocks that save() moves into gaps.
   ComparePages stress;                          // If set, enables stress mode (cache_stress.h).
   int workers = 4;                              // Number of threads that serve requests.
   bool expect_parent = true;  // PostgreSQL processes die with the thread that spawned them (PR_SET_PDEATHSIG)
@@ -96,7 +96,7 @@ class CacheServer {
   // Registers a database directory that storage has, such as "base/5" or "pg_tblspc/16400/PG_15_202209061/5", so that
   // PostgreSQL can create relation files in it. Other directories are ignored. Call it only before postgres runs. A
   // database that was not added is assumed not to exist in storage, and can only be created locally.
-  virtual Status add_folder(const std::string& folder) = 0;
+  virtual Status add_database_dir(const std::string& dir) = 0;
 
   // Sets the key that signs this timeline's auxiliary files (common/pg/files/auxiliary_file.h). Without a key, these files stay
   // local. Call it only before postgres runs.
@@ -107,9 +107,9 @@ class CacheServer {
 
   // Returns true once a postgres has mapped the arena and verified that its calls are intercepted. If that does not
   // happen soon (static binary, wrong library), clients must not be allowed to use the server.
-  virtual bool interception_proven() const = 0;
+  virtual bool is_interception_verified() const = 0;
 
-  virtual WalWords& wal() = 0;
+  virtual WalChannel& wal() = 0;
   virtual Outbox& outbox() = 0;
   // Sets the handler for requests for old WAL. Without one, pg_wal is read as it is. The handler must stay valid until
   // stop() has returned.
@@ -123,16 +123,16 @@ class CacheServer {
   //
   // Takes over a saved cache. Call it before start(), after checking the seal. After an error, the cache is empty but
   // usable.
-  virtual Status adopt(KeptFolder kept) = 0;
-  // Saves the cache in `folder`, which must be on the cache's file system. Call it after a clean shutdown of PostgreSQL
+  virtual Status adopt(SavedCacheDir saved) = 0;
+  // Saves the cache in `dir`, which must be on the cache's file system. Call it after a clean shutdown of PostgreSQL
   // and after stop().
-  virtual Status keep(const std::filesystem::path& folder, const CacheSeal& seal, Lsn unlogged_lsn) = 0;
-  // Lists the cached blocks for a later prewarm(), hot ones first. The encoded list fits in `most_bytes`.
-  virtual Result<HotBlocks> hot_blocks(const TimelineId& timeline, size_t most_bytes) const = 0;
+  virtual Status save(const std::filesystem::path& dir, const CacheSeal& seal, Lsn unlogged_lsn) = 0;
+  // Lists the cached blocks for a later prewarm(), hot ones first. The encoded list fits in `max_bytes`.
+  virtual Result<HotBlocks> hot_blocks(const TimelineId& timeline, size_t max_bytes) const = 0;
   // Start fetching blocks in the background (compute/vfs/warm_start/prewarmer.h). Call each at most once, after start() and not
   // concurrently with stop().
   virtual void prewarm(HotBlocks hot) = 0;
-  virtual void fetch_whole(std::vector<RelationId> relations) = 0;
+  virtual void prefetch_small_relations(std::vector<RelationId> relations) = 0;
 
   // --- Shutdown ---
   virtual void fence() = 0;      // Makes every PostgreSQL process kill itself at its next call into the file layer.

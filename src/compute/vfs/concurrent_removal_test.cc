@@ -16,16 +16,16 @@ TEST_F(Preload, AnUnloggedRelationThatStorageHasJustDroppedHasNoFiles) {
   dropped_ = 200;
   gate_.close();
   p.send("cut base/5/200 0");
-  gate_.wait_for_somebody();  // The sizes are known, and the init fork's pages have been requested.
+  gate_.wait_for_waiter();  // The sizes are known, and the init fork's pages have been requested.
   for (const char* file : {"200", "200_init"}) fs::remove(root_ + "/remote/base/5/" + file);
   gate_.open();
-  EXPECT_EQ(p.receive(), errno_answer(ENOENT));
+  EXPECT_EQ(p.receive(), errno_response(ENOENT));
   EXPECT_EQ(p("ls base/5"), "100 100_vm 300 PG_VERSION");
 }
 
 TEST_F(Preload, AnInitForkThatStorageHasLostIsAnError) {
   dropped_ = 200;
-  EXPECT_EQ(program()("open base/5/200 r"), errno_answer(EIO));
+  EXPECT_EQ(program()("open base/5/200 r"), errno_response(EIO));
 }
 
 TEST_F(Preload, TheTruncationOfADroppedRelationIsNotCanceled) {
@@ -33,27 +33,27 @@ TEST_F(Preload, TheTruncationOfADroppedRelationIsNotCanceled) {
   EXPECT_EQ(p("cancel 1 0 1"), "0");
   gate_.close();
   p.send("cut base/5/200 0");
-  EXPECT_FALSE(p.has_answered(std::chrono::milliseconds(500)));
+  EXPECT_FALSE(p.has_responded(std::chrono::milliseconds(500)));
   gate_.open();
   EXPECT_EQ(p.receive(), "0");
 }
 
 TEST_F(Preload, ABaseBackupFindsTheEndOfARemovedFile) {
   Program backup = program();
-  const std::string fd = opened(backup, "base/5/100", "r");
+  const std::string fd = open_in(backup, "base/5/100", "r");
   EXPECT_EQ(program()("unlink base/5/100"), "0");
-  EXPECT_EQ(backup("read " + fd + " 1"), errno_answer(EIO));
+  EXPECT_EQ(backup("read " + fd + " 1"), errno_response(EIO));
   EXPECT_EQ(backup("event BasebackupRead"), "0");
   EXPECT_EQ(backup("read " + fd + " 1"), "0");
 }
 
 TEST_F(Preload, ABaseBackupTakesAMissingBlockForDroppedOnlyOnceTheFileIsTruncated) {
   Program backup = program();
-  const std::string fd = opened(backup, "base/5/100", "r");
+  const std::string fd = open_in(backup, "base/5/100", "r");
   EXPECT_EQ(backup("event BaseBackupRead"), "0");
   dropped_ = 100;
   backup.send("read " + fd + " 1");
-  EXPECT_FALSE(backup.has_answered(std::chrono::milliseconds(200)));
+  EXPECT_FALSE(backup.has_responded(std::chrono::milliseconds(200)));
   EXPECT_EQ(program()("cut base/5/100 0"), "0");
   EXPECT_EQ(backup.receive(), "0");
 }

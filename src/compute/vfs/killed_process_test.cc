@@ -36,7 +36,7 @@ class ArenaView {
                                 arena().block_slots().free()};
     for (uint32_t index = 1; index < all.entries_used; ++index) {
       const Entry& each = arena().entry(index);
-      words.insert(words.end(), {each.next, each.flags, each.lock, each.life, each.shape, each.limit, each.first_chunk,
+      words.insert(words.end(), {each.next, each.flags, each.lock, each.incarnation, each.resize_seq, each.limit, each.first_chunk,
                                  each.directory, each.size, each.key.load().relnode});
     }
     for (uint32_t unit = 1; unit < all.units_used; ++unit)
@@ -63,8 +63,8 @@ class KilledProcess : public Preload, public ::testing::WithParamInterface<std::
 
   // Returns the descriptor that the traced call works on.
   std::string prepare(Program& victim) {
-    if (GetParam() == "read") return opened(victim, "base/5/100_vm");
-    const std::string fd = opened(victim, "base/5/900", "excl");
+    if (GetParam() == "read") return open_in(victim, "base/5/100_vm");
+    const std::string fd = open_in(victim, "base/5/900", "excl");
     EXPECT_EQ(victim("write " + fd + " 0 7"), "8192");
     if (GetParam() == "create") victim("access base/5/901");
     return fd;
@@ -107,14 +107,14 @@ TEST_P(KilledProcess, NeverBlocksTheAgent) {
     // The open and the read below make the agent allocate entries and a chunk, which needs the arena's lock.
     put_remote("base/5/400", 4, 'n');
     Program reader = program();
-    const auto answer_to = [&](const std::string& command) {
+    const auto response_to = [&](const std::string& command) {
       reader.send(command);
-      if (!reader.has_answered(kHung)) kill(reader.pid(), SIGKILL);
+      if (!reader.has_responded(kHung)) kill(reader.pid(), SIGKILL);
       return reader.receive();
     };
-    const std::string other = answer_to("open base/5/400 r");
+    const std::string other = response_to("open base/5/400 r");
     ASSERT_NE(other, "gone");
-    ASSERT_EQ(answer_to("read " + other + " 3"), "8192 113");
+    ASSERT_EQ(response_to("read " + other + " 3"), "8192 113");
     EXPECT_GE(cache_->evict_all(), 1u);
     EXPECT_GT(cache_->metrics().blocks_filled, 0u);
     EXPECT_EQ(cache_->processes(), std::vector{reader.pid()});
@@ -129,14 +129,14 @@ INSTANTIATE_TEST_SUITE_P(EachCall, KilledProcess,
 
 TEST_F(Preload, AProcessThatWaitsForTheFileLockOfAZombieEnds) {
   Program owner = program(), waiter = program();
-  opened(owner, "base/5/100");
+  open_in(owner, "base/5/100");
   const ArenaView view(cache_->arena_fd());
   const EntryRef file = view.arena().find({EntryKind::kRelFile, 0, pg::kDefaultTablespace, 5, 100, 0});
   view.arena().entry(file.index).lock = static_cast<uint32_t>(owner.pid());
   waiter.send("unlink base/5/100");
-  EXPECT_FALSE(waiter.has_answered(std::chrono::milliseconds(100)));
+  EXPECT_FALSE(waiter.has_responded(std::chrono::milliseconds(100)));
   kill(owner.pid(), SIGKILL);
-  const bool has_given_up = waiter.has_answered(std::chrono::seconds(60));
+  const bool has_given_up = waiter.has_responded(std::chrono::seconds(60));
   owner.wait();
   EXPECT_TRUE(has_given_up);
   EXPECT_EQ(waiter.wait(), SIGKILL);
@@ -144,7 +144,7 @@ TEST_F(Preload, AProcessThatWaitsForTheFileLockOfAZombieEnds) {
 
 TEST_F(Preload, KillAllSparesAProcessThatOnlyHasTheSamePid) {
   Program p = program();
-  opened(p, "base/5/100");
+  open_in(p, "base/5/100");
   --ArenaView(cache_->arena_fd()).arena().slot(0).start_ticks;  // the slot now belongs to an earlier process
   cache_->kill_all();
   EXPECT_EQ(p("stat base/5/100_vm"), "8192");

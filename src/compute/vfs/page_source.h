@@ -37,8 +37,8 @@ using ForkSizes = std::array<std::optional<uint32_t>, pg::kForkCount>;
 
 using RelSizes = std::vector<std::pair<pg::RelTag, uint32_t>>;
 
-// Requests that a process waits for (kAwaited) do not queue after prefetches (kAhead).
-enum class Priority : uint8_t { kAwaited, kAhead };
+// Requests that a process waits for (kAwaited) do not queue after prefetches (kPrefetch).
+enum class Priority : uint8_t { kAwaited, kPrefetch };
 
 struct FetchedPage {
   uint32_t blkno = 0;
@@ -53,7 +53,7 @@ class PageSource {
   // The cache calls this once per relation and run of the compute, before the relation is changed locally, and also for
   // locally created files. An invalid `not_modified_since` means the LSN at which the compute started.
   using SizesDone = std::function<void(Result<ForkSizes>)>;
-  virtual void ask_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) = 0;
+  virtual void request_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) = 0;
   // Blocks until the response arrives.
   Result<ForkSizes> rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since);
 
@@ -62,30 +62,30 @@ class PageSource {
   // tablespace. The cache calls this at most twice per database: after several of its relations were looked up, and
   // when a process lists its directory.
   using RelsDone = std::function<void(Result<RelSizes>)>;
-  virtual void ask_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) = 0;
+  virtual void request_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) = 0;
 
   // Requests pages. `done` receives each block exactly once, in any order, in non-empty batches. A page has 8192 bytes
   // and is valid only during the callback. `not_modified_since` is an LSN after the last change that this compute wrote
   // to any of these blocks, or invalid if there was none.
   using PagesDone = std::function<void(std::span<const FetchedPage>)>;
-  virtual void ask_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, Priority priority,
+  virtual void request_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, Priority priority,
                          PagesDone done) = 0;
-  // Like ask_pages(), but calls `done` once for each page.
+  // Like request_pages(), but calls `done` once for each page.
   using PageDone = std::function<void(uint32_t blkno, Result<ByteView> page)>;
   void get_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, PageDone done,
                  Priority priority = Priority::kAwaited);
 
   // Returns whether WAL is committed up to `lsn`, the end of a record, and a read that requires this LSN would not have
   // to wait. It must not block, because the cache polls it.
-  virtual bool serves(Lsn lsn) = 0;
+  virtual bool can_serve(Lsn lsn) = 0;
 };
 
-// Turns a callback-based call into a future. `ask` receives the callback that delivers the result.
-template <typename Answer, typename Ask>
-std::future<Answer> future_answer(Ask ask) {
-  const auto promise = std::make_shared<std::promise<Answer>>();
-  std::future<Answer> future = promise->get_future();
-  ask([promise](Answer answer) { promise->set_value(std::move(answer)); });
+// Turns a callback-based call into a future. `start` receives the callback that delivers the result.
+template <typename Response, typename Start>
+std::future<Response> callback_to_future(Start start) {
+  const auto promise = std::make_shared<std::promise<Response>>();
+  std::future<Response> future = promise->get_future();
+  start([promise](Response response) { promise->set_value(std::move(response)); });
   return future;
 }
 

@@ -35,8 +35,8 @@ namespace {
 
 TEST_F(Preload, BlocksComeFromStorageWhenTheyAreReadFirst) {
   Program p = program();
-  const std::string fd = opened(p, "base/5/100");
-  EXPECT_TRUE(cache_->interception_proven());
+  const std::string fd = open_in(p, "base/5/100");
+  EXPECT_TRUE(cache_->is_interception_verified());
   EXPECT_EQ(source_->pages, 0);
   EXPECT_EQ(p("size " + fd), std::to_string(40 * 8192));
   EXPECT_EQ(p("read " + fd + " 7"), "8192 104");
@@ -49,55 +49,55 @@ TEST_F(Preload, BlocksComeFromStorageWhenTheyAreReadFirst) {
   EXPECT_EQ(p("next " + fd + " 100"), "0");  // "size" left the position at the end.
 }
 
-TEST_F(Preload, EveryForkIsKnownAfterOneQuestion) {
+TEST_F(Preload, EveryForkIsKnownAfterOneRequest) {
   Program p = program();
   EXPECT_EQ(p("stat base/5/100"), std::to_string(40 * 8192));
   EXPECT_EQ(p("stat base/5/100_vm"), "8192");
-  EXPECT_EQ(p("access base/5/100_fsm"), errno_answer(ENOENT));
-  EXPECT_EQ(p("open base/5/100_init r"), errno_answer(ENOENT));
-  EXPECT_EQ(p("open base/5/100.1 r"), errno_answer(ENOENT));
+  EXPECT_EQ(p("access base/5/100_fsm"), errno_response(ENOENT));
+  EXPECT_EQ(p("open base/5/100_init r"), errno_response(ENOENT));
+  EXPECT_EQ(p("open base/5/100.1 r"), errno_response(ENOENT));
   EXPECT_EQ(source_->rel_infos, 1);
-  EXPECT_EQ(p("access base/5/999"), errno_answer(ENOENT));
-  EXPECT_EQ(p("access base/5/999"), errno_answer(ENOENT));
-  EXPECT_EQ(p("unlink base/5/999"), errno_answer(ENOENT));
+  EXPECT_EQ(p("access base/5/999"), errno_response(ENOENT));
+  EXPECT_EQ(p("access base/5/999"), errno_response(ENOENT));
+  EXPECT_EQ(p("unlink base/5/999"), errno_response(ENOENT));
   EXPECT_EQ(source_->rel_infos, 2);
 }
 
 TEST_F(Preload, EverySpellingOfTheDataDirectoryLeadsToTheSameFile) {
   Program p = program();
-  const std::string here = opened(p, ".", "r");
+  const std::string here = open_in(p, ".", "r");
   for (const std::string& path : {root_ + "/pgdata/base/5/100", std::string("./base/5/100"), std::string("base//5//100"),
                                   std::string("/somewhere/else/base/5/100"), "/proc/self/fd/" + here + "/base/5/100",
                                   fmt::format("/proc/{}/fd/{}/base/5/100", p.pid(), here)})
     EXPECT_EQ(p("stat " + path), std::to_string(40 * 8192)) << path;
-  const std::string elsewhere = opened(p, "base", "r");
-  EXPECT_EQ(p("stat /proc/self/fd/" + elsewhere + "/5/100"), errno_answer(ENOENT));
-  EXPECT_EQ(p("stat base/5/../5/100"), errno_answer(ENOENT));  // An unrecognized spelling fails with an error.
+  const std::string elsewhere = open_in(p, "base", "r");
+  EXPECT_EQ(p("stat /proc/self/fd/" + elsewhere + "/5/100"), errno_response(ENOENT));
+  EXPECT_EQ(p("stat base/5/../5/100"), errno_response(ENOENT));  // An unrecognized spelling fails with an error.
 }
 
 TEST_F(Preload, AWriteIsNeverOverwrittenByALateFill) {
   Program reader = program();
   Program writer = program();
-  const std::string r = opened(reader, "base/5/100");
-  const std::string w = opened(writer, "base/5/100");
+  const std::string r = open_in(reader, "base/5/100");
+  const std::string w = open_in(writer, "base/5/100");
   gate_.close();
   reader.send("read " + r + " 3");
-  gate_.wait_for_somebody();
+  gate_.wait_for_waiter();
   EXPECT_EQ(writer("write " + w + " 3 77"), "8192");
   gate_.open();
   EXPECT_EQ(reader.receive(), "8192 77");
   EXPECT_EQ(writer("read " + w + " 3"), "8192 77");
-  EXPECT_EQ(cache_->metrics().fills_void, 1u);
+  EXPECT_EQ(cache_->metrics().fills_discarded, 1u);
 }
 
 TEST_F(Preload, ALateFillNeverMakesATruncatedFileLonger) {
   Program reader = program();
   Program writer = program();
-  const std::string r = opened(reader, "base/5/100");
-  const std::string w = opened(writer, "base/5/100");
+  const std::string r = open_in(reader, "base/5/100");
+  const std::string w = open_in(writer, "base/5/100");
   gate_.close();
   reader.send("read " + r + " 30");
-  gate_.wait_for_somebody();
+  gate_.wait_for_waiter();
   EXPECT_EQ(writer("truncate " + w + " 10"), "0");
   gate_.open();
   EXPECT_EQ(reader.receive(), "0");
@@ -111,13 +111,13 @@ TEST_F(Preload, ALateFillNeverMakesATruncatedFileLonger) {
 TEST_F(Preload, ADroppedRelationNeverComesBackFromStorage) {
   Program a = program();
   Program b = program();
-  const std::string old = opened(b, "base/5/100");
+  const std::string old = open_in(b, "base/5/100");
   EXPECT_EQ(b("read " + old + " 0"), "8192 97");
   EXPECT_EQ(a("unlink base/5/100"), "0");
-  EXPECT_EQ(b("access base/5/100"), errno_answer(ENOENT));
-  EXPECT_EQ(b("read " + old + " 1"), errno_answer(EIO));  // A descriptor of the removed file.
-  EXPECT_EQ(a("open base/5/100 excl") == errno_answer(EEXIST), false);
-  const std::string fresh = opened(b, "base/5/100");
+  EXPECT_EQ(b("access base/5/100"), errno_response(ENOENT));
+  EXPECT_EQ(b("read " + old + " 1"), errno_response(EIO));  // A descriptor of the removed file.
+  EXPECT_EQ(a("open base/5/100 excl") == errno_response(EEXIST), false);
+  const std::string fresh = open_in(b, "base/5/100");
   EXPECT_EQ(b("size " + fresh), "0");
   EXPECT_EQ(b("write " + fresh + " 2 66"), "8192");
   EXPECT_EQ(b("read " + fresh + " 0 3"), "24576 0 0 66");
@@ -128,7 +128,7 @@ TEST_F(Preload, ADroppedRelationNeverComesBackFromStorage) {
 
 TEST_F(Preload, APartOfABlockIsWrittenIntoTheWholeOne) {
   Program p = program();
-  const std::string fd = opened(p, "base/5/100");
+  const std::string fd = open_in(p, "base/5/100");
   EXPECT_EQ(p("part " + fd + " 16484 90 50"), "50");  // Block 2, from byte 100.
   EXPECT_EQ(p("read " + fd + " 2"), "8192 99");
   const auto page = cache_->inspector().read_block(kRel, 2);
@@ -140,7 +140,7 @@ TEST_F(Preload, APartOfABlockIsWrittenIntoTheWholeOne) {
 TEST_F(Preload, AnUnloggedRelationStartsFromItsInitFork) {
   Program p = program();
   EXPECT_EQ(p("stat base/5/200"), std::to_string(2 * 8192));
-  const std::string fd = opened(p, "base/5/200");
+  const std::string fd = open_in(p, "base/5/200");
   EXPECT_EQ(p("read " + fd + " 0 2"), "16384 105 106");
   EXPECT_EQ(p("stat base/5/200_init"), std::to_string(2 * 8192));
 }
@@ -148,10 +148,10 @@ TEST_F(Preload, AnUnloggedRelationStartsFromItsInitFork) {
 TEST_F(Preload, SlruSegmentsAreKnownAndListed) {
   Program p = program();
   EXPECT_EQ(p("ls pg_xact"), "0000");
-  const std::string fd = opened(p, "pg_xact/0000");
+  const std::string fd = open_in(p, "pg_xact/0000");
   EXPECT_EQ(p("read " + fd + " 1"), "8192 113");
-  EXPECT_EQ(p("open pg_xact/0001 rw"), errno_answer(ENOENT));
-  const std::string next = opened(p, "pg_xact/0001", "create");
+  EXPECT_EQ(p("open pg_xact/0001 rw"), errno_response(ENOENT));
+  const std::string next = open_in(p, "pg_xact/0001", "create");
   EXPECT_EQ(p("write " + next + " 0 1"), "8192");
   EXPECT_EQ(p("ls pg_xact"), "0000 0001");
   EXPECT_EQ(p("unlink pg_xact/0000"), "0");
@@ -162,19 +162,19 @@ TEST_F(Preload, DirectoriesListWhatStorageHas) {
   Program p = program();
   EXPECT_EQ(p("ls base/5"), "100 100_vm 200 200_init 300 PG_VERSION");
   EXPECT_EQ(p("ls " + root_ + "/pgdata/base/5"), "100 100_vm 200 200_init 300 PG_VERSION");
-  EXPECT_EQ(p("access base/5/12345"), errno_answer(ENOENT));
+  EXPECT_EQ(p("access base/5/12345"), errno_response(ENOENT));
   EXPECT_EQ(source_->rel_infos, 0);  // The relation list was enough.
 }
 
-TEST_F(Preload, ADatabaseThatIsWorkedInIsLearntAsAWhole) {
+TEST_F(Preload, DatabaseIsListedAfterSeveralLookups) {
   for (int rel = 1000; rel < 1030; ++rel) put_remote("base/5/" + std::to_string(rel), 1, 'z');
   Program p = program();
   for (int rel = 1000; rel < 1010; ++rel) EXPECT_EQ(p("stat base/5/" + std::to_string(rel)), "8192");
   for (int i = 0; i < 6000 && cache_->metrics().list_rels == 0; ++i) usleep(5000);
   const int before = source_->rel_infos;
   for (int rel = 1010; rel < 1030; ++rel) EXPECT_EQ(p("stat base/5/" + std::to_string(rel)), "8192");
-  EXPECT_EQ(p("access base/5/5000"), errno_answer(ENOENT));
-  EXPECT_EQ(p("read " + opened(p, "base/5/1029") + " 0"), "8192 122");
+  EXPECT_EQ(p("access base/5/5000"), errno_response(ENOENT));
+  EXPECT_EQ(p("read " + open_in(p, "base/5/1029") + " 0"), "8192 122");
   EXPECT_EQ(source_->rel_infos, before);
   EXPECT_EQ(p("ls base/5").substr(0, 8), "100 1000");
 }
@@ -182,7 +182,7 @@ TEST_F(Preload, ADatabaseThatIsWorkedInIsLearntAsAWhole) {
 TEST_F(Preload, ANewDatabaseIsLocalAndADroppedOneIsGone) {
   Program p = program();
   EXPECT_EQ(p("mkdir base/77"), "0");
-  const std::string fd = opened(p, "base/77/100", "excl");
+  const std::string fd = open_in(p, "base/77/100", "excl");
   EXPECT_EQ(p("write " + fd + " 0 65"), "8192");
   EXPECT_EQ(p("ls base/77"), "100");
   EXPECT_EQ(source_->rel_infos, 0);
@@ -191,51 +191,51 @@ TEST_F(Preload, ANewDatabaseIsLocalAndADroppedOneIsGone) {
   EXPECT_EQ(p("rmdir base/5"), "0");
   EXPECT_EQ(p("mkdir base/5"), "0");
   EXPECT_EQ(p("ls base/5"), "");
-  EXPECT_EQ(p("access base/5/100"), errno_answer(ENOENT));
+  EXPECT_EQ(p("access base/5/100"), errno_response(ENOENT));
 }
 
-TEST_F(Preload, WhatFailsForARemovedFileIsNoErrorOfTheNextOne) {
+TEST_F(Preload, FailedFetchOfARemovedFileDoesNotAffectItsSuccessor) {
   put_remote("base/5/400", 4, 'n');
   dropped_ = 100;
   Program old = program(), next = program();
-  const std::string gone = opened(old, "base/5/100");
+  const std::string gone = open_in(old, "base/5/100");
   gate_.close();
   old.send("read " + gone + " 3");
-  gate_.wait_for_somebody();
+  gate_.wait_for_waiter();
   EXPECT_EQ(next("unlink base/5/100"), "0");
   // Relation 400 reuses this entry, and its file reuses the entry of 100.
   EXPECT_EQ(next("unlink base/5/100_vm"), "0");
-  const std::string fd = opened(next, "base/5/400");
+  const std::string fd = open_in(next, "base/5/400");
   const uint64_t requests = cache_->metrics().requests;
   next.send("read " + fd + " 3");
   while (cache_->metrics().requests == requests) usleep(1000);
   usleep(20'000);
   gate_.open();
   EXPECT_EQ(next.receive(), "8192 113");
-  EXPECT_EQ(old.receive(), errno_answer(EIO)) << "removed";
+  EXPECT_EQ(old.receive(), errno_response(EIO)) << "removed";
 }
 
 TEST_F(Preload, ABlockThatStorageCannotGiveIsAnErrorAndNotZeros) {
   Program p = program();
-  const std::string fd = opened(p, "base/5/100");
+  const std::string fd = open_in(p, "base/5/100");
   failing_ = true;
-  EXPECT_EQ(p("read " + fd + " 4"), errno_answer(EIO));
+  EXPECT_EQ(p("read " + fd + " 4"), errno_response(EIO));
   failing_ = false;
   EXPECT_EQ(p("read " + fd + " 4"), "8192 101");
 }
 
 // Where possible, PostgreSQL itself raises the error that ends the query. Later reads work normally.
-TEST_F(Preload, AReadThatSomebodyCancelsEndsByPostgresOwnError) {
+TEST_F(Preload, CanceledReadRaisesPostgresError) {
   Program p = program();
-  const std::string fd = opened(p, "base/5/100");
+  const std::string fd = open_in(p, "base/5/100");
   gate_.close();
   EXPECT_EQ(p("cancel 1 0 0"), "0");
   EXPECT_EQ(p("read " + fd + " 3"), "interrupted");
   EXPECT_EQ(p("read " + fd + " 3 2"), "interrupted");
   EXPECT_EQ(p("cancel 1 0 1"), "0");
-  EXPECT_EQ(p("read " + fd + " 3"), errno_answer(ECANCELED)) << "a lock is held";
+  EXPECT_EQ(p("read " + fd + " 3"), errno_response(ECANCELED)) << "a lock is held";
   EXPECT_EQ(p("cancel 1 0 0"), "0");
-  EXPECT_EQ(p("next " + fd + " 8192"), errno_answer(ECANCELED)) << "read() may have another library's frames below it";
+  EXPECT_EQ(p("next " + fd + " 8192"), errno_response(ECANCELED)) << "read() may have another library's frames below it";
   EXPECT_EQ(p("cancel 1 1 0"), "0");
   p.send("read " + fd + " 3");
   usleep(500'000);
@@ -247,137 +247,137 @@ TEST_F(Preload, AReadThatSomebodyCancelsEndsByPostgresOwnError) {
 
 TEST_F(Preload, AWriteThatWaitsForStorageCanBeCanceled) {
   Program p = program();
-  const std::string fd = opened(p, "base/5/100");
+  const std::string fd = open_in(p, "base/5/100");
   gate_.close();
   EXPECT_EQ(p("cancel 1 0 0"), "0");
-  EXPECT_EQ(p("part " + fd + " 100 90 50"), errno_answer(ECANCELED));
+  EXPECT_EQ(p("part " + fd + " 100 90 50"), errno_response(ECANCELED));
   gate_.open();
   EXPECT_EQ(p("cancel 0 0 0"), "0");
   EXPECT_EQ(p("part " + fd + " 100 90 50"), "50");
 }
 
-TEST_F(Preload, WhatCannotBeServedIsRefused) {
+TEST_F(Preload, UnsupportedCallsAreRefused) {
   Program p = program();
-  const std::string fd = opened(p, "base/5/100");
-  EXPECT_EQ(p("map " + fd), errno_answer(ENODEV));
+  const std::string fd = open_in(p, "base/5/100");
+  EXPECT_EQ(p("map " + fd), errno_response(ENODEV));
 }
 
 // Every way of accessing an absent block either returns the block or fails. None returns zeros, in this program or
 // another.
-TEST_F(Preload, NoWayToAFileShowsAHole) {
+TEST_F(Preload, NoAccessMethodReadsZerosForAnAbsentBlock) {
   const std::string served = "8192 97";
   const std::vector<std::pair<std::string, std::string>> expected = {
       {"pread", served}, {"read", served}, {"readv", served}, {"preadv", served}, {"preadv2", served},
-      {"preadv2-position", served}, {"preadv2-nowait", errno_answer(EOPNOTSUPP)}, {"dup", served}, {"dup2", served},
+      {"preadv2-position", served}, {"preadv2-nowait", errno_response(EOPNOTSUPP)}, {"dup", served}, {"dup2", served},
       {"dup3", served}, {"fcntl", served}, {"proc-self", served}, {"proc-pid", served}, {"dev-fd", served},
-      {"openat-proc", served}, {"cache-dir", served}, {"dir-fd", errno_answer(ENOENT)},
-      {"removed", errno_answer(ESTALE)}, {"fopen", served}, {"fopen-proc", served},
-      {"fopen-proc-update", errno_answer(EOPNOTSUPP)}, {"fopen-proc-write", errno_answer(EOPNOTSUPP) + ", " + served},
-      {"fopen-cache-append", errno_answer(EOPNOTSUPP) + ", " + served}, {"truncate-proc", "0, 0"}, {"fdopen", served},
-      {"fdopen-write", errno_answer(EOPNOTSUPP)}, {"freopen", errno_answer(EOPNOTSUPP)},
-      {"freopen-proc", errno_answer(EOPNOTSUPP)},
-      {"freopen-proc-write", errno_answer(EOPNOTSUPP) + ", " + served}, {"mmap", errno_answer(ENODEV)}, {"splice", errno_answer(EINVAL)},
-      {"sendfile", served}, {"copy_file_range", served}, {"clone", errno_answer(EOPNOTSUPP)}, {"aio", errno_answer(EINVAL)},
-      {"lio", errno_answer(EINVAL)}, {"seek-data", "0 16384"}, {"syscall-read", errno_answer(ENOSYS)},
-      {"syscall-pread", errno_answer(ENOSYS)}, {"syscall-open", errno_answer(ENOSYS)}, {"vfork-close", served},
-      {"vfork-exec", "0 status 1"}, {"spawn", errno_answer(EBADF)}, {"inherited", "closed"},
-      {"message", errno_answer(EPERM)}, {"close_range", "1 65"}, {"closefrom", "1 65"}};
+      {"openat-proc", served}, {"cache-dir", served}, {"dir-fd", errno_response(ENOENT)},
+      {"removed", errno_response(ESTALE)}, {"fopen", served}, {"fopen-proc", served},
+      {"fopen-proc-update", errno_response(EOPNOTSUPP)}, {"fopen-proc-write", errno_response(EOPNOTSUPP) + ", " + served},
+      {"fopen-cache-append", errno_response(EOPNOTSUPP) + ", " + served}, {"truncate-proc", "0, 0"}, {"fdopen", served},
+      {"fdopen-write", errno_response(EOPNOTSUPP)}, {"freopen", errno_response(EOPNOTSUPP)},
+      {"freopen-proc", errno_response(EOPNOTSUPP)},
+      {"freopen-proc-write", errno_response(EOPNOTSUPP) + ", " + served}, {"mmap", errno_response(ENODEV)}, {"splice", errno_response(EINVAL)},
+      {"sendfile", served}, {"copy_file_range", served}, {"clone", errno_response(EOPNOTSUPP)}, {"aio", errno_response(EINVAL)},
+      {"lio", errno_response(EINVAL)}, {"seek-data", "0 16384"}, {"syscall-read", errno_response(ENOSYS)},
+      {"syscall-pread", errno_response(ENOSYS)}, {"syscall-open", errno_response(ENOSYS)}, {"vfork-close", served},
+      {"vfork-exec", "0 status 1"}, {"spawn", errno_response(EBADF)}, {"inherited", "closed"},
+      {"message", errno_response(EPERM)}, {"close_range", "1 65"}, {"closefrom", "1 65"}};
   for (size_t i = 0; i < expected.size(); ++i) put_remote(fmt::format("base/5/{}", 2000 + i), 2, 'a');
   Program p = program();
   for (size_t i = 0; i < expected.size(); ++i) {
     const std::string path = fmt::format("base/5/{}", 2000 + i);
-    const std::string fd = opened(p, path);
+    const std::string fd = open_in(p, path);
     EXPECT_EQ(p(fmt::format("way {} {} {}", expected[i].first, fd, path)), expected[i].second) << expected[i].first;
     p("close " + fd);
   }
 }
 
-TEST_F(Preload, AFileThatIsReachedInAnOddWayIsWrittenLikeAnyOther) {
+TEST_F(Preload, FileOpenedByAnUnusualPathIsWrittenThroughTheCache) {
   Program p = program();
-  const std::string fd = opened(p, "base/5/100");
+  const std::string fd = open_in(p, "base/5/100");
   EXPECT_EQ(p("write2 " + fd + " 3 70 0"), "8192");
-  EXPECT_EQ(p("write2 " + fd + " 3 71 16"), errno_answer(EOPNOTSUPP));  // RWF_APPEND
+  EXPECT_EQ(p("write2 " + fd + " 3 71 16"), errno_response(EOPNOTSUPP));  // RWF_APPEND
   EXPECT_EQ(p("read " + fd + " 3"), "8192 70");
   const auto page = cache_->inspector().read_block(kRel, 3);
   ASSERT_TRUE(page);
   EXPECT_EQ(static_cast<char>((*page)[0]), 'F');
   // After a truncation through another name, the removed blocks read as zeros and are not fetched from storage.
-  const std::string again = opened(p, "/proc/self/fd/" + fd, "trunc");
+  const std::string again = open_in(p, "/proc/self/fd/" + fd, "trunc");
   EXPECT_EQ(p("write " + again + " 7 71"), "8192");
   EXPECT_EQ(p("read " + fd + " 6 2"), "16384 0 71");
   // A write to WAL through another name is reported to the agent.
-  const std::string wal = opened(p, "pg_wal/000000010000000000000001", "create");
-  EXPECT_EQ(p("write " + opened(p, "/proc/self/fd/" + wal) + " 0 1"), "8192");
-  EXPECT_EQ(cache_->wal().now().seq, 1u);
+  const std::string wal = open_in(p, "pg_wal/000000010000000000000001", "create");
+  EXPECT_EQ(p("write " + open_in(p, "/proc/self/fd/" + wal) + " 0 1"), "8192");
+  EXPECT_EQ(cache_->wal().write_state().seq, 1u);
   // Other files are truncated as usual.
-  const std::string plain = opened(p, "plain", "create");
+  const std::string plain = open_in(p, "plain", "create");
   EXPECT_EQ(p("write " + plain + " 0 1"), "8192");
-  EXPECT_EQ(p("size " + opened(p, root_ + "/pgdata/plain", "trunc")), "0");
+  EXPECT_EQ(p("size " + open_in(p, root_ + "/pgdata/plain", "trunc")), "0");
 }
 
 // The test detects that a sync reached the kernel by its error, using a device that cannot be synced.
 TEST_F(Preload, ASyncOfAFileElsewhereIsPassedOn) {
   Program p = program();
-  EXPECT_EQ(p("syncall " + opened(p, "/dev/null")), "-22 -22 -29 0");
+  EXPECT_EQ(p("syncall " + open_in(p, "/dev/null")), "-22 -22 -29 0");
   EXPECT_EQ(p("syncall 900"), "-9 -9 -9 -9");
   { std::ofstream(root_ + "/elsewhere") << "x"; }
-  EXPECT_EQ(p("syncall " + opened(p, root_ + "/elsewhere")), "0 0 0 0");
+  EXPECT_EQ(p("syncall " + open_in(p, root_ + "/elsewhere")), "0 0 0 0");
   EXPECT_EQ(mkfifo((root_ + "/pgdata/fifo").c_str(), 0600), 0);
-  EXPECT_EQ(p("syncall " + opened(p, "fifo")), "0 0 0 0") << "in the data directory nothing is synced";
-  EXPECT_EQ(p("syncall " + opened(p, "base/5/100")), "0 0 0 0");
+  EXPECT_EQ(p("syncall " + open_in(p, "fifo")), "0 0 0 0") << "in the data directory nothing is synced";
+  EXPECT_EQ(p("syncall " + open_in(p, "base/5/100")), "0 0 0 0");
 }
 
-TEST_F(Preload, ATablespaceLivesInTheCacheAndItsLocationIsOnlyAText) {
+TEST_F(Preload, TablespaceIsStoredInTheCacheAndNotAtItsLocation) {
   Program p = program();
   const std::string location = root_ + "/fast", version = location + "/PG_15_202209061";
   // The calls that CREATE TABLESPACE makes.
-  EXPECT_EQ(p("chmod " + location), errno_answer(ENOENT));
+  EXPECT_EQ(p("chmod " + location), errno_response(ENOENT));
   fs::create_directory(location);
   fs::permissions(location, fs::perms::owner_read | fs::perms::owner_exec);
   EXPECT_EQ(p("chmod " + location), "0");
   EXPECT_EQ(fs::status(location).permissions(), fs::perms::owner_read | fs::perms::owner_exec);
-  EXPECT_EQ(p("stat " + version), errno_answer(ENOENT));
+  EXPECT_EQ(p("stat " + version), errno_response(ENOENT));
   EXPECT_EQ(p("mkdir " + version), "0");
   EXPECT_EQ(p("symlink " + location + " pg_tblspc/16400"), "0");
   EXPECT_EQ(p("readlink pg_tblspc/16400"), location);
   EXPECT_EQ(p("ls pg_tblspc/16400"), "PG_15_202209061");
   // A second tablespace cannot have the same location.
-  EXPECT_NE(p("stat " + version), errno_answer(ENOENT));
-  EXPECT_EQ(p("symlink " + location + " pg_tblspc/16401"), errno_answer(EEXIST));
+  EXPECT_NE(p("stat " + version), errno_response(ENOENT));
+  EXPECT_EQ(p("symlink " + location + " pg_tblspc/16401"), errno_response(EEXIST));
 
-  const std::string folder = "pg_tblspc/16400/PG_15_202209061/5";
-  EXPECT_EQ(p("mkdir " + folder), "0");
-  const std::string fd = opened(p, folder + "/700", "create");
+  const std::string dir = "pg_tblspc/16400/PG_15_202209061/5";
+  EXPECT_EQ(p("mkdir " + dir), "0");
+  const std::string fd = open_in(p, dir + "/700", "create");
   EXPECT_EQ(p("write " + fd + " 0 122"), "8192");
-  EXPECT_EQ(p("stat " + folder + "/700"), "8192");
+  EXPECT_EQ(p("stat " + dir + "/700"), "8192");
   // The file can be read and listed through the location, as a base backup does.
-  EXPECT_EQ(p("read " + opened(p, version + "/5/700", "r") + " 0"), "8192 122");
+  EXPECT_EQ(p("read " + open_in(p, version + "/5/700", "r") + " 0"), "8192 122");
   EXPECT_EQ(p("ls " + version + "/5"), "700");
-  EXPECT_EQ(p("stat " + version + "/5/701"), errno_answer(ENOENT));
+  EXPECT_EQ(p("stat " + version + "/5/701"), errno_response(ENOENT));
   EXPECT_TRUE(fs::is_empty(location));
 
   // Another database's directory does not exist, so no file can be created in it.
-  EXPECT_EQ(p("open pg_tblspc/16400/PG_15_202209061/6/700 create"), errno_answer(ENOENT));
+  EXPECT_EQ(p("open pg_tblspc/16400/PG_15_202209061/6/700 create"), errno_response(ENOENT));
   // The calls that DROP TABLESPACE makes.
-  EXPECT_EQ(p("unlink " + folder + "/700"), "0");
-  EXPECT_EQ(p("ls " + folder), "");
-  EXPECT_EQ(p("rmdir " + folder), "0");
+  EXPECT_EQ(p("unlink " + dir + "/700"), "0");
+  EXPECT_EQ(p("ls " + dir), "");
+  EXPECT_EQ(p("rmdir " + dir), "0");
   EXPECT_EQ(p("rmdir pg_tblspc/16400/PG_15_202209061"), "0");
   EXPECT_EQ(p("unlink pg_tblspc/16400"), "0");
-  EXPECT_EQ(p("readlink pg_tblspc/16400"), errno_answer(ENOENT));
-  EXPECT_EQ(p("stat " + version), errno_answer(ENOENT));
+  EXPECT_EQ(p("readlink pg_tblspc/16400"), errno_response(ENOENT));
+  EXPECT_EQ(p("stat " + version), errno_response(ENOENT));
   EXPECT_TRUE(fs::is_empty(root_ + "/cache/tablespaces"));
   EXPECT_EQ(p("mkdir " + version), "0");
   EXPECT_EQ(p("symlink " + location + " pg_tblspc/16401"), "0");
 }
 
-TEST_F(Preload, ATablespaceInPlaceIsAFolder) {
+TEST_F(Preload, InPlaceTablespaceIsADirectory) {
   Program p = program();
   EXPECT_EQ(p("mkdir pg_tblspc/16402"), "0");
-  EXPECT_EQ(p("readlink pg_tblspc/16402"), errno_answer(EINVAL));
+  EXPECT_EQ(p("readlink pg_tblspc/16402"), errno_response(EINVAL));
   EXPECT_EQ(p("mkdir pg_tblspc/16402/PG_15_202209061"), "0");
   EXPECT_EQ(p("mkdir pg_tblspc/16402/PG_15_202209061/5"), "0");
-  const std::string fd = opened(p, "pg_tblspc/16402/PG_15_202209061/5/1", "create");
+  const std::string fd = open_in(p, "pg_tblspc/16402/PG_15_202209061/5/1", "create");
   EXPECT_EQ(p("write " + fd + " 3 122"), "8192");
   EXPECT_EQ(p("stat pg_tblspc/16402/PG_15_202209061/5/1"), "32768");
   EXPECT_EQ(p("ls pg_tblspc/16402/PG_15_202209061/5"), "1");
@@ -385,23 +385,23 @@ TEST_F(Preload, ATablespaceInPlaceIsAFolder) {
 
 TEST_F(Preload, ATablespaceThatStorageHasIsThereFromTheStart) {
   ASSERT_TRUE(cache_->add_tablespace(16400, "/mnt/elsewhere"));
-  ASSERT_TRUE(cache_->add_folder("pg_tblspc/16400/PG_15_202209061/5"));
+  ASSERT_TRUE(cache_->add_database_dir("pg_tblspc/16400/PG_15_202209061/5"));
   fs::create_directories(root_ + "/pgdata/pg_tblspc/16400/PG_15_202209061/5");
   fs::create_directories(root_ + "/remote/pg_tblspc/16400/PG_/5");
   put_remote("pg_tblspc/16400/PG_/5/100", 4, 'a');
   Program p = program();
   EXPECT_EQ(p("readlink pg_tblspc/16400"), "/mnt/elsewhere");
-  EXPECT_EQ(p("read " + opened(p, "pg_tblspc/16400/PG_15_202209061/5/100") + " 2"), "8192 99");
-  EXPECT_EQ(p("read " + opened(p, "/mnt/elsewhere/PG_15_202209061/5/100") + " 3"), "8192 100");
-  const std::string fd = opened(p, "pg_tblspc/16400/PG_15_202209061/5/200", "create");
+  EXPECT_EQ(p("read " + open_in(p, "pg_tblspc/16400/PG_15_202209061/5/100") + " 2"), "8192 99");
+  EXPECT_EQ(p("read " + open_in(p, "/mnt/elsewhere/PG_15_202209061/5/100") + " 3"), "8192 100");
+  const std::string fd = open_in(p, "pg_tblspc/16400/PG_15_202209061/5/200", "create");
   EXPECT_EQ(p("write " + fd + " 0 122"), "8192");
   EXPECT_FALSE(cache_->add_tablespace(16401, "/mnt/elsewhere"));
 }
 
-TEST_F(Preload, FilesAreCopiedAndSlurpedWhole) {
+TEST_F(Preload, FilesAreCopiedAndReadCompletely) {
   Program p = program();
-  const std::string from = opened(p, "base/5/100");
-  const std::string to = opened(p, "base/5/500", "excl");
+  const std::string from = open_in(p, "base/5/100");
+  const std::string to = open_in(p, "base/5/500", "excl");
   EXPECT_EQ(p("copy " + from + " " + to), std::to_string(40 * 8192));
   EXPECT_EQ(p("read " + to + " 39"), "8192 116");
   EXPECT_EQ(p("slurp base/5/500"), std::to_string(40 * 8192) + " 97");
@@ -409,7 +409,7 @@ TEST_F(Preload, FilesAreCopiedAndSlurpedWhole) {
 
 TEST_F(Preload, ForkedProcessesShareTheStatesAndKeepTheFiles) {
   Program p = program();
-  const std::string fd = opened(p, "base/5/100");
+  const std::string fd = open_in(p, "base/5/100");
   EXPECT_EQ(p("forked read " + fd + " 6"), "8192 103");
   EXPECT_EQ(p("forked write " + fd + " 6 88"), "8192");
   EXPECT_EQ(p("read " + fd + " 6"), "8192 88");
@@ -418,7 +418,7 @@ TEST_F(Preload, ForkedProcessesShareTheStatesAndKeepTheFiles) {
 
 TEST_F(Preload, EachProcessHasItsOwnDescriptorOfTheBlocksAndMayLoseIt) {
   Program p = program();
-  const std::string fd = opened(p, "base/5/100");
+  const std::string fd = open_in(p, "base/5/100");
   EXPECT_EQ(p("write " + fd + " 3 70"), "8192");
   std::string blocks;
   for (const fs::path& each : fs::directory_iterator(fmt::format("/proc/{}/fd", p.pid())))
@@ -427,31 +427,31 @@ TEST_F(Preload, EachProcessHasItsOwnDescriptorOfTheBlocksAndMayLoseIt) {
   p("forked next " + blocks + " 8192");
   EXPECT_EQ(p("next " + blocks + " 1"), "1 70") << "the child has moved its parent's position";
   EXPECT_EQ(p("close " + blocks), "0");
-  ASSERT_EQ(opened(p, "plain", "create"), blocks);
+  ASSERT_EQ(open_in(p, "plain", "create"), blocks);
   EXPECT_EQ(p("write " + fd + " 4 71"), "8192");
   EXPECT_EQ(p("read " + fd + " 3 2"), "16384 70 71");
   EXPECT_EQ(p("stat plain"), "0");
 }
 
-TEST_F(Preload, TheAgentSeesWhichBlocksAreHereAndWhoMadeThem) {
+TEST_F(Preload, InspectorReportsPresentAndWrittenBlocks) {
   Program p = program();
-  const std::string fd = opened(p, "base/5/100");
+  const std::string fd = open_in(p, "base/5/100");
   EXPECT_EQ(p("write " + fd + " 3 70"), "8192");
   EXPECT_EQ(p("read " + fd + " 9"), "8192 106");
   EXPECT_EQ(p("write " + fd + " 45 70"), "8192");
-  std::string seen;
+  std::string snapshot;
   cache_->inspector().visit_blocks(kRel, [&](const CachedBlock& block) {
-    seen += fmt::format("{}:{}:{} ", block.blkno, static_cast<int>(block.state), block.written);
+    snapshot += fmt::format("{}:{}:{} ", block.blkno, static_cast<int>(block.state), block.written);
   });
-  EXPECT_EQ(seen, "3:3:true 9:3:false 45:3:true ");
+  EXPECT_EQ(snapshot, "3:3:true 9:3:false 45:3:true ");
   EXPECT_EQ(cache_->inspector().nblocks(kRel), 46u);
   EXPECT_EQ(p("sizes " + fd + " base/5/100"), "376832 376832 376832");
-  EXPECT_EQ(p("write " + opened(p, "base/5/100", "r") + " 0 1"), errno_answer(EBADF));
+  EXPECT_EQ(p("write " + open_in(p, "base/5/100", "r") + " 0 1"), errno_response(EBADF));
 }
 
 TEST_F(Preload, AnEvictedBlockIsFetchedAgainAndNeverOneWrittenSince) {
   Program p = program();
-  const std::string fd = opened(p, "base/5/100");
+  const std::string fd = open_in(p, "base/5/100");
   EXPECT_EQ(p("read " + fd + " 8"), "8192 105");
   EXPECT_EQ(cache_->evict_all(), 1u);
   EXPECT_EQ(cache_->evict_all(), 0u);
@@ -464,47 +464,47 @@ TEST_F(Preload, AnEvictedBlockIsFetchedAgainAndNeverOneWrittenSince) {
 
 TEST_F(Preload, ASyncOfWalWaitsForTheAgentAndOtherSyncsDoNot) {
   Program p = program();
-  const std::string other = opened(p, "base/5/100");
+  const std::string other = open_in(p, "base/5/100");
   EXPECT_EQ(p("write " + other + " 0 1"), "8192");
   EXPECT_EQ(p("sync " + other), "0");
-  const std::string wal = opened(p, "pg_wal/000000010000000000000003", "create");
+  const std::string wal = open_in(p, "pg_wal/000000010000000000000003", "create");
   EXPECT_EQ(p("sync " + wal), "0");  // Nothing has been written to it yet.
   EXPECT_EQ(p("write " + wal + " 2 1"), "8192");
   const auto signal = cache_->wal().wait(0, std::chrono::seconds(5));
   EXPECT_EQ(signal.seq, 1u);
   EXPECT_EQ(signal.written_upto, Lsn(3 * (16u << 20) + 3 * 8192));
   p.send("sync " + wal);
-  for (int i = 0; i < 500 && cache_->wal().wanted_flush_seq() == 0; ++i) usleep(2000);
-  EXPECT_EQ(cache_->wal().wanted_flush_seq(), 1u);
+  for (int i = 0; i < 500 && cache_->wal().requested_flush_seq() == 0; ++i) usleep(2000);
+  EXPECT_EQ(cache_->wal().requested_flush_seq(), 1u);
   cache_->wal().publish_flushed(1);
   EXPECT_EQ(p.receive(), "0");
   EXPECT_EQ(cache_->wal().wait(1, std::chrono::milliseconds(1)).seq, 1u);
 }
 
-TEST_F(Preload, ASyncSpinsNoLongerThanItMayAndEndsByTheAnswerAlone) {
+TEST_F(Preload, SyncSpinsWithinItsLimitAndReturnsOnlyAfterTheFlush) {
   using namespace std::chrono_literals;
-  WalWords& words = cache_->wal();
+  WalChannel& words = cache_->wal();
   Program p = program();
-  const std::string wal = opened(p, "pg_wal/000000010000000000000001", "create");
+  const std::string wal = open_in(p, "pg_wal/000000010000000000000001", "create");
   const auto sync_until = [&](std::chrono::microseconds spin, const std::function<bool()>& is_due) {
-    words.allow_spin(spin);
+    words.set_spin_limit(spin);
     EXPECT_EQ(p("write " + wal + " 0 1"), "8192");
     p.send("sync " + wal);
     for (int i = 0; i < 15'000 && !is_due(); ++i) usleep(2000);
-    EXPECT_FALSE(p.has_answered(20ms));
-    words.publish_flushed(words.now().seq);
+    EXPECT_FALSE(p.has_responded(20ms));
+    words.publish_flushed(words.write_state().seq);
     EXPECT_EQ(p.receive(), "0");
-    return fmt::format("{} spins, {} in vain", words.counts().spins, words.counts().spins_in_vain);
+    return fmt::format("{} spins, {} in vain", words.counts().spins, words.counts().spin_timeouts);
   };
   EXPECT_EQ(sync_until(1min, [&] { return words.counts().syncs == 1; }), "0 spins, 0 in vain") << "without the lock";
   EXPECT_EQ(p("lock 1"), "0");
   EXPECT_EQ(sync_until(0us, [&] { return words.counts().syncs == 2; }), "0 spins, 0 in vain");
   EXPECT_EQ(sync_until(1min, [&] { return words.counts().spins == 1; }), "1 spins, 0 in vain");
-  EXPECT_EQ(sync_until(100us, [&] { return words.counts().spins_in_vain == 1; }), "2 spins, 1 in vain");
+  EXPECT_EQ(sync_until(100us, [&] { return words.counts().spin_timeouts == 1; }), "2 spins, 1 in vain");
 }
 
 // Another process was still copying a record into the last page when it was written.
-TEST_F(Preload, ASyncWritesAnUnclearLastPageAgainUntilItIsClear) {
+TEST_F(Preload, SyncRewritesTheLastPageUntilItsRecordIsComplete) {
   const uint64_t page = (16u << 20) + 5 * 8192;
   const auto last_byte = [&] {
     std::ifstream file(root_ + "/pgdata/pg_wal/000000010000000000000001", std::ios::binary);
@@ -512,7 +512,7 @@ TEST_F(Preload, ASyncWritesAnUnclearLastPageAgainUntilItIsClear) {
     return file.get();
   };
   Program p = program();
-  const std::string wal = opened(p, "pg_wal/000000010000000000000001", "create");
+  const std::string wal = open_in(p, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("lsn " + std::to_string(page + 4000)), "0");
   EXPECT_EQ(p("lock 1"), "0");
   EXPECT_EQ(p(fmt::format("walpage {} {} 7", wal, page)), "8192");
@@ -522,22 +522,22 @@ TEST_F(Preload, ASyncWritesAnUnclearLastPageAgainUntilItIsClear) {
   EXPECT_EQ(p("lsn " + std::to_string(page + 5000)), "0");
   EXPECT_EQ(last_byte(), 7);
   p.send("sync " + wal);
-  cache_->wal().publish_unclear(first.seq);
+  cache_->wal().publish_incomplete(first.seq);
   const auto second = cache_->wal().wait(first.seq, std::chrono::seconds(30));
   EXPECT_GT(second.seq, first.seq);
   EXPECT_EQ(second.written_upto, first.written_upto);
   EXPECT_EQ(second.insert_upto, first.insert_upto) << "what came later is not promised, and never ends";
   EXPECT_EQ(last_byte(), 8);
-  cache_->wal().publish_unclear(second.seq);
+  cache_->wal().publish_incomplete(second.seq);
   const auto third = cache_->wal().wait(second.seq, std::chrono::seconds(30));
   EXPECT_GT(third.seq, second.seq);
   cache_->wal().publish_flushed(third.seq);
   EXPECT_EQ(p.receive(), "0");
 }
 
-TEST_F(Preload, ASyncPromisesNoRecordThatIsNotBegunButOneThatLostItsLength) {
+TEST_F(Preload, SyncExcludesAnUncopiedRecordButNotOneWithoutALength) {
   Program p = program();
-  const std::string wal = opened(p, "pg_wal/000000010000000000000001", "create");
+  const std::string wal = open_in(p, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("lock 1"), "0");
   // After the page header come 13 bytes of an earlier record, a record of 50 bytes, and then the record under test.
   const auto promised = [&](uint64_t page, int page_header, int crc) {
@@ -546,9 +546,9 @@ TEST_F(Preload, ASyncPromisesNoRecordThatIsNotBegunButOneThatLostItsLength) {
     EXPECT_EQ(p("walword 16 13"), "0");
     EXPECT_EQ(p(fmt::format("walword {} 50", page_header + 16)), "0");
     EXPECT_EQ(p(fmt::format("walword {} {}", page_header + 72 + 20, crc)), "0");
-    const uint64_t seq = cache_->wal().now().seq;
+    const uint64_t seq = cache_->wal().write_state().seq;
     p.send("sync " + wal);
-    cache_->wal().publish_unclear(seq);
+    cache_->wal().publish_incomplete(seq);
     const auto again = cache_->wal().wait(seq, std::chrono::seconds(30));
     cache_->wal().publish_flushed(again.seq);
     EXPECT_EQ(p.receive(), "0");
@@ -559,29 +559,29 @@ TEST_F(Preload, ASyncPromisesNoRecordThatIsNotBegunButOneThatLostItsLength) {
   EXPECT_EQ(promised((16u << 20) + 2 * 8192, 24, 1), 4000u);
 }
 
-TEST_F(Preload, AnUnclearPageIsWrittenAgainByNobodyButItsWriter) {
+TEST_F(Preload, OnlyItsWriterRewritesAnIncompletePage) {
   const uint64_t page = (16u << 20) + 5 * 8192;
   Program p = program();
-  const std::string wal = opened(p, "pg_wal/000000010000000000000001", "create");
+  const std::string wal = open_in(p, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("lock 1"), "0");
   EXPECT_EQ(p(fmt::format("walpage {} {} 7", wal, page)), "8192");
   const uint64_t seq = cache_->wal().wait(0, std::chrono::seconds(5)).seq;
-  cache_->wal().publish_unclear(seq);
+  cache_->wal().publish_incomplete(seq);
   EXPECT_EQ(p("lock 0"), "0");
   EXPECT_EQ(p("sync " + wal), "0") << "a sync of the name alone: no commit waits for it";
-  EXPECT_EQ(cache_->wal().now().seq, seq);
+  EXPECT_EQ(cache_->wal().write_state().seq, seq);
   // If the WAL buffer has been reused for another page, the sync must fail, which is a PANIC in PostgreSQL.
-  const std::string temp = opened(p, "pg_wal/xlogtemp.18", "create");
+  const std::string temp = open_in(p, "pg_wal/xlogtemp.18", "create");
   EXPECT_EQ(p(fmt::format("walpage {} {} 7", temp, page + 8192)), "8192");
   EXPECT_EQ(p("lock 1"), "0");
-  EXPECT_EQ(p("sync " + wal), errno_answer(EIO));
+  EXPECT_EQ(p("sync " + wal), errno_response(EIO));
 }
 
 TEST_F(Preload, AFencedProcessEndsAtItsNextCall) {
   Program idle = program();
   Program waiting = program();
-  const std::string fd = opened(idle, "base/5/100");
-  const std::string wal = opened(waiting, "pg_wal/000000010000000000000001", "create");
+  const std::string fd = open_in(idle, "base/5/100");
+  const std::string wal = open_in(waiting, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(waiting("write " + wal + " 0 1"), "8192");
   waiting.send("sync " + wal);
   EXPECT_EQ(cache_->processes().size(), 2u);
@@ -594,10 +594,10 @@ TEST_F(Preload, AFencedProcessEndsAtItsNextCall) {
 
 TEST_F(Preload, KillAllReachesForkedProcessesToo) {
   Program p = program();
-  const std::string fd = opened(p, "base/5/100");
+  const std::string fd = open_in(p, "base/5/100");
   gate_.close();
   p.send("forked read " + fd + " 1");
-  gate_.wait_for_somebody();
+  gate_.wait_for_waiter();
   EXPECT_EQ(cache_->processes().size(), 2u);
   cache_->kill_all();
   EXPECT_EQ(p.receive(), "gone");
@@ -610,7 +610,7 @@ class SmallArena : public Preload {
   SmallArena() { arena_bytes_ = uint64_t{1} << 20; }
 };
 
-TEST_F(SmallArena, IsNeverFullWhateverIsMadeAndRemoved) {
+TEST_F(SmallArena, CreatingAndRemovingFilesNeverFillsTheArena) {
   Program p = program();
   EXPECT_EQ(p("churn base/5 10000 100 70"), "0");
   const uint64_t used = cache_->metrics().arena_bytes_used;
@@ -619,14 +619,14 @@ TEST_F(SmallArena, IsNeverFullWhateverIsMadeAndRemoved) {
   EXPECT_EQ(p("churn pg_xact 1000 2500 1"), "0");
   EXPECT_EQ(p("databases 1000 2500"), "0");
   EXPECT_LE(cache_->metrics().arena_bytes_used, used + (16 << 10));
-  EXPECT_EQ(p("read " + opened(p, "base/5/100") + " 3"), "8192 100") << "what was there is there";
+  EXPECT_EQ(p("read " + open_in(p, "base/5/100") + " 3"), "8192 100") << "what was there is there";
   EXPECT_EQ(p("ls base/5"), "100 100_vm 200 200_init 300 PG_VERSION");
 }
 
 // Goal: Descriptors, fills and evictions of removed files do not affect the files that reuse their arena memory.
 // Method: One process creates and removes files, and a second keeps using them. A third reads relations from storage,
 // drops them, and keeps using their descriptors. All of them share the few free entries and chunks.
-TEST_F(SmallArena, WhoComesLateHarmsNoOtherFile) {
+TEST_F(SmallArena, StaleDescriptorDoesNotAffectOtherFiles) {
   constexpr int kRelations = 400;
   for (int i = 0; i < kRelations; ++i) put_remote(fmt::format("base/5/{}", 3000 + i), 2, static_cast<char>('a' + i % 5));
   Program maker = program(), late = program(), reader = program();
@@ -636,11 +636,11 @@ TEST_F(SmallArena, WhoComesLateHarmsNoOtherFile) {
   std::string old;
   for (int i = 0; i < kRelations; ++i) {
     const std::string path = fmt::format("base/5/{}", 3000 + i), bytes = fmt::format("16384 {} {}", 'a' + i % 5, 'b' + i % 5);
-    const std::string fd = opened(reader, path);
+    const std::string fd = open_in(reader, path);
     ASSERT_EQ(reader("read " + fd + " 0 2"), bytes) << path;
     if (!old.empty()) {
       ASSERT_EQ(reader("write " + old + " 0 7"), "8192");
-      ASSERT_EQ(reader("read " + old + " 0"), errno_answer(EIO));
+      ASSERT_EQ(reader("read " + old + " 0"), errno_response(EIO));
       reader("close " + old);
     }
     ASSERT_EQ(cache_->evict_all(), 2u);
@@ -673,10 +673,10 @@ class FullDisk : public Preload {
     options.budget_bytes = 4 << 20;
     cache_ = std::move(*CacheServer::create(options));
     for (const auto& [segment, npages] : source_->slru_segments()) ASSERT_TRUE(cache_->add_slru_segment(segment, npages));
-    ASSERT_TRUE(cache_->add_folder("base/5"));
+    ASSERT_TRUE(cache_->add_database_dir("base/5"));
     ASSERT_TRUE(cache_->start(source_.get()));
     program_.emplace(disk_ + "/pgdata", *cache_);
-    filler_ = opened(*program_, "filler", "create");
+    filler_ = open_in(*program_, "filler", "create");
   }
   void TearDown() override {
     program_.reset();
@@ -695,12 +695,12 @@ class FullDisk : public Preload {
   }
   // Grows an unlogged table until the disk is full. Returns the command that failed.
   std::string fill_cache() {
-    const std::string table = opened(*program_, "base/5/900", "excl");
-    opened(*program_, "base/5/900_init", "excl");
+    const std::string table = open_in(*program_, "base/5/900", "excl");
+    open_in(*program_, "base/5/900_init", "excl");
     for (int block = 0;; ++block) {
-      const std::string command = fmt::format("write {} {} 1", table, block), answer = p(command);
-      if (answer == "8192") continue;
-      EXPECT_EQ(answer, errno_answer(ENOSPC));
+      const std::string command = fmt::format("write {} {} 1", table, block), response = p(command);
+      if (response == "8192") continue;
+      EXPECT_EQ(response, errno_response(ENOSPC));
       fill_up();
       return command;
     }
@@ -708,12 +708,12 @@ class FullDisk : public Preload {
   uint64_t reserve() { return fs::file_size(disk_ + "/cache/wal_reserve"); }
   // Retries the command until it returns `wanted`, with a timeout that suits a slow machine.
   std::string in_time(const std::string& command, const std::string& wanted) {
-    std::string answer;
-    for (int i = 0; i < 400 && answer != wanted; ++i) {
-      answer = p(command);
-      if (answer != wanted) usleep(50000);
+    std::string response;
+    for (int i = 0; i < 400 && response != wanted; ++i) {
+      response = p(command);
+      if (response != wanted) usleep(50000);
     }
-    return answer;
+    return response;
   }
 
   static constexpr uint64_t kReserve = 1 << 20;
@@ -724,19 +724,19 @@ class FullDisk : public Preload {
 
 // Goal: WAL can be written on a full disk, other files cannot take its reserve, and everything recovers when space is
 // freed.
-TEST_F(FullDisk, HasRoomForWal) {
-  const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
+TEST_F(FullDisk, HasSpaceForWal) {
+  const std::string wal = open_in(*program_, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("write " + filler_ + " 0 1 200"), "1638400");
-  const std::string grow = fill_cache(), table = opened(*program_, "base/5/900");
+  const std::string grow = fill_cache(), table = open_in(*program_, "base/5/900");
   EXPECT_EQ(reserve(), kReserve) << "only WAL takes from it";
   EXPECT_EQ(p("write " + wal + " 0 1 8"), "65536");
   EXPECT_GE(reserve(), kReserve - (256 << 10)) << "it gives no more than a write needs";
   fill_up();
   EXPECT_EQ(p("write " + wal + " 8 1 8"), "65536") << "others cannot take what is kept";
-  const std::string next = opened(*program_, "pg_wal/xlogtemp.17", "create");
+  const std::string next = open_in(*program_, "pg_wal/xlogtemp.17", "create");
   EXPECT_EQ(p("write " + next + " 0 1"), "8192");
-  EXPECT_EQ(p(grow), errno_answer(ENOSPC));  // Any free space is kept for WAL.
-  EXPECT_EQ(p("allocate " + table + " 450"), errno_answer(ENOSPC));
+  EXPECT_EQ(p(grow), errno_response(ENOSPC));  // Any free space is kept for WAL.
+  EXPECT_EQ(p("allocate " + table + " 450"), errno_response(ENOSPC));
   EXPECT_EQ(p("write " + table + " 0 2"), "8192") << "what does not grow goes on";
   EXPECT_EQ(p("allocate " + table + " 1"), "0");
   EXPECT_EQ(p("truncate " + filler_ + " 0"), "0");
@@ -746,35 +746,35 @@ TEST_F(FullDisk, HasRoomForWal) {
 }
 
 // Goal: All space that becomes free goes to the WAL reserve, and INSERT works again as soon as the reserve is complete.
-TEST_F(FullDisk, GoesOnAsSoonAsTheReserveIsWhole) {
-  const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
-  const std::string other = opened(*program_, "other", "create");
+TEST_F(FullDisk, WritesResumeWhenTheReserveIsRefilled) {
+  const std::string wal = open_in(*program_, "pg_wal/000000010000000000000001", "create");
+  const std::string other = open_in(*program_, "other", "create");
   EXPECT_EQ(p("write " + other + " 0 1 80"), "655360");
   const std::string grow = fill_cache();
   EXPECT_EQ(p("write " + wal + " 0 1 32"), "262144");
-  EXPECT_EQ(p(grow), errno_answer(ENOSPC));
+  EXPECT_EQ(p(grow), errno_response(ENOSPC));
   EXPECT_EQ(p("truncate " + other + " 0"), "0");
   EXPECT_EQ(in_time(grow, "8192"), "8192");
 }
 
 // Goal: A write whose failure would be a PANIC in PostgreSQL gets space. A write to an ordinary file does not.
-TEST_F(FullDisk, HasRoomForSlrusAndCriticalSections) {
-  const std::string slru = opened(*program_, "pg_xact/0001", "create");
-  const std::string plain = opened(*program_, "pg_logical", "create");
-  const std::string grow = fill_cache(), table = opened(*program_, "base/5/900");
+TEST_F(FullDisk, HasSpaceForSlrusAndCriticalSections) {
+  const std::string slru = open_in(*program_, "pg_xact/0001", "create");
+  const std::string plain = open_in(*program_, "pg_logical", "create");
+  const std::string grow = fill_cache(), table = open_in(*program_, "base/5/900");
   EXPECT_EQ(p("write " + slru + " 0 1 16"), "131072");
   fill_up();
-  EXPECT_EQ(p("write " + plain + " 0 1"), errno_answer(ENOSPC));
+  EXPECT_EQ(p("write " + plain + " 0 1"), errno_response(ENOSPC));
   EXPECT_EQ(p("critical 1"), "0");
   EXPECT_EQ(p("write " + plain + " 0 1"), "8192");
   EXPECT_EQ(p(grow), "8192");
   EXPECT_EQ(p("critical 0"), "0");
-  EXPECT_EQ(p("write " + table + " 1000 1"), errno_answer(ENOSPC));
+  EXPECT_EQ(p("write " + table + " 1000 1"), errno_response(ENOSPC));
 }
 
 // Goal: Reads keep working without using up the WAL reserve, because unwritten blocks are evicted for them.
-TEST_F(FullDisk, ReadersTakeEachOthersPlace) {
-  const std::string old = opened(*program_, "base/5/100");
+TEST_F(FullDisk, ReadsEvictOtherReadBlocks) {
+  const std::string old = open_in(*program_, "base/5/100");
   EXPECT_EQ(p("write " + old + " 0 7"), "8192");
   fill_cache();
   for (int i = 0; i < 3; ++i) {
@@ -788,10 +788,10 @@ TEST_F(FullDisk, ReadersTakeEachOthersPlace) {
 }
 
 // Goal: WAL never runs out of space while the cache has evictable blocks, regardless of its volume and write rate.
-TEST_F(FullDisk, WalTakesThePlaceOfBlocksThatNobodyWrote) {
+TEST_F(FullDisk, CleanBlocksAreEvictedForWal) {
   put_remote("base/5/400", 320, 'a');
-  const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
-  const std::string table = opened(*program_, "base/5/400");
+  const std::string wal = open_in(*program_, "pg_wal/000000010000000000000001", "create");
+  const std::string table = open_in(*program_, "base/5/400");
   for (int block = 0; block < 320; block += 32) ASSERT_TRUE(p(fmt::format("read {} {} 32", table, block)).starts_with("262144"));
   EXPECT_EQ(p("write " + table + " 7 7"), "8192");
   fill_up();
@@ -801,8 +801,8 @@ TEST_F(FullDisk, WalTakesThePlaceOfBlocksThatNobodyWrote) {
 }
 
 // Goal: On a full disk, a checkpoint is requested to remove WAL before max_wal_size is reached.
-TEST_F(FullDisk, AsksForCheckpoints) {
-  const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
+TEST_F(FullDisk, RequestsCheckpoints) {
+  const std::string wal = open_in(*program_, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("write " + wal + " 500 1 16"), "131072");
   fill_cache();
   EXPECT_EQ(p("checkpoints"), "0");
@@ -814,11 +814,11 @@ TEST_F(FullDisk, AsksForCheckpoints) {
 
 // Goal: Any file that needs space gets the space of evictable blocks, so a disk that is full of such blocks is still
 // usable.
-TEST_F(FullDisk, FilesGrowInThePlaceOfBlocksThatNobodyWrote) {
+TEST_F(FullDisk, CleanBlocksAreEvictedForGrowingFiles) {
   put_remote("base/5/400", 320, 'a');
-  const std::string old = opened(*program_, "base/5/400");
-  const std::string table = opened(*program_, "base/5/900", "excl");
-  const std::string temporary = opened(*program_, "sorted", "create");
+  const std::string old = open_in(*program_, "base/5/400");
+  const std::string table = open_in(*program_, "base/5/900", "excl");
+  const std::string temporary = open_in(*program_, "sorted", "create");
   for (int block = 0; block < 320; block += 32) ASSERT_TRUE(p(fmt::format("read {} {} 32", old, block)).starts_with("262144"));
   fill_up();
   for (int block = 0; block < 96; block += 8) ASSERT_EQ(p(fmt::format("write {} {} 5 8", table, block)), "65536");
@@ -830,11 +830,11 @@ TEST_F(FullDisk, FilesGrowInThePlaceOfBlocksThatNobodyWrote) {
 }
 
 // Goal: A write that is cut short by a lack of space is also handled as a full disk.
-TEST_F(FullDisk, AHalfWriteIsAFullDisk) {
-  const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
-  const std::string slru = opened(*program_, "pg_xact/0001", "create");
-  const std::string plain = opened(*program_, "pg_logical", "create");
-  const std::string other = opened(*program_, "other", "create");
+TEST_F(FullDisk, ShortWriteCountsAsAFullDisk) {
+  const std::string wal = open_in(*program_, "pg_wal/000000010000000000000001", "create");
+  const std::string slru = open_in(*program_, "pg_xact/0001", "create");
+  const std::string plain = open_in(*program_, "pg_logical", "create");
+  const std::string other = open_in(*program_, "other", "create");
   const auto leave_one_page = [&] {
     EXPECT_EQ(p("truncate " + other + " 0"), "0");
     EXPECT_EQ(p("part " + other + " 0 1 4096"), "4096");
@@ -861,22 +861,22 @@ TEST_F(FullDisk, LacksInodes) {
   ASSERT_EQ(statvfs(disk_.c_str(), &disk), 0);
   const std::string inodes = fmt::format("size=6m,nr_inodes={}", disk.f_files - disk.f_ffree);
   ASSERT_EQ(mount("tmpfs", disk_.c_str(), "tmpfs", MS_REMOUNT, inodes.c_str()), 0);
-  EXPECT_EQ(p("open pg_wal/xlogtemp.17 create"), errno_answer(ENOSPC));
+  EXPECT_EQ(p("open pg_wal/xlogtemp.17 create"), errno_response(ENOSPC));
 }
 
 // Goal: DROP DATABASE, which only unlinks files, frees their space.
-TEST_F(FullDisk, HasTheRoomOfRemovedFilesAgain) {
-  const std::string temporary = opened(*program_, "sorted", "create");
+TEST_F(FullDisk, ReusesTheSpaceOfRemovedFiles) {
+  const std::string temporary = open_in(*program_, "sorted", "create");
   fill_cache();
-  EXPECT_EQ(p("write " + temporary + " 0 1 256"), errno_answer(ENOSPC));
+  EXPECT_EQ(p("write " + temporary + " 0 1 256"), errno_response(ENOSPC));
   EXPECT_EQ(p("unlink base/5/900"), "0");
   EXPECT_EQ(p("write " + temporary + " 0 1 256"), "2097152");
 }
 
 // Goal: After libc has closed a WAL descriptor internally, its number is not mistaken for WAL when the reserve file
 // reuses it.
-TEST_F(FullDisk, HasRoomForWalAfterWalWasReadAsAStream) {
-  const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
+TEST_F(FullDisk, HasSpaceForWalAfterWalWasReadAsAStream) {
+  const std::string wal = open_in(*program_, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("write " + wal + " 0 1"), "8192");
   EXPECT_EQ(p("slurp pg_wal/000000010000000000000001"), "8192 1");
   fill_up();
@@ -884,8 +884,8 @@ TEST_F(FullDisk, HasRoomForWalAfterWalWasReadAsAStream) {
 }
 
 // Goal: No signal handler runs while the WAL reserve is locked. A handler that also needs the reserve would deadlock.
-TEST_F(FullDisk, HoldsSignalsWhileItTakesFromTheReserve) {
-  const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
+TEST_F(FullDisk, BlocksSignalsWhileItUsesTheReserve) {
+  const std::string wal = open_in(*program_, "pg_wal/000000010000000000000001", "create");
   fill_up();
   const Fd lock(open((disk_ + "/cache/wal_reserve").c_str(), O_RDWR | O_CLOEXEC));
   ASSERT_EQ(flock(lock.get(), LOCK_EX), 0);
@@ -911,11 +911,11 @@ struct Inserted {
   uint64_t flushed = 0;
 };
 Inserted inserted(Program& p) {
-  std::istringstream answer(p("wal"));
+  std::istringstream response(p("wal"));
   Inserted result;
   std::string word;
-  answer >> word >> result.flushed;
-  while (answer >> word) {
+  response >> word >> result.flushed;
+  while (response >> word) {
     EXPECT_TRUE(word.starts_with("21:")) << "a logical message";
     Bytes bytes;
     for (size_t i = 3; i + 1 < word.size(); i += 2) bytes.push_back(static_cast<std::byte>(std::stoi(word.substr(i, 2), nullptr, 16)));
@@ -929,8 +929,8 @@ class PreloadAuxiliary : public Preload {
   void SetUp() override {
     Preload::SetUp();
     cache_->set_auxiliary_key(kKey);
-    for (const char* folder : {"pg_replslot/s", "pg_logical/snapshots", "pg_logical/mappings"})
-      fs::create_directories(root_ + "/pgdata/" + folder);
+    for (const char* dir : {"pg_replslot/s", "pg_logical/snapshots", "pg_logical/mappings"})
+      fs::create_directories(root_ + "/pgdata/" + dir);
     set_state(6);
   }
   void set_state(char state) {
@@ -1017,12 +1017,12 @@ TEST_F(PreloadAuxiliary, AMappingMayHaveAnySize) {
   EXPECT_EQ(p("fsync " + mapping), "0");
 }
 
-TEST_F(PreloadAuxiliary, AlterSystemIsKeptAndRefusedWhatIsNotItsOwn) {
+TEST_F(PreloadAuxiliary, AlterSystemIsSavedAndManagedSettingsAreRefused) {
   Program p = program();
   const auto alter = [&](const std::string& text) {
     put("postgresql.auto.conf.tmp", text);
-    const std::string answer = p("fsync postgresql.auto.conf.tmp");
-    if (answer != "0") return answer;
+    const std::string response = p("fsync postgresql.auto.conf.tmp");
+    if (response != "0") return response;
     EXPECT_EQ(p("rename postgresql.auto.conf.tmp postgresql.auto.conf"), "0");
     return p("fsync postgresql.auto.conf");
   };
@@ -1035,15 +1035,15 @@ TEST_F(PreloadAuxiliary, AlterSystemIsKeptAndRefusedWhatIsNotItsOwn) {
   EXPECT_EQ(alter("work_mem = '78MB'\n"), "0");
   EXPECT_EQ(kept(), "work_mem = '78MB'\n");
   // In a real PostgreSQL, the reason is reported with ereport.
-  EXPECT_EQ(alter("work_mem = '79MB'\nfsync = 'off'\n"), errno_answer(EPERM));
-  EXPECT_EQ(alter("full_page_writes = 'on'\n"), errno_answer(EPERM));
+  EXPECT_EQ(alter("work_mem = '79MB'\nfsync = 'off'\n"), errno_response(EPERM));
+  EXPECT_EQ(alter("full_page_writes = 'on'\n"), errno_response(EPERM));
   EXPECT_EQ(kept(), "work_mem = '78MB'\n");
   EXPECT_TRUE(inserted(p).records.empty());
   // If the settings cannot be saved, the call fails before PostgreSQL's own file has them. Otherwise they would be in
   // effect after an ERROR.
   fs::create_directory(root_ + "/postgresql.auto.conf.new");
   put("postgresql.auto.conf.tmp", "work_mem = '80MB'\n");
-  EXPECT_EQ(p("fsync postgresql.auto.conf.tmp"), errno_answer(EISDIR));
+  EXPECT_EQ(p("fsync postgresql.auto.conf.tmp"), errno_response(EISDIR));
   EXPECT_EQ(p("unlink postgresql.auto.conf.tmp"), "0");
   fs::remove(root_ + "/postgresql.auto.conf.new");
   EXPECT_EQ(p("fsync postgresql.auto.conf"), "0");
@@ -1052,7 +1052,7 @@ TEST_F(PreloadAuxiliary, AlterSystemIsKeptAndRefusedWhatIsNotItsOwn) {
   EXPECT_EQ(kept(), "work_mem = '81MB'\n");
 }
 
-TEST_F(PreloadAuxiliary, NoRecordIsWrittenWhereNoneMayBe) {
+TEST_F(PreloadAuxiliary, NoRecordIsWrittenWhenWalIsNotWritable) {
   Program p = program();
   put(kSlot, "one");
   for (const char state : {0, 1, 3, 5}) {
@@ -1068,15 +1068,15 @@ TEST_F(PreloadAuxiliary, NoRecordIsWrittenWhereNoneMayBe) {
   EXPECT_EQ(p("fsync pg_replslot/s"), "0");
   EXPECT_EQ(inserted(p).records, std::vector<Bytes>{message(kSlot, "one")}) << "a backend may, to its end";
   fs::resize_file(root_ + "/pgdata/" + kSlot, 4097);
-  EXPECT_EQ(p("fsync pg_replslot/s"), errno_answer(EFBIG));
+  EXPECT_EQ(p("fsync pg_replslot/s"), errno_response(EFBIG));
   EXPECT_TRUE(inserted(p).records.empty());
 }
 
 TEST_F(Preload, APresentBlockCostsLittleMoreThanTheSystemCall) {
   Program p = program();
-  const std::string ours = opened(p, "base/5/100");
+  const std::string ours = open_in(p, "base/5/100");
   { std::ofstream(root_ + "/pgdata/plain", std::ios::binary) << std::string(kBlockSize, 'a'); }
-  const std::string plain = opened(p, "plain", "r");
+  const std::string plain = open_in(p, "plain", "r");
   EXPECT_EQ(p("read " + ours + " 0"), "8192 97");
   long best = LONG_MAX;
   for (int i = 0; i < 5; ++i)

@@ -4,11 +4,11 @@
 #include "control/core/operations/engine.h"
 #include "common/http/message.h"
 
-namespace helium::control_api {
+namespace helium::api {
 
 // Serves Neon's API v2 (docs/guides/api.md). Requests need an API key.
 http::Response serve_api(control::Engine& engine, const http::Request& request);
 // Serves the proxy's POST /wake, and responds when the endpoint accepts connections (docs/protocols/proxy.md).
 http::Response serve_proxy(control::Engine& engine, const http::Request& request);
 
-}  // namespace helium::control_api
+}  // namespace helium::api

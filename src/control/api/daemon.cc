@@ -23,7 +23,7 @@
 #include "common/http/server.h"
 #include "common/io/durable_file.h"
 
-namespace helium::control_api {
+namespace helium::api {
 namespace {
 
 using namespace std::chrono_literals;
@@ -32,11 +32,11 @@ class ControlMetrics {
  public:
   const std::shared_ptr<prometheus::Registry> registry = std::make_shared<prometheus::Registry>();
 
-  void answered(const char* server, int status, std::chrono::duration<double> took) {
+  void record_request(const char* server, int status, std::chrono::duration<double> duration) {
     requests_.Add({{"server", server}, {"status", std::to_string(status)}}).Increment();
-    request_seconds_.Add({{"server", server}}).Increment(took.count());
+    request_seconds_.Add({{"server", server}}).Increment(duration.count());
   }
-  void update(const Engine::Counts& counts) {
+  void update(const control::Engine::Counts& counts) {
     open_.Set(static_cast<double>(counts.open));
     for (const auto& [outcome, count] :
          {std::pair("finished", counts.finished), {"failed", counts.failed}, {"retried", counts.retries}}) {
@@ -46,7 +46,7 @@ class ControlMetrics {
   }
   // Adds to an endpoint's running time, and removes the series of endpoints that have not run for an hour. Only one
   // thread may call it.
-  void ran(const Endpoint& endpoint, double seconds) {
+  void record_running_time(const control::Endpoint& endpoint, double seconds) {
     auto& series = compute_seconds_.Add(
         {{"project", to_string(endpoint.tenant)}, {"branch", endpoint.branch_id}, {"endpoint", endpoint.id()}});
     series.Increment(seconds);
@@ -74,16 +74,16 @@ class ControlMetrics {
 
 // Upgrades the state of earlier releases, because the API can rename branches. Moves tenants out of config.json, and
 // adds the branch id to endpoints that identify their branch by name.
-Status upgrade_state(Cluster& cluster) {
-  const auto is_earlier = [&](const Endpoint& endpoint) {
-    const std::filesystem::path file = cluster.endpoint_files(endpoint.name).folder / "endpoint.json";
-    const auto stored = decode_endpoint(read_registration(cluster, file).value_or(""));
+Status upgrade_state(state::Cluster& cluster) {
+  const auto lacks_branch_id = [&](const control::Endpoint& endpoint) {
+    const std::filesystem::path file = cluster.endpoint_files(endpoint.name).dir / "endpoint.json";
+    const auto stored = control::decode_endpoint(control::read_registration(cluster, file).value_or(""));
     return stored && stored->branch_id.empty() && !endpoint.branch_id.empty();
   };
-  for (const Endpoint& endpoint : load_endpoints(cluster)) {
-    if (is_earlier(endpoint)) HELIUM_TRY(store_endpoint(cluster, endpoint));
+  for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
+    if (lacks_branch_id(endpoint)) HELIUM_TRY(control::store_endpoint(cluster, endpoint));
   }
-  return cluster.has_earlier_format() ? cluster.store() : Status();
+  return cluster.has_legacy_format() ? cluster.store() : Status();
 }
 
 // Starts a task that calls `work` with `state` at once, and then at intervals.
@@ -92,20 +92,20 @@ PeriodicTask repeat(std::chrono::seconds interval, std::shared_ptr<State> state,
   return {interval, PeriodicTask::FirstRun::kImmediately, [state, work]() mutable { work(*state); }};
 }
 
-std::vector<PeriodicTask> start_background_tasks(Engine& engine, ControlMetrics& metrics) {
+std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, ControlMetrics& metrics) {
   std::vector<PeriodicTask> tasks;
-  const auto housekeep = [last_error = std::string()](Housekeeper& housekeeper) mutable {
+  const auto housekeep = [last_error = std::string()](control::Housekeeper& housekeeper) mutable {
     const Status done = housekeeper.tick();
     if (!done && std::exchange(last_error, done.error().full_text()) != done.error().full_text())
       log::warn("housekeeping failed and will be retried", {{"error", done.error()}});
   };
   tasks.push_back(
-      repeat(1s, std::make_shared<Housekeeper>(engine, std::bind_front(&ControlMetrics::ran, &metrics)), housekeep));
+      repeat(1s, std::make_shared<control::Housekeeper>(engine, std::bind_front(&ControlMetrics::record_running_time, &metrics)), housekeep));
   // Ignore errors here, because housekeeping logs the same failures.
   tasks.push_back(repeat(5s, std::make_shared<Scheduler>(engine), [](Scheduler& scheduler) { (void)scheduler.tick(); }));
   // This is a separate task, because housekeeping sends requests to agents and so may wait for a hung one.
-  tasks.push_back(repeat(1s, std::make_shared<HungAgents>(), [&engine](HungAgents& hung) {
-    if (const auto cluster = engine.borrow_cluster()) hung.replace(**cluster);
+  tasks.push_back(repeat(1s, std::make_shared<control::HungAgentMonitor>(), [&engine](control::HungAgentMonitor& hung) {
+    if (const auto cluster = engine.borrow_cluster()) hung.replace_hung(**cluster);
   }));
   tasks.push_back(repeat(5s, std::make_shared<StorageMeter>(*metrics.registry), [&engine](StorageMeter& meter) {
     if (const auto cluster = engine.borrow_cluster()) meter.measure(**cluster);
@@ -117,44 +117,44 @@ std::vector<PeriodicTask> start_background_tasks(Engine& engine, ControlMetrics&
 }
 
 Status serve_cluster() {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  const FolderWatch folder(cluster.folder());
-  const FrontPorts ports = cluster.config.control.listen;
-  HELIUM_TRY(make_folders(cluster.folder() / "run"));
-  HELIUM_ASSIGN(const Fd only_one, open_file(cluster.folder() / "run" / "control.lock", O_CREAT | O_RDWR));
-  struct flock whole{.l_type = F_WRLCK};  // An fcntl lock, which child processes do not inherit.
-  if (::fcntl(only_one.get(), F_SETLK, &whole) != 0) return fail(ErrorCode::kExists, "another helium_control is already running for this cluster");
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  const DirWatch dir(cluster.dir());
+  const state::FrontPorts ports = cluster.config.control.listen;
+  HELIUM_TRY(make_dirs(cluster.dir() / "run"));
+  HELIUM_ASSIGN(const Fd instance_lock, open_file(cluster.dir() / "run" / "control.lock", O_CREAT | O_RDWR));
+  struct flock whole_file{.l_type = F_WRLCK};  // An fcntl lock, which child processes do not inherit.
+  if (::fcntl(instance_lock.get(), F_SETLK, &whole_file) != 0) return fail(ErrorCode::kExists, "another helium_control is already running for this cluster");
   HELIUM_ASSIGN(Fd api_listener, tcp_listen({ports.host, ports.port}));
-  HELIUM_ASSIGN(Fd proxy_listener, listen_for_wakes(cluster));
+  HELIUM_ASSIGN(Fd proxy_listener, control::listen_for_wakes(cluster));
   ControlMetrics metrics;
   http::Server status(metrics.registry);
   status.set_status([] { return R"({"status":"running"})"; });
   // Start this before taking the cluster lock, because the starting command holds that lock while it polls this port.
   HELIUM_TRY(status.start({cluster.config.host, ports.http_port}));
   {
-    Result<ClusterLock> lock = cluster.take_lock();
-    while (!lock && lock.error().code == ErrorCode::kTimeout && wait_for_stop(folder, 0ms) == 0) lock = cluster.take_lock();
+    Result<state::ClusterLock> lock = cluster.take_lock();
+    while (!lock && lock.error().code == ErrorCode::kTimeout && wait_for_stop(dir, 0ms) == 0) lock = cluster.take_lock();
     if (!lock) return fail(lock.error());
     HELIUM_TRY(cluster.load());
     HELIUM_TRY(upgrade_state(cluster));
-    HELIUM_TRY(publish_all_routes(cluster));
+    HELIUM_TRY(control::publish_all_routes(cluster));
   }
-  Engine engine;
+  control::Engine engine;
   HELIUM_TRY(engine.resume(cluster));
 
-  std::atomic<int> being_served = 0;
+  std::atomic<int> active_requests = 0;
   const auto handler = [&](const char* name, auto* serve) {
     return [&, name, serve](const http::Request& request) {
       const auto begin = std::chrono::steady_clock::now();
-      ++being_served;
+      ++active_requests;
       http::Response response = serve(engine, request);
-      --being_served;
-      metrics.answered(name, response.status, std::chrono::steady_clock::now() - begin);
+      --active_requests;
+      metrics.record_request(name, response.status, std::chrono::steady_clock::now() - begin);
       return response;
     };
   };
   const auto make_error = [](int code, const std::string& message) {
-    return http::Response{code, json_text({{"code", ""}, {"message", message}})};
+    return http::Response{code, control::json_text({{"code", ""}, {"message", message}})};
   };
   HELIUM_ASSIGN(const auto api_server,
                 http::BasicServer::start(std::move(api_listener), {handler("api", serve_api), make_error}));
@@ -163,11 +163,11 @@ Status serve_cluster() {
   const std::vector<PeriodicTask> tasks = start_background_tasks(engine, metrics);
   log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 
-  while (wait_for_stop(folder, 100ms) == 0) {
+  while (wait_for_stop(dir, 100ms) == 0) {
     engine.retry_due();
     metrics.update(engine.counts());
   }
-  for (int waits = 0; being_served > 0 && waits < 30; ++waits) std::this_thread::sleep_for(100ms);
+  for (int waits = 0; active_requests > 0 && waits < 30; ++waits) std::this_thread::sleep_for(100ms);
   log::info("control plane is stopping", {{"open_operations", engine.counts().open}});
   std::_Exit(0);  // Do not join the threads, which may wait for storage for minutes.
 }
@@ -175,9 +175,9 @@ Status serve_cluster() {
 }  // namespace
 
 Error run_daemon() {
-  speaks_to_log = true;
-  Cluster::on_change = publish_changes;
+  output_to_log = true;
+  state::Cluster::on_change = control::publish_changes;
   return serve_cluster().error();
 }
 
-}  // namespace helium::control_api
+}  // namespace helium::api

@@ -3,10 +3,10 @@
 
 #include "common/base/result.h"
 
-namespace helium::control_api {
+namespace helium::api {
 
 // Runs the daemon, and returns only if it cannot start. On SIGTERM it exits the process. Unfinished operations resume
 // at the next start.
 Error run_daemon();
 
-}  // namespace helium::control_api
+}  // namespace helium::api

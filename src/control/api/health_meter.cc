@@ -4,7 +4,7 @@
 
 #include "control/clients/health_check.h"
 
-namespace helium::control_api {
+namespace helium::api {
 namespace {
 
 prometheus::Family<prometheus::Gauge>& health_gauges(prometheus::Registry& registry, const std::string& name,
@@ -20,9 +20,9 @@ HealthMeter::HealthMeter(prometheus::Registry& registry)
       wal_quorum_(health_gauges(registry, "branch_wal_quorum", "1 if a majority of safekeepers can accept WAL")),
       ingest_stalled_(health_gauges(registry, "branch_ingest_stalled", "1 if the pageserver is down or stalled")) {}
 
-void HealthMeter::measure(const cluster::ClusterConfig& config) {
-  using Kind = storage_client::HealthFinding::Kind;
-  const storage_client::StorageHealth storage = storage_client::check_storage_health(config);
+void HealthMeter::measure(const state::ClusterConfig& config) {
+  using Kind = clients::HealthFinding::Kind;
+  const clients::StorageHealth storage = clients::check_storage_health(config);
   auto outdated = std::exchange(published_, {});
   const auto publish = [&](Gauges& family, const std::map<std::string, std::string>& labels, double value) {
     prometheus::Gauge& gauge = family.Add(labels, value);
@@ -34,7 +34,7 @@ void HealthMeter::measure(const cluster::ClusterConfig& config) {
     publish(daemon_up_, {{"daemon", "safekeeper"}, {"id", std::to_string(id)}}, is_up);
   for (const auto& [id, is_up] : storage.pageservers_up)
     publish(daemon_up_, {{"daemon", "pageserver"}, {"id", std::to_string(id)}}, is_up);
-  for (const storage_client::BranchHealth& branch : storage.branches) {
+  for (const clients::BranchHealth& branch : storage.branches) {
     if (!branch.has_wal) continue;
     const std::map<std::string, std::string> labels{{"project", to_string(branch.id.tenant)},
                                                     {"branch", branch.branch_id},
@@ -46,4 +46,4 @@ void HealthMeter::measure(const cluster::ClusterConfig& config) {
   for (const auto& [gauge, family] : outdated) family->Remove(gauge);
 }
 
-}  // namespace helium::control_api
+}  // namespace helium::api

@@ -9,7 +9,7 @@
 
 #include "control/state/config.h"
 
-namespace helium::control_api {
+namespace helium::api {
 
 class HealthMeter {
  public:
@@ -17,7 +17,7 @@ class HealthMeter {
   explicit HealthMeter(prometheus::Registry& registry);
 
   // Updates all gauges, and removes those of branches and daemons that no longer exist.
-  void measure(const cluster::ClusterConfig& config);
+  void measure(const state::ClusterConfig& config);
 
  private:
   using Gauges = prometheus::Family<prometheus::Gauge>;
@@ -29,4 +29,4 @@ class HealthMeter {
   std::map<prometheus::Gauge*, Gauges*> published_;
 };
 
-}  // namespace helium::control_api
+}  // namespace helium::api

@@ -5,10 +5,10 @@
 
 #include "common/base/timestamp.h"
 
-namespace helium::control_api {
+namespace helium::api {
 
 void Input::reject(std::string_view problem, std::string hint) const {
-  refuse(kBadRequest, fmt::format("{} {}", path_, problem), std::move(hint));
+  reject_request(control::kInvalidRequest, fmt::format("{} {}", path_, problem), std::move(hint));
 }
 
 Input Input::operator[](const std::string& field) const {
@@ -21,39 +21,39 @@ Input Input::required() const {
   return *this;
 }
 
-std::string Input::text(const std::string& otherwise) const {
-  if (!*this) return otherwise;
+std::string Input::text(const std::string& default_value) const {
+  if (!*this) return default_value;
   if (!value_->is_string() || value_->get<std::string>().contains('\0')) reject("must be a string without NUL characters");
   return value_->get<std::string>();
 }
 
-bool Input::flag(bool otherwise) const {
-  if (!*this) return otherwise;
+bool Input::flag(bool default_value) const {
+  if (!*this) return default_value;
   if (*value_ == true || *value_ == "true" || *value_ == "True") return true;
   if (*value_ == false || *value_ == "false" || *value_ == "False") return false;
   reject("must be true or false");
 }
 
-double Input::number(double least, double most, double otherwise) const {
-  if (!*this) return otherwise;
+double Input::number(double min, double max, double default_value) const {
+  if (!*this) return default_value;
   const json value = value_->is_string() ? json::parse(text(), nullptr, false) : *value_;
-  if (!value.is_number() || value.get<double>() < least || value.get<double>() > most)
-    reject(fmt::format("must be a number from {} to {}", least, most));
+  if (!value.is_number() || value.get<double>() < min || value.get<double>() > max)
+    reject(fmt::format("must be a number from {} to {}", min, max));
   return value.get<double>();
 }
 
-int64_t Input::integer(int64_t least, int64_t most, int64_t otherwise) const {
-  if (!*this) return otherwise;
-  const double value = number(static_cast<double>(least), static_cast<double>(most), 0);
+int64_t Input::integer(int64_t min, int64_t max, int64_t default_value) const {
+  if (!*this) return default_value;
+  const double value = number(static_cast<double>(min), static_cast<double>(max), 0);
   if (value != std::floor(value)) reject("must be a whole number");
   return static_cast<int64_t>(value);
 }
 
-UnixMillis Input::time(UnixMillis otherwise) const {
-  if (!*this) return otherwise;
+state::UnixMillis Input::time(state::UnixMillis default_value) const {
+  if (!*this) return default_value;
   const Result<Timestamp> parsed = parse_timestamp(text());
   if (!parsed) reject("must be an RFC 3339 timestamp such as 2026-11-22T06:00:00Z");
-  return std::max<UnixMillis>(1, parsed->time_since_epoch().count() / 1000);
+  return std::max<state::UnixMillis>(1, parsed->time_since_epoch().count() / 1000);
 }
 
 std::string Input::one_of(std::initializer_list<std::string_view> words) const {
@@ -70,37 +70,37 @@ std::vector<Input> Input::items(size_t count_max) const {
   return items;
 }
 
-std::map<std::string, std::string> Input::texts() const {
-  std::map<std::string, std::string> texts;
-  if (!*this) return texts;
-  for (const auto& item : value_->items()) texts[item.key()] = (*this)[item.key()].text();
-  return texts;
+std::map<std::string, std::string> Input::string_map() const {
+  std::map<std::string, std::string> string_map;
+  if (!*this) return string_map;
+  for (const auto& item : value_->items()) string_map[item.key()] = (*this)[item.key()].text();
+  return string_map;
 }
 
-void Input::has_only(std::initializer_list<std::string_view> fields) const {
+void Input::check_known_fields(std::initializer_list<std::string_view> fields) const {
   for (const auto& item : required().value_->items()) {
     if (std::ranges::find(fields, item.key()) == fields.end()) reject(fmt::format("may have only these fields: {}", fmt::join(fields, ", ")));
   }
 }
 
-void Input::unsupported() const {
+void Input::reject_if_set() const {
   if (*this && !value_->empty() && *value_ != false && *value_ != 0) reject("is not available on this server", "Omit this field.");
 }
 
 json parse_body(std::string_view text) {
   constexpr int kDepthMax = 16;
   const auto check_depth = [](int depth, json::parse_event_t, json&) {
-    if (depth > kDepthMax) refuse(kBadRequest, "the request body is nested too deeply");
+    if (depth > kDepthMax) reject_request(control::kInvalidRequest, "the request body is nested too deeply");
     return true;
   };
   json body = text.empty() ? json::object() : json::parse(text, check_depth, false);
-  if (!body.is_object()) refuse(kBadRequest, "the request body is not a valid JSON object");
+  if (!body.is_object()) reject_request(control::kInvalidRequest, "the request body is not a valid JSON object");
   return body;
 }
 
-std::string rfc3339(UnixMillis time) {
-  const std::string whole = format_timestamp(Timestamp(std::chrono::seconds(time / 1000)));
-  return fmt::format("{}T{}.{:03}Z", whole.substr(0, 10), whole.substr(11, 8), time % 1000);
+std::string rfc3339(state::UnixMillis time) {
+  const std::string formatted = format_timestamp(Timestamp(std::chrono::seconds(time / 1000)));
+  return fmt::format("{}T{}.{:03}Z", formatted.substr(0, 10), formatted.substr(11, 8), time % 1000);
 }
 
-}  // namespace helium::control_api
+}  // namespace helium::api

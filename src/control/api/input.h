@@ -7,21 +7,20 @@
 #include "control/core/documents.h"
 #include "control/core/public_error.h"
 
-namespace helium::control_api {
+namespace helium::api {
 
-using namespace control;
 using nlohmann::json;
 
-// Rejects the request. `code` must be a public code (refusals.h). The API's caller reads `message` and `hint`, so they
+// Rejects the request. `code` must be a public code (error_codes.h). The API's caller reads `message` and `hint`, so they
 // must not quote an error of a lower layer.
-[[noreturn]] inline void refuse(ErrorCode code, std::string message, std::string hint = "") {
+[[noreturn]] inline void reject_request(ErrorCode code, std::string message, std::string hint = "") {
   throw Error{.code = code, .message = std::move(message), .hint = std::move(hint)};
 }
 
 // Returns the value, or throws the error unchanged. The API's caller gets a fixed text for the error unless it is
 // public (public_error.h).
 template <typename T>
-T must(Result<T> result) {
+T or_throw(Result<T> result) {
   if (!result) throw std::move(result).error();
   if constexpr (!std::is_void_v<T>) return *std::move(result);
 }
@@ -37,20 +36,20 @@ class Input {
   bool is_null() const { return value_ != nullptr && value_->is_null(); }  // True only for an explicit null.
   Input required() const;  // Returns this field, and rejects the request if it is absent.
 
-  std::string text(const std::string& otherwise = "") const;
+  std::string text(const std::string& default_value = "") const;
   // These functions also accept the value as a string, as in a query parameter.
-  bool flag(bool otherwise = false) const;
-  double number(double least, double most, double otherwise) const;
-  int64_t integer(int64_t least, int64_t most, int64_t otherwise) const;
-  UnixMillis time(UnixMillis otherwise = 0) const;
+  bool flag(bool default_value = false) const;
+  double number(double min, double max, double default_value) const;
+  int64_t integer(int64_t min, int64_t max, int64_t default_value) const;
+  state::UnixMillis time(state::UnixMillis default_value = 0) const;
   // Returns the value, which must be one of `words`. Defaults to the first word.
   std::string one_of(std::initializer_list<std::string_view> words) const;
   std::vector<Input> items(size_t count_max) const;
-  std::map<std::string, std::string> texts() const;  // Reads an object whose values are strings.
+  std::map<std::string, std::string> string_map() const;  // Reads an object whose values are strings.
   // Rejects unknown fields. Use it for objects in which a mistyped field would do harm.
-  void has_only(std::initializer_list<std::string_view> fields) const;
+  void check_known_fields(std::initializer_list<std::string_view> fields) const;
   // Rejects an option that this server does not support, unless its value is false, 0 or empty.
-  void unsupported() const;
+  void reject_if_set() const;
 
   // Rejects the request with the field's path followed by `problem`, for example "limit must be a whole number".
   [[noreturn]] void reject(std::string_view problem, std::string hint = "") const;
@@ -63,6 +62,6 @@ class Input {
 // Parses a JSON object of limited depth. Empty text gives an empty object.
 json parse_body(std::string_view text);
 // Formats a time in UTC with milliseconds: "2026-11-22T06:00:00.000Z".
-std::string rfc3339(UnixMillis time);
+std::string rfc3339(state::UnixMillis time);
 
-}  // namespace helium::control_api
+}  // namespace helium::api

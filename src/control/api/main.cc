@@ -21,6 +21,6 @@ int main(int argc, char** argv) {
   const rlimit none{0, 0};  // Disable core files, which would contain passwords.
   ::setrlimit(RLIMIT_CORE, &none);
   ::setenv("HELIUM_REPO_DIR", argv[2], 1);
-  std::fprintf(stderr, "helium_control: %s\n", helium::control_api::run_daemon().full_text().c_str());
+  std::fprintf(stderr, "helium_control: %s\n", helium::api::run_daemon().full_text().c_str());
   return 1;
 }

@@ -8,12 +8,12 @@
 
 #include "control/core/endpoints/endpoints.h"
 
-namespace helium::control_api {
+namespace helium::api {
 
 class StorageMeter {
  public:
   explicit StorageMeter(prometheus::Registry& registry);
-  void measure(const cluster::Cluster& cluster);
+  void measure(const state::Cluster& cluster);
 
  private:
   struct Series {
@@ -22,11 +22,11 @@ class StorageMeter {
     bool may_have_changed = false;
     std::chrono::steady_clock::time_point due;
   };
-  void forget_deleted(const cluster::ClusterConfig& config);
+  void remove_deleted_series(const state::ClusterConfig& config);
 
   prometheus::Family<prometheus::Gauge>& infos_;
   prometheus::Family<prometheus::Gauge>& sizes_;
   std::map<std::pair<std::string, TimelineId>, Series> series_;  // Keyed by branch id and timeline.
 };
 
-}  // namespace helium::control_api
+}  // namespace helium::api

@@ -3,41 +3,41 @@
 #include "common/base/log.h"
 #include "control/node/front.h"
 #include "control/core/log_limiter.h"
-#include "control/core/catalog/sealing.h"
+#include "control/core/catalog/password_encryption.h"
 #include "control/api/handlers/protection.h"
 #include "common/base/text/percent_encoding.h"
 
-namespace helium::control_api {
+namespace helium::api {
 namespace {
 
 constexpr const char* kProvisioner = "k8s-pod";  // Clients accept two values. This is the one without autoscaling.
 
-void add_times(json& view, UnixMillis created_at, UnixMillis updated_at) {
+void add_times(json& view, state::UnixMillis created_at, state::UnixMillis updated_at) {
   view["created_at"] = rfc3339(created_at);
   view["updated_at"] = rfc3339(std::max(created_at, updated_at));
 }
 
-void add_counters(json& view, const Usage& usage) {
+void add_counters(json& view, const control::Usage& usage) {
   view["creation_source"] = "helium";
   view["active_time_seconds"] = std::llround(usage.active_seconds);
   for (const char* name : {"compute_time_seconds", "cpu_used_sec"}) view[name] = std::llround(usage.compute_seconds);
   for (const char* name : {"written_data_bytes", "data_transfer_bytes"}) view[name] = 0;
 }
 
-json recovery_view(const Call& call, Instant deleted) {
+json recovery_view(const Call& call, state::Instant deleted) {
   return {{"deleted_at", rfc3339(deleted.at)},
           {"recoverable_until", rfc3339(deleted.at + int64_t{1000} * call.cluster.config.control.recovery_seconds)}};
 }
 
 // Returns the port to append to host names, because clients build connection strings from the host field alone.
-std::string port_suffix(const ProxyConfig& proxy) { return proxy.listen.port == 5432 ? "" : fmt::format(":{}", proxy.listen.port); }
+std::string port_suffix(const state::ProxyConfig& proxy) { return proxy.listen.port == 5432 ? "" : fmt::format(":{}", proxy.listen.port); }
 
 // Each role has its own allowance, so that a flood of requests for one password cannot hide the reveal of another.
 void log_password_reveal(Call& call, const std::string& role) {
-  static LogLimiter reveals(60);
+  static control::LogLimiter reveals(60);
   const std::string branch = call.operation.branch_id.empty() ? call.path["branch"] : call.operation.branch_id;
-  const std::optional<uint64_t> left_out = reveals.admit(fmt::format("{} {} {}", call.key.id, branch, role));
-  if (!left_out) return;
+  const std::optional<uint64_t> dropped_lines = reveals.admit(fmt::format("{} {} {}", call.key.id, branch, role));
+  if (!dropped_lines) return;
   log::info("a password was revealed", {{"request", call.request.id},
                                         {"route", call.request.route},
                                         {"project", call.project().id},
@@ -45,16 +45,16 @@ void log_password_reveal(Call& call, const std::string& role) {
                                         {"role", role},
                                         {"key", call.key.id},
                                         {"from", call.request.peer},
-                                        {"lines_left_out", *left_out}});
+                                        {"lines_left_out", *dropped_lines}});
 }
 
 }  // namespace
 
-json stored_settings(const Project& project) { return parse_body(project.settings); }
+json stored_settings(const state::Project& project) { return parse_body(project.settings); }
 
-json project_view(const Call& call, const TenantConfig& tenant) {
-  const Project& project = tenant.project;
-  const auto [month_begin, month_end] = period_around(Period::kMonth, unix_millis());
+json project_view(const Call& call, const state::TenantConfig& tenant) {
+  const state::Project& project = tenant.project;
+  const auto [month_begin, month_end] = control::period_containing(control::Period::kMonth, state::unix_millis());
   json view = stored_settings(project);
   const int64_t size_limit = view.value(json::json_pointer("/settings/quota/logical_size_bytes"), int64_t{0});
   view.update({{"id", to_string(tenant.id)},
@@ -62,7 +62,7 @@ json project_view(const Call& call, const TenantConfig& tenant) {
                {"platform_id", "helium"},
                {"region_id", kRegion},
                {"provisioner", kProvisioner},
-               {"pg_version", default_branch(tenant).pg_version},
+               {"pg_version", control::default_branch(tenant).pg_version},
                {"proxy_host", call.cluster.config.proxy.domain},
                {"branch_logical_size_limit", size_limit >> 20},
                {"branch_logical_size_limit_bytes", size_limit},
@@ -73,31 +73,31 @@ json project_view(const Call& call, const TenantConfig& tenant) {
                {"org_id", kOrganization},
                {"data_storage_bytes_hour", 0}});
   add_times(view, project.created_at, project.updated_at);
-  add_counters(view, total_of(must(load_usage(call.cluster, tenant.id, Period::kMonth, month_begin))));
+  add_counters(view, control::total_usage(or_throw(control::load_usage(call.cluster, tenant.id, control::Period::kMonth, month_begin))));
   view["active_time"] = view["active_time_seconds"];
   if (project.deleted) view.update(recovery_view(call, project.deleted));
   return view;
 }
 
-json branch_views(Call& call, const std::vector<const TimelineConfig*>& timelines) {
-  const TenantConfig& tenant = call.project();
-  const TimelineConfig* standard = &default_branch(tenant);
-  UsageByBranch usage = must(load_usage(call.cluster, tenant.id, Period::kMonth, unix_millis()));
+json branch_views(Call& call, const std::vector<const state::TimelineConfig*>& timelines) {
+  const state::TenantConfig& tenant = call.project();
+  const state::TimelineConfig* default_timeline = &control::default_branch(tenant);
+  control::UsageByBranch usage = or_throw(control::load_usage(call.cluster, tenant.id, control::Period::kMonth, state::unix_millis()));
   json views = json::array();
-  for (const TimelineConfig* timeline : timelines) {
-    const Branch& branch = timeline->branch;
+  for (const state::TimelineConfig* timeline : timelines) {
+    const state::Branch& branch = timeline->branch;
     json& view = views.emplace_back(json{{"id", branch.id},
                                          {"project_id", to_string(tenant.id)},
                                          {"name", branch.deleted ? branch.label : timeline->branch_name},
                                          {"current_state", timeline->creation ? "init" : branch.is_closed ? "resetting" : "ready"},
                                          {"state_changed_at", rfc3339(std::max(branch.created_at, branch.reset_at))},
-                                         {"default", timeline == standard},
-                                         {"primary", timeline == standard},
+                                         {"default", timeline == default_timeline},
+                                         {"primary", timeline == default_timeline},
                                          {"protected", branch.is_protected},
                                          {"init_source", "parent-data"}});
     add_times(view, branch.created_at, branch.updated_at);
     add_counters(view, usage[branch.id]);
-    if (const TimelineConfig* parent = parent_of(tenant, *timeline)) {
+    if (const state::TimelineConfig* parent = control::parent_of(tenant, *timeline)) {
       view["parent_id"] = parent->branch.id;
       view["parent_lsn"] = to_string(timeline->creation ? timeline->creation->ancestor_lsn : timeline->start_lsn);
     }
@@ -110,19 +110,19 @@ json branch_views(Call& call, const std::vector<const TimelineConfig*>& timeline
   return views;
 }
 
-json annotation_view(const Branch& branch) {
+json annotation_view(const state::Branch& branch) {
   return {{"object", {{"type", "console/branch"}, {"id", branch.id}}}, {"value", parse_body(branch.annotation)}};
 }
 
-json endpoint_views(Call& call, const std::vector<Endpoint>& endpoints) {
-  const ProxyConfig& proxy = call.cluster.config.proxy;
+json endpoint_views(Call& call, const std::vector<control::Endpoint>& endpoints) {
+  const state::ProxyConfig& proxy = call.cluster.config.proxy;
   json views = json::array();
-  for (const Endpoint& endpoint : endpoints) {
-    const TimelineConfig* timeline = timeline_of(call.project(), endpoint.branch_id);
-    if (timeline == nullptr || !timeline->branch.is_listed() || endpoint.is_for_proxy) continue;
-    const Service& service = endpoint.service;
-    const ComputeState state = compute_state(call.cluster, endpoint);
-    const bool is_idle = state == ComputeState::kStopped || state == ComputeState::kFenced || state == ComputeState::kFailed;
+  for (const control::Endpoint& endpoint : endpoints) {
+    const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), endpoint.branch_id);
+    if (timeline == nullptr || !timeline->branch.is_listed() || endpoint.is_point_in_time) continue;
+    const control::ApiSettings& service = endpoint.api_settings;
+    const control::ComputeState state = control::compute_state(call.cluster, endpoint);
+    const bool is_idle = state == control::ComputeState::kStopped || state == control::ComputeState::kFenced || state == control::ComputeState::kFailed;
     json& view = views.emplace_back(json{{"id", endpoint.id()},
                                          {"name", service.label.empty() ? endpoint.name : service.label},
                                          {"host", endpoint.id() + "." + proxy.domain + port_suffix(proxy)},
@@ -130,8 +130,8 @@ json endpoint_views(Call& call, const std::vector<Endpoint>& endpoints) {
                                          {"project_id", to_string(endpoint.tenant)},
                                          {"branch_id", endpoint.branch_id},
                                          {"region_id", kRegion},
-                                         {"type", endpoint.writes() ? "read_write" : "read_only"},
-                                         {"current_state", is_idle ? "idle" : state == ComputeState::kStarting ? "init" : "active"},
+                                         {"type", endpoint.is_primary() ? "read_write" : "read_only"},
+                                         {"current_state", is_idle ? "idle" : state == control::ComputeState::kStarting ? "init" : "active"},
                                          {"autoscaling_limit_min_cu", service.min_units},
                                          {"autoscaling_limit_max_cu", service.max_units},
                                          {"suspend_timeout_seconds", service.suspend_timeout_seconds},
@@ -150,7 +150,7 @@ json endpoint_views(Call& call, const std::vector<Endpoint>& endpoints) {
   return views;
 }
 
-json operation_view(const Operation& operation) {
+json operation_view(const control::Operation& operation) {
   json view{{"id", operation.id},
             {"project_id", to_string(operation.tenant)},
             {"action", operation.action},
@@ -160,25 +160,25 @@ json operation_view(const Operation& operation) {
   add_times(view, operation.created_at, operation.updated_at);
   if (!operation.branch_id.empty()) view["branch_id"] = operation.branch_id;
   if (!operation.endpoint_id.empty()) view["endpoint_id"] = operation.endpoint_id;
-  if (!operation.error.message.empty()) view["error"] = public_text(operation.error);
+  if (!operation.error.message.empty()) view["error"] = control::public_text(operation.error);
   return view;
 }
 
-json role_view(const TimelineConfig& timeline, const std::string& name, const Role& role) {
+json role_view(const state::TimelineConfig& timeline, const std::string& name, const control::Role& role) {
   json view{{"branch_id", timeline.branch.id}, {"name", name}, {"protected", false},
             {"authentication_method", role.can_login ? "password" : "no_login"}};
   add_times(view, role.created_at, role.updated_at);
   return view;
 }
 
-json database_view(const TimelineConfig& timeline, const std::string& name, const Database& database) {
-  json view{{"id", std::stoll(uuid_of(timeline.branch.id + name).substr(0, 7), nullptr, 16)},
+json database_view(const state::TimelineConfig& timeline, const std::string& name, const control::Database& database) {
+  json view{{"id", std::stoll(control::uuid_from_seed(timeline.branch.id + name).substr(0, 7), nullptr, 16)},
             {"branch_id", timeline.branch.id}, {"name", name}, {"owner_name", database.owner}};
   add_times(view, database.created_at, 0);
   return view;
 }
 
-json catalog_view(const TimelineConfig& timeline, const Catalog& catalog) {
+json catalog_view(const state::TimelineConfig& timeline, const control::Catalog& catalog) {
   json view{{"roles", json::array()}, {"databases", json::array()}};
   for (const auto& [name, role] : catalog.roles) view["roles"].push_back(role_view(timeline, name, role));
   for (const auto& [name, database] : catalog.databases) view["databases"].push_back(database_view(timeline, name, database));
@@ -189,40 +189,40 @@ json with_operation(const Call& call, const char* field, json view) {
   return {{field, std::move(view)}, {"operations", json::array({operation_view(call.operation)})}};
 }
 
-std::vector<Endpoint> ordered_endpoints(const Call& call) {
-  std::vector<Endpoint> endpoints;
-  for (const Step& step : call.operation.steps) {
-    if (step.kind != StepKind::kPutEndpoint) continue;
-    const Endpoint ordered = must(decode_endpoint(step.input));
-    endpoints.push_back(call.operation.is_open() ? ordered : find_endpoint(call.cluster, step.endpoint).value_or(ordered));
+std::vector<control::Endpoint> planned_endpoints(const Call& call) {
+  std::vector<control::Endpoint> endpoints;
+  for (const control::Step& step : call.operation.steps) {
+    if (step.kind != control::StepKind::kPutEndpoint) continue;
+    const control::Endpoint planned = or_throw(control::decode_endpoint(step.input));
+    endpoints.push_back(call.operation.is_open() ? planned : control::find_endpoint(call.cluster, step.endpoint).value_or(planned));
   }
   return endpoints;
 }
 
-Result<std::string> password_of(Call& call, const std::string& name, const Role& role) {
+Result<std::string> reveal_stored_password(Call& call, const std::string& name, const control::Role& role) {
   if (call.new_password.empty() && role.sealed_password.empty())
-    return fail(kNotKept, fmt::format("the password of role '{}' is not stored", name), "Reset the password to get a new one.");
+    return fail(control::kPasswordNotStored, fmt::format("the password of role '{}' is not stored", name), "Reset the password to get a new one.");
   std::string password = call.new_password;
   if (password.empty()) {
-    HELIUM_ASSIGN(password, unseal_password(call.cluster, call.project().id, name, role.sealed_password));
+    HELIUM_ASSIGN(password, control::decrypt_password(call.cluster, call.project().id, name, role.sealed_password));
     HELIUM_TRY(check_password_not_protected(call, name, role, password));
   }
   log_password_reveal(call, name);
   return password;
 }
 
-json connection_view(const Call& call, const Endpoint& endpoint, const std::string& role, const std::string& password,
+json connection_view(const Call& call, const control::Endpoint& endpoint, const std::string& role, const std::string& password,
                      const std::string& database, bool pooled) {
-  const ProxyConfig& proxy = call.cluster.config.proxy;
+  const state::ProxyConfig& proxy = call.cluster.config.proxy;
   const std::string host = endpoint.id() + "." + proxy.domain, pooler_host = endpoint.id() + "-pooler." + proxy.domain;
   std::string uri =
       fmt::format("postgresql://{}{}{}@{}{}/{}?sslmode=require", percent_encode(role), password.empty() ? "" : ":", password,
                   pooled ? pooler_host : host, port_suffix(proxy), percent_encode(database));
   // glibc does not resolve subdomains of localhost.
-  if (proxy.domain.ends_with("localhost")) uri += "&hostaddr=" + local_address(proxy.listen).host;
+  if (proxy.domain.ends_with("localhost")) uri += "&hostaddr=" + node::local_address(proxy.listen).host;
   return {{"connection_uri", uri},
           {"connection_parameters", {{"database", database}, {"role", role}, {"password", password}, {"host", host},
                                      {"pooler_host", pooler_host}, {"port", proxy.listen.port}}}};
 }
 
-}  // namespace helium::control_api
+}  // namespace helium::api

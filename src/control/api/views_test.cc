@@ -4,11 +4,11 @@
 
 #include <gtest/gtest.h>
 
-namespace helium::control_api {
+namespace helium::api {
 namespace {
 
 TEST(OperationView, TheStatusFollowsTheSteps) {
-  Operation operation{.id = "1", .steps = {{StepKind::kStart}}, .created_at = 1000, .updated_at = 1250};
+  control::Operation operation{.id = "1", .steps = {{control::StepKind::kStart}}, .created_at = 1000, .updated_at = 1250};
   json view = operation_view(operation);
   EXPECT_EQ(view["status"], "running");
   EXPECT_EQ(view["total_duration_ms"], 250);
@@ -21,12 +21,12 @@ TEST(OperationView, TheStatusFollowsTheSteps) {
 }
 
 TEST(OperationView, ShowsOnlyThePublicTextOfAnError) {
-  EXPECT_EQ(operation_view({.error = {kNotAllowed, "a rule", "secret", "Follow it."}})["error"], "a rule. Follow it.");
+  EXPECT_EQ(operation_view({.error = {control::kNotAllowed, "a rule", "secret", "Follow it."}})["error"], "a rule. Follow it.");
   EXPECT_EQ(operation_view({.error = {ErrorCode::kIo, "secret", "secret", "Secret."}})["error"], "internal server error");
 }
 
 TEST(CatalogView, HasNoVerifierOrPassword) {
-  const Catalog catalog{.roles = {{"ann", {.verifier = "secret", .sealed_password = "secret", .created_at = 2000}},
+  const control::Catalog catalog{.roles = {{"ann", {.verifier = "secret", .sealed_password = "secret", .created_at = 2000}},
                                   {"group", {.can_login = false}}},
                         .databases = {{"shop", {.owner = "ann"}}}};
   json view = catalog_view({.branch = {.id = "br-a"}}, catalog);
@@ -48,4 +48,4 @@ TEST(DatabaseView, TheIdDependsOnlyOnTheBranchAndTheName) {
 }
 
 }  // namespace
-}  // namespace helium::control_api
+}  // namespace helium::api

@@ -11,16 +11,16 @@
 #include "control/clients/now.h"
 #include "control/clients/pageserver_call.h"
 
-namespace helium::storage_client {
+namespace helium::clients {
 namespace {
 
 constexpr auto kIngestTimeout = std::chrono::seconds(30);
-constexpr auto kIngestStuck = std::chrono::seconds(60);  // Ingest counts as stalled after this long without progress.
+constexpr auto kIngestStallTimeout = std::chrono::seconds(60);  // Ingest counts as stalled after this long without progress.
 
 // Waits until `lsn` is readable on the pageserver, which can round a branch point down only within ingested WAL.
-Status wait_for_ingest(const ClusterConfig& config, const TenantTimelineId& id, Lsn lsn) {
+Status wait_for_ingest(const state::ClusterConfig& config, const TenantTimelineId& id, Lsn lsn) {
   const auto deadline = std::chrono::steady_clock::now() + kIngestTimeout;
-  const Notice notice(fmt::format("the pageserver to ingest WAL up to {}", to_string(lsn)));
+  const state::WaitNotice notice(fmt::format("the pageserver to ingest WAL up to {}", to_string(lsn)));
   while (true) {
     HELIUM_ASSIGN(const PageserverTimeline timeline, pageserver_timeline(config, id));
     if (timeline.readable_lsn >= lsn) return {};
@@ -33,7 +33,7 @@ Status wait_for_ingest(const ClusterConfig& config, const TenantTimelineId& id, 
   }
 }
 
-Result<Lsn> lsn_at(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline, const std::string& text) {
+Result<Lsn> lsn_at(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline, const std::string& text) {
   HELIUM_ASSIGN(const Timestamp time, parse_timestamp(text));
   if (time > std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now())) {
     return fail(ErrorCode::kInvalid,
@@ -44,38 +44,38 @@ Result<Lsn> lsn_at(const ClusterConfig& config, const TenantId& tenant, const Ti
   std::string in_url = format_timestamp(time);
   in_url.replace(in_url.find(' '), 1, "T").replace(in_url.find('+'), 3, "Z");
   HELIUM_ASSIGN(
-      const auto answer,
+      const auto response,
       call_pageserver(config, "GET", timeline_path({tenant, timeline.id}) + "/get_lsn_by_timestamp?timestamp=" + in_url));
-  return lsn_field(answer, "lsn");
+  return lsn_field(response, "lsn");
 }
 
 }  // namespace
 
-Status follow_ingest(const ClusterConfig& config, const TenantTimelineId& id, const std::string& name, Lsn upto) {
+Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const TenantTimelineId& id, const std::string& name, Lsn upto) {
   Lsn last;
-  auto moved = std::chrono::steady_clock::now();
-  auto told = moved;
+  auto last_progress = std::chrono::steady_clock::now();
+  auto last_printed = last_progress;
   while (true) {
     HELIUM_ASSIGN(const PageserverTimeline now, pageserver_timeline(config, id));
     if (now.readable_lsn >= upto) return {};
     const auto time = std::chrono::steady_clock::now();
     if (now.readable_lsn != last) {
       last = now.readable_lsn;
-      moved = time;
+      last_progress = time;
     }
-    if (time - moved > kIngestStuck)
+    if (time - last_progress > kIngestStallTimeout)
       return fail(ErrorCode::kTimeout,
                   fmt::format("the pageserver's ingest of branch '{}' is stalled at {} of {}{}", name, to_string(last), to_string(upto), now.ingest_error.empty() ? "" : " (" + now.ingest_error + ")"),
                   "The WAL is not lost. Check the pageserver's log.");
-    if (time - told > std::chrono::seconds(1)) {
-      told = time;
+    if (time - last_printed > std::chrono::seconds(1)) {
+      last_printed = time;
       fmt::print(stderr, "branch '{}': WAL up to {} of {}\n", name, to_string(now.readable_lsn), to_string(upto));
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(50));
   }
 }
 
-Status wait_until_current(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline) {
+Status wait_until_current(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline) {
   HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, timeline));
   // Safekeepers that were restored to an earlier state do not matter here, as long as the pageserver has all committed
   // WAL.
@@ -84,13 +84,13 @@ Status wait_until_current(const ClusterConfig& config, const TenantId& tenant, c
   return wait_for_ingest(config, {tenant, timeline.id}, now);
 }
 
-Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& ancestor,
-                                        const Moment& moment) {
-  if (!moment.time.empty()) {
-    HELIUM_ASSIGN(const Lsn lsn, lsn_at(config, tenant, ancestor, moment.time));
+Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& ancestor,
+                                        const PointInTime& point_in_time) {
+  if (!point_in_time.time.empty()) {
+    HELIUM_ASSIGN(const Lsn lsn, lsn_at(config, tenant, ancestor, point_in_time.time));
     return BranchPoint{ancestor.id, lsn, false, {}};
   }
-  if (moment.lsn.empty()) {
+  if (point_in_time.lsn.empty()) {
     HELIUM_ASSIGN(const Lsn now, resolve_checked_now(config, tenant, ancestor));
     // Soon after a restart, the pageserver may have this branch's WAL but not yet its ancestors'. It cannot branch
     // there until it does.
@@ -99,7 +99,7 @@ Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const Tenan
       HELIUM_TRY(wait_for_ingest(config, {tenant, ancestor.id}, now));
     return BranchPoint{ancestor.id, now, true, {}};
   }
-  HELIUM_ASSIGN(const Lsn named, parse_lsn(moment.lsn));
+  HELIUM_ASSIGN(const Lsn named, parse_lsn(point_in_time.lsn));
   const Lsn lsn = std::max(pg::as_record_end(named), std::min(named, ancestor.start_lsn));
   const TenantTimelineId id{tenant, ancestor.id};
   HELIUM_ASSIGN(const PageserverTimeline seen, pageserver_timeline(config, id));
@@ -115,12 +115,12 @@ Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const Tenan
   return BranchPoint{ancestor.id, lsn, false, {}};
 }
 
-Result<LeasedPoint> lease_moment(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch, const Moment& moment) {
-  HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(config, tenant, branch, moment));
+Result<LeasedPoint> lease_point_in_time(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& branch, const PointInTime& point_in_time) {
+  HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(config, tenant, branch, point_in_time));
   return lease_point(config, tenant, branch, point);
 }
 
-Result<LeasedPoint> lease_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch, const BranchPoint& point) {
+Result<LeasedPoint> lease_point(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& branch, const BranchPoint& point) {
   if (point.exact) HELIUM_TRY(wait_until_current(config, tenant, branch));  // An exact point may not be ingested yet.
   HELIUM_ASSIGN(const auto lease, call_pageserver(config, "POST", timeline_path({tenant, branch.id}) + "/lsn_lease",
                                                   nlohmann::json{{"lsn", to_string(point.lsn)}}));
@@ -128,4 +128,4 @@ Result<LeasedPoint> lease_point(const ClusterConfig& config, const TenantId& ten
   return LeasedPoint{lsn, point.lsn < branch.start_lsn ? lsn : std::max(lsn, branch.start_lsn)};
 }
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

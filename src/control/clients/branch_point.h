@@ -5,17 +5,17 @@
 
 #include "control/clients/storage_api.h"
 
-namespace helium::storage_client {
+namespace helium::clients {
 
 // The user's input, with at most one field set. If both are empty, it means the end of everything acknowledged so far.
-struct Moment {
+struct PointInTime {
   std::string lsn;
   std::string time;
 };
 
-// Resolves `moment` to a branch point on `ancestor`. It may wait for the pageserver to ingest WAL.
-Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& ancestor,
-                                        const Moment& moment);
+// Resolves `point_in_time` to a branch point on `ancestor`. It may wait for the pageserver to ingest WAL.
+Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& ancestor,
+                                        const PointInTime& point_in_time);
 
 // A resolved point that a lease retains for ten minutes.
 struct LeasedPoint {
@@ -24,15 +24,15 @@ struct LeasedPoint {
   // its ancestor.
   Lsn renewal_lsn;
 };
-// Resolves `moment` like choose_branch_point(), and leases the result.
-Result<LeasedPoint> lease_moment(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch, const Moment& moment);
-Result<LeasedPoint> lease_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch, const BranchPoint& point);
+// Resolves `point_in_time` like choose_branch_point(), and leases the result.
+Result<LeasedPoint> lease_point_in_time(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& branch, const PointInTime& point_in_time);
+Result<LeasedPoint> lease_point(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& branch, const BranchPoint& point);
 
 // Waits until the pageserver has ingested WAL up to `upto`, and prints its progress. Returns kTimeout if ingest stalls.
 // `name` is the branch name.
-Status follow_ingest(const ClusterConfig& config, const TenantTimelineId& id, const std::string& name, Lsn upto);
+Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const TenantTimelineId& id, const std::string& name, Lsn upto);
 
 // Waits until the pageserver has ingested all of the timeline's WAL that was acknowledged before the call.
-Status wait_until_current(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline);
+Status wait_until_current(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline);
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

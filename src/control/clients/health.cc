@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-namespace helium::storage_client {
+namespace helium::clients {
 namespace {
 
 bool is_present_copy(const WalCopy& copy) { return copy.state == WalCopy::State::kPresent; }
@@ -46,7 +46,7 @@ std::string describe_absent_copy(uint64_t id, WalCopy::State state) {
                      "start or restart the branch's endpoint)", id);
 }
 
-TimelineHealth judge_wal_copies(const TimelineSample& first, const TimelineSample& latest) {
+TimelineHealth evaluate_wal_copies(const TimelineSample& first, const TimelineSample& latest) {
   TimelineHealth health;
   std::vector<std::string> reasons;
   size_t voters = 0;
@@ -66,11 +66,11 @@ TimelineHealth judge_wal_copies(const TimelineSample& first, const TimelineSampl
     health.findings.push_back({HealthFinding::Kind::kFewCopies, is_copy_lost,
                                fmt::format("only {} of {} copies of the WAL are available: {}", health.wal_copies,
                                            members, fmt::join(reasons, "; "))});
-  } else if (members < kWantedWalCopies) {
+  } else if (members < kTargetWalCopies) {
     health.findings.push_back(
         {HealthFinding::Kind::kFewCopies, false,
          fmt::format("the WAL has only {} because the cluster was created with fewer than {} safekeepers, so commits "
-                     "stop when one fails", members == 1 ? "1 copy" : "2 copies", kWantedWalCopies)});
+                     "stop when one fails", members == 1 ? "1 copy" : "2 copies", kTargetWalCopies)});
   }
   return health;
 }
@@ -93,8 +93,8 @@ bool awaits_progress(const TimelineSample& first, const TimelineSample& latest) 
          });
 }
 
-TimelineHealth judge_timeline(const TimelineSample& first, const TimelineSample& latest) {
-  TimelineHealth health = judge_wal_copies(first, latest);
+TimelineHealth evaluate_timeline(const TimelineSample& first, const TimelineSample& latest) {
+  TimelineHealth health = evaluate_wal_copies(first, latest);
   if (!latest.is_pageserver_up) {
     health.findings.push_back({HealthFinding::Kind::kPageserverDown, true,
                                "the pageserver does not respond, so reads of pages that are not cached wait (start "
@@ -120,4 +120,4 @@ std::string_view to_string(HealthFinding::Kind kind) {
   return "unknown";
 }
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

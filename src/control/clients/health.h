@@ -13,10 +13,10 @@
 #include "common/base/ids.h"
 #include "common/base/lsn.h"
 
-namespace helium::storage_client {
+namespace helium::clients {
 
 // A branch is fully redundant with this many copies of its WAL.
-inline constexpr size_t kWantedWalCopies = 3;
+inline constexpr size_t kTargetWalCopies = 3;
 
 // What one member of a timeline's quorum reported about its copy of the WAL.
 struct WalCopy {
@@ -64,13 +64,13 @@ struct TimelineHealth {
 };
 
 // Returns true if a safekeeper or the pageserver lacked committed WAL in `first` and has not moved in `latest`.
-// The caller should take more samples for some seconds before it calls judge_timeline().
+// The caller should take more samples for some seconds before it calls evaluate_timeline().
 bool awaits_progress(const TimelineSample& first, const TimelineSample& latest);
 
 // Judges a timeline by `latest`. A daemon that has lagged without progress since `first` counts as stalled.
-TimelineHealth judge_timeline(const TimelineSample& first, const TimelineSample& latest);
+TimelineHealth evaluate_timeline(const TimelineSample& first, const TimelineSample& latest);
 
 // Returns a short label for tables, such as "no quorum".
 std::string_view to_string(HealthFinding::Kind kind);
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

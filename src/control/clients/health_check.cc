@@ -7,7 +7,7 @@
 #include "common/base/threads/backoff.h"
 #include "control/clients/pageserver_call.h"
 
-namespace helium::storage_client {
+namespace helium::clients {
 namespace {
 
 // Something that lacks committed WAL counts as stalled if it does not move for this long.
@@ -17,7 +17,7 @@ constexpr Timeout kHealthRequestTimeout = std::chrono::seconds(3);
 // The entries of one safekeeper's GET /v1/timeline, by tenant id followed by timeline id.
 using TimelineListing = std::map<std::string, nlohmann::json>;
 
-std::optional<TimelineListing> list_safekeeper_timelines(const ClusterConfig& config, uint64_t safekeeper_id) {
+std::optional<TimelineListing> list_safekeeper_timelines(const state::ClusterConfig& config, uint64_t safekeeper_id) {
   const Result<std::string> response = get_from_safekeeper(config, safekeeper_id, "/v1/timeline");
   const auto entries = nlohmann::json::parse(response.value_or(""), nullptr, false);
   if (!entries.is_array()) return std::nullopt;
@@ -31,13 +31,13 @@ std::optional<TimelineListing> list_safekeeper_timelines(const ClusterConfig& co
 // One round of requests. It queries each safekeeper once, and a pageserver once for each timeline that it must ingest.
 class HealthSampler {
  public:
-  explicit HealthSampler(const ClusterConfig& config) : config_(config) {
+  explicit HealthSampler(const state::ClusterConfig& config) : config_(config) {
     std::map<uint64_t, std::future<std::optional<TimelineListing>>> requests;
-    for (const SafekeeperConfig& safekeeper : config.safekeepers) {
-      if (safekeeper.role == SafekeeperRole::kRetired) continue;
+    for (const state::SafekeeperConfig& safekeeper : config.safekeepers) {
+      if (safekeeper.role == state::SafekeeperRole::kRetired) continue;
       requests[safekeeper.id] = std::async(list_safekeeper_timelines, std::cref(config), safekeeper.id);
     }
-    for (const PageserverConfig& pageserver : config.pageservers)
+    for (const state::PageserverConfig& pageserver : config.pageservers)
       pageservers_up[pageserver.id] = check_pageserver(config, pageserver.id).has_value();
     for (auto& [id, request] : requests) {
       std::optional<TimelineListing> listing = request.get();
@@ -46,7 +46,7 @@ class HealthSampler {
     }
   }
 
-  TimelineSample sample(const TenantConfig& tenant, const TimelineConfig& timeline) {
+  TimelineSample sample(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
     TimelineSample sample;
     Lsn uploaded_lsn;
     for (const uint64_t id : timeline.members) {
@@ -88,7 +88,7 @@ class HealthSampler {
 
   // A detached tenant and an archived timeline are not meant to ingest. A timeline that the pageserver could not load
   // or attach has no position, and an error.
-  std::optional<IngestPosition> ingest_position(const TenantConfig& tenant, const TimelineConfig& timeline) {
+  std::optional<IngestPosition> ingest_position(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
     const auto response = call_pageserver(config_, tenant.pageserver, "GET", timeline_path({tenant.id, timeline.id}),
                                           nullptr, kHealthRequestTimeout);
     if (!response && response.error().code == ErrorCode::kTimeout) pageservers_up[tenant.pageserver] = false;
@@ -101,20 +101,20 @@ class HealthSampler {
     return IngestPosition{*last_record_lsn, response->value("ingest_error", "")};
   }
 
-  const ClusterConfig& config_;
+  const state::ClusterConfig& config_;
   std::map<uint64_t, TimelineListing> listings_;  // Only for safekeepers that responded.
 };
 
 struct SampledBranch {
-  const TenantConfig* tenant;
-  const TimelineConfig* timeline;
+  const state::TenantConfig* tenant;
+  const state::TimelineConfig* timeline;
   TimelineSample first, latest;
 
   bool is_undecided() const { return awaits_progress(first, latest); }
 };
 
 // Samples the undecided branches again until all have moved or kStallTimeout has passed.
-void wait_for_progress(const ClusterConfig& config, std::vector<SampledBranch>& branches) {
+void wait_for_progress(const state::ClusterConfig& config, std::vector<SampledBranch>& branches) {
   const auto deadline = std::chrono::steady_clock::now() + kStallTimeout;
   constexpr Backoff kBackoff{std::chrono::milliseconds(20), std::chrono::milliseconds(1000)};
   for (auto delay = kBackoff.first; std::ranges::any_of(branches, &SampledBranch::is_undecided);
@@ -135,11 +135,11 @@ bool StorageHealth::is_all_down() const {
   return std::ranges::none_of(safekeepers_up, is_up) && std::ranges::none_of(pageservers_up, is_up);
 }
 
-StorageHealth check_storage_health(const ClusterConfig& config) {
+StorageHealth check_storage_health(const state::ClusterConfig& config) {
   HealthSampler sampler(config);
   std::vector<SampledBranch> branches;
-  for (const TenantConfig& tenant : config.tenants) {
-    for (const TimelineConfig& timeline : tenant.timelines) {
+  for (const state::TenantConfig& tenant : config.tenants) {
+    for (const state::TimelineConfig& timeline : tenant.timelines) {
       if (timeline.creation) continue;
       const TimelineSample sample = sampler.sample(tenant, timeline);
       branches.push_back({&tenant, &timeline, sample, sample});
@@ -149,7 +149,7 @@ StorageHealth check_storage_health(const ClusterConfig& config) {
 
   StorageHealth result{sampler.safekeepers_up, sampler.pageservers_up};
   for (const auto& [tenant, timeline, first, latest] : branches) {
-    TimelineHealth health = judge_timeline(first, latest);
+    TimelineHealth health = evaluate_timeline(first, latest);
     if (!timeline->has_wal()) {
       std::erase_if(health.findings, [](const auto& each) { return each.kind != HealthFinding::Kind::kPageserverDown; });
     }
@@ -159,4 +159,4 @@ StorageHealth check_storage_health(const ClusterConfig& config) {
   return result;
 }
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

@@ -10,7 +10,7 @@
 #include "control/state/config.h"
 #include "control/clients/health.h"
 
-namespace helium::storage_client {
+namespace helium::clients {
 
 struct BranchHealth {
   TenantTimelineId id;
@@ -32,6 +32,6 @@ struct StorageHealth {
 
 // Never fails: a daemon that does not respond is part of the result. The call blocks for a few seconds if a daemon
 // hangs, and for up to five more while something that lacks committed WAL has not moved. Safe from any thread.
-StorageHealth check_storage_health(const cluster::ClusterConfig& config);
+StorageHealth check_storage_health(const state::ClusterConfig& config);
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

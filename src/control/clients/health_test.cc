@@ -6,7 +6,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-namespace helium::storage_client {
+namespace helium::clients {
 namespace {
 
 using testing::HasSubstr;
@@ -23,8 +23,8 @@ TimelineSample healthy_sample() {
 TEST(Health, AMemberThatHasTheWalButNotItsCommitLsnIsACopy) {
   const TimelineSample sample = healthy_sample();
   EXPECT_FALSE(awaits_progress(sample, sample));
-  EXPECT_EQ(judge_timeline(sample, sample).wal_copies, 3u);
-  EXPECT_TRUE(judge_timeline(sample, sample).findings.empty());
+  EXPECT_EQ(evaluate_timeline(sample, sample).wal_copies, 3u);
+  EXPECT_TRUE(evaluate_timeline(sample, sample).findings.empty());
 }
 
 TEST(Health, ALostCopyIsAProblemAndAStoppedSafekeeperIsAWarning) {
@@ -33,7 +33,7 @@ TEST(Health, ALostCopyIsAProblemAndAStoppedSafekeeperIsAWarning) {
        {std::pair(kMissing, true), {kDamaged, true}, {kUnreachable, false}, {kNotReady, false}}) {
     TimelineSample sample = healthy_sample();
     sample.copies[2] = {state};
-    const TimelineHealth health = judge_timeline(sample, sample);
+    const TimelineHealth health = evaluate_timeline(sample, sample);
     EXPECT_EQ(health.wal_copies, 2u);
     ASSERT_EQ(health.findings.size(), 1u);
     EXPECT_EQ(health.findings[0].kind, FindingKind::kFewCopies);
@@ -46,48 +46,48 @@ TEST(Health, TwoAbsentMembersOfThreeAreNoQuorum) {
   TimelineSample sample = healthy_sample();
   sample.copies[1] = {WalCopy::State::kMissing};
   sample.copies[3] = {WalCopy::State::kUnreachable};
-  EXPECT_TRUE(judge_timeline(sample, sample).has(FindingKind::kNoQuorum));
+  EXPECT_TRUE(evaluate_timeline(sample, sample).has(FindingKind::kNoQuorum));
 }
 
-TEST(Health, AMemberThatIsBehindCountsOnlyIfItMoves) {
+TEST(Health, LaggingMemberCountsOnlyIfItMakesProgress) {
   TimelineSample first = healthy_sample();
   first.copies[3] = copy_at(400, 400);
   EXPECT_TRUE(awaits_progress(first, first));
-  EXPECT_EQ(judge_timeline(first, first).wal_copies, 2u);
+  EXPECT_EQ(evaluate_timeline(first, first).wal_copies, 2u);
 
   TimelineSample latest = first;
   latest.copies[3] = copy_at(480, 400);
   EXPECT_FALSE(awaits_progress(first, latest));
-  EXPECT_TRUE(judge_timeline(first, latest).findings.empty());
+  EXPECT_TRUE(evaluate_timeline(first, latest).findings.empty());
 }
 
 TEST(Health, ALongTailOfAnOlderTermIsNoCopy) {
   TimelineSample sample = healthy_sample();
   sample.copies[3] = copy_at(1600, 400, 1);
-  EXPECT_EQ(judge_timeline(sample, sample).wal_copies, 2u);
+  EXPECT_EQ(evaluate_timeline(sample, sample).wal_copies, 2u);
 }
 
 TEST(Health, ASingleSafekeeperGivesAWarning) {
   const TimelineSample sample{{{1, copy_at(800, 800)}}};
-  const TimelineHealth health = judge_timeline(sample, sample);
+  const TimelineHealth health = evaluate_timeline(sample, sample);
   ASSERT_TRUE(health.has(FindingKind::kFewCopies));
   EXPECT_FALSE(health.findings[0].is_problem);
 }
 
-TEST(Health, IngestIsStalledOnlyIfItWasBehindAndHasNotMoved) {
+TEST(Health, IngestIsStalledOnlyIfItLagsWithoutProgress) {
   TimelineSample first = healthy_sample();
   first.ingest = {Lsn(400), "no space left"};
-  ASSERT_TRUE(judge_timeline(first, first).has(FindingKind::kIngestStalled));
-  EXPECT_THAT(judge_timeline(first, first).findings[0].text, HasSubstr("no space left"));
+  ASSERT_TRUE(evaluate_timeline(first, first).has(FindingKind::kIngestStalled));
+  EXPECT_THAT(evaluate_timeline(first, first).findings[0].text, HasSubstr("no space left"));
 
-  TimelineSample moved = first;
-  moved.ingest->last_record_lsn = Lsn(408);
-  EXPECT_TRUE(judge_timeline(first, moved).findings.empty());
+  TimelineSample last_progress = first;
+  last_progress.ingest->last_record_lsn = Lsn(408);
+  EXPECT_TRUE(evaluate_timeline(first, last_progress).findings.empty());
 
   TimelineSample after_new_commit = healthy_sample();
   after_new_commit.copies[1] = after_new_commit.copies[2] = copy_at(1600, 1600);
-  EXPECT_TRUE(judge_timeline(healthy_sample(), after_new_commit).findings.empty());
+  EXPECT_TRUE(evaluate_timeline(healthy_sample(), after_new_commit).findings.empty());
 }
 
 }  // namespace
-}  // namespace helium::storage_client
+}  // namespace helium::clients

@@ -11,7 +11,7 @@
 #include "control/clients/pageserver_call.h"
 #include "common/wire/quorum.h"
 
-namespace helium::storage_client {
+namespace helium::clients {
 namespace {
 
 constexpr Timeout kTimelineRequestTimeout = std::chrono::seconds(2);  // The same timeout as in pageserver_timeline().
@@ -27,68 +27,68 @@ TermHistory committed_history_of(const SafekeeperTimeline& safekeeper) {
 
 // Returns true if `other` has committed WAL that contradicts a log with `history` that is committed up to `commit_lsn`.
 bool contradicts(const SafekeeperTimeline& other, const TermHistory& history, Lsn commit_lsn) {
-  return fit_history(history, commit_lsn, committed_history_of(other), other.commit_lsn) == HistoryFit::kDisagrees;
+  return compare_histories(history, commit_lsn, committed_history_of(other), other.commit_lsn) == HistoryMatch::kDisagrees;
 }
 
 // An outdated control.db may not know that a branch has WAL by now. Its members are then assumed to be the active
 // safekeepers.
-TimelineConfig with_assumed_members(const ClusterConfig& config, TimelineConfig timeline) {
+state::TimelineConfig with_assumed_members(const state::ClusterConfig& config, state::TimelineConfig timeline) {
   if (timeline.members.empty()) timeline.members = config.active_safekeepers();
   timeline.confirmed_by = timeline.members;
   return timeline;
 }
 
 // Returns true if the safekeepers were restored to a time before the timeline got its first WAL.
-bool majority_lacks_timeline(const ClusterConfig& config, const std::vector<uint64_t>& members, const TenantTimelineId& id) {
+bool majority_lacks_timeline(const state::ClusterConfig& config, const std::vector<uint64_t>& members, const TenantTimelineId& id) {
   const std::vector<uint64_t> reachable = reachable_safekeepers(config);
   const auto lacks = [&](uint64_t member) {
     if (std::ranges::count(reachable, member) == 0) return false;
-    const Result<std::string> answer = get_from_safekeeper(config, member, timeline_path(id));
-    return !answer && answer.error().code == ErrorCode::kNotFound;
+    const Result<std::string> response = get_from_safekeeper(config, member, timeline_path(id));
+    return !response && response.error().code == ErrorCode::kNotFound;
   };
   return static_cast<size_t>(std::ranges::count_if(members, lacks)) > members.size() / 2;
 }
 
-// Like judge_histories(), but a timeline with WAL also conflicts if most of its safekeepers do not have it at all.
-HistoryVerdict judge_timeline(const ClusterConfig& config, const TenantTimelineId& id, const TimelineConfig& timeline,
-                              const PageserverHistory& pageserver, std::span<const SafekeeperTimeline> answers) {
+// Like compare_histories(), but a timeline with WAL also conflicts if most of its safekeepers do not have it at all.
+HistoryVerdict evaluate_timeline(const state::ClusterConfig& config, const TenantTimelineId& id, const state::TimelineConfig& timeline,
+                              const PageserverHistory& pageserver, std::span<const SafekeeperTimeline> responses) {
   const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
-  if (answers.size() > members.size() / 2 || pageserver.known_commit_lsn <= timeline.start_lsn ||
+  if (responses.size() > members.size() / 2 || pageserver.known_commit_lsn <= timeline.start_lsn ||
       !majority_lacks_timeline(config, members, id))
-    return judge_histories(pageserver, answers);
+    return compare_histories(pageserver, responses);
   HistoryVerdict verdict;
   verdict.kind = HistoryVerdict::Kind::kConflict;
   verdict.commit_lsn = pageserver.known_commit_lsn;
   verdict.safekeepers_end_lsn = timeline.start_lsn;
-  for (const SafekeeperTimeline& each : answers) verdict.commit_lsn = std::max(verdict.commit_lsn, each.commit_lsn);
+  for (const SafekeeperTimeline& each : responses) verdict.commit_lsn = std::max(verdict.commit_lsn, each.commit_lsn);
   return verdict;
 }
 
-std::string tenant_option(const ClusterConfig& config, const TenantId& tenant) {
+std::string tenant_option(const state::ClusterConfig& config, const TenantId& tenant) {
   return config.default_tenant == tenant ? "" : " --tenant-id " + to_string(tenant);
 }
 
-std::string conflict_text(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline,
+std::string conflict_text(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline,
                           const PageserverHistory& pageserver, const HistoryVerdict& verdict) {
-  const std::string end = to_string(verdict.safekeepers_end_lsn), kept = to_string(pageserver.last_record_lsn);
+  const std::string end = to_string(verdict.safekeepers_end_lsn), retained_lsn = to_string(pageserver.last_record_lsn);
   const std::string what =
       verdict.commit_lsn > verdict.safekeepers_end_lsn
           ? fmt::format("their WAL ends at {}, but WAL up to {} was committed", end, to_string(verdict.commit_lsn))
           : fmt::format("their WAL up to {} belongs to another history than WAL that was committed earlier", end);
   const std::string loss =
       verdict.commit_lsn > pageserver.last_record_lsn
-          ? fmt::format("That LOSES the commits after {}, which reach at least to {}", kept, to_string(verdict.commit_lsn))
-          : fmt::format("That keeps all commits of the pageserver's history up to {}; any others are lost", kept);
+          ? fmt::format("That LOSES the commits after {}, which reach at least to {}", retained_lsn, to_string(verdict.commit_lsn))
+          : fmt::format("That keeps all commits of the pageserver's history up to {}; any others are lost", retained_lsn);
   return fmt::format("the safekeepers of branch '{0}' were put back to an earlier state: {1}. Restore their newest "
                      "directories if you have them. Otherwise stop the branch's endpoints, and continue from the "
                      "pageserver's data with 'helium timeline restore {0} --lsn {2}{3}'. {4}. {5}",
-                     timeline.branch_name, what, kept, tenant_option(config, tenant), loss, kRestoredStatePage);
+                     timeline.branch_name, what, retained_lsn, tenant_option(config, tenant), loss, kRestoredStatePage);
 }
 
-std::string unregistered_text(const ClusterConfig& config, const TenantId& tenant_id, const nlohmann::json& info) {
+std::string unregistered_text(const state::ClusterConfig& config, const TenantId& tenant_id, const nlohmann::json& info) {
   const std::string id = info.value("timeline_id", ""), ancestor_id = info.value("ancestor_timeline_id", "");
-  const TenantConfig* tenant = config.find_tenant(tenant_id);
-  const TimelineConfig* ancestor = tenant ? tenant->find_timeline(parse_timeline_id(ancestor_id).value_or(TimelineId())) : nullptr;
+  const state::TenantConfig* tenant = config.find_tenant(tenant_id);
+  const state::TimelineConfig* ancestor = tenant ? tenant->find_timeline(parse_timeline_id(ancestor_id).value_or(TimelineId())) : nullptr;
   std::string hint = "Register its ancestor first, or restore the newest control.db";
   if (ancestor != nullptr) {
     hint = fmt::format("Register it with 'helium timeline branch --branch-name NAME --timeline-id {} --ancestor-branch-name {} "
@@ -104,15 +104,15 @@ std::string unregistered_text(const ClusterConfig& config, const TenantId& tenan
                      kRestoredStatePage);
 }
 
-void compare_timeline_lists(const ClusterConfig& config, uint64_t pageserver_id, const TenantId& tenant_id,
+void compare_timeline_lists(const state::ClusterConfig& config, uint64_t pageserver_id, const TenantId& tenant_id,
                             std::vector<std::string>& messages) {
   const auto list =
       call_pageserver(config, pageserver_id, "GET", tenant_path(tenant_id) + "/timeline", nullptr, kHistoryRequestTimeout);
   if (!list || !list->is_array()) return;
-  const TenantConfig* tenant = config.find_tenant(tenant_id);
+  const state::TenantConfig* tenant = config.find_tenant(tenant_id);
   std::set<TimelineId> registered, stored;
   if (tenant != nullptr)
-    for (const TimelineConfig& timeline : tenant->timelines) registered.insert(timeline.id);
+    for (const state::TimelineConfig& timeline : tenant->timelines) registered.insert(timeline.id);
   for (const nlohmann::json& info : *list) {
     const Result<TimelineId> id = parse_timeline_id(info.value("timeline_id", ""));
     if (!id) continue;
@@ -120,7 +120,7 @@ void compare_timeline_lists(const ClusterConfig& config, uint64_t pageserver_id,
     if (!registered.contains(*id)) messages.push_back(unregistered_text(config, tenant_id, info));
   }
   if (tenant == nullptr || tenant->project.is_purging) return;
-  for (const TimelineConfig& timeline : tenant->timelines) {
+  for (const state::TimelineConfig& timeline : tenant->timelines) {
     if (stored.contains(timeline.id) || timeline.creation || timeline.branch.is_purging) continue;
     messages.push_back(fmt::format("the pageserver does not have branch '{0}' (timeline {1}). If it was deleted, run "
                                    "'helium timeline delete {0}{2}'. Otherwise the pageserver and the object store "
@@ -131,7 +131,7 @@ void compare_timeline_lists(const ClusterConfig& config, uint64_t pageserver_id,
 
 }  // namespace
 
-Result<PageserverHistory> pageserver_history(const ClusterConfig& config, const TenantTimelineId& id) {
+Result<PageserverHistory> pageserver_history(const state::ClusterConfig& config, const TenantTimelineId& id) {
   HELIUM_ASSIGN(const nlohmann::json info, call_pageserver(config, "GET", timeline_path(id), nullptr, kTimelineRequestTimeout));
   if (info.value("state", "") == "Broken")
     return fail(ErrorCode::kCorrupt,
@@ -149,13 +149,13 @@ Result<PageserverHistory> pageserver_history(const ClusterConfig& config, const 
   return found;
 }
 
-HistoryVerdict judge_histories(const PageserverHistory& pageserver, std::span<const SafekeeperTimeline> answers) {
+HistoryVerdict compare_histories(const PageserverHistory& pageserver, std::span<const SafekeeperTimeline> responses) {
   HistoryVerdict verdict;
-  if (answers.empty()) return verdict;
+  if (responses.empty()) return verdict;
   const auto generation_of = [](const SafekeeperTimeline& each) { return each.membership.generation; };
-  const wire::Membership& membership = std::ranges::max_element(answers, {}, generation_of)->membership;
+  const wire::Membership& membership = std::ranges::max_element(responses, {}, generation_of)->membership;
   std::vector<MemberPosition> positions;
-  for (const SafekeeperTimeline& each : answers) {
+  for (const SafekeeperTimeline& each : responses) {
     positions.push_back(
         {each.safekeeper_id, each.log_term, each.flush_lsn, each.commit_lsn, generation_of(each), each.filling, each.term});
   }
@@ -163,19 +163,19 @@ HistoryVerdict judge_histories(const PageserverHistory& pageserver, std::span<co
   if (now.kind == NowDecision::Kind::kNoMajority) return verdict;
   verdict.safekeepers_end_lsn = now.target.lsn;
   verdict.donor_id = now.donor_id;
-  const SafekeeperTimeline& donor = *std::ranges::find(answers, now.donor_id, &SafekeeperTimeline::safekeeper_id);
+  const SafekeeperTimeline& donor = *std::ranges::find(responses, now.donor_id, &SafekeeperTimeline::safekeeper_id);
 
   // A member that is being filled, or is of another generation, may have responded later than the others and be ahead
   // of them.
   const auto counts = [&](const SafekeeperTimeline& each) { return !each.filling && generation_of(each) == membership.generation; };
   bool conflicts = contradicts(donor, pageserver.history, pageserver.last_record_lsn);
   verdict.commit_lsn = pageserver.known_commit_lsn;
-  for (const SafekeeperTimeline& each : answers) {
+  for (const SafekeeperTimeline& each : responses) {
     if (!counts(each)) continue;
     verdict.commit_lsn = std::max(verdict.commit_lsn, each.commit_lsn);
     conflicts = conflicts || contradicts(donor, committed_history_of(each), each.commit_lsn);
   }
-  for (const SafekeeperTimeline& each : answers)
+  for (const SafekeeperTimeline& each : responses)
     if (counts(each) && each.flush_lsn < verdict.commit_lsn) verdict.stale.push_back(each.safekeeper_id);
 
   if (conflicts || verdict.commit_lsn > verdict.safekeepers_end_lsn) verdict.kind = HistoryVerdict::Kind::kConflict;
@@ -183,24 +183,24 @@ HistoryVerdict judge_histories(const PageserverHistory& pageserver, std::span<co
   return verdict;
 }
 
-Status check_one_history(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline) {
+Status check_one_history(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline) {
   const TenantTimelineId id{tenant, timeline.id};
   const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
   HELIUM_ASSIGN(const PageserverHistory pageserver, pageserver_history(config, id));
-  const std::vector<SafekeeperTimeline> answers = ask_safekeepers(config, members, id);
-  const HistoryVerdict verdict = judge_timeline(config, id, timeline, pageserver, answers);
+  const std::vector<SafekeeperTimeline> responses = query_safekeepers(config, members, id);
+  const HistoryVerdict verdict = evaluate_timeline(config, id, timeline, pageserver, responses);
   if (verdict.kind == HistoryVerdict::Kind::kConsistent) return {};
   if (verdict.kind == HistoryVerdict::Kind::kConflict)
     return fail(ErrorCode::kExists, conflict_text(config, tenant, timeline, pageserver, verdict));
 
   // A busy primary can cause this verdict too, because the responses are not simultaneous. The first round then ends
   // the loop.
-  const Notice notice(fmt::format("the safekeepers of branch '{}' to catch up", timeline.branch_name));
-  const SafekeeperTimeline donor = *std::ranges::find(answers, verdict.donor_id, &SafekeeperTimeline::safekeeper_id);
+  const state::WaitNotice notice(fmt::format("the safekeepers of branch '{}' to catch up", timeline.branch_name));
+  const SafekeeperTimeline donor = *std::ranges::find(responses, verdict.donor_id, &SafekeeperTimeline::safekeeper_id);
   const auto deadline = std::chrono::steady_clock::now() + kStaleMajorityTimeout;
   while (std::chrono::steady_clock::now() < deadline) {
     std::set<uint64_t> stale(verdict.stale.begin(), verdict.stale.end());
-    for (const SafekeeperTimeline& each : ask_safekeepers(config, members, id))
+    for (const SafekeeperTimeline& each : query_safekeepers(config, members, id))
       if (each.flush_lsn >= verdict.commit_lsn) stale.erase(each.safekeeper_id);
     if (!is_quorum(donor.membership, stale)) return {};
     for (const uint64_t member : stale) (void)catch_up_safekeeper(config, member, id, donor, verdict.commit_lsn);
@@ -213,7 +213,7 @@ Status check_one_history(const ClusterConfig& config, const TenantId& tenant, co
                           "again. {}.", verdict.stale.front(), kRestoredStatePage));
 }
 
-Result<Lsn> resolve_checked_now(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline) {
+Result<Lsn> resolve_checked_now(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline) {
   const Result<PageserverHistory> pageserver = pageserver_history(config, {tenant, timeline.id});
   HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, timeline));
   if (!pageserver) return fail(pageserver.error());
@@ -227,34 +227,34 @@ Result<Lsn> resolve_checked_now(const ClusterConfig& config, const TenantId& ten
               "Try again, or run 'helium doctor'.");
 }
 
-std::string describe_unregistered_timeline(const ClusterConfig& config, const TenantTimelineId& id) {
+std::string describe_unregistered_timeline(const state::ClusterConfig& config, const TenantTimelineId& id) {
   if (config.find_timeline(id) != nullptr) return "";
   const auto info = call_pageserver(config, "GET", timeline_path(id), nullptr, kHistoryRequestTimeout);
   return info && info->is_object() ? unregistered_text(config, id.tenant, *info) : "";
 }
 
-std::vector<std::string> find_unmatched_timelines(const ClusterConfig& config) {
+std::vector<std::string> find_unmatched_timelines(const state::ClusterConfig& config) {
   std::vector<std::string> messages;
-  for (const PageserverConfig& pageserver : config.pageservers) {
+  for (const state::PageserverConfig& pageserver : config.pageservers) {
     if (!check_pageserver(config, pageserver.id)) continue;
     const auto tenants = call_pageserver(config, pageserver.id, "GET", "/v1/tenant", nullptr, kHistoryRequestTimeout);
     for (const nlohmann::json& info : tenants.value_or(nlohmann::json::array())) {
       const Result<TenantId> id = parse_tenant_id(info.value("id", ""));
       if (!id || info.value("state", "") != "Active") continue;
-      const TenantConfig* tenant = config.find_tenant(*id);
+      const state::TenantConfig* tenant = config.find_tenant(*id);
       if (tenant == nullptr || tenant->pageserver == pageserver.id) compare_timeline_lists(config, pageserver.id, *id, messages);
     }
   }
   return messages;
 }
 
-std::string describe_history_conflict(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline) {
+std::string describe_history_conflict(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline) {
   const TenantTimelineId id{tenant, timeline.id};
   const Result<PageserverHistory> pageserver = pageserver_history(config, id);
   if (!pageserver || pageserver->known_commit_lsn <= timeline.start_lsn) return "";
   const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
-  const HistoryVerdict verdict = judge_timeline(config, id, timeline, *pageserver, ask_safekeepers(config, members, id));
+  const HistoryVerdict verdict = evaluate_timeline(config, id, timeline, *pageserver, query_safekeepers(config, members, id));
   return verdict.kind == HistoryVerdict::Kind::kConflict ? conflict_text(config, tenant, timeline, *pageserver, verdict) : "";
 }
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

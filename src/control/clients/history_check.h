@@ -12,7 +12,7 @@
 #include "control/clients/storage_api.h"
 #include "common/wire/term_history.h"
 
-namespace helium::storage_client {
+namespace helium::clients {
 
 // What the pageserver knows about a timeline's WAL.
 struct PageserverHistory {
@@ -23,7 +23,7 @@ struct PageserverHistory {
   bool has_ingest_error = false;
 };
 // Fetches the timeline's history from the pageserver. Returns the pageserver's errors, such as kNotFound.
-Result<PageserverHistory> pageserver_history(const ClusterConfig& config, const TenantTimelineId& id);
+Result<PageserverHistory> pageserver_history(const state::ClusterConfig& config, const TenantTimelineId& id);
 
 struct HistoryVerdict {
   enum class Kind {
@@ -37,28 +37,28 @@ struct HistoryVerdict {
   uint64_t donor_id = 0;        // A safekeeper that has that log.
   std::vector<uint64_t> stale;  // The safekeepers whose WAL ends before commit_lsn.
 };
-// Compares the histories without any I/O. `pageserver` must have been read before `answers`, so that ongoing commits
+// Compares the histories without any I/O. `pageserver` must have been read before `responses`, so that ongoing commits
 // cannot put it ahead.
-HistoryVerdict judge_histories(const PageserverHistory& pageserver, std::span<const SafekeeperTimeline> answers);
+HistoryVerdict compare_histories(const PageserverHistory& pageserver, std::span<const SafekeeperTimeline> responses);
 
 // Checks that the next election on the timeline keeps all committed WAL, and makes a stale majority catch up first.
 // Returns kExists with recovery instructions, or an error of the pageserver.
-Status check_one_history(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline);
+Status check_one_history(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline);
 
 // Like resolve_now(), but never returns a position before WAL that the pageserver knows to be committed. Returns the
 // errors of resolve_now() and check_one_history().
-Result<Lsn> resolve_checked_now(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline);
+Result<Lsn> resolve_checked_now(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline);
 
 // Returns a message with recovery instructions if the pageserver has the timeline and control.db does not. Otherwise
 // returns an empty string.
-std::string describe_unregistered_timeline(const ClusterConfig& config, const TenantTimelineId& id);
+std::string describe_unregistered_timeline(const state::ClusterConfig& config, const TenantTimelineId& id);
 
 // Returns one message for each timeline that only control.db has, or only a pageserver. Changes nothing, and skips
 // pageservers that do not respond.
-std::vector<std::string> find_unmatched_timelines(const ClusterConfig& config);
+std::vector<std::string> find_unmatched_timelines(const state::ClusterConfig& config);
 
 // Returns a message with recovery instructions if the timeline's WAL conflicts, or else an empty string. Changes
 // nothing.
-std::string describe_history_conflict(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline);
+std::string describe_history_conflict(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline);
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

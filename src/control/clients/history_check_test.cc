@@ -1,11 +1,11 @@
-// Goal: judge_histories() finds every state in which an election would drop committed WAL, and accepts ordinary lag.
+// Goal: compare_histories() finds every state in which an election would drop committed WAL, and accepts ordinary lag.
 // Method: handmade responses of three safekeepers and a pageserver.
 
 #include "control/clients/history_check.h"
 
 #include <gtest/gtest.h>
 
-namespace helium::storage_client {
+namespace helium::clients {
 namespace {
 
 using Verdict = HistoryVerdict::Kind;
@@ -19,17 +19,17 @@ Verdict judge(const TermHistory& history, uint64_t ingested, const std::vector<M
   wire::Membership membership;
   membership.generation = 1;
   for (uint64_t id = 1; id <= 3; ++id) membership.members.emplace_back().id = id;
-  std::vector<SafekeeperTimeline> answers;
+  std::vector<SafekeeperTimeline> responses;
   for (const MemberLog& log : logs) {
-    SafekeeperTimeline& answer = answers.emplace_back();
-    answer.safekeeper_id = answers.size();
-    answer.membership = membership;
-    answer.term = answer.log_term = log_term_at(log.history, Lsn(log.flush));
-    answer.flush_lsn = Lsn(log.flush);
-    answer.commit_lsn = Lsn(log.commit);
-    for (const TermSwitch& entry : log.history) answer.term_history.push_back({entry.term, entry.lsn});
+    SafekeeperTimeline& response = responses.emplace_back();
+    response.safekeeper_id = responses.size();
+    response.membership = membership;
+    response.term = response.log_term = log_term_at(log.history, Lsn(log.flush));
+    response.flush_lsn = Lsn(log.flush);
+    response.commit_lsn = Lsn(log.commit);
+    for (const TermSwitch& entry : log.history) response.term_history.push_back({entry.term, entry.lsn});
   }
-  return judge_histories({Lsn(ingested), Lsn(std::max(ingested, known)), history}, answers).kind;
+  return compare_histories({Lsn(ingested), Lsn(std::max(ingested, known)), history}, responses).kind;
 }
 
 const TermHistory kOneTerm{{1, Lsn(100)}}, kTwoTerms{{1, Lsn(100)}, {2, Lsn(200)}}, kForked{{1, Lsn(100)}, {3, Lsn(200)}};
@@ -58,4 +58,4 @@ TEST(HistoryCheck, MissingOrOtherCommittedWalIsAConflict) {
 }
 
 }  // namespace
-}  // namespace helium::storage_client
+}  // namespace helium::clients

@@ -14,26 +14,26 @@
 #include "common/http/client.h"
 #include "common/wire/membership_json.h"
 
-namespace helium::storage_client {
+namespace helium::clients {
 namespace {
 
 using nlohmann::json;
 using walclient::MembershipChange;
 using Clock = std::chrono::steady_clock;
 
-constexpr Timeout kAnswerTimeout = std::chrono::seconds(2);
+constexpr Timeout kResponseTimeout = std::chrono::seconds(2);
 constexpr Timeout kCatchUpTimeout = std::chrono::seconds(60);
 constexpr auto kLastMemberGrace = std::chrono::milliseconds(50);
-constexpr auto kStandstillMax = std::chrono::seconds(60);
+constexpr auto kNoProgressTimeout = std::chrono::seconds(60);
 constexpr size_t kOutstandingMax = 2;  // The limit on pending requests to one safekeeper.
 
 struct Call {
   HostPort server;
   std::string method, path, body;
-  Timeout timeout = kAnswerTimeout;
+  Timeout timeout = kResponseTimeout;
 };
 
-struct Answer {
+struct Response {
   uint64_t from = 0;
   Result<std::string> body = fail(ErrorCode::kInternal, "");
   bool is_delete = false;
@@ -44,33 +44,33 @@ struct Answer {
 struct Mailbox {
   Mutex mutex;
   CondVar arrived;
-  std::vector<Answer> answers GUARDED_BY(mutex);
+  std::vector<Response> responses GUARDED_BY(mutex);
   std::map<uint64_t, size_t> outstanding GUARDED_BY(mutex);  // The number of pending requests, by safekeeper id.
 };
 
-class Host {
+class MembershipChangeRunner {
  public:
-  Host(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline,
-       MembershipChange::Config order, const std::function<void(const std::string&)>& say)
+  MembershipChangeRunner(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline,
+       MembershipChange::Config request, const std::function<void(const std::string&)>& report_progress)
       : config_(config),
         id_{tenant, timeline.id},
         timeline_(timeline),
-        change_(std::move(order)),
-        say_(say) {}
+        change_(std::move(request)),
+        report_progress_(report_progress) {}
 
   Result<wire::Membership> run() {
-    auto moved_at = Clock::now();
+    auto last_progress = Clock::now();
     std::string seen;
-    while (!change_.is_over()) {
-      round();
+    while (!change_.is_finished()) {
+      run_round();
       change_.advance();
       const std::string now = describe();
       if (now != seen) {
-        moved_at = Clock::now();
+        last_progress = Clock::now();
         report();
-      } else if (!change_.is_over()) {
-        if (Clock::now() - moved_at > kStandstillMax) {
-          return fail(ErrorCode::kTimeout, standstill(),
+      } else if (!change_.is_finished()) {
+        if (Clock::now() - last_progress > kNoProgressTimeout) {
+          return fail(ErrorCode::kTimeout, describe_stall(),
                       "No data is lost, and commits continue. Start the safekeepers that do not respond, and run the "
                       "same command again.");
         }
@@ -84,8 +84,8 @@ class Host {
 
  private:
   // -- One round of requests --
-  void round() {
-    size_t begun = 0;
+  void run_round() {
+    size_t sent_count = 0;
     for (const MembershipChange::Request& request : change_.requests()) {
       {
         const MutexLock lock(mailbox_->mutex);
@@ -93,7 +93,7 @@ class Host {
         if (outstanding >= kOutstandingMax) continue;
         ++outstanding;
       }
-      ++begun;
+      ++sent_count;
       if (failpoint_.is_counting()) {
         perform(mailbox_, call_of(request), request.to.id, is_delete(request), follow_up(request));
         failpoint_.hit();
@@ -102,42 +102,42 @@ class Host {
       }
     }
     MutexLock lock(mailbox_->mutex);
-    const auto has = [&](size_t count) REQUIRES(mailbox_->mutex) { return mailbox_->answers.size() >= count; };
-    mailbox_->arrived.wait_for(lock, kAnswerTimeout, [&]() REQUIRES(mailbox_->mutex) { return has(begun) || has(begun / 2 + 1); });
-    mailbox_->arrived.wait_for(lock, kLastMemberGrace, [&]() REQUIRES(mailbox_->mutex) { return has(begun); });
+    const auto has = [&](size_t count) REQUIRES(mailbox_->mutex) { return mailbox_->responses.size() >= count; };
+    mailbox_->arrived.wait_for(lock, kResponseTimeout, [&]() REQUIRES(mailbox_->mutex) { return has(sent_count) || has(sent_count / 2 + 1); });
+    mailbox_->arrived.wait_for(lock, kLastMemberGrace, [&]() REQUIRES(mailbox_->mutex) { return has(sent_count); });
     lock.unlock();
-    take_answers();
+    process_responses();
   }
 
-  void take_answers() {
-    std::vector<Answer> answers;
+  void process_responses() {
+    std::vector<Response> responses;
     {
       const MutexLock lock(mailbox_->mutex);
-      answers.swap(mailbox_->answers);
+      responses.swap(mailbox_->responses);
     }
-    for (const Answer& answer : answers) {
-      if (!answer.body) {
-        if (answer.body.error().code == ErrorCode::kNotFound && !answer.is_delete) change_.on_missing(answer.from);
-        if (answer.body.error().code == ErrorCode::kNotFound && answer.is_delete) change_.on_deleted(answer.from);
-        last_errors_[answer.from] = answer.body.error().full_text();
-      } else if (answer.is_delete) {
-        change_.on_deleted(answer.from);
-      } else if (const auto reply = wire::decode_membership_reply_json(*answer.body)) {
-        last_errors_.erase(answer.from);
-        change_.on_reply(answer.from, *reply);
+    for (const Response& response : responses) {
+      if (!response.body) {
+        if (response.body.error().code == ErrorCode::kNotFound && !response.is_delete) change_.on_missing(response.from);
+        if (response.body.error().code == ErrorCode::kNotFound && response.is_delete) change_.on_deleted(response.from);
+        last_errors_[response.from] = response.body.error().full_text();
+      } else if (response.is_delete) {
+        change_.on_deleted(response.from);
+      } else if (const auto reply = wire::decode_membership_reply_json(*response.body)) {
+        last_errors_.erase(response.from);
+        change_.on_reply(response.from, *reply);
       } else {
-        last_errors_[answer.from] = reply.error().message;
+        last_errors_[response.from] = reply.error().message;
       }
     }
   }
 
   static void perform(const std::shared_ptr<Mailbox>& mailbox, const Call& call, uint64_t to, bool is_delete,
-                      const std::optional<Call>& then) {
-    Answer answer{.from = to, .is_delete = is_delete};
-    answer.body = http::expect_ok(http::request(call.server, call.method, call.path, call.body, call.timeout));
-    if (then) answer.body = http::expect_ok(http::request(then->server, then->method, then->path, "", then->timeout));
+                      const std::optional<Call>& follow_up_call) {
+    Response response{.from = to, .is_delete = is_delete};
+    response.body = http::expect_ok(http::request(call.server, call.method, call.path, call.body, call.timeout));
+    if (follow_up_call) response.body = http::expect_ok(http::request(follow_up_call->server, follow_up_call->method, follow_up_call->path, "", follow_up_call->timeout));
     const MutexLock lock(mailbox->mutex);
-    mailbox->answers.push_back(std::move(answer));
+    mailbox->responses.push_back(std::move(response));
     --mailbox->outstanding[to];
     mailbox->arrived.notify_all();
   }
@@ -147,27 +147,27 @@ class Host {
     return std::holds_alternative<MembershipChange::Delete>(request.message);
   }
   HostPort address_of(const wire::Member& member) const {
-    const SafekeeperConfig* known = config_.find_safekeeper(member.id);
+    const state::SafekeeperConfig* known = config_.find_safekeeper(member.id);
     return known ? HostPort{config_.host, known->http_port} : HostPort{member.host, member.http_port};
   }
   std::string path(const char* what = "") const {
     return fmt::format("/v1/tenant/{}/timeline/{}{}", to_string(id_.tenant), to_string(id_.timeline), what);
   }
-  Call ask(const wire::Member& member) const { return {address_of(member), "GET", path("/membership"), ""}; }
+  Call membership_query(const wire::Member& member) const { return {address_of(member), "GET", path("/membership"), ""}; }
   // The response to a catch-up is not a membership reply, so it is ignored and the membership is queried afterwards.
   std::optional<Call> follow_up(const MembershipChange::Request& request) const {
     if (!std::holds_alternative<MembershipChange::CatchUp>(request.message)) return std::nullopt;
-    return ask(request.to);
+    return membership_query(request.to);
   }
 
   Call call_of(const MembershipChange::Request& request) const {
     struct Visitor {
-      const Host& host;
+      const MembershipChangeRunner& host;
       const wire::Member& to;
       Call post(const char* what, std::string body) const {
         return {host.address_of(to), "POST", host.path(what), std::move(body)};
       }
-      Call operator()(const MembershipChange::Ask&) const { return host.ask(to); }
+      Call operator()(const MembershipChange::GetState&) const { return host.membership_query(to); }
       Call operator()(const wire::PrepareRequest& m) const { return post("/membership/prepare", wire::encode_json(m)); }
       Call operator()(const wire::AcceptRequest& m) const { return post("/membership/accept", wire::encode_json(m)); }
       Call operator()(const wire::FillRequest& m) const { return post("/membership/fill", wire::encode_json(m)); }
@@ -179,8 +179,8 @@ class Host {
         call.timeout = kCatchUpTimeout;
         return call;
       }
-      Call operator()(const MembershipChange::Delete& order) const {
-        return {host.address_of(to), "DELETE", fmt::format("{}?generation={}", host.path(), order.generation), ""};
+      Call operator()(const MembershipChange::Delete& request) const {
+        return {host.address_of(to), "DELETE", fmt::format("{}?generation={}", host.path(), request.generation), ""};
       }
     };
     return std::visit(Visitor{*this, request.to}, request.message);
@@ -194,16 +194,16 @@ class Host {
     body["start_lsn"] = to_string(timeline_.start_lsn);
     return body.dump();
   }
-  std::string catch_up_body(const MembershipChange::CatchUp& order) const {
+  std::string catch_up_body(const MembershipChange::CatchUp& request) const {
     json history = json::array();
-    for (const TermSwitch& entry : order.history) {
+    for (const TermSwitch& entry : request.history) {
       history.push_back({{"term", entry.term}, {"lsn", to_string(entry.lsn)}});
     }
-    return json{{"peer", to_string(HostPort{order.donor.host, order.donor.pg_port})},
-                {"generation", order.generation},
-                {"log_term", order.log_term},
+    return json{{"peer", to_string(HostPort{request.donor.host, request.donor.pg_port})},
+                {"generation", request.generation},
+                {"log_term", request.log_term},
                 {"term_history", std::move(history)},
-                {"upto_lsn", to_string(order.upto_lsn)}}
+                {"upto_lsn", to_string(request.upto_lsn)}}
         .dump();
   }
 
@@ -220,12 +220,12 @@ class Host {
       line += fmt::format(": {} of {}", to_string(progress.flush_lsn), to_string(progress.target_lsn));
     }
     if (const wire::Membership* membership = change_.newest()) line += fmt::format(" ({})", wire::to_string(*membership));
-    if (line != reported_) say_(line);
+    if (line != reported_) report_progress_(line);
     reported_ = line;
   }
-  std::string standstill() const {
-    std::string text = fmt::format("the membership change made no progress for {} s while {}: {}", kStandstillMax.count(),
-                                   to_string(change_.state()), change_.waits_for());
+  std::string describe_stall() const {
+    std::string text = fmt::format("the membership change made no progress for {} s while {}: {}", kNoProgressTimeout.count(),
+                                   to_string(change_.state()), change_.describe_status());
     for (const auto& [id, error] : last_errors_) text += fmt::format("; safekeeper {}: {}", id, error);
     return text;
   }
@@ -234,34 +234,34 @@ class Host {
     std::this_thread::sleep_for(std::chrono::milliseconds(shortest + random_u64() % (change_.was_outbid() ? 250 : 40)));
   }
 
-  const ClusterConfig& config_;
+  const state::ClusterConfig& config_;
   const TenantTimelineId id_;
-  const TimelineConfig& timeline_;
+  const state::TimelineConfig& timeline_;
   MembershipChange change_;
-  const std::function<void(const std::string&)>& say_;
+  const std::function<void(const std::string&)>& report_progress_;
   std::shared_ptr<Mailbox> mailbox_ = std::make_shared<Mailbox>();
   std::map<uint64_t, std::string> last_errors_;
   std::string reported_;
   static Failpoint failpoint_;  // Counts the membership messages that were sent.
 };
 
-Failpoint Host::failpoint_{"HELIUM_CHANGE_DIES_AFTER_MESSAGES"};
+Failpoint MembershipChangeRunner::failpoint_{"HELIUM_CHANGE_DIES_AFTER_MESSAGES"};
 
 }  // namespace
 
-std::vector<wire::Member> known_members(const ClusterConfig& config) {
+std::vector<wire::Member> known_members(const state::ClusterConfig& config) {
   std::vector<wire::Member> members;
-  for (const SafekeeperConfig& safekeeper : config.safekeepers) {
-    const SafekeeperAddress address = config.address_for_others(safekeeper);
+  for (const state::SafekeeperConfig& safekeeper : config.safekeepers) {
+    const state::SafekeeperAddress address = config.advertised_address(safekeeper);
     members.push_back({safekeeper.id, address.host, address.pg_port, address.http_port});
   }
   return members;
 }
 
-Result<wire::Membership> run_membership_change(const ClusterConfig& config, const TenantId& tenant,
-                                               const TimelineConfig& timeline, MembershipChange::Config order,
-                                               const std::function<void(const std::string&)>& say) {
-  return Host(config, tenant, timeline, std::move(order), say).run();
+Result<wire::Membership> run_membership_change(const state::ClusterConfig& config, const TenantId& tenant,
+                                               const state::TimelineConfig& timeline, MembershipChange::Config request,
+                                               const std::function<void(const std::string&)>& report_progress) {
+  return MembershipChangeRunner(config, tenant, timeline, std::move(request), report_progress).run();
 }
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

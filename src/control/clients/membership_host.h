@@ -14,15 +14,15 @@
 #include "control/clients/storage_api.h"
 #include "common/walclient/membership_change.h"
 
-namespace helium::storage_client {
+namespace helium::clients {
 
 // Returns all safekeepers of the cluster, with the addresses by which members reach each other.
-std::vector<wire::Member> known_members(const ClusterConfig& config);
+std::vector<wire::Member> known_members(const state::ClusterConfig& config);
 
-// Runs the change and returns the final membership. `say` is called with a line of text whenever the progress changes.
-Result<wire::Membership> run_membership_change(const ClusterConfig& config, const TenantId& tenant,
-                                               const TimelineConfig& timeline,
-                                               walclient::MembershipChange::Config order,
-                                               const std::function<void(const std::string&)>& say);
+// Runs the change and returns the final membership. `report_progress` is called with a line of text whenever the progress changes.
+Result<wire::Membership> run_membership_change(const state::ClusterConfig& config, const TenantId& tenant,
+                                               const state::TimelineConfig& timeline,
+                                               walclient::MembershipChange::Config request,
+                                               const std::function<void(const std::string&)>& report_progress);
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

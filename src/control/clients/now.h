@@ -26,7 +26,7 @@
 #include "control/clients/storage_api.h"
 #include "common/wire/membership.h"
 
-namespace helium::storage_client {
+namespace helium::clients {
 
 struct MemberPosition {
   uint64_t safekeeper_id = 0;
@@ -52,12 +52,12 @@ struct NowDecision {
   std::vector<uint64_t> laggards;  // For kWait, the members that could catch up.
 };
 
-// Evaluates the responses of one round, without any I/O. `aim` is the previous round's target, if any.
-NowDecision decide_now(const wire::Membership& membership, std::span<const MemberPosition> answers,
-                       std::optional<NowTarget> aim);
+// Evaluates the responses of one round, without any I/O. `previous_target` is the previous round's target, if any.
+NowDecision decide_now(const wire::Membership& membership, std::span<const MemberPosition> responses,
+                       std::optional<NowTarget> previous_target);
 
 // Polls the safekeepers and makes lagging ones catch up until "now" is known. Returns kUnavailable if no majority
 // responds, and kTimeout if no majority reaches the position. Both errors explain what to do.
-Result<Lsn> resolve_now(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline);
+Result<Lsn> resolve_now(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline);
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

@@ -7,7 +7,7 @@
 
 #include <algorithm>
 
-namespace helium::storage_client {
+namespace helium::clients {
 namespace {
 
 using Kind = NowDecision::Kind;
@@ -15,10 +15,10 @@ using Kind = NowDecision::Kind;
 MemberPosition at(uint64_t id, uint64_t log_term, uint64_t flush, uint64_t commit = 0) {
   return {id, log_term, Lsn(flush), Lsn(commit), 1, false, log_term};
 }
-NowDecision decide(size_t members, std::vector<MemberPosition> answers, std::optional<NowTarget> aim = {}) {
+NowDecision decide(size_t members, std::vector<MemberPosition> responses, std::optional<NowTarget> previous_target = {}) {
   wire::Membership membership;
   for (uint64_t id = 1; id <= members; ++id) membership.members.push_back({id, "host", 1, 1});
-  return decide_now(membership, answers, aim);
+  return decide_now(membership, responses, previous_target);
 }
 
 TEST(DecideNow, OneOfThreeIsNoMajority) {
@@ -27,7 +27,7 @@ TEST(DecideNow, OneOfThreeIsNoMajority) {
   EXPECT_EQ(decide(4, {at(1, 5, 100), at(2, 5, 100)}).kind, Kind::kNoMajority);
 }
 
-TEST(DecideNow, AMajorityThatHoldsThePositionAnswersIt) {
+TEST(DecideNow, PositionHeldByAMajorityIsResolved) {
   const NowDecision decision = decide(3, {at(1, 5, 100), at(2, 5, 100), at(3, 5, 60)});
   EXPECT_EQ(decision.kind, Kind::kResolved);
   EXPECT_EQ(decision.target, (NowTarget{5, Lsn(100)}));
@@ -41,7 +41,7 @@ TEST(DecideNow, ALeaderAheadMakesTheOthersCatchUp) {
   EXPECT_EQ(decision.laggards, (std::vector<uint64_t>{2, 3}));
 }
 
-TEST(DecideNow, TwoAnswersThatDifferMayHideAThirdThatHoldsMore) {
+TEST(DecideNow, TwoDifferingResponsesMayHideAThirdMemberWithMoreWal) {
   // Member 3 does not respond. Members 1 and 3 together may have acknowledged WAL up to 100.
   const NowDecision decision = decide(3, {at(1, 5, 100), at(2, 5, 60)});
   EXPECT_EQ(decision.kind, Kind::kWait);
@@ -60,26 +60,26 @@ TEST(DecideNow, TheHighestLogTermCountsNotTheLongestLog) {
   EXPECT_EQ(decision.target, (NowTarget{5, Lsn(100)}));
 }
 
-TEST(DecideNow, ALongerLogOfAnOlderTermHoldsNothing) {
+TEST(DecideNow, LongerLogOfAnOlderTermDoesNotCount) {
   const NowDecision decision = decide(3, {at(1, 4, 900), at(2, 5, 100)});
   EXPECT_EQ(decision.kind, Kind::kWait);
   EXPECT_EQ(decision.laggards, (std::vector<uint64_t>{1}));
 }
 
-TEST(DecideNow, TheAimDoesNotRunAheadWithABusyTimeline) {
-  const NowTarget aim{5, Lsn(100)};
-  const NowDecision decision = decide(3, {at(1, 5, 180), at(2, 5, 120), at(3, 5, 90)}, aim);
+TEST(DecideNow, TargetStaysFixedOnABusyTimeline) {
+  const NowTarget previous_target{5, Lsn(100)};
+  const NowDecision decision = decide(3, {at(1, 5, 180), at(2, 5, 120), at(3, 5, 90)}, previous_target);
   EXPECT_EQ(decision.kind, Kind::kResolved);
-  EXPECT_EQ(decision.target, aim);
+  EXPECT_EQ(decision.target, previous_target);
 }
 
-TEST(DecideNow, AnElectionInBetweenSetsANewAim) {
+TEST(DecideNow, ElectionBetweenRoundsSetsANewTarget) {
   const NowDecision decision = decide(3, {at(1, 6, 80), at(2, 6, 80), at(3, 5, 100)}, NowTarget{5, Lsn(100)});
   EXPECT_EQ(decision.kind, Kind::kResolved);
   EXPECT_EQ(decision.target, (NowTarget{6, Lsn(80)}));
 }
 
-TEST(DecideNow, AnAimThatNobodyHoldsAnyMoreIsGivenUp) {
+TEST(DecideNow, TargetThatNoMemberHasIsLowered) {
   const NowDecision decision = decide(3, {at(2, 5, 60), at(3, 5, 60)}, NowTarget{5, Lsn(100)});
   EXPECT_EQ(decision.kind, Kind::kResolved);
   EXPECT_EQ(decision.target.lsn, Lsn(60));
@@ -87,31 +87,31 @@ TEST(DecideNow, AnAimThatNobodyHoldsAnyMoreIsGivenUp) {
 
 TEST(DecideNow, InAJointMembershipBothHalvesCount) {
   wire::Membership joint{2, {{1, "", 0, 0}, {2, "", 0, 0}, {3, "", 0, 0}}, {{1, "", 0, 0}, {4, "", 0, 0}, {5, "", 0, 0}}, {}};
-  std::vector<MemberPosition> answers{at(1, 5, 100), at(2, 5, 100), at(3, 5, 100)};
-  for (MemberPosition& answer : answers) answer.generation = 2;
-  EXPECT_EQ(decide_now(joint, answers, {}).kind, Kind::kNoMajority);
-  answers.push_back(at(4, 5, 100));
-  EXPECT_EQ(decide_now(joint, answers, {}).kind, Kind::kNoMajority) << "said in another generation";
-  answers.back().generation = 2;
-  answers.back().filling = true;
-  EXPECT_EQ(decide_now(joint, answers, {}).kind, Kind::kNoMajority) << "a newcomer that is being filled";
-  answers.back().filling = false;
-  EXPECT_EQ(decide_now(joint, answers, {}).kind, Kind::kResolved);
-  answers.back().flush_lsn = Lsn(60);
-  EXPECT_EQ(decide_now(joint, answers, {}).kind, Kind::kWait) << "the new half does not hold it";
+  std::vector<MemberPosition> responses{at(1, 5, 100), at(2, 5, 100), at(3, 5, 100)};
+  for (MemberPosition& response : responses) response.generation = 2;
+  EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kNoMajority);
+  responses.push_back(at(4, 5, 100));
+  EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kNoMajority) << "said in another generation";
+  responses.back().generation = 2;
+  responses.back().filling = true;
+  EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kNoMajority) << "a newcomer that is being filled";
+  responses.back().filling = false;
+  EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kResolved);
+  responses.back().flush_lsn = Lsn(60);
+  EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kWait) << "the new half does not hold it";
 }
 
 // This is the case of AcceptorRule7.APromiseEndsTheCountingOfEarlierTerms. The unresponsive member 2 may have adopted
 // term 6 without the term 5 WAL that members 1 and 4 hold, and the next election would follow member 2.
-TEST(DecideNow, ALaterPromiseHoldsNothing) {
+TEST(DecideNow, MemberThatPromisedALaterTermDoesNotCount) {
   wire::Membership stable{3, {{1, "", 0, 0}, {2, "", 0, 0}, {4, "", 0, 0}}, {}, {{1, "", 0, 0}, {2, "", 0, 0}, {3, "", 0, 0}}};
-  std::vector<MemberPosition> answers{at(1, 5, 100), at(4, 5, 100)};
-  for (MemberPosition& answer : answers) answer.generation = 3;
-  EXPECT_EQ(decide_now(stable, answers, {}).kind, Kind::kResolved);
-  answers.back().term = 6;
-  EXPECT_EQ(decide_now(stable, answers, {}).kind, Kind::kWait);
-  answers.front().commit_lsn = Lsn(100);
-  EXPECT_EQ(decide_now(stable, answers, {}).kind, Kind::kResolved) << "it is known to be committed";
+  std::vector<MemberPosition> responses{at(1, 5, 100), at(4, 5, 100)};
+  for (MemberPosition& response : responses) response.generation = 3;
+  EXPECT_EQ(decide_now(stable, responses, {}).kind, Kind::kResolved);
+  responses.back().term = 6;
+  EXPECT_EQ(decide_now(stable, responses, {}).kind, Kind::kWait);
+  responses.front().commit_lsn = Lsn(100);
+  EXPECT_EQ(decide_now(stable, responses, {}).kind, Kind::kResolved) << "it is known to be committed";
 }
 
 // Covers every state of three members with positions 1 to 3 in log term 1 or 2, and every majority that may respond. A
@@ -128,24 +128,24 @@ TEST(DecideNow, IsRightForEverySmallCluster) {
       for (const MemberPosition& c : states) {
         std::vector<MemberPosition> all{a, b, c};
         for (size_t i = 0; i < all.size(); ++i) all[i].safekeeper_id = i + 1;
-        for (size_t silent = 0; silent <= 3; ++silent) {
-          std::vector<MemberPosition> answers;
+        for (size_t unresponsive = 0; unresponsive <= 3; ++unresponsive) {
+          std::vector<MemberPosition> responses;
           for (const MemberPosition& member : all) {
-            if (member.safekeeper_id != silent) answers.push_back(member);
+            if (member.safekeeper_id != unresponsive) responses.push_back(member);
           }
-          const NowDecision decision = decide(3, answers);
+          const NowDecision decision = decide(3, responses);
           ASSERT_NE(decision.kind, Kind::kNoMajority);
-          const auto holders_of = [&](uint64_t term, Lsn lsn) {
+          const auto members_with = [&](uint64_t term, Lsn lsn) {
             return std::ranges::count_if(all, [&](const auto& m) { return m.log_term == term && m.flush_lsn >= lsn; });
           };
           for (uint64_t lsn = 1; lsn <= 3; ++lsn) {
-            if (holders_of(decision.target.log_term, Lsn(lsn)) >= 2) {
+            if (members_with(decision.target.log_term, Lsn(lsn)) >= 2) {
               EXPECT_GE(decision.target.lsn, Lsn(lsn));
             }
           }
           if (decision.kind == Kind::kResolved) {
             ++resolved;
-            EXPECT_GE(holders_of(decision.target.log_term, decision.target.lsn), 2);
+            EXPECT_GE(members_with(decision.target.log_term, decision.target.lsn), 2);
           }
         }
       }
@@ -155,4 +155,4 @@ TEST(DecideNow, IsRightForEverySmallCluster) {
 }
 
 }  // namespace
-}  // namespace helium::storage_client
+}  // namespace helium::clients

@@ -7,16 +7,16 @@
 
 #include "control/clients/storage_api.h"
 
-namespace helium::storage_client {
+namespace helium::clients {
 
 inline constexpr Timeout kCreateTimeout = std::chrono::seconds(120);  // The request may have to run initdb.
 inline constexpr Timeout kBulkTimeout = std::chrono::hours(6);  // For requests that read all WAL or upload all layers.
 
 // Sends the request to the pageserver of the tenant that `path` names, or to any responding pageserver if the tenant is
 // unknown. Returns the pageserver's own error, or kUnavailable or kTimeout with advice on what to do.
-Result<nlohmann::json> call_pageserver(const ClusterConfig& config, std::string_view method, const std::string& path,
+Result<nlohmann::json> call_pageserver(const state::ClusterConfig& config, std::string_view method, const std::string& path,
                                        const nlohmann::json& body = nullptr, Timeout timeout = kCreateTimeout);
-Result<nlohmann::json> call_pageserver(const ClusterConfig& config, uint64_t pageserver_id, std::string_view method,
+Result<nlohmann::json> call_pageserver(const state::ClusterConfig& config, uint64_t pageserver_id, std::string_view method,
                                        const std::string& path, const nlohmann::json& body = nullptr,
                                        Timeout timeout = kCreateTimeout);
 // Returns `error` with the sentence `hint` appended to the hint that it already has.
@@ -34,4 +34,4 @@ inline std::string timeline_path(const TenantTimelineId& id) {
   return tenant_path(id.tenant) + "/timeline/" + to_string(id.timeline);
 }
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

@@ -14,50 +14,50 @@
 #include "control/state/names.h"
 #include "control/state/notice.h"
 #include "common/http/client.h"
-#include "control/clients/broken.h"
+#include "control/clients/load_status.h"
 #include "control/clients/pageserver_call.h"
 #include "common/wire/membership_json.h"
 
-namespace helium::storage_client {
+namespace helium::clients {
 namespace {
 
 using nlohmann::json;
 
 constexpr Timeout kQuickTimeout = std::chrono::seconds(2);
-constexpr std::string_view kStartRemedy = "Start it with 'helium start'.";
+constexpr std::string_view kStartHint = "Start it with 'helium start'.";
 constexpr auto kStragglerGrace = std::chrono::milliseconds(50);
 
-Error foreign_answer(const HostPort& server, std::string_view what) {
+Error unexpected_server_error(const HostPort& server, std::string_view what) {
   return Error{.code = ErrorCode::kInvalid,
                .message = fmt::format("the server at {} is not {}", to_string(server), what),
                .hint = "Check whether another program uses that port."};
 }
 
 Result<json> call(const HostPort& server, std::string_view what, std::string_view method, const std::string& path,
-                  const std::string& body, Timeout timeout, std::string_view remedy = "", ClusterIdentity* answerer = nullptr) {
-  if (method != "GET") may_die_here();
+                  const std::string& body, Timeout timeout, std::string_view hint = "", ClusterIdentity* responder = nullptr) {
+  if (method != "GET") hit_cli_failpoint();
   const Result<http::Response> response = http::request(server, method, path, body, timeout);
-  Result<std::string> answer = http::expect_ok(response);
-  if (method != "GET") may_die_here();
-  if (!answer) {
-    Error error = std::move(answer).error();
+  Result<std::string> reply = http::expect_ok(response);
+  if (method != "GET") hit_cli_failpoint();
+  if (!reply) {
+    Error error = std::move(reply).error();
     if (!response) {
       error.message = fmt::format("{} does not respond at {} ({})", what, to_string(server), error.message);
-      if (error.code == ErrorCode::kUnavailable) error.hint = remedy;
+      if (error.code == ErrorCode::kUnavailable) error.hint = hint;
     }
-    if (response && http::is_foreign_error(*response)) return fail(foreign_answer(server, what));
+    if (response && http::is_foreign_error(*response)) return fail(unexpected_server_error(server, what));
     return fail(std::move(error));
   }
-  if (answerer != nullptr) *answerer = response->cluster;
-  if (answer->empty()) return json();
-  json parsed = json::parse(*answer, nullptr, false);
-  if (parsed.is_discarded()) return fail(foreign_answer(server, what));
+  if (responder != nullptr) *responder = response->cluster;
+  if (reply->empty()) return json();
+  json parsed = json::parse(*reply, nullptr, false);
+  if (parsed.is_discarded()) return fail(unexpected_server_error(server, what));
   return parsed;
 }
 
-Result<json> call_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, std::string_view method,
+Result<json> call_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, std::string_view method,
                              const std::string& path, const json& body, Timeout timeout) {
-  const SafekeeperConfig* safekeeper = config.find_safekeeper(safekeeper_id);
+  const state::SafekeeperConfig* safekeeper = config.find_safekeeper(safekeeper_id);
   if (safekeeper == nullptr) return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}", safekeeper_id));
   return call({config.host, safekeeper->http_port}, fmt::format("safekeeper {}", safekeeper_id), method, path,
               body.is_null() ? std::string() : body.dump(), timeout);
@@ -67,39 +67,39 @@ std::string text_or_empty(const json& object, const char* name) {
   return wire::json_field<std::string>(object, name).value_or("");
 }
 
-Result<PageserverTimeline> decode_timeline(const json& answer) {
+Result<PageserverTimeline> decode_timeline(const json& response) {
   PageserverTimeline timeline;
-  if (!answer.is_object() || !answer.contains("timeline_id") || !answer["timeline_id"].is_string()) {
+  if (!response.is_object() || !response.contains("timeline_id") || !response["timeline_id"].is_string()) {
     return fail(ErrorCode::kInvalid, "the pageserver's response has no timeline_id");
   }
-  HELIUM_ASSIGN(timeline.id, parse_timeline_id(answer["timeline_id"].get<std::string>()));
-  if (answer.value("state", "") == "Broken")
+  HELIUM_ASSIGN(timeline.id, parse_timeline_id(response["timeline_id"].get<std::string>()));
+  if (response.value("state", "") == "Broken")
     return fail(ErrorCode::kCorrupt, fmt::format("the pageserver cannot use timeline {}: {}", to_string(timeline.id),
-                                                 answer.value("reason", "it is broken")));
-  const bool is_branch = answer.contains("ancestor_timeline_id") && answer["ancestor_timeline_id"].is_string();
-  HELIUM_ASSIGN(timeline.start_lsn, lsn_field(answer, is_branch ? "ancestor_lsn" : "initdb_lsn"));
-  HELIUM_ASSIGN(timeline.last_record_lsn, lsn_field(answer, "last_record_lsn"));
-  HELIUM_ASSIGN(timeline.readable_lsn, lsn_field(answer, "readable_lsn"));
-  HELIUM_ASSIGN(timeline.disk_consistent_lsn, lsn_field(answer, "disk_consistent_lsn"));
-  timeline.ingest_error = answer.value("ingest_error", "");
-  if (answer.contains("system_identifier") && answer["system_identifier"].is_string()) {
-    timeline.system_id = answer["system_identifier"].get<std::string>();
+                                                 response.value("reason", "it is broken")));
+  const bool is_branch = response.contains("ancestor_timeline_id") && response["ancestor_timeline_id"].is_string();
+  HELIUM_ASSIGN(timeline.start_lsn, lsn_field(response, is_branch ? "ancestor_lsn" : "initdb_lsn"));
+  HELIUM_ASSIGN(timeline.last_record_lsn, lsn_field(response, "last_record_lsn"));
+  HELIUM_ASSIGN(timeline.readable_lsn, lsn_field(response, "readable_lsn"));
+  HELIUM_ASSIGN(timeline.disk_consistent_lsn, lsn_field(response, "disk_consistent_lsn"));
+  timeline.ingest_error = response.value("ingest_error", "");
+  if (response.contains("system_identifier") && response["system_identifier"].is_string()) {
+    timeline.system_id = response["system_identifier"].get<std::string>();
   }
   return timeline;
 }
 
-Result<SafekeeperTimeline> decode_safekeeper_timeline(uint64_t safekeeper_id, const json& answer) {
-  if (!answer.is_object()) return fail(ErrorCode::kInvalid, "the safekeeper's response is not a JSON object");
+Result<SafekeeperTimeline> decode_safekeeper_timeline(uint64_t safekeeper_id, const json& response) {
+  if (!response.is_object()) return fail(ErrorCode::kInvalid, "the safekeeper's response is not a JSON object");
   SafekeeperTimeline timeline;
   timeline.safekeeper_id = safekeeper_id;
-  timeline.log_term = number_field(answer, "log_term");
-  HELIUM_ASSIGN(timeline.flush_lsn, lsn_field(answer, "flush_lsn"));
-  HELIUM_ASSIGN(timeline.commit_lsn, lsn_field(answer, "commit_lsn"));
-  HELIUM_ASSIGN(timeline.membership, wire::decode_membership_json(answer.value("membership", json()).dump()));
-  timeline.filling = answer.value("filling", false);
-  timeline.term = answer.value("term", uint64_t{0});
-  if (answer.contains("term_history") && answer["term_history"].is_array()) {
-    for (const json& entry : answer["term_history"]) {
+  timeline.log_term = number_field(response, "log_term");
+  HELIUM_ASSIGN(timeline.flush_lsn, lsn_field(response, "flush_lsn"));
+  HELIUM_ASSIGN(timeline.commit_lsn, lsn_field(response, "commit_lsn"));
+  HELIUM_ASSIGN(timeline.membership, wire::decode_membership_json(response.value("membership", json()).dump()));
+  timeline.filling = response.value("filling", false);
+  timeline.term = response.value("term", uint64_t{0});
+  if (response.contains("term_history") && response["term_history"].is_array()) {
+    for (const json& entry : response["term_history"]) {
       HELIUM_ASSIGN(const Lsn lsn, lsn_field(entry, "lsn"));
       timeline.term_history.push_back({number_field(entry, "term"), lsn});
     }
@@ -107,20 +107,20 @@ Result<SafekeeperTimeline> decode_safekeeper_timeline(uint64_t safekeeper_id, co
   return timeline;
 }
 
-Result<SafekeeperTimeline> ask_safekeeper(const ClusterConfig& config, uint64_t member, const TenantTimelineId& id, Timeout timeout) {
-  HELIUM_ASSIGN(const json answer, call_safekeeper(config, member, "GET", timeline_path(id), nullptr, timeout));
-  return decode_safekeeper_timeline(member, answer);
+Result<SafekeeperTimeline> query_safekeeper_timeline(const state::ClusterConfig& config, uint64_t member, const TenantTimelineId& id, Timeout timeout) {
+  HELIUM_ASSIGN(const json response, call_safekeeper(config, member, "GET", timeline_path(id), nullptr, timeout));
+  return decode_safekeeper_timeline(member, response);
 }
 
 // Creates a timeline. If it already exists, or a request from an interrupted command is still creating it, that
 // timeline is returned.
-Result<PageserverTimeline> create_timeline(const ClusterConfig& config, const TenantTimelineId& id, const json& order) {
+Result<PageserverTimeline> create_timeline(const state::ClusterConfig& config, const TenantTimelineId& id, const json& request) {
   const auto deadline = std::chrono::steady_clock::now() + kCreateTimeout;
   while (true) {
-    const Result<json> answer =
-        call_pageserver(config, "POST", fmt::format("/v1/tenant/{}/timeline", to_string(id.tenant)), order);
-    if (answer) return decode_timeline(*answer);
-    if (answer.error().code != ErrorCode::kExists) return fail(answer.error());
+    const Result<json> response =
+        call_pageserver(config, "POST", fmt::format("/v1/tenant/{}/timeline", to_string(id.tenant)), request);
+    if (response) return decode_timeline(*response);
+    if (response.error().code != ErrorCode::kExists) return fail(response.error());
     const Result<json> present = call_pageserver(config, "GET", timeline_path(id), nullptr, kQuickTimeout);
     if (present) return decode_timeline(*present);
     if (present.error().code != ErrorCode::kNotFound || std::chrono::steady_clock::now() >= deadline) return fail(present.error());
@@ -129,52 +129,52 @@ Result<PageserverTimeline> create_timeline(const ClusterConfig& config, const Te
 }
 
 // Returns a copy of the configuration with only the safekeepers, for threads that need their own copy.
-ClusterConfig safekeepers_of(const ClusterConfig& config) { return {.host = config.host, .safekeepers = config.safekeepers}; }
+state::ClusterConfig safekeepers_of(const state::ClusterConfig& config) { return {.host = config.host, .safekeepers = config.safekeepers}; }
 
 // Queries several safekeepers in parallel, each on its own thread. A thread that waits for an unresponsive member may
 // outlive the call, so it shares ownership of everything that it uses.
-template <typename Answer, typename Ask>
-std::vector<Answer> ask_all(const std::vector<uint64_t>& members, Ask ask) {
+template <typename Response, typename Query>
+std::vector<Response> query_in_parallel(const std::vector<uint64_t>& members, Query query) {
   struct Round {
     Mutex mutex;
     CondVar changed;
-    std::vector<Answer> answers GUARDED_BY(mutex);
+    std::vector<Response> responses GUARDED_BY(mutex);
     size_t finished GUARDED_BY(mutex) = 0;
   };
-  const Notice notice("a majority of the safekeepers to respond");
+  const state::WaitNotice notice("a majority of the safekeepers to respond");
   const auto round = std::make_shared<Round>();
   for (const uint64_t member : members) {
-    const auto hear = [round, member, ask] {
-      Result<Answer> answer = ask(member);
+    const auto run_query = [round, member, query] {
+      Result<Response> response = query(member);
       const MutexLock lock(round->mutex);
-      if (answer) round->answers.push_back(std::move(*answer));
+      if (response) round->responses.push_back(std::move(*response));
       ++round->finished;
       round->changed.notify_all();
     };
-    if (Result<std::thread> thread = start_thread(hear)) thread->detach();
-    else hear();
+    if (Result<std::thread> thread = start_thread(run_query)) thread->detach();
+    else run_query();
   }
   MutexLock lock(round->mutex);
   const auto all_finished = [&]() REQUIRES(round->mutex) { return round->finished == members.size(); };
-  const auto has_majority = [&]() REQUIRES(round->mutex) { return round->answers.size() > members.size() / 2; };
+  const auto has_majority = [&]() REQUIRES(round->mutex) { return round->responses.size() > members.size() / 2; };
   round->changed.wait(lock, [&]() REQUIRES(round->mutex) { return all_finished() || has_majority(); });
   round->changed.wait_for(lock, kStragglerGrace, all_finished);
-  return round->answers;
+  return round->responses;
 }
 
 }  // namespace
 
-Result<json> call_pageserver(const ClusterConfig& config, uint64_t pageserver_id, std::string_view method, const std::string& path,
+Result<json> call_pageserver(const state::ClusterConfig& config, uint64_t pageserver_id, std::string_view method, const std::string& path,
                              const json& body, Timeout timeout) {
-  HELIUM_ASSIGN(const PageserverConfig pageserver, config.find_pageserver(pageserver_id));
-  const Notice notice(config.pageserver_name(pageserver_id) + " to respond");
+  HELIUM_ASSIGN(const state::PageserverConfig pageserver, config.find_pageserver(pageserver_id));
+  const state::WaitNotice notice(config.pageserver_name(pageserver_id) + " to respond");
   return call({config.host, pageserver.http_port}, config.pageserver_name(pageserver_id), method, path,
-              body.is_null() ? std::string() : body.dump(), timeout, kStartRemedy);
+              body.is_null() ? std::string() : body.dump(), timeout, kStartHint);
 }
 
-Result<json> call_pageserver(const ClusterConfig& config, std::string_view method, const std::string& path, const json& body,
+Result<json> call_pageserver(const state::ClusterConfig& config, std::string_view method, const std::string& path, const json& body,
                              Timeout timeout) {
-  for (const TenantConfig& tenant : config.tenants) {
+  for (const state::TenantConfig& tenant : config.tenants) {
     if (path.starts_with(tenant_path(tenant.id))) return call_pageserver(config, tenant.pageserver, method, path, body, timeout);
   }
   HELIUM_ASSIGN(const uint64_t any, choose_pageserver(config));
@@ -191,157 +191,157 @@ uint64_t number_field(const json& object, const char* name) {
   return object.contains(name) && object[name].is_number() ? object[name].get<uint64_t>() : 0;
 }
 
-Status delete_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id) {
-  const Result<json> answer = call_safekeeper(config, safekeeper_id, "DELETE", timeline_path(id), nullptr, 5 * kQuickTimeout);
-  if (!answer && answer.error().code != ErrorCode::kNotFound) return fail(answer.error());
+Status delete_on_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id) {
+  const Result<json> response = call_safekeeper(config, safekeeper_id, "DELETE", timeline_path(id), nullptr, 5 * kQuickTimeout);
+  if (!response && response.error().code != ErrorCode::kNotFound) return fail(response.error());
   return {};
 }
 
-std::map<TenantId, TenantTrouble> troubled_tenants(const ClusterConfig& config) {
-  std::map<TenantId, TenantTrouble> troubled;
-  for (const PageserverConfig& pageserver : config.pageservers) {
+std::map<TenantId, TenantProblem> find_tenant_problems(const state::ClusterConfig& config) {
+  std::map<TenantId, TenantProblem> problems;
+  for (const state::PageserverConfig& pageserver : config.pageservers) {
     const Result<json> list = call_pageserver(config, pageserver.id, "GET", "/v1/tenant", nullptr, kQuickTimeout);
     if (!list || !list->is_array()) continue;
-    for (const TenantConfig& tenant : config.tenants) {
+    for (const state::TenantConfig& tenant : config.tenants) {
       if (tenant.pageserver != pageserver.id || tenant.timelines.empty() || tenant.timelines.front().creation) continue;
-      troubled[tenant.id] = {"detached", "the pageserver does not have it. Run 'helium tenant attach' to load it "
+      problems[tenant.id] = {"detached", "the pageserver does not have it. Run 'helium tenant attach' to load it "
                                          "from the object store"};
     }
     for (const json& item : *list) {
       const auto id = parse_tenant_id(text_or_empty(item, "id"));
       if (!id || config.pageserver_of(*id).id != pageserver.id) continue;
-      troubled[*id] = {text_or_empty(item, "state") == "Broken" ? "broken" : "unattached", text_or_empty(item, "reason")};
-      if (troubled[*id].why.empty()) troubled.erase(*id);
+      problems[*id] = {text_or_empty(item, "state") == "Broken" ? "broken" : "unattached", text_or_empty(item, "reason")};
+      if (problems[*id].reason.empty()) problems.erase(*id);
     }
   }
-  for (const TenantConfig& tenant : config.tenants) {
+  for (const state::TenantConfig& tenant : config.tenants) {
     if (!tenant.moving_to) continue;
-    troubled[tenant.id] = {"moving", fmt::format("if the migration was interrupted, run 'helium tenant migrate {} --to "
+    problems[tenant.id] = {"moving", fmt::format("if the migration was interrupted, run 'helium tenant migrate {} --to "
                                             "{}' to resume it",
                                                  to_string(tenant.id), *tenant.moving_to)};
   }
-  return troubled;
+  return problems;
 }
 
-UnusualTimelines unusual_timelines(const ClusterConfig& config, const TenantId& tenant) {
-  UnusualTimelines found;
+InactiveTimelines find_inactive_timelines(const state::ClusterConfig& config, const TenantId& tenant) {
+  InactiveTimelines found;
   for (const json& item :
        call_pageserver(config, "GET", tenant_path(tenant) + "/timeline", nullptr, kQuickTimeout).value_or(json())) {
     const std::string id = text_or_empty(item, "timeline_id");
-    if (const std::string why = text_or_empty(item, "reason"); !why.empty()) found.broken[id] = why;
+    if (const std::string reason = text_or_empty(item, "reason"); !reason.empty()) found.broken[id] = reason;
     if (item.contains("is_archived") && item["is_archived"] == true) found.archived.insert(id);
   }
   return found;
 }
 
-Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, uint64_t pageserver_id) {
-  HELIUM_ASSIGN(const PageserverConfig pageserver, config.find_pageserver(pageserver_id));
-  const Notice notice(config.pageserver_name(pageserver_id) + " to respond");
-  ClusterIdentity its;
+Result<ClusterIdentity> check_pageserver(const state::ClusterConfig& config, uint64_t pageserver_id) {
+  HELIUM_ASSIGN(const state::PageserverConfig pageserver, config.find_pageserver(pageserver_id));
+  const state::WaitNotice notice(config.pageserver_name(pageserver_id) + " to respond");
+  ClusterIdentity identity;
   HELIUM_TRY(call({config.host, pageserver.http_port}, config.pageserver_name(pageserver_id), "GET", "/v1/status", "",
-                  kQuickTimeout, kStartRemedy, &its));
-  return its;
+                  kQuickTimeout, kStartHint, &identity));
+  return identity;
 }
 
-Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, const TenantId& tenant) {
+Result<ClusterIdentity> check_pageserver(const state::ClusterConfig& config, const TenantId& tenant) {
   return check_pageserver(config, config.pageserver_of(tenant).id);
 }
 
-Result<uint64_t> choose_pageserver(const ClusterConfig& config, std::optional<uint64_t> except) {
-  Error why{.code = ErrorCode::kNotFound,
+Result<uint64_t> choose_pageserver(const state::ClusterConfig& config, std::optional<uint64_t> except) {
+  Error reason{.code = ErrorCode::kNotFound,
             .message = "there is no other pageserver",
             .hint = "Add one with 'helium pageserver add'."};
-  for (const uint64_t id : config.emptiest_pageservers()) {
+  for (const uint64_t id : config.pageservers_by_tenant_count()) {
     if (id == except) continue;
-    const Result<ClusterIdentity> answer = check_pageserver(config, id);
-    if (answer) return id;
-    why = answer.error();
+    const Result<ClusterIdentity> response = check_pageserver(config, id);
+    if (response) return id;
+    reason = response.error();
   }
-  return fail(std::move(why));
+  return fail(std::move(reason));
 }
 
-Status create_tenant(const ClusterConfig& config, const TenantId& tenant) {
-  const Result<json> answer =
+Status create_tenant(const state::ClusterConfig& config, const TenantId& tenant) {
+  const Result<json> response =
       call_pageserver(config, config.pageserver_of(tenant).id, "POST", "/v1/tenant", {{"new_tenant_id", to_string(tenant)}});
-  if (answer || answer.error().code == ErrorCode::kExists) return {};
-  return fail(answer.error());
+  if (response || response.error().code == ErrorCode::kExists) return {};
+  return fail(response.error());
 }
 
-Result<PageserverTimeline> create_root_timeline(const ClusterConfig& config, const TenantTimelineId& id,
-                                                const NewCluster& wanted) {
-  json order{{"new_timeline_id", to_string(id.timeline)}, {"pg_version", wanted.pg_version}};
-  if (wanted.data_checksums) order["data_checksums"] = *wanted.data_checksums;
-  return create_timeline(config, id, order);
+Result<PageserverTimeline> create_root_timeline(const state::ClusterConfig& config, const TenantTimelineId& id,
+                                                const state::InitdbOptions& options) {
+  json request{{"new_timeline_id", to_string(id.timeline)}, {"pg_version", options.pg_version}};
+  if (options.data_checksums) request["data_checksums"] = *options.data_checksums;
+  return create_timeline(config, id, request);
 }
 
-Result<PageserverTimeline> create_branch(const ClusterConfig& config, const TenantTimelineId& id, const BranchPoint& at) {
-  json order{{"new_timeline_id", to_string(id.timeline)},
+Result<PageserverTimeline> create_branch(const state::ClusterConfig& config, const TenantTimelineId& id, const BranchPoint& at) {
+  json request{{"new_timeline_id", to_string(id.timeline)},
              {"ancestor_timeline_id", to_string(at.ancestor_id)},
              {"ancestor_start_lsn", to_string(at.lsn)},
              {"exact", at.exact},
              {"safekeepers", json::array()}};
-  for (const HostPort& safekeeper : at.safekeepers) order["safekeepers"].push_back(to_string(safekeeper));
-  return create_timeline(config, id, order);
+  for (const HostPort& safekeeper : at.safekeepers) request["safekeepers"].push_back(to_string(safekeeper));
+  return create_timeline(config, id, request);
 }
 
-Result<PageserverTimeline> pageserver_timeline(const ClusterConfig& config, const TenantTimelineId& id) {
-  HELIUM_ASSIGN(const json answer, call_pageserver(config, "GET", timeline_path(id), nullptr, kQuickTimeout));
-  return decode_timeline(answer);
+Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& config, const TenantTimelineId& id) {
+  HELIUM_ASSIGN(const json response, call_pageserver(config, "GET", timeline_path(id), nullptr, kQuickTimeout));
+  return decode_timeline(response);
 }
 
-Result<std::string> start_verification(const ClusterConfig& config, const TenantTimelineId& id, const std::string& body) {
-  HELIUM_ASSIGN(const json answer, call_pageserver(config, "POST", timeline_path(id) + "/verify", json::parse(body)));
-  return answer.dump();
+Result<std::string> start_verification(const state::ClusterConfig& config, const TenantTimelineId& id, const std::string& body) {
+  HELIUM_ASSIGN(const json response, call_pageserver(config, "POST", timeline_path(id) + "/verify", json::parse(body)));
+  return response.dump();
 }
 
-Result<std::string> verification_state(const ClusterConfig& config, const TenantTimelineId& id) {
-  HELIUM_ASSIGN(const json answer, call_pageserver(config, "GET", timeline_path(id) + "/verify"));
-  return answer.dump();
+Result<std::string> verification_state(const state::ClusterConfig& config, const TenantTimelineId& id) {
+  HELIUM_ASSIGN(const json response, call_pageserver(config, "GET", timeline_path(id) + "/verify"));
+  return response.dump();
 }
 
-Status cancel_verification(const ClusterConfig& config, const TenantTimelineId& id) {
-  HELIUM_ASSIGN([[maybe_unused]] const json answer, call_pageserver(config, "DELETE", timeline_path(id) + "/verify"));
+Status cancel_verification(const state::ClusterConfig& config, const TenantTimelineId& id) {
+  HELIUM_ASSIGN([[maybe_unused]] const json response, call_pageserver(config, "DELETE", timeline_path(id) + "/verify"));
   return {};
 }
 
-Status order_rebuild(const ClusterConfig& config, const TenantTimelineId& id, const std::string& body) {
-  const Notice notice("the pageserver to check that all the WAL can be read");
-  HELIUM_ASSIGN([[maybe_unused]] const json answer,
+Status request_rebuild(const state::ClusterConfig& config, const TenantTimelineId& id, const std::string& body) {
+  const state::WaitNotice notice("the pageserver to check that all the WAL can be read");
+  HELIUM_ASSIGN([[maybe_unused]] const json response,
                 call_pageserver(config, "POST", timeline_path(id) + "/rebuild", json::parse(body), kBulkTimeout));
   return {};
 }
 
-std::vector<uint64_t> reachable_safekeepers(const ClusterConfig& config) {
-  return ask_all<uint64_t>(config.active_safekeepers(), [config = safekeepers_of(config)](uint64_t id) -> Result<uint64_t> {
-    HELIUM_ASSIGN([[maybe_unused]] const json answer,
+std::vector<uint64_t> reachable_safekeepers(const state::ClusterConfig& config) {
+  return query_in_parallel<uint64_t>(config.active_safekeepers(), [config = safekeepers_of(config)](uint64_t id) -> Result<uint64_t> {
+    HELIUM_ASSIGN([[maybe_unused]] const json response,
                   call_safekeeper(config, id, "GET", "/v1/status", nullptr, kQuickTimeout));
     return id;
   });
 }
 
-Status check_safekeeper_majority(const ClusterConfig& config) {
+Status check_safekeeper_majority(const state::ClusterConfig& config) {
   const std::vector<uint64_t> reachable = reachable_safekeepers(config);
   if (reachable.size() > config.active_safekeepers().size() / 2) return {};
-  std::vector<std::string> silent;
+  std::vector<std::string> unresponsive;
   for (const uint64_t id : config.active_safekeepers()) {
-    if (std::ranges::find(reachable, id) == reachable.end()) silent.push_back(std::to_string(id));
+    if (std::ranges::find(reachable, id) == reachable.end()) unresponsive.push_back(std::to_string(id));
   }
   return fail(ErrorCode::kUnavailable,
-              fmt::format("no majority of safekeepers is available: {} of {} respond (not responding: {})", reachable.size(), config.active_safekeepers().size(), join_names(silent)),
+              fmt::format("no majority of safekeepers is available: {} of {} respond (not responding: {})", reachable.size(), config.active_safekeepers().size(), state::join_names(unresponsive)),
               "Start them with 'helium start'.");
 }
 
-Status create_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantId& tenant,
-                            const TimelineConfig& timeline) {
+Status create_on_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantId& tenant,
+                            const state::TimelineConfig& timeline) {
   // Check first that the safekeeper responds. Otherwise the creation could block for long, and could take effect after
   // the caller has given up on it.
   HELIUM_ASSIGN([[maybe_unused]] const json status,
                 call_safekeeper(config, safekeeper_id, "GET", "/v1/status", nullptr, kQuickTimeout));
   json members = json::array();
   for (const uint64_t id : timeline.members) {
-    const SafekeeperConfig* member = config.find_safekeeper(id);
+    const state::SafekeeperConfig* member = config.find_safekeeper(id);
     if (member == nullptr) return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}", id));
-    const SafekeeperAddress address = config.address_for_others(*member);
+    const state::SafekeeperAddress address = config.advertised_address(*member);
     members.push_back(
         {{"id", id}, {"host", address.host}, {"pg_port", address.pg_port}, {"http_port", address.http_port}});
   }
@@ -349,48 +349,48 @@ Status create_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id,
                   {"pg_version", timeline.pg_version},     {"system_id", timeline.system_id},
                   {"start_lsn", to_string(timeline.start_lsn)}, {"members", std::move(members)},
                   {"generation", timeline.generation}};
-  HELIUM_ASSIGN([[maybe_unused]] const json answer,
+  HELIUM_ASSIGN([[maybe_unused]] const json response,
                 call_safekeeper(config, safekeeper_id, "POST", "/v1/tenant/timeline", body, kCreateTimeout));
   return {};
 }
 
-std::vector<SafekeeperTimeline> ask_first_majority(const ClusterConfig& config, const std::vector<uint64_t>& members,
+std::vector<SafekeeperTimeline> query_first_majority(const state::ClusterConfig& config, const std::vector<uint64_t>& members,
                                                    const TenantTimelineId& id) {
-  std::vector<SafekeeperTimeline> answers;
+  std::vector<SafekeeperTimeline> responses;
   for (const uint64_t member : std::span(members).first(std::min(members.size(), members.size() / 2 + 1))) {
-    const Result<SafekeeperTimeline> answer = ask_safekeeper(config, member, id, kStragglerGrace);
-    if (!answer) break;
-    answers.push_back(*answer);
+    const Result<SafekeeperTimeline> response = query_safekeeper_timeline(config, member, id, kStragglerGrace);
+    if (!response) break;
+    responses.push_back(*response);
   }
-  return answers;
+  return responses;
 }
 
-std::vector<SafekeeperTimeline> ask_safekeepers(const ClusterConfig& config, const std::vector<uint64_t>& members,
+std::vector<SafekeeperTimeline> query_safekeepers(const state::ClusterConfig& config, const std::vector<uint64_t>& members,
                                                 const TenantTimelineId& id) {
-  return ask_all<SafekeeperTimeline>(
-      members, [config = safekeepers_of(config), id](uint64_t member) { return ask_safekeeper(config, member, id, kQuickTimeout); });
+  return query_in_parallel<SafekeeperTimeline>(
+      members, [config = safekeepers_of(config), id](uint64_t member) { return query_safekeeper_timeline(config, member, id, kQuickTimeout); });
 }
 
-Result<std::string> get_from_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const std::string& path) {
-  HELIUM_ASSIGN(const json answer, call_safekeeper(config, safekeeper_id, "GET", path, nullptr, kQuickTimeout));
-  return answer.dump();
+Result<std::string> get_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const std::string& path) {
+  HELIUM_ASSIGN(const json response, call_safekeeper(config, safekeeper_id, "GET", path, nullptr, kQuickTimeout));
+  return response.dump();
 }
 
-Status catch_up_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id,
+Status catch_up_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id,
                            const SafekeeperTimeline& donor, Lsn upto) {
-  const SafekeeperConfig* peer = config.find_safekeeper(donor.safekeeper_id);
+  const state::SafekeeperConfig* peer = config.find_safekeeper(donor.safekeeper_id);
   if (peer == nullptr) return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}", donor.safekeeper_id));
   json history = json::array();
   for (const TermStart& entry : donor.term_history) {
     history.push_back({{"term", entry.term}, {"lsn", to_string(entry.lsn)}});
   }
-  const json body{{"peer", to_string(config.address_for_others(*peer).pg())},
+  const json body{{"peer", to_string(config.advertised_address(*peer).pg())},
                   {"log_term", donor.log_term},
                   {"term_history", std::move(history)},
                   {"upto_lsn", to_string(upto)}};
-  HELIUM_ASSIGN([[maybe_unused]] const json answer,
+  HELIUM_ASSIGN([[maybe_unused]] const json response,
                 call_safekeeper(config, safekeeper_id, "POST", timeline_path(id) + "/catch_up", body, std::chrono::seconds(20)));
   return {};
 }
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

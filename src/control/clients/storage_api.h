@@ -14,9 +14,7 @@
 #include "control/state/config.h"
 #include "common/wire/membership.h"
 
-namespace helium::storage_client {
-
-using namespace cluster;
+namespace helium::clients {
 
 struct PageserverTimeline {
   TimelineId id;
@@ -37,28 +35,28 @@ struct BranchPoint {
 
 // Returns the cluster identity that the pageserver reports, or kUnavailable if it does not respond. The identity is
 // empty if an earlier release started the pageserver.
-Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, uint64_t pageserver_id);
-Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, const TenantId& tenant);
+Result<ClusterIdentity> check_pageserver(const state::ClusterConfig& config, uint64_t pageserver_id);
+Result<ClusterIdentity> check_pageserver(const state::ClusterConfig& config, const TenantId& tenant);
 // Chooses a pageserver for a tenant. Returns the responding one with the fewest tenants.
-Result<uint64_t> choose_pageserver(const ClusterConfig& config, std::optional<uint64_t> except = std::nullopt);
+Result<uint64_t> choose_pageserver(const state::ClusterConfig& config, std::optional<uint64_t> except = std::nullopt);
 
 // The following functions send their request to the tenant's pageserver. Creation may be repeated, and succeeds if the
 // tenant or timeline already exists.
-Status create_tenant(const ClusterConfig& config, const TenantId& tenant);
+Status create_tenant(const state::ClusterConfig& config, const TenantId& tenant);
 // Creates a root timeline from a fresh initdb.
-Result<PageserverTimeline> create_root_timeline(const ClusterConfig& config, const TenantTimelineId& id,
-                                                const NewCluster& wanted);
-Result<PageserverTimeline> create_branch(const ClusterConfig& config, const TenantTimelineId& id, const BranchPoint& at);
-Result<PageserverTimeline> pageserver_timeline(const ClusterConfig& config, const TenantTimelineId& id);
+Result<PageserverTimeline> create_root_timeline(const state::ClusterConfig& config, const TenantTimelineId& id,
+                                                const state::InitdbOptions& options);
+Result<PageserverTimeline> create_branch(const state::ClusterConfig& config, const TenantTimelineId& id, const BranchPoint& at);
+Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& config, const TenantTimelineId& id);
 
 // Start, poll and cancel a verification of stored WAL and pages. Request and response bodies are JSON
 // (docs/reference/pageserver-api.md).
-Result<std::string> start_verification(const ClusterConfig& config, const TenantTimelineId& id, const std::string& body);
-Result<std::string> verification_state(const ClusterConfig& config, const TenantTimelineId& id);
-Status cancel_verification(const ClusterConfig& config, const TenantTimelineId& id);
+Result<std::string> start_verification(const state::ClusterConfig& config, const TenantTimelineId& id, const std::string& body);
+Result<std::string> verification_state(const state::ClusterConfig& config, const TenantTimelineId& id);
+Status cancel_verification(const state::ClusterConfig& config, const TenantTimelineId& id);
 // Makes the pageserver discard the layers of a branch and its descendants, and start to ingest their WAL again. `body`
 // is JSON.
-Status order_rebuild(const ClusterConfig& config, const TenantTimelineId& id, const std::string& body);
+Status request_rebuild(const state::ClusterConfig& config, const TenantTimelineId& id, const std::string& body);
 
 struct TermStart {
   uint64_t term = 0;
@@ -77,26 +75,26 @@ struct SafekeeperTimeline {
 };
 
 // Returns the ids of the safekeepers that respond to /v1/status.
-std::vector<uint64_t> reachable_safekeepers(const ClusterConfig& config);
+std::vector<uint64_t> reachable_safekeepers(const state::ClusterConfig& config);
 // Returns kUnavailable, naming the unresponsive safekeepers, if fewer than a majority respond.
-Status check_safekeeper_majority(const ClusterConfig& config);
+Status check_safekeeper_majority(const state::ClusterConfig& config);
 // Creates the timeline on one member. Succeeds if the member already has it with the same parameters.
-Status create_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantId& tenant,
-                            const TimelineConfig& timeline);
+Status create_on_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantId& tenant,
+                            const state::TimelineConfig& timeline);
 // Deletes the timeline on one safekeeper. Succeeds if the safekeeper does not have it.
-Status delete_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id);
+Status delete_on_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id);
 // Queries all members in parallel and omits those that do not respond. Once a majority has responded, it waits only
 // briefly for the others.
-std::vector<SafekeeperTimeline> ask_safekeepers(const ClusterConfig& config, const std::vector<uint64_t>& members,
+std::vector<SafekeeperTimeline> query_safekeepers(const state::ClusterConfig& config, const std::vector<uint64_t>& members,
                                                 const TenantTimelineId& id);
-// Like ask_safekeepers(), but queries only a bare majority, sequentially and without threads. Stops at the first member
+// Like query_safekeepers(), but queries only a bare majority, sequentially and without threads. Stops at the first member
 // that does not respond quickly.
-std::vector<SafekeeperTimeline> ask_first_majority(const ClusterConfig& config, const std::vector<uint64_t>& members,
+std::vector<SafekeeperTimeline> query_first_majority(const state::ClusterConfig& config, const std::vector<uint64_t>& members,
                                                    const TenantTimelineId& id);
 // Sends a GET request and returns the JSON response body.
-Result<std::string> get_from_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const std::string& path);
+Result<std::string> get_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const std::string& path);
 // Makes a member fetch WAL of the donor's log term up to `upto`.
-Status catch_up_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id,
+Status catch_up_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id,
                            const SafekeeperTimeline& donor, Lsn upto);
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

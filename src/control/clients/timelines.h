@@ -9,51 +9,51 @@
 #include "control/state/cluster.h"
 #include "control/clients/storage_api.h"
 
-namespace helium::storage_client {
+namespace helium::clients {
 
 // Returns the tenant that `text` names, or the default tenant if `text` is empty. A kNotFound error explains how to
 // choose or create one.
-Result<TenantConfig*> find_tenant(ClusterConfig& config, const std::string& text);
+Result<state::TenantConfig*> find_tenant(state::ClusterConfig& config, const std::string& text);
 
 // Returns the project's name, or the first digits of its id if it has no name. find_tenant() accepts both.
-std::string project_label(const ClusterConfig& config, const TenantId& id);
+std::string project_label(const state::ClusterConfig& config, const TenantId& id);
 
 // Returns the branch with that name. A kNotFound error lists the existing branches.
-Result<const TimelineConfig*> find_branch(const TenantConfig& tenant, const std::string& branch_name);
+Result<const state::TimelineConfig*> find_branch(const state::TenantConfig& tenant, const std::string& branch_name);
 
 // Parses the id that the user chose, or generates one if `text` is empty. Returns kExists if the id is already used.
-Result<TimelineId> choose_timeline_id(const ClusterConfig& config, const std::string& text);
+Result<TimelineId> choose_timeline_id(const state::ClusterConfig& config, const std::string& text);
 
 // Returns kExists if the tenant has a branch with that name, and kInvalid for a malformed name.
-Status check_new_branch_name(const TenantConfig& tenant, const std::string& branch_name);
+Status check_new_branch_name(const state::TenantConfig& tenant, const std::string& branch_name);
 
 // Returns the addresses of the safekeepers that have the timeline's WAL.
-std::vector<HostPort> wal_addresses(const ClusterConfig& config, const TimelineConfig& timeline);
+std::vector<HostPort> wal_addresses(const state::ClusterConfig& config, const state::TimelineConfig& timeline);
 
 // Creates a timeline on each member that has not confirmed it yet, and records the confirmations. A member that has
 // confirmed never gets the request again. The first call makes the cluster's active safekeepers the members. Returns
 // kUnavailable if no majority has confirmed.
 // The caller must hold the cluster lock, and `timeline` must be part of the cluster's configuration, which this
 // function saves.
-Status create_at_safekeepers(Cluster& cluster, const TenantId& tenant, TimelineConfig& timeline);
+Status create_at_safekeepers(state::Cluster& cluster, const TenantId& tenant, state::TimelineConfig& timeline);
 
 // Creates a timeline on the storage daemons, or resumes an interrupted creation. The timeline must already be in the
 // configuration with its `creation` field set. Does nothing for a finished timeline.
 // If the pageserver rejects the timeline, it is removed from the configuration. After any other error it stays, and the
 // next command that needs it retries. The caller must hold the cluster lock. The function saves the configuration.
-Status finish_creation(Cluster& cluster, const TenantId& tenant, const TimelineId& timeline);
+Status finish_creation(state::Cluster& cluster, const TenantId& tenant, const TimelineId& timeline);
 // Performs the pageserver step of finish_creation(). It does not change the configuration and needs no lock.
-Result<PageserverTimeline> create_at_pageserver(const ClusterConfig& config, const TenantConfig& tenant,
-                                                const TimelineConfig& timeline);
+Result<PageserverTimeline> create_at_pageserver(const state::ClusterConfig& config, const state::TenantConfig& tenant,
+                                                const state::TimelineConfig& timeline);
 // Finishes all interrupted creations and prints its progress. Takes the cluster lock.
-Status finish_all_creations(Cluster& cluster);
+Status finish_all_creations(state::Cluster& cluster);
 
 // Deletes the pending deleted timelines on the safekeepers. The deletions stay pending while a safekeeper does not
 // respond. The caller must hold the cluster lock.
-Status finish_deletions(Cluster& cluster);
+Status finish_deletions(state::Cluster& cluster);
 
 // Sends a safekeeper that has just started the timeline creations and deletions that it missed. Continues after a
 // rejected timeline, and returns the first error.
-Status create_missed_timelines(Cluster& cluster, uint64_t safekeeper_id);
+Status create_missed_timelines(state::Cluster& cluster, uint64_t safekeeper_id);
 
-}  // namespace helium::storage_client
+}  // namespace helium::clients

@@ -12,7 +12,7 @@
 
 #include "common/http/server.h"
 
-namespace helium::storage_client {
+namespace helium::clients {
 namespace {
 
 namespace fs = std::filesystem;
@@ -22,25 +22,25 @@ class TimelinesTest : public testing::Test {
  protected:
   TimelinesTest() {
     std::string pattern = (fs::temp_directory_path() / "helium cli test XXXXXX").string();
-    folder_ = mkdtemp(pattern.data());
-    ::setenv("HELIUM_REPO_DIR", folder_.c_str(), 1);
+    dir_ = mkdtemp(pattern.data());
+    ::setenv("HELIUM_REPO_DIR", dir_.c_str(), 1);
     safekeeper_.route("POST", "/v1/tenant/timeline", [this](const http::Request& request) {
       const std::string id = nlohmann::json::parse(request.body)["timeline_id"];
-      told_.push_back(id);
+      received_.push_back(id);
       return id == refused_ ? http::error_response({ErrorCode::kInvalid, "another timeline"}) : http::Response{.body = "{}"};
     });
   }
   ~TimelinesTest() override {
     ::unsetenv("HELIUM_REPO_DIR");
-    fs::remove_all(folder_);
+    fs::remove_all(dir_);
   }
 
   // Creates a cluster in which safekeeper 3 has not confirmed any timeline.
-  Cluster make_cluster(int count) {
-    Cluster cluster = *Cluster::at_default_place();
-    cluster.config.safekeepers = make_safekeepers(3, 5454, 7676);
+  state::Cluster make_cluster(int count) {
+    state::Cluster cluster = *state::Cluster::locate();
+    cluster.config.safekeepers = state::make_safekeepers(3, 5454, 7676);
     cluster.config.safekeepers[2].http_port = safekeeper_.port();
-    TenantConfig tenant{random_id<TenantId>(), {}};
+    state::TenantConfig tenant{random_id<TenantId>(), {}};
     for (int i = 0; i < count; ++i) {
       tenant.timelines.push_back({random_id<TimelineId>(), "b" + std::to_string(i), std::nullopt, Lsn(0x16B5A50), 15, "1", 1, {1, 2, 3}, {1, 2}, {}});
     }
@@ -49,27 +49,27 @@ class TimelinesTest : public testing::Test {
     return cluster;
   }
 
-  fs::path folder_;
+  fs::path dir_;
   http::Server safekeeper_{std::make_shared<prometheus::Registry>()};
-  std::vector<std::string> told_;  // Written by the server's thread while the test waits for the response.
+  std::vector<std::string> received_;  // Written by the server's thread while the test waits for the response.
   std::string refused_;
 };
 
-TEST_F(TimelinesTest, WhatASafekeeperHasTakenIsRememberedThoughAnotherTimelineFails) {
+TEST_F(TimelinesTest, ConfirmationIsStoredEvenIfAnotherTimelineFails) {
   ASSERT_TRUE(safekeeper_.start({"127.0.0.1", 0}));
-  Cluster cluster = make_cluster(3);
+  state::Cluster cluster = make_cluster(3);
   std::vector<std::string> ids;
-  for (const TimelineConfig& timeline : cluster.config.tenants[0].timelines) ids.push_back(to_string(timeline.id));
+  for (const state::TimelineConfig& timeline : cluster.config.tenants[0].timelines) ids.push_back(to_string(timeline.id));
   refused_ = ids[1];
   EXPECT_FALSE(create_missed_timelines(cluster, 3));
-  EXPECT_EQ(told_, ids);
+  EXPECT_EQ(received_, ids);
   // A confirmed timeline is not sent again. If the safekeeper had lost its disk, it would recreate the timeline empty
   // and vote.
-  told_.clear();
+  received_.clear();
   ASSERT_TRUE(cluster.load());
   EXPECT_FALSE(create_missed_timelines(cluster, 3));
-  EXPECT_THAT(told_, ElementsAre(ids[1]));
+  EXPECT_THAT(received_, ElementsAre(ids[1]));
 }
 
 }  // namespace
-}  // namespace helium::storage_client
+}  // namespace helium::clients

@@ -21,7 +21,7 @@ void from_json(const nlohmann::json& in, ApiKey& key) {
   in.at("is_read_only").get_to(key.is_read_only);
   in.at("project").get_to(key.project);
   in.at("created_at").get_to(key.created_at);
-  key.expires_at = in.value("expires_at", UnixMillis{0});
+  key.expires_at = in.value("expires_at", state::UnixMillis{0});
 }
 
 namespace {
@@ -31,21 +31,21 @@ constexpr const char* kKeyKind = "api_key";
 constexpr const char* kKeyUseKind = "api_key_use";
 constexpr size_t kKeysMax = 1000;
 
-std::string key_digest(std::string_view text) { return auth::to_base64(Sha256().add(as_bytes(text)).finish()); }
+std::string key_digest(std::string_view secret) { return auth::to_base64(Sha256().add(as_bytes(secret)).finish()); }
 
 // A revoked key leaves an empty file outside control.db, so that an old copy of control.db does not bring it back.
-std::filesystem::path revocation_file(const Cluster& cluster, const Document& key) {
-  return cluster.folder() / "revoked_api_keys" / hex({reinterpret_cast<const uint8_t*>(key.id.data()), key.id.size()});
+std::filesystem::path revocation_file(const state::Cluster& cluster, const state::Document& key) {
+  return cluster.dir() / "revoked_api_keys" / hex({reinterpret_cast<const uint8_t*>(key.id.data()), key.id.size()});
 }
 
-bool was_revoked(const Cluster& cluster, const Document& key) {
+bool was_revoked(const state::Cluster& cluster, const state::Document& key) {
   std::error_code ignored;
   return std::filesystem::exists(revocation_file(cluster, key), ignored);
 }
 
-Result<ApiKey> decode_api_key(const Cluster& cluster, const Document& document) {
+Result<ApiKey> decode_api_key(const state::Cluster& cluster, const state::Document& document) {
   HELIUM_ASSIGN(ApiKey key, decode_document<ApiKey>(kKeyKind, document.body));
-  using Use = std::pair<UnixMillis, std::string>;
+  using Use = std::pair<state::UnixMillis, std::string>;
   HELIUM_ASSIGN(std::tie(key.used_at, key.used_from), load_document<Use>(cluster, kKeyUseKind, document.id));
   key.id = document.number;
   return key;
@@ -53,59 +53,59 @@ Result<ApiKey> decode_api_key(const Cluster& cluster, const Document& document) 
 
 }  // namespace
 
-Result<std::string> create_api_key(const Cluster& cluster, ApiKey& key) {
-  HELIUM_TRY(made_public(check_label("key", key.name)));
-  if (key.has_expired(unix_millis()))
-    return fail(kBadRequest, "the expiry time of the API key has already passed", "Choose a time in the future.");
-  HELIUM_ASSIGN(const std::vector<Document> all, cluster.state().list(kKeyKind, ""));
-  if (all.size() >= kKeysMax)
+Result<std::string> create_api_key(const state::Cluster& cluster, ApiKey& key) {
+  HELIUM_TRY(make_public(state::check_label("key", key.name)));
+  if (key.has_expired(state::unix_millis()))
+    return fail(kInvalidRequest, "the expiry time of the API key has already passed", "Choose a time in the future.");
+  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list(kKeyKind, ""));
+  if (documents.size() >= kKeysMax)
     return fail(kNotAllowed, fmt::format("the limit of {} API keys is reached", kKeysMax), "Revoke keys that you no longer need.");
-  const std::string text = "helium_" + hex({reinterpret_cast<const uint8_t*>(auth::random_bytes(24).data()), 24});
-  key.created_at = unix_millis();
-  HELIUM_TRY(cluster.state().put({{kKeyKind, key_digest(text), "", json_text(key)}}));
-  HELIUM_ASSIGN(const Document stored, cluster.state().find(kKeyKind, key_digest(text)));
+  const std::string secret = "helium_" + hex({reinterpret_cast<const uint8_t*>(auth::random_bytes(24).data()), 24});
+  key.created_at = state::unix_millis();
+  HELIUM_TRY(cluster.state().put({{kKeyKind, key_digest(secret), "", json_text(key)}}));
+  HELIUM_ASSIGN(const state::Document stored, cluster.state().find(kKeyKind, key_digest(secret)));
   key.id = stored.number;
-  return text;
+  return secret;
 }
 
-Result<ApiKey> authenticate(const Cluster& cluster, std::string_view text, const std::string& address) {
-  HELIUM_ASSIGN(const Document found, cluster.state().find(kKeyKind, key_digest(text)));
+Result<ApiKey> authenticate(const state::Cluster& cluster, std::string_view secret, const std::string& address) {
+  HELIUM_ASSIGN(const state::Document found, cluster.state().find(kKeyKind, key_digest(secret)));
   if (was_revoked(cluster, found)) return fail(ErrorCode::kNotFound, "the API key was revoked");
   HELIUM_ASSIGN(const ApiKey key, decode_api_key(cluster, found));
-  if (const UnixMillis now = unix_millis(); std::abs(now - key.used_at) > 60'000 && !key.has_expired(now))
+  if (const state::UnixMillis now = state::unix_millis(); std::abs(now - key.used_at) > 60'000 && !key.has_expired(now))
     (void)cluster.state().put(
         // Ignore errors, because the disk may be full.
         {{kKeyUseKind, found.id, "", json_text(std::pair(now, address))}});
   return key;
 }
 
-Result<std::vector<ApiKey>> list_api_keys(const Cluster& cluster) {
-  HELIUM_ASSIGN(const std::vector<Document> all, cluster.state().list(kKeyKind, ""));
+Result<std::vector<ApiKey>> list_api_keys(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list(kKeyKind, ""));
   std::vector<ApiKey> keys;
-  for (const Document& each : all) {
+  for (const state::Document& each : documents) {
     if (was_revoked(cluster, each)) continue;
     HELIUM_ASSIGN(keys.emplace_back(), decode_api_key(cluster, each));
   }
   return keys;
 }
 
-Result<ApiKey> revoke_api_key(const Cluster& cluster, const std::string& id) {
-  HELIUM_ASSIGN(const std::vector<Document> all, cluster.state().list(kKeyKind, ""));
-  for (const Document& each : all) {
+Result<ApiKey> revoke_api_key(const state::Cluster& cluster, const std::string& id) {
+  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list(kKeyKind, ""));
+  for (const state::Document& each : documents) {
     if (std::to_string(each.number) != id) continue;
     const Result<ApiKey> key = decode_api_key(cluster, each);
     HELIUM_TRY(cluster.state().put({{kKeyKind, each.id}, {kKeyUseKind, each.id}}));
     const std::filesystem::path file = revocation_file(cluster, each);
-    if (make_folders(file.parent_path())) (void)write_durable(file, {});  // a full disk must not prevent a revocation
+    if (make_dirs(file.parent_path())) (void)write_durable(file, {});  // a full disk must not prevent a revocation
     return key;
   }
-  return fail(Error{kNoSuchObject, fmt::format("no API key has the id '{}'", id), "'helium api-key list' shows the ids"});
+  return fail(Error{kObjectNotFound, fmt::format("no API key has the id '{}'", id), "'helium api-key list' shows the ids"});
 }
 
-void log_key_event(std::string_view event, const ApiKey& key, const std::string& by, const std::string& from) {
+void log_key_event(std::string_view event, const ApiKey& key, const std::string& actor, const std::string& address) {
   log::info(fmt::format("an API key was {}", event),
             {{"key", key.id}, {"name", key.name}, {"read_only", key.is_read_only}, {"project", key.project},
-             {"expires_at_ms", key.expires_at}, {"by", by}, {"from", from}});
+             {"expires_at_ms", key.expires_at}, {"by", actor}, {"from", address}});
 }
 
 }  // namespace helium::control

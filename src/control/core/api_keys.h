@@ -11,24 +11,24 @@ struct ApiKey {
   std::string name;
   bool is_read_only = false;  // A read-only key cannot change anything or read passwords.
   std::string project;        // The only project that the key can access. Empty for all projects.
-  cluster::UnixMillis created_at = 0, used_at = 0;
+  state::UnixMillis created_at = 0, used_at = 0;
   std::string used_from;
-  cluster::UnixMillis expires_at = 0;  // 0 if the key never expires.
+  state::UnixMillis expires_at = 0;  // 0 if the key never expires.
 
-  bool has_expired(cluster::UnixMillis now) const { return expires_at != 0 && now >= expires_at; }
+  bool has_expired(state::UnixMillis now) const { return expires_at != 0 && now >= expires_at; }
 };
 
 // Creates a key and returns its secret. Sets the id and the creation time in `key`.
-Result<std::string> create_api_key(const cluster::Cluster& cluster, ApiKey& key);
+Result<std::string> create_api_key(const state::Cluster& cluster, ApiKey& key);
 // Looks up a key by its secret, and records its use at most once a minute. Returns kNotFound if the secret matches no
 // key. An expired key is returned, and the caller must reject it.
-Result<ApiKey> authenticate(const cluster::Cluster& cluster, std::string_view text, const std::string& address);
+Result<ApiKey> authenticate(const state::Cluster& cluster, std::string_view secret, const std::string& address);
 // Returns all keys that are not revoked, including expired ones.
-Result<std::vector<ApiKey>> list_api_keys(const cluster::Cluster& cluster);
-// Revokes the key with this decimal id and returns it. Errors: kNoSuchObject.
-Result<ApiKey> revoke_api_key(const cluster::Cluster& cluster, const std::string& id);
+Result<std::vector<ApiKey>> list_api_keys(const state::Cluster& cluster);
+// Revokes the key with this decimal id and returns it. Errors: kObjectNotFound.
+Result<ApiKey> revoke_api_key(const state::Cluster& cluster, const std::string& id);
 
-// Writes the audit line for a key that was "created" or "revoked". `by` names the key or the user who did it.
-void log_key_event(std::string_view event, const ApiKey& key, const std::string& by, const std::string& from);
+// Writes the audit line for a key that was "created" or "revoked". `actor` names the key or the user who did it.
+void log_key_event(std::string_view event, const ApiKey& key, const std::string& actor, const std::string& address);
 
 }  // namespace helium::control

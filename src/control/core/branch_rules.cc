@@ -9,116 +9,116 @@
 namespace helium::control {
 namespace {
 
-Status refuse_branch(const TimelineConfig& timeline, std::string_view problem, std::string hint = "") {
+Status refuse_branch(const state::TimelineConfig& timeline, std::string_view problem, std::string hint = "") {
   return fail(kNotAllowed, fmt::format("branch '{}' {}", timeline.branch_name, problem), std::move(hint));
 }
 
-bool has_listed_children(const TenantConfig& tenant, const TimelineConfig& timeline) {
+bool has_listed_children(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
   return std::ranges::any_of(tenant.timelines,
                              [&](const auto& each) { return each.ancestor_id == timeline.id && each.branch.is_listed(); });
 }
 
-void take_branch(Operation& operation, const char* action, const TimelineConfig& timeline) {
+void lock_branch(Operation& operation, const char* action, const state::TimelineConfig& timeline) {
   operation.action = action;
   operation.branch_id = timeline.branch.id;
   operation.holds.insert(timeline.branch.id);
 }
 
-void take_project(Operation& operation, const char* action) {
+void lock_project(Operation& operation, const char* action) {
   operation.action = action;
   operation.holds.insert(to_string(operation.tenant));
 }
 
-void give_name(TenantConfig& tenant, TimelineConfig& timeline, const std::string& name) {
-  for (TimelineConfig& each : tenant.timelines) {
+void set_branch_name(state::TenantConfig& tenant, state::TimelineConfig& timeline, const std::string& name) {
+  for (state::TimelineConfig& each : tenant.timelines) {
     if (each.parent_name == timeline.branch_name) each.parent_name = name;
   }
   timeline.branch_name = name;
 }
 
-Status add_offshoot(TenantConfig& tenant, Operation& operation, const Offshoot& offshoot, const char* prefix) {
-  const TimelineConfig* ancestor = tenant.find_timeline(offshoot.ancestor);
+Status add_timeline(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec, const char* prefix) {
+  const state::TimelineConfig* ancestor = tenant.find_timeline(spec.ancestor);
   if (ancestor == nullptr || ancestor->creation || ancestor->branch.deleted)
-    return fail(kLocked, "the source branch is still being created, or another request has just changed it", "Try again.");
+    return fail(kObjectLocked, "the source branch is still being created, or another request has just changed it", "Try again.");
   operation.shares.insert(ancestor->branch.id);
-  TimelineConfig& timeline = tenant.timelines.emplace_back(ancestor->offshoot(offshoot.id, offshoot.creation));
-  timeline.branch_name = timeline.branch.id = readable_id(prefix, to_string(timeline.id));
-  take_branch(operation, "create_branch", timeline);
+  state::TimelineConfig& timeline = tenant.timelines.emplace_back(ancestor->new_child(spec.id, spec.creation));
+  timeline.branch_name = timeline.branch.id = state::readable_id(prefix, to_string(timeline.id));
+  lock_branch(operation, "create_branch", timeline);
   operation.steps.push_back({StepKind::kCreateTimeline, timeline.id});
   return {};
 }
 
 }  // namespace
 
-TimelineConfig* timeline_of(TenantConfig& tenant, std::string_view branch_id) {
+state::TimelineConfig* find_branch_by_id(state::TenantConfig& tenant, std::string_view branch_id) {
   const auto found = std::ranges::find_if(tenant.timelines, [&](const auto& each) { return each.branch.id == branch_id; });
   return found == tenant.timelines.end() ? nullptr : &*found;
 }
 
-const TimelineConfig& default_branch(const TenantConfig& tenant) {
-  const TimelineConfig* best = &tenant.timelines.at(0);
-  for (const TimelineConfig& each : tenant.timelines) {
+const state::TimelineConfig& default_branch(const state::TenantConfig& tenant) {
+  const state::TimelineConfig* best = &tenant.timelines.at(0);
+  for (const state::TimelineConfig& each : tenant.timelines) {
     if (each.branch.id == tenant.project.default_branch) return each;
     if (each.branch_name == "main" || !best->branch.is_listed()) best = &each;
   }
   return *best;
 }
 
-const TimelineConfig* parent_of(const TenantConfig& tenant, const TimelineConfig& timeline) {
-  const TimelineConfig* at = timeline.parent_name.empty() ? nullptr : tenant.find_branch(timeline.parent_name);
-  if (at != nullptr && at->branch.is_listed()) return at == &timeline ? nullptr : at;
-  for (at = &timeline; at->ancestor_id;) {
-    at = tenant.find_timeline(*at->ancestor_id);
-    if (at == nullptr || at->branch.is_listed()) return at;
+const state::TimelineConfig* parent_of(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
+  const state::TimelineConfig* candidate = timeline.parent_name.empty() ? nullptr : tenant.find_branch(timeline.parent_name);
+  if (candidate != nullptr && candidate->branch.is_listed()) return candidate == &timeline ? nullptr : candidate;
+  for (candidate = &timeline; candidate->ancestor_id;) {
+    candidate = tenant.find_timeline(*candidate->ancestor_id);
+    if (candidate == nullptr || candidate->branch.is_listed()) return candidate;
   }
   return nullptr;
 }
 
-Status check_may_start(const TenantConfig& tenant, const TimelineConfig& timeline) {
+Status check_may_start(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
   if (tenant.project.deleted || timeline.branch.deleted)
     return refuse_branch(timeline, "or its project is deleted", "Recover it first.");
   if (timeline.branch.is_snapshot()) return refuse_branch(timeline, "is a snapshot and cannot run an endpoint",
                                                          "Restore the snapshot to a branch first.");
   if (!timeline.branch.is_closed) return {};
-  return fail(kLocked,
+  return fail(kObjectLocked,
               fmt::format("branch '{}' is being restored", timeline.branch_name),
               "Try again when the restore has finished.");
 }
 
-Status check_unprotected(const TimelineConfig& timeline) {
+Status check_unprotected(const state::TimelineConfig& timeline) {
   if (!timeline.branch.is_protected) return {};
   return refuse_branch(timeline, "is protected", "Set its 'protected' field to false through the API first.");
 }
 
-Status check_may_have_children(const TimelineConfig& timeline) {
+Status check_may_have_children(const state::TimelineConfig& timeline) {
   if (timeline.branch.deleted) return refuse_branch(timeline, "is deleted", "Recover it first.");
   if (timeline.branch.expires_at == 0 || timeline.branch.is_snapshot()) return {};
   return refuse_branch(timeline, "has an expiry time, so it cannot have child branches or snapshots",
                        "Set its 'expires_at' field to null first.");
 }
 
-Status rename_branch(TenantConfig& tenant, TimelineConfig& timeline, const std::string& name) {
+Status rename_branch(state::TenantConfig& tenant, state::TimelineConfig& timeline, const std::string& name) {
   if (name == timeline.branch_name) return {};
-  HELIUM_TRY(check_label("branch", name));
-  if (tenant.find_branch(name) != nullptr || (name != timeline.branch.id && timeline_of(tenant, name) != nullptr))
-    return fail(kConflict, fmt::format("branch '{}' already exists", name), "Choose another name.");
+  HELIUM_TRY(state::check_label("branch", name));
+  if (tenant.find_branch(name) != nullptr || (name != timeline.branch.id && find_branch_by_id(tenant, name) != nullptr))
+    return fail(kObjectConflict, fmt::format("branch '{}' already exists", name), "Choose another name.");
   // Pin the default branch by id, because so far it may have been chosen by its name.
   tenant.project.default_branch = default_branch(tenant).branch.id;
-  give_name(tenant, timeline, name);
+  set_branch_name(tenant, timeline, name);
   return {};
 }
 
-Status set_default_branch(TenantConfig& tenant, const TimelineConfig& timeline) {
+Status set_default_branch(state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
   if (timeline.branch.expires_at != 0) return refuse_branch(timeline, "has an expiry time, so it cannot be the default branch",
                                                             "Set its 'expires_at' field to null first.");
   tenant.project.default_branch = timeline.branch.id;
   return {};
 }
 
-Status set_lifetime(const TenantConfig& tenant, TimelineConfig& timeline, bool is_protected, UnixMillis expires_at, Instant now) {
+Status set_lifetime(const state::TenantConfig& tenant, state::TimelineConfig& timeline, bool is_protected, state::UnixMillis expires_at, state::Instant now) {
   if (expires_at != 0 && is_protected) return refuse_branch(timeline, "cannot both be protected and have an expiry time");
   if (expires_at != 0 && expires_at != timeline.branch.expires_at) {
-    if (expires_at <= now.at) return fail(kBadRequest, "expires_at has already passed", "Choose a time in the future.");
+    if (expires_at <= now.at) return fail(kInvalidRequest, "expires_at has already passed", "Choose a time in the future.");
     if (&default_branch(tenant) == &timeline) return refuse_branch(timeline, "is the default branch, so it cannot have an expiry time");
     if (timeline.branch.is_listed() && has_listed_children(tenant, timeline))
       return refuse_branch(timeline, "has child branches, so it cannot have an expiry time");
@@ -128,39 +128,39 @@ Status set_lifetime(const TenantConfig& tenant, TimelineConfig& timeline, bool i
   return {};
 }
 
-void mark_deleted(TenantConfig& tenant, TimelineConfig& timeline, Instant now) {
+void mark_deleted(state::TenantConfig& tenant, state::TimelineConfig& timeline, state::Instant now) {
   if (timeline.branch.is_listed()) timeline.branch.label = timeline.branch_name;
   timeline.branch.deleted = now;
-  give_name(tenant, timeline, timeline.branch.id);
+  set_branch_name(tenant, timeline, timeline.branch.id);
 }
 
-Status order_branch(TenantConfig& tenant, Operation& operation, const Offshoot& offshoot, bool as_snapshot) {
-  HELIUM_TRY(add_offshoot(tenant, operation, offshoot, as_snapshot ? "snap" : "br"));
-  return check_may_have_children(*tenant.find_timeline(offshoot.ancestor));
+Status plan_branch(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec, bool as_snapshot) {
+  HELIUM_TRY(add_timeline(tenant, operation, spec, as_snapshot ? "snap" : "br"));
+  return check_may_have_children(*tenant.find_timeline(spec.ancestor));
 }
 
-Status order_restore(TenantConfig& tenant, Operation& operation, TimelineId target, const Offshoot& offshoot,
-                     const std::string& keep_as, Instant now) {
-  HELIUM_TRY(add_offshoot(tenant, operation, offshoot, "br"));
-  TimelineConfig &old = *tenant.find_timeline(target), &fresh = tenant.timelines.back();
-  HELIUM_TRY(order_swap(operation, old, fresh));
-  if (offshoot.ancestor != target) HELIUM_TRY(check_may_have_children(*tenant.find_timeline(offshoot.ancestor)));
+Status plan_restore(state::TenantConfig& tenant, Operation& operation, TimelineId target, const BranchSpec& spec,
+                     const std::string& backup_name, state::Instant now) {
+  HELIUM_TRY(add_timeline(tenant, operation, spec, "br"));
+  state::TimelineConfig &old_timeline = *tenant.find_timeline(target), &new_timeline = tenant.timelines.back();
+  HELIUM_TRY(plan_swap(operation, old_timeline, new_timeline));
+  if (spec.ancestor != target) HELIUM_TRY(check_may_have_children(*tenant.find_timeline(spec.ancestor)));
   // Until the swap, the new timeline carries the branch record that the swap will give to the old timeline.
-  fresh.branch.is_closed = true;
-  if (!keep_as.empty()) return rename_branch(tenant, fresh, keep_as);
-  if (has_listed_children(tenant, old))
-    return refuse_branch(old, "needs a backup of its current state for this restore, because it has child branches or is "
+  new_timeline.branch.is_closed = true;
+  if (!backup_name.empty()) return rename_branch(tenant, new_timeline, backup_name);
+  if (has_listed_children(tenant, old_timeline))
+    return refuse_branch(old_timeline, "needs a backup of its current state for this restore, because it has child branches or is "
                               "restored from its own history",
                          "Pass preserve_under_name (CLI: --preserve-under-name NAME) to name the backup branch.");
-  mark_deleted(tenant, fresh, now);
-  fresh.branch.label = old.branch_name + "_old";
+  mark_deleted(tenant, new_timeline, now);
+  new_timeline.branch.label = old_timeline.branch_name + "_old";
   return {};
 }
 
-Status order_swap(Operation& operation, const TimelineConfig& target, const TimelineConfig& other) {
-  for (const TimelineConfig* each : {&other, &target}) {
+Status plan_swap(Operation& operation, const state::TimelineConfig& target, const state::TimelineConfig& other) {
+  for (const state::TimelineConfig* each : {&other, &target}) {
     HELIUM_TRY(check_unprotected(*each));
-    take_branch(operation, "create_branch", *each);
+    lock_branch(operation, "create_branch", *each);
     if (each == &other && other.creation) continue;  // A new timeline is created closed.
     operation.steps.push_back({StepKind::kClose, each->id});
     operation.steps.push_back({StepKind::kStopEndpoints, each->id});
@@ -169,23 +169,23 @@ Status order_swap(Operation& operation, const TimelineConfig& target, const Time
   return {};
 }
 
-Status order_deletion(TenantConfig& tenant, Operation& operation, TimelineConfig& timeline, Instant now) {
+Status plan_deletion(state::TenantConfig& tenant, Operation& operation, state::TimelineConfig& timeline, state::Instant now) {
   HELIUM_TRY(check_unprotected(timeline));
   if (&default_branch(tenant) == &timeline) return refuse_branch(timeline, "is the default branch and cannot be deleted",
                                                                   "Make another branch the default first.");
   if (timeline.branch.is_listed() && has_listed_children(tenant, timeline))
     return refuse_branch(timeline, "has child branches and cannot be deleted", "Delete its child branches first.");
   mark_deleted(tenant, timeline, now);
-  take_branch(operation, "delete_timeline", timeline);
+  lock_branch(operation, "delete_timeline", timeline);
   operation.steps.push_back({StepKind::kRemoveEndpoints, timeline.id});
   return {};
 }
 
-Status order_recovery(TenantConfig& tenant, Operation& operation, TimelineConfig& timeline) {
-  Branch& branch = timeline.branch;
+Status plan_recovery(state::TenantConfig& tenant, Operation& operation, state::TimelineConfig& timeline) {
+  state::Branch& branch = timeline.branch;
   if (!branch.deleted) return refuse_branch(timeline, "is not deleted, so there is nothing to recover");
   if (branch.is_purging) return refuse_branch(timeline, "is permanently deleted and cannot be recovered");
-  take_branch(operation, "apply_config", timeline);
+  lock_branch(operation, "apply_config", timeline);
   // If the name is taken, the branch keeps its id as its name.
   (void)rename_branch(tenant, timeline, std::exchange(branch.label, ""));
   branch.deleted = {};
@@ -193,47 +193,47 @@ Status order_recovery(TenantConfig& tenant, Operation& operation, TimelineConfig
   return {};
 }
 
-Status order_project_deletion(TenantConfig& tenant, Operation& operation, Instant now) {
-  for (const TimelineConfig& timeline : tenant.timelines) HELIUM_TRY(check_unprotected(timeline));
+Status plan_project_deletion(state::TenantConfig& tenant, Operation& operation, state::Instant now) {
+  for (const state::TimelineConfig& timeline : tenant.timelines) HELIUM_TRY(check_unprotected(timeline));
   tenant.project.deleted = now;
-  take_project(operation, "suspend_compute");
+  lock_project(operation, "suspend_compute");
   operation.steps.push_back({StepKind::kRemoveEndpoints});
   return {};
 }
 
-Status order_project_recovery(TenantConfig& tenant, Operation& operation) {
+Status plan_project_recovery(state::TenantConfig& tenant, Operation& operation) {
   if (!tenant.project.deleted) return fail(kNotAllowed, "the project is not deleted, so there is nothing to recover");
   if (tenant.project.is_purging) return fail(kNotAllowed, "the project is permanently deleted and cannot be recovered");
   tenant.project.deleted = {};
-  take_project(operation, "apply_config");
+  lock_project(operation, "apply_config");
   return {};
 }
 
-std::vector<Chore> due_chores(const TenantConfig& tenant, Instant now, int64_t recovery_ms) {
-  const auto is_over = [&](const auto& thing) {
-    return thing.is_purging ||
-           (thing.deleted && std::min(now.at - thing.deleted.at, now.ran_ms - thing.deleted.ran_ms) >= recovery_ms);
+std::vector<ExpiryTask> due_expiry_tasks(const state::TenantConfig& tenant, state::Instant now, int64_t recovery_ms) {
+  const auto is_purge_due = [&](const auto& object) {
+    return object.is_purging ||
+           (object.deleted && std::min(now.at - object.deleted.at, now.uptime_ms - object.deleted.uptime_ms) >= recovery_ms);
   };
   if (tenant.moving_to) return {};
-  if (tenant.project.deleted) return is_over(tenant.project) ? std::vector<Chore>{{.purges = true}} : std::vector<Chore>();
+  if (tenant.project.deleted) return is_purge_due(tenant.project) ? std::vector<ExpiryTask>{{.is_purge = true}} : std::vector<ExpiryTask>();
   std::set<std::optional<TimelineId>> ancestors;
-  for (const TimelineConfig& each : tenant.timelines) ancestors.insert(each.ancestor_id);
-  std::vector<Chore> due;
-  for (const TimelineConfig& each : tenant.timelines) {
-    const Branch& branch = each.branch;
-    if (is_over(branch) && !ancestors.contains(each.id)) due.push_back({true, each.id});
+  for (const state::TimelineConfig& each : tenant.timelines) ancestors.insert(each.ancestor_id);
+  std::vector<ExpiryTask> due;
+  for (const state::TimelineConfig& each : tenant.timelines) {
+    const state::Branch& branch = each.branch;
+    if (is_purge_due(branch) && !ancestors.contains(each.id)) due.push_back({true, each.id});
     if (!branch.deleted && branch.expires_at != 0 && branch.expires_at <= now.at) due.push_back({false, each.id});
   }
   return due;
 }
 
-Status order_chore(TenantConfig& tenant, Operation& operation, const Chore& chore, Instant now) {
-  TimelineConfig* timeline = tenant.find_timeline(chore.timeline);
-  if (!chore.purges) return order_deletion(tenant, operation, *timeline, now);
+Status plan_expiry_task(state::TenantConfig& tenant, Operation& operation, const ExpiryTask& task, state::Instant now) {
+  state::TimelineConfig* timeline = tenant.find_timeline(task.timeline);
+  if (!task.is_purge) return plan_deletion(tenant, operation, *timeline, now);
   (timeline ? timeline->branch.is_purging : tenant.project.is_purging) = true;
-  if (timeline) take_branch(operation, "delete_timeline", *timeline);
-  else take_project(operation, "tenant_detach");
-  operation.steps = {{StepKind::kRemoveEndpoints, chore.timeline}, {StepKind::kPurge, chore.timeline}};
+  if (timeline) lock_branch(operation, "delete_timeline", *timeline);
+  else lock_project(operation, "tenant_detach");
+  operation.steps = {{StepKind::kRemoveEndpoints, task.timeline}, {StepKind::kPurge, task.timeline}};
   return {};
 }
 

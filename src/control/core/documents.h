@@ -9,8 +9,6 @@
 
 namespace helium::control {
 
-using namespace cluster;
-
 // Serializes JSON, replacing bytes that are not valid UTF-8.
 inline std::string json_text(const nlohmann::json& value) {
   return value.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
@@ -27,8 +25,8 @@ Result<T> decode_document(std::string_view what, std::string_view body) {
 
 // Loads and decodes a document. Returns T() if it does not exist.
 template <typename T>
-Result<T> load_document(const Cluster& cluster, const std::string& kind, const std::string& id) {
-  const Result<Document> found = cluster.state().find(kind, id);
+Result<T> load_document(const state::Cluster& cluster, const std::string& kind, const std::string& id) {
+  const Result<state::Document> found = cluster.state().find(kind, id);
   if (found) return decode_document<T>(kind, found->body);
   if (found.error().code == ErrorCode::kNotFound) return T();
   return fail(found.error());

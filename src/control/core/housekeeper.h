@@ -16,9 +16,9 @@ class Housekeeper {
   Status tick();
 
  private:
-  void order_due(Cluster& cluster, Instant now);
-  Status account(Cluster& cluster, const std::vector<Endpoint>& running);
-  Status tidy(Cluster& cluster, const std::vector<Endpoint>& running);
+  void submit_due_tasks(state::Cluster& cluster, state::Instant now);
+  Status record_usage(state::Cluster& cluster, const std::vector<Endpoint>& running);
+  Status clean_up(state::Cluster& cluster, const std::vector<Endpoint>& running);
 
   Engine& engine_;
   const OnUsage on_usage_;

@@ -30,8 +30,8 @@ class LogLimiter {
       lines_.clear();
     }
     uint64_t& lines = lines_[lines_.size() < kSourcesMax || lines_.contains(source) ? source : ""];
-    if (++lines <= lines_per_minute_) return std::exchange(left_out_, 0);
-    ++left_out_;
+    if (++lines <= lines_per_minute_) return std::exchange(dropped_lines_, 0);
+    ++dropped_lines_;
     return std::nullopt;
   }
 
@@ -40,7 +40,7 @@ class LogLimiter {
   Mutex mutex_;
   Clock::time_point minute_start_ GUARDED_BY(mutex_){};
   std::map<std::string, uint64_t> lines_ GUARDED_BY(mutex_);  // The lines of each source since minute_start_.
-  uint64_t left_out_ GUARDED_BY(mutex_) = 0;
+  uint64_t dropped_lines_ GUARDED_BY(mutex_) = 0;
 };
 
 }  // namespace helium::control

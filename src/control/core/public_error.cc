@@ -11,15 +11,15 @@ namespace {
 // Returns nullopt if the code is not public.
 std::optional<HttpStatus> status_of_public_code(ErrorCode code) {
   constexpr std::pair<ErrorCode, HttpStatus> kStatuses[] = {
-      {kBadRequest, HttpStatus::kBadRequest},
-      {kNoKey, HttpStatus::kUnauthorized},
-      {kForbidden, HttpStatus::kForbidden},
-      {kNoSuchObject, HttpStatus::kNotFound},
-      {kConflict, HttpStatus::kConflict},
-      {kNotKept, HttpStatus::kPreconditionFailed},
+      {kInvalidRequest, HttpStatus::kBadRequest},
+      {kUnauthenticated, HttpStatus::kUnauthorized},
+      {kPermissionDenied, HttpStatus::kForbidden},
+      {kObjectNotFound, HttpStatus::kNotFound},
+      {kObjectConflict, HttpStatus::kConflict},
+      {kPasswordNotStored, HttpStatus::kPreconditionFailed},
       {kNotAllowed, HttpStatus::kUnprocessableContent},
-      {kLocked, HttpStatus::kLocked},
-      {kTryAgain, HttpStatus::kServiceUnavailable},
+      {kObjectLocked, HttpStatus::kLocked},
+      {kTemporarilyUnavailable, HttpStatus::kServiceUnavailable},
       {kUncleanStop, HttpStatus::kInsufficientStorage},
   };
   for (const auto& [public_code, status] : kStatuses) {
@@ -83,7 +83,7 @@ HttpStatus http_status(const Error& error) {
     case ErrorCode::kLsnInFuture: return HttpStatus::kBadRequest;
     case ErrorCode::kNotFound: return HttpStatus::kNotFound;
     case ErrorCode::kExists: return HttpStatus::kConflict;
-    default: return is_passing(error) ? HttpStatus::kServiceUnavailable : HttpStatus::kInternalServerError;
+    default: return is_retryable(error) ? HttpStatus::kServiceUnavailable : HttpStatus::kInternalServerError;
   }
 }
 
@@ -108,14 +108,14 @@ Error with_public_code(ErrorCode code, Error error) {
   return error;
 }
 
-Error made_public(Error error) {
+Error make_public(Error error) {
   if (has_internal_details(error.message)) return error;
   switch (error.code) {
     case ErrorCode::kInvalid:
     case ErrorCode::kLsnTooOld:
-    case ErrorCode::kLsnInFuture: return with_public_code(kBadRequest, std::move(error));
-    case ErrorCode::kNotFound: return with_public_code(kNoSuchObject, std::move(error));
-    case ErrorCode::kExists: return with_public_code(kConflict, std::move(error));
+    case ErrorCode::kLsnInFuture: return with_public_code(kInvalidRequest, std::move(error));
+    case ErrorCode::kNotFound: return with_public_code(kObjectNotFound, std::move(error));
+    case ErrorCode::kExists: return with_public_code(kObjectConflict, std::move(error));
     default: return error;
   }
 }

@@ -1,10 +1,10 @@
 // Decides what a tenant may read of an error: in API responses, in operations, and through the proxy. Does no I/O.
 //
-// An error is private unless it has one of the public codes of refusals.h. A tenant gets a fixed text for a private
+// An error is private unless it has one of the public codes of error_codes.h. A tenant gets a fixed text for a private
 // error, so the text of a lower layer cannot leak paths, addresses, log lines or the names of other projects.
 #pragma once
 
-#include "control/core/refusals.h"
+#include "control/core/error_codes.h"
 
 namespace helium::control {
 
@@ -44,10 +44,10 @@ Error with_public_code(ErrorCode code, Error error);
 // Makes an error public. Use it for functions whose errors are about the caller's own input, such as an invalid LSN or
 // a name that is taken. Only errors with status 400, 404 or 409 change. As a precaution, an error stays private if its
 // message appears to contain a path, an address or a command, and the hint is checked as in with_public_code().
-Error made_public(Error error);
+Error make_public(Error error);
 template <typename T>
-Result<T> made_public(Result<T> result) {
-  if (!result) return fail(made_public(std::move(result).error()));
+Result<T> make_public(Result<T> result) {
+  if (!result) return fail(make_public(std::move(result).error()));
   return result;
 }
 

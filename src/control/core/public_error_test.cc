@@ -14,14 +14,14 @@ TEST(PublicError, NoTextOfALowerLayerIsShown) {
     const Error error{ErrorCode{code}, "secret of the pageserver", "secret", "Run the secret command."};
     EXPECT_FALSE(public_text(error, "7").contains("secret")) << code;
     EXPECT_EQ(public_text(error), public_text(Error{ErrorCode{code}, "safekeeper"})) << code;
-    EXPECT_EQ(is_passing(error), http_status(error) == HttpStatus::kServiceUnavailable) << code;
+    EXPECT_EQ(is_retryable(error), http_status(error) == HttpStatus::kServiceUnavailable) << code;
   }
   EXPECT_EQ(public_text({kNotAllowed, "a rule", "secret"}), "a rule");
 }
 
 TEST(PublicError, TheHintOfAPublicErrorFollowsItsMessage) {
   EXPECT_EQ(public_text({kNotAllowed, "a rule", "secret", "Follow it."}, "7"), "a rule. Follow it.");
-  EXPECT_EQ(public_text({kConflict, "It ends with a period.", "", "Retry."}), "It ends with a period. Retry.");
+  EXPECT_EQ(public_text({kObjectConflict, "It ends with a period.", "", "Retry."}), "It ends with a period. Retry.");
   EXPECT_EQ(public_message({kNotAllowed, "a rule", "secret", "Follow it."}), "a rule");
 }
 
@@ -40,29 +40,29 @@ TEST(PublicError, TheCodesInStoredOperationsKeepTheirStatus) {
 }
 
 TEST(PublicError, AHistoryConflictIsExplainedAndIsNotRetried) {
-  const Error error = made_public(Error{kHistoryConflict, "secret", "", "Run the secret command."});
+  const Error error = make_public(Error{kHistoryConflict, "secret", "", "Run the secret command."});
   EXPECT_EQ(http_status(error), HttpStatus::kConflict);
-  EXPECT_FALSE(is_passing(error));
+  EXPECT_FALSE(is_retryable(error));
   EXPECT_TRUE(public_text(error).contains("restored from an older copy"));
 }
 
 TEST(PublicError, AnErrorAboutInputIsShownWithItsHint) {
-  const Error error = made_public(Error{ErrorCode::kInvalid, "LSN 0/16B3740 is after branch 'a/b'", "secret", "Go back."});
+  const Error error = make_public(Error{ErrorCode::kInvalid, "LSN 0/16B3740 is after branch 'a/b'", "secret", "Go back."});
   EXPECT_EQ(public_text(error), "LSN 0/16B3740 is after branch 'a/b'. Go back.");
   EXPECT_EQ(http_status(error), HttpStatus::kBadRequest);
-  EXPECT_FALSE(is_public(made_public(Error{ErrorCode::kIo, "secret", ""})));
+  EXPECT_FALSE(is_public(make_public(Error{ErrorCode::kIo, "secret", ""})));
 }
 
 TEST(PublicError, TextWithAPathAnAddressOrACommandStaysPrivateAndReachesTheLog) {
   for (const std::string text : {"bad setting: /srv/secret", "open '/srv/secret'", "secret at 10.0.0.1:6400",
                                  "secret at localhost:6400", "GET http://secret", "run 'helium secret'", "pass --secret",
                                  R"({"secret": 1})"}) {
-    const Error in_message = made_public(Error{ErrorCode::kExists, text, "more"});
+    const Error in_message = make_public(Error{ErrorCode::kExists, text, "more"});
     EXPECT_FALSE(public_text(in_message).contains("secret")) << text;
     EXPECT_EQ(http_status(in_message), HttpStatus::kConflict);
     EXPECT_EQ(in_message.full_text(), text + ": more");
 
-    const Error in_hint = made_public(Error{ErrorCode::kInvalid, "bad setting", "more", text});
+    const Error in_hint = make_public(Error{ErrorCode::kInvalid, "bad setting", "more", text});
     EXPECT_EQ(public_text(in_hint), "bad setting");
     EXPECT_EQ(in_hint.full_text(), "bad setting: more. " + text);
   }

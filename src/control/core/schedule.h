@@ -19,16 +19,16 @@ struct ScheduleItem {
 
 struct Schedule {
   std::vector<ScheduleItem> items;
-  cluster::UnixMillis served_at = 0;  // Snapshots due up to this time were taken, or predate the schedule.
+  state::UnixMillis served_at = 0;  // Snapshots due up to this time were taken, or predate the schedule.
   // The operation of the last snapshot. If it fails, served_at reverts to served_before.
   std::string operation_id;
-  cluster::UnixMillis served_before = 0;
+  state::UnixMillis served_before = 0;
 };
 
 // Returns the item's latest scheduled time that is not after `now`.
-cluster::UnixMillis latest_moment(const ScheduleItem& item, cluster::UnixMillis now);
+state::UnixMillis latest_scheduled_time(const ScheduleItem& item, state::UnixMillis now);
 // Returns the due item with the longest retention. One snapshot covers all due items, however often they were missed.
 // If served_at is more than an hour in the future, all items are due, so that a wrong clock cannot suppress snapshots.
-std::optional<ScheduleItem> due_item(const Schedule& schedule, cluster::UnixMillis now);
+std::optional<ScheduleItem> due_item(const Schedule& schedule, state::UnixMillis now);
 
 }  // namespace helium::control

@@ -9,21 +9,21 @@
 namespace helium::control {
 namespace {
 
-cluster::UnixMillis utc(const std::string& text) { return parse_timestamp(text + ":00Z")->time_since_epoch().count() / 1000; }
+state::UnixMillis utc(const std::string& text) { return parse_timestamp(text + ":00Z")->time_since_epoch().count() / 1000; }
 
-TEST(Schedule, TheLatestMomentIsTheCalendars) {
-  const cluster::UnixMillis now = utc("2028-03-01T05:30");  // A Wednesday, the day after a leap day.
-  EXPECT_EQ(latest_moment({"hourly"}, now), utc("2028-03-01T05:00"));
-  EXPECT_EQ(latest_moment({"daily", 5}, now), utc("2028-03-01T05:00"));
-  EXPECT_EQ(latest_moment({"daily", 6}, now), utc("2028-02-29T06:00"));
-  EXPECT_EQ(latest_moment({"weekly", 6, 3}, now), utc("2028-02-23T06:00"));
-  EXPECT_EQ(latest_moment({"weekly", 0, 7}, now), utc("2028-02-27T00:00"));
-  EXPECT_EQ(latest_moment({"monthly", 0, 31}, now), utc("2028-02-29T00:00"));
-  EXPECT_EQ(latest_moment({"yearly", 6, 1, 3}, now), utc("2027-03-01T06:00"));
-  EXPECT_EQ(latest_moment({"yearly", 0, 30, 2}, now), utc("2028-02-29T00:00"));
+TEST(Schedule, LatestScheduledTimeFollowsTheCalendar) {
+  const state::UnixMillis now = utc("2028-03-01T05:30");  // A Wednesday, the day after a leap day.
+  EXPECT_EQ(latest_scheduled_time({"hourly"}, now), utc("2028-03-01T05:00"));
+  EXPECT_EQ(latest_scheduled_time({"daily", 5}, now), utc("2028-03-01T05:00"));
+  EXPECT_EQ(latest_scheduled_time({"daily", 6}, now), utc("2028-02-29T06:00"));
+  EXPECT_EQ(latest_scheduled_time({"weekly", 6, 3}, now), utc("2028-02-23T06:00"));
+  EXPECT_EQ(latest_scheduled_time({"weekly", 0, 7}, now), utc("2028-02-27T00:00"));
+  EXPECT_EQ(latest_scheduled_time({"monthly", 0, 31}, now), utc("2028-02-29T00:00"));
+  EXPECT_EQ(latest_scheduled_time({"yearly", 6, 1, 3}, now), utc("2027-03-01T06:00"));
+  EXPECT_EQ(latest_scheduled_time({"yearly", 0, 30, 2}, now), utc("2028-02-29T00:00"));
 }
 
-TEST(Schedule, OneSnapshotServesAllThatIsDue) {
+TEST(Schedule, OneSnapshotCoversAllDueItems) {
   Schedule schedule{{{"hourly", 0, 1, 1, 3600}, {"daily"}, {"weekly", 0, 3, 1, 86400}}, utc("2028-02-29T22:10")};
   EXPECT_FALSE(due_item(schedule, utc("2028-02-29T22:59")));
   EXPECT_EQ(due_item(schedule, utc("2028-02-29T23:00"))->frequency, "hourly");

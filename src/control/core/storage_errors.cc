@@ -6,7 +6,7 @@ namespace helium::control {
 namespace {
 
 Error outage_error(const char* message, const Error& cause) {
-  return {.code = kTryAgain, .message = message, .detail = cause.full_text(), .hint = "Try again later."};
+  return {.code = kTemporarilyUnavailable, .message = message, .detail = cause.full_text(), .hint = "Try again later."};
 }
 
 }  // namespace
@@ -15,16 +15,16 @@ Error pageserver_outage(const Error& cause) { return outage_error("the pageserve
 
 Error safekeeper_outage(const Error& cause) { return outage_error("too few safekeepers are available", cause); }
 
-Error diagnose_outage(const cluster::ClusterConfig& config, const TenantId& tenant, Error error) {
-  if (is_public(error) || !is_passing(error) || error.code == ErrorCode::kNoSpace) return error;
-  if (!storage_client::check_pageserver(config, tenant)) return pageserver_outage(error);
-  if (!storage_client::check_safekeeper_majority(config)) return safekeeper_outage(error);
+Error diagnose_outage(const state::ClusterConfig& config, const TenantId& tenant, Error error) {
+  if (is_public(error) || !is_retryable(error) || error.code == ErrorCode::kNoSpace) return error;
+  if (!clients::check_pageserver(config, tenant)) return pageserver_outage(error);
+  if (!clients::check_safekeeper_majority(config)) return safekeeper_outage(error);
   return error;
 }
 
-Error branch_point_error(const cluster::ClusterConfig& config, const TenantId& tenant, Error error) {
+Error branch_point_error(const state::ClusterConfig& config, const TenantId& tenant, Error error) {
   if (error.code == ErrorCode::kExists) error.code = kHistoryConflict;  // It comes from check_one_history().
-  return diagnose_outage(config, tenant, made_public(std::move(error)));
+  return diagnose_outage(config, tenant, make_public(std::move(error)));
 }
 
 }  // namespace helium::control

@@ -14,15 +14,15 @@ Error safekeeper_outage(const Error& cause);
 
 // If the error is private and may be due to an outage, checks the tenant's pageserver and the safekeepers. If either is
 // unavailable, returns the corresponding error above. Otherwise returns `error` unchanged.
-Error diagnose_outage(const cluster::ClusterConfig& config, const TenantId& tenant, Error error);
+Error diagnose_outage(const state::ClusterConfig& config, const TenantId& tenant, Error error);
 template <typename T>
-Result<T> diagnose_outage(const cluster::ClusterConfig& config, const TenantId& tenant, Result<T> result) {
+Result<T> diagnose_outage(const state::ClusterConfig& config, const TenantId& tenant, Result<T> result) {
   if (!result) return fail(diagnose_outage(config, tenant, std::move(result).error()));
   return result;
 }
 
 // Converts an error of choose_branch_point() or lease_point(). An error about the requested LSN or time becomes public,
 // and an outage is diagnosed.
-Error branch_point_error(const cluster::ClusterConfig& config, const TenantId& tenant, Error error);
+Error branch_point_error(const state::ClusterConfig& config, const TenantId& tenant, Error error);
 
 }  // namespace helium::control

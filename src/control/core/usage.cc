@@ -1,13 +1,13 @@
 #include "control/core/usage.h"
 
 #include "control/core/documents.h"
-#include "control/core/refusals.h"
+#include "control/core/error_codes.h"
 #include "control/clients/pageserver_call.h"
 
 namespace helium::control {
 
 struct StoredUsage {
-  UnixMillis keep_until = 0;
+  state::UnixMillis keep_until = 0;
   UsageByBranch branches;
 };
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Usage, active_seconds, compute_seconds)
@@ -16,41 +16,41 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(StoredUsage, keep_until, branches)
 namespace {
 
 constexpr const char* kUsageKind = "usage";
-constexpr int kPeriodsKept = 200;
+constexpr int kRetainedPeriods = 200;
 
-std::string usage_id(const TenantId& tenant, Period period, UnixMillis time) {
-  const auto [begin, end] = period_around(period, time);
+std::string usage_id(const TenantId& tenant, Period period, state::UnixMillis time) {
+  const auto [begin, end] = period_containing(period, time);
   return fmt::format("{} {} {}", to_string(tenant), begin, end);
 }
 
 }  // namespace
 
-Usage total_of(const UsageByBranch& usage) {
+Usage total_usage(const UsageByBranch& usage) {
   Usage total;
   for (const auto& [branch, each] : usage) total += each;
   return total;
 }
 
-std::pair<UnixMillis, UnixMillis> period_around(Period period, UnixMillis time) {
+std::pair<state::UnixMillis, state::UnixMillis> period_containing(Period period, state::UnixMillis time) {
   using namespace std::chrono;
-  const UnixMillis length = period == Period::kHour ? 3'600'000 : 86'400'000;
+  const state::UnixMillis length = period == Period::kHour ? 3'600'000 : 86'400'000;
   if (period != Period::kMonth) return {time / length * length, (time / length + 1) * length};
   const year_month_day today{sys_days(days(time / length))};
   const year_month_day first = today.year() / today.month() / 1;
   return {sys_days(first).time_since_epoch().count() * length, sys_days(first + months(1)).time_since_epoch().count() * length};
 }
 
-Result<UsageByBranch> load_usage(const Cluster& cluster, const TenantId& tenant, Period period, UnixMillis time) {
+Result<UsageByBranch> load_usage(const state::Cluster& cluster, const TenantId& tenant, Period period, state::UnixMillis time) {
   HELIUM_ASSIGN(StoredUsage stored, load_document<StoredUsage>(cluster, kUsageKind, usage_id(tenant, period, time)));
   return std::move(stored.branches);
 }
 
-Status add_usage(const Cluster& cluster, const std::map<TenantId, UsageByBranch>& more, UnixMillis time) {
-  std::vector<Document> documents;
-  for (const auto& [tenant, branches] : more) {
+Status add_usage(const state::Cluster& cluster, const std::map<TenantId, UsageByBranch>& added, state::UnixMillis time) {
+  std::vector<state::Document> documents;
+  for (const auto& [tenant, branches] : added) {
     for (const Period period : {Period::kHour, Period::kDay, Period::kMonth}) {
-      const auto [begin, end] = period_around(period, time);
-      StoredUsage stored{end + kPeriodsKept * (end - begin)};
+      const auto [begin, end] = period_containing(period, time);
+      StoredUsage stored{end + kRetainedPeriods * (end - begin)};
       HELIUM_ASSIGN(stored.branches, load_usage(cluster, tenant, period, time));
       for (const auto& [branch, usage] : branches) stored.branches[branch] += usage;
       documents.push_back({kUsageKind, usage_id(tenant, period, time), to_string(tenant), json_text(stored)});
@@ -59,29 +59,29 @@ Status add_usage(const Cluster& cluster, const std::map<TenantId, UsageByBranch>
   return documents.empty() ? Status() : cluster.state().put(documents);
 }
 
-Status forget_old_usage(const Cluster& cluster, UnixMillis now) {
+Status delete_old_usage(const state::Cluster& cluster, state::UnixMillis now) {
   return cluster.state().remove_below(kUsageKind, "keep_until", now);
 }
 
-Status check_quota(const Cluster& cluster, const Endpoint& endpoint) {
-  const TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
+Status check_quota(const state::Cluster& cluster, const Endpoint& endpoint) {
+  const state::TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
   if (tenant == nullptr || tenant->project.settings.empty()) return {};
   const nlohmann::json quota = nlohmann::json::parse(tenant->project.settings)["settings"]["quota"];
   if (quota.empty()) return {};
   const auto check = [&](const char* name, double used) -> Status {
-    const uint64_t limit = number_field(quota, name);
+    const uint64_t limit = clients::number_field(quota, name);
     if (limit == 0 || used < static_cast<double>(limit)) return {};
     return fail(kNotAllowed,
                 fmt::format("the project has reached its {} quota of {}", name, limit),
                 "Raise the quota in the project's settings.");
   };
-  HELIUM_ASSIGN(const UsageByBranch month, load_usage(cluster, tenant->id, Period::kMonth, unix_millis()));
-  HELIUM_TRY(check("active_time_seconds", total_of(month).active_seconds));
-  HELIUM_TRY(check("compute_time_seconds", total_of(month).compute_seconds));
-  if (number_field(quota, "logical_size_bytes") == 0 || !endpoint.writes()) return {};
-  HELIUM_ASSIGN(const auto size, call_pageserver(cluster.config, "GET", timeline_path({tenant->id, endpoint.timeline}) + "/size",
+  HELIUM_ASSIGN(const UsageByBranch month, load_usage(cluster, tenant->id, Period::kMonth, state::unix_millis()));
+  HELIUM_TRY(check("active_time_seconds", total_usage(month).active_seconds));
+  HELIUM_TRY(check("compute_time_seconds", total_usage(month).compute_seconds));
+  if (clients::number_field(quota, "logical_size_bytes") == 0 || !endpoint.is_primary()) return {};
+  HELIUM_ASSIGN(const auto size, clients::call_pageserver(cluster.config, "GET", clients::timeline_path({tenant->id, endpoint.timeline}) + "/size",
                                                  nullptr, std::chrono::seconds(5)));
-  return check("logical_size_bytes", static_cast<double>(number_field(size, "logical_bytes")));
+  return check("logical_size_bytes", static_cast<double>(clients::number_field(size, "logical_bytes")));
 }
 
 }  // namespace helium::control

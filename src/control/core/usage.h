@@ -8,26 +8,26 @@ namespace helium::control {
 struct Usage {
   double active_seconds = 0;
   double compute_seconds = 0;  // active_seconds multiplied by the endpoint's minimum compute units.
-  void operator+=(const Usage& more) {
-    active_seconds += more.active_seconds;
-    compute_seconds += more.compute_seconds;
+  void operator+=(const Usage& added) {
+    active_seconds += added.active_seconds;
+    compute_seconds += added.compute_seconds;
   }
 };
 using UsageByBranch = std::map<std::string, Usage>;
-Usage total_of(const UsageByBranch& usage);
+Usage total_usage(const UsageByBranch& usage);
 
 enum class Period { kHour, kDay, kMonth };
 // Returns the start and the exclusive end of the UTC hour, day or month that contains `time`.
-std::pair<UnixMillis, UnixMillis> period_around(Period period, UnixMillis time);
+std::pair<state::UnixMillis, state::UnixMillis> period_containing(Period period, state::UnixMillis time);
 
 // Returns the project's usage in the period that contains `time`, by branch id.
-Result<UsageByBranch> load_usage(const Cluster& cluster, const TenantId& tenant, Period period, UnixMillis time);
+Result<UsageByBranch> load_usage(const state::Cluster& cluster, const TenantId& tenant, Period period, state::UnixMillis time);
 // Adds to the stored usage. Only one thread of one process may call it.
-Status add_usage(const Cluster& cluster, const std::map<TenantId, UsageByBranch>& more, UnixMillis time);
+Status add_usage(const state::Cluster& cluster, const std::map<TenantId, UsageByBranch>& added, state::UnixMillis time);
 // Deletes the records that ended more than 200 of their periods ago.
-Status forget_old_usage(const Cluster& cluster, UnixMillis now);
+Status delete_old_usage(const state::Cluster& cluster, state::UnixMillis now);
 
 // Returns kNotAllowed if the project has used up its time for this month, or if the branch is too large.
-Status check_quota(const Cluster& cluster, const Endpoint& endpoint);
+Status check_quota(const state::Cluster& cluster, const Endpoint& endpoint);
 
 }  // namespace helium::control

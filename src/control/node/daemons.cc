@@ -16,7 +16,7 @@
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
 
-namespace helium::cluster {
+namespace helium::node {
 namespace {
 
 namespace fs = std::filesystem;
@@ -32,85 +32,85 @@ uintmax_t size_or_zero(const fs::path& file) {
   return error ? 0 : size;
 }
 
-struct Started {
+struct LaunchedProcess {
   pid_t pid = 0;
-  uintmax_t log_from = 0;
+  uintmax_t log_offset = 0;
 };
 
-constexpr auto kDaemonSilence = std::chrono::seconds(1);  // A longer wait prints a message.
-constexpr int kNewsIntervalMs = 500;  // Interval between status requests while waiting on a daemon's ready pipe.
+constexpr auto kWaitNoticeDelay = std::chrono::seconds(1);  // A longer wait prints a message.
+constexpr int kStatusPollIntervalMs = 500;  // Interval between status requests while waiting on a daemon's ready pipe.
 constexpr int kPortAttempts = 3;
 
 Status wait_for_ports(const Daemon& daemon) {
-  for (const auto& [address, purpose] : daemon.ports) HELIUM_TRY(wait_for_port(address, purpose, daemon.remedy));
+  for (const auto& [address, purpose] : daemon.ports) HELIUM_TRY(process::wait_for_port(address, purpose, daemon.port_conflict_hint));
   return {};
 }
 
 bool has_a_taken_port(const Daemon& daemon) {
-  return !std::ranges::all_of(daemon.ports, [](const auto& port) { return is_port_free(port.first); });
+  return !std::ranges::all_of(daemon.ports, [](const auto& port) { return process::is_port_free(port.first); });
 }
 
 // Passes the cluster's identity to the daemon, so that it can reject requests from other clusters.
-void add_cluster(const Cluster& cluster, Daemon& daemon) {
+void add_cluster_identity(const state::Cluster& cluster, Daemon& daemon) {
   const ClusterIdentity identity = cluster.identity();
   if (!identity.is_known()) return;
-  daemon.arguments.insert(daemon.arguments.end(), {"--cluster-id", identity.id, "--cluster-folder", identity.folder});
+  daemon.arguments.insert(daemon.arguments.end(), {"--cluster-id", identity.id, "--cluster-folder", identity.dir});
 }
 
-Result<Started> launch(const Daemon& daemon, Fd* ready_pipe = nullptr) {
-  HELIUM_ASSIGN(const fs::path program, sibling_program(daemon.program));
-  HELIUM_TRY(make_folders(daemon.files.folder));
+Result<LaunchedProcess> launch(const Daemon& daemon, Fd* ready_pipe = nullptr) {
+  HELIUM_ASSIGN(const fs::path program, state::sibling_program(daemon.program));
+  HELIUM_TRY(make_dirs(daemon.files.dir));
   std::vector<std::string> argv{program.string()};
   argv.insert(argv.end(), daemon.arguments.begin(), daemon.arguments.end());
-  if (daemon.admit) HELIUM_TRY(daemon.admit(argv));
-  Started started;
-  started.log_from = size_or_zero(daemon.files.log_file);
-  HELIUM_ASSIGN(started.pid, spawn_daemon(argv, daemon.files, {}, ready_pipe));
+  if (daemon.add_credentials) HELIUM_TRY(daemon.add_credentials(argv));
+  LaunchedProcess started;
+  started.log_offset = size_or_zero(daemon.files.log_file);
+  HELIUM_ASSIGN(started.pid, process::spawn_daemon(argv, daemon.files, {}, ready_pipe));
   return started;
 }
 
 // Extracts the final error line of a program that failed ("compute_ctl: …"), which makes the remaining log
 // unnecessary. Returns an empty string if there is none, or if the message has more than one line.
-std::string last_words(const std::string& tail) {
+std::string final_error_line(const std::string& tail) {
   for (const char* program : {"compute_ctl", "pageserver", "safekeeper", "storage_broker", "helium_control", "helium_proxy"}) {
     const std::string begin = fmt::format("  {}: ", program);
     const size_t at = tail.starts_with(begin) ? 0 : tail.rfind("\n" + begin);
     if (at == std::string::npos) continue;
-    std::string words = tail.substr(tail.find(begin, at) + begin.size());
-    words.erase(words.find_last_not_of('\n') + 1);
-    return words.find('\n') == std::string::npos ? words : "";
+    std::string error_line = tail.substr(tail.find(begin, at) + begin.size());
+    error_line.erase(error_line.find_last_not_of('\n') + 1);
+    return error_line.find('\n') == std::string::npos ? error_line : "";
   }
   return "";
 }
-// Prints what a starting daemon is waiting for, once the reason has lasted for kPatience. Prints again for a new
+// Prints what a starting daemon is waiting for, once the reason has lasted for kTimeout. Prints again for a new
 // reason.
-class WaitNews {
+class WaitReporter {
  public:
-  void look(const std::string& name, const std::string& waits_for) {
+  void update(const std::string& name, const std::string& waits_for) {
     // Ignore the details in parentheses, which may change often.
     const std::string what = waits_for.substr(0, waits_for.find(" ("));
     const auto now = std::chrono::steady_clock::now();
     if (what != what_) {
       what_ = what;
       since_ = now;
-      said_ = false;
+      printed_ = false;
     }
-    if (what.empty() || said_ || now - since_ < kPatience) return;
-    said_ = true;
-    tell("{} waits for {} ...", name, waits_for);
+    if (what.empty() || printed_ || now - since_ < kTimeout) return;
+    printed_ = true;
+    print_progress("{} waits for {} ...", name, waits_for);
   }
 
  private:
-  static constexpr std::chrono::seconds kPatience{2};
+  static constexpr std::chrono::seconds kTimeout{2};
   std::string what_;
   std::chrono::steady_clock::time_point since_;
-  bool said_ = false;
+  bool printed_ = false;
 };
 
-Error with_log(std::string message, const DaemonFiles& files, uintmax_t log_from) {
-  const std::string tail = log_tail(files.log_file, log_from, kLogLines);
-  if (const std::string words = last_words(tail); !words.empty()) {
-    message = words.starts_with("endpoint ") ? words : message + ": " + words;
+Error error_with_log_tail(std::string message, const process::DaemonFiles& files, uintmax_t log_offset) {
+  const std::string tail = process::log_tail(files.log_file, log_offset, kLogLines);
+  if (const std::string error_line = final_error_line(tail); !error_line.empty()) {
+    message = error_line.starts_with("endpoint ") ? error_line : message + ": " + error_line;
   } else if (tail.empty()) {
     message += fmt::format(" (it wrote nothing to its log '{}')", files.log_file.string());
   } else {
@@ -122,38 +122,38 @@ Error with_log(std::string message, const DaemonFiles& files, uintmax_t log_from
 
 }  // namespace
 
-Daemon broker_daemon(const Cluster& cluster) {
-  const ClusterConfig& config = cluster.config;
+Daemon broker_daemon(const state::Cluster& cluster) {
+  const state::ClusterConfig& config = cluster.config;
   Daemon daemon;
   daemon.name = "storage_broker";
-  daemon.announced = fmt::format("Starting storage broker at {}.", to_string(config.broker()));
+  daemon.start_message = fmt::format("Starting storage broker at {}.", to_string(config.broker()));
   daemon.program = "storage_broker";
-  daemon.admit = std::bind_front(admit_daemon, std::cref(cluster), auth::Claims{auth::Role::kBroker, 0});
+  daemon.add_credentials = std::bind_front(state::issue_daemon_credentials, std::cref(cluster), auth::Claims{auth::Role::kBroker, 0});
   daemon.arguments = {"--listen", to_string(config.broker()), "--listen-http", to_string(config.broker_http())};
   daemon.files = cluster.broker_files();
   daemon.ports = {{config.broker(), "the storage broker"}, {config.broker_http(), "the storage broker's HTTP"}};
   daemon.status = config.broker_http();
-  daemon.remedy = fmt::format("Stop that program, or change the storage broker's port in '{}/config.json'.", cluster.shown());
-  add_cluster(cluster, daemon);
+  daemon.port_conflict_hint = fmt::format("Stop that program, or change the storage broker's port in '{}/config.json'.", cluster.display_path());
+  add_cluster_identity(cluster, daemon);
   return daemon;
 }
 
-Daemon pageserver_daemon(const Cluster& cluster, const PageserverConfig& pageserver) {
-  const ClusterConfig& config = cluster.config;
+Daemon pageserver_daemon(const state::Cluster& cluster, const state::PageserverConfig& pageserver) {
+  const state::ClusterConfig& config = cluster.config;
   const HostPort pages{config.host, pageserver.port}, http{config.host, pageserver.http_port};
   const std::string name = config.pageserver_name(pageserver.id);
   Daemon daemon;
   daemon.name = config.pageservers.size() == 1 ? "pageserver" : name;
-  daemon.announced = fmt::format("Starting pageserver node {} at '{}' in \"{}\".", pageserver.id, to_string(pages), cluster.shown());
+  daemon.start_message = fmt::format("Starting pageserver node {} at '{}' in \"{}\".", pageserver.id, to_string(pages), cluster.display_path());
   daemon.program = "pageserver";
-  daemon.admit = std::bind_front(admit_daemon, std::cref(cluster), auth::Claims{auth::Role::kPageserver, pageserver.id});
-  daemon.is_dispensable = config.pageservers.size() > 1;
+  daemon.add_credentials = std::bind_front(state::issue_daemon_credentials, std::cref(cluster), auth::Claims{auth::Role::kPageserver, pageserver.id});
+  daemon.is_optional = config.pageservers.size() > 1;
   daemon.files = cluster.pageserver_files(pageserver.id);
   daemon.arguments = {"--id",          std::to_string(pageserver.id),
-                      "--datadir",     daemon.files.folder.string(),
+                      "--datadir",     daemon.files.dir.string(),
                       "--listen-pg",   to_string(pages),
                       "--listen-http", to_string(http),
-                      "--broker",      to_string(config.broker_for_others())};
+                      "--broker",      to_string(config.advertised_broker_address())};
   if (!config.pg_distrib_dir.empty()) {
     daemon.arguments.insert(daemon.arguments.end(), {"--pg-distrib-dir", config.pg_distrib_dir});
   }
@@ -162,35 +162,35 @@ Daemon pageserver_daemon(const Cluster& cluster, const PageserverConfig& pageser
   if (!pageserver.disk_budget.empty()) daemon.arguments.push_back("--disk-budget=" + pageserver.disk_budget);
   if (!pageserver.memory_budget.empty()) daemon.arguments.push_back("--memory-budget=" + pageserver.memory_budget);
   if (!pageserver.job_budget.empty()) daemon.arguments.push_back("--job-budget=" + pageserver.job_budget);
-  daemon.arguments.push_back(fmt::format("--disk-reserve-bytes={}", disk_reserve_at(cluster, daemon.files.folder) / 2));
+  daemon.arguments.push_back(fmt::format("--disk-reserve-bytes={}", disk_reserve_at(cluster, daemon.files.dir) / 2));
   daemon.ports = {{pages, name}, {http, name + "'s HTTP"}};
   daemon.status = http;
-  daemon.remedy = fmt::format("Stop that program, or change the pageserver's port in '{}/config.json'.", cluster.shown());
-  add_cluster(cluster, daemon);
+  daemon.port_conflict_hint = fmt::format("Stop that program, or change the pageserver's port in '{}/config.json'.", cluster.display_path());
+  add_cluster_identity(cluster, daemon);
   return daemon;
 }
 
-Result<Daemon> safekeeper_daemon(const Cluster& cluster, uint64_t id) {
-  const ClusterConfig& config = cluster.config;
-  const SafekeeperConfig* safekeeper = config.find_safekeeper(id);
+Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id) {
+  const state::ClusterConfig& config = cluster.config;
+  const state::SafekeeperConfig* safekeeper = config.find_safekeeper(id);
   if (safekeeper == nullptr) {
     std::vector<std::string> ids;
-    for (const SafekeeperConfig& each : config.safekeepers) ids.push_back(std::to_string(each.id));
-    return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}: this cluster has {}", id, join_names(ids)));
+    for (const state::SafekeeperConfig& each : config.safekeepers) ids.push_back(std::to_string(each.id));
+    return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}: this cluster has {}", id, state::join_names(ids)));
   }
   const HostPort pg{config.host, safekeeper->pg_port};
   const HostPort http{config.host, safekeeper->http_port};
   Daemon daemon;
   daemon.name = fmt::format("safekeeper {}", id);
-  daemon.announced = fmt::format("Starting safekeeper at '{}' in '{}/safekeepers/sk{}'.", to_string(pg), cluster.shown(), id);
+  daemon.start_message = fmt::format("Starting safekeeper at '{}' in '{}/safekeepers/sk{}'.", to_string(pg), cluster.display_path(), id);
   daemon.program = "safekeeper";
-  daemon.admit = std::bind_front(admit_daemon, std::cref(cluster), auth::Claims{auth::Role::kSafekeeper, id});
+  daemon.add_credentials = std::bind_front(state::issue_daemon_credentials, std::cref(cluster), auth::Claims{auth::Role::kSafekeeper, id});
   daemon.files = cluster.safekeeper_files(id);
   daemon.arguments = {"--id",          std::to_string(id),
-                      "--datadir",     daemon.files.folder.string(),
+                      "--datadir",     daemon.files.dir.string(),
                       "--listen-pg",   to_string(pg),
                       "--listen-http", to_string(http),
-                      "--broker",      to_string(config.broker_for_others())};
+                      "--broker",      to_string(config.advertised_broker_address())};
   if (const auto& advertised = safekeeper->advertised) {
     daemon.arguments.insert(daemon.arguments.end(), {"--advertise-pg", to_string(advertised->pg()), "--advertise-http",
                                                      to_string(advertised->http())});
@@ -205,59 +205,59 @@ Result<Daemon> safekeeper_daemon(const Cluster& cluster, uint64_t id) {
   daemon.ports = {{pg, daemon.name}, {http, daemon.name + "'s HTTP"}};
   daemon.status = http;
   // Memberships record the safekeepers' addresses, so the port can change only while there are no tenants.
-  daemon.remedy = config.tenants.empty()
-                      ? fmt::format("Stop that program, or change the safekeeper's port in '{}/config.json'.", cluster.shown())
+  daemon.port_conflict_hint = config.tenants.empty()
+                      ? fmt::format("Stop that program, or change the safekeeper's port in '{}/config.json'.", cluster.display_path())
                       : fmt::format("Stop that program, or replace this safekeeper with 'helium safekeeper replace "
                                     "{} NEW'.", id);
-  add_cluster(cluster, daemon);
+  add_cluster_identity(cluster, daemon);
   return daemon;
 }
 
-std::vector<Daemon> storage_daemons(const Cluster& cluster) {
+std::vector<Daemon> storage_daemons(const state::Cluster& cluster) {
   std::vector<Daemon> daemons{broker_daemon(cluster)};
-  for (const PageserverConfig& pageserver : cluster.config.pageservers) daemons.push_back(pageserver_daemon(cluster, pageserver));
-  for (const SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
-    if (safekeeper.role == SafekeeperRole::kRetired) continue;
+  for (const state::PageserverConfig& pageserver : cluster.config.pageservers) daemons.push_back(pageserver_daemon(cluster, pageserver));
+  for (const state::SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
+    if (safekeeper.role == state::SafekeeperRole::kRetired) continue;
     if (Result<Daemon> daemon = safekeeper_daemon(cluster, safekeeper.id)) daemons.push_back(std::move(*daemon));
   }
   return daemons;
 }
 
 std::optional<pid_t> find_daemon(const Daemon& daemon) {
-  return find_daemon(daemon.program, daemon.files, daemon.status.port);
+  return process::find_daemon(daemon.program, daemon.files, daemon.status.port);
 }
 
 bool has_crashed(const Daemon& daemon) { return ::access(daemon.files.pid_file.c_str(), F_OK) == 0 && !find_daemon(daemon); }
 
-Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& status, const DaemonFiles& files,
-                        uintmax_t log_from, Timeout timeout, Readiness (*is_ready)(const std::string& body),
+Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& status, const process::DaemonFiles& files,
+                        uintmax_t log_offset, Timeout timeout, Readiness (*is_ready)(const std::string& body),
                         std::string (*waits_for)(const std::string& body), const Fd& ready_pipe) {
   const auto begin = std::chrono::steady_clock::now();
   const auto deadline = begin + timeout;
   constexpr Backoff kBackoff{Timeout(1), Timeout(10)};
   Timeout pause = kBackoff.first;
-  bool said = false;
-  WaitNews wait_news;
+  bool printed_notice = false;
+  WaitReporter wait_reporter;
   while (true) {
-    if (pollfd word{ready_pipe.get(), POLLIN, 0}; ready_pipe) ::poll(&word, 1, kNewsIntervalMs);
-    const Result<std::string> answer = http::expect_ok(http::request(status, "GET", "/v1/status", "", std::chrono::seconds(2)));
-    const Readiness readiness = answer ? is_ready(*answer) : Readiness::kNotYet;
-    if (readiness == Readiness::kReady && !has_exited(pid)) return {};
-    if (answer && waits_for != nullptr) wait_news.look(name, waits_for(*answer));
-    if (has_exited(pid)) return fail(with_log(name + " exited during startup", files, log_from));
+    if (pollfd ready_poll{ready_pipe.get(), POLLIN, 0}; ready_pipe) ::poll(&ready_poll, 1, kStatusPollIntervalMs);
+    const Result<std::string> response = http::expect_ok(http::request(status, "GET", "/v1/status", "", std::chrono::seconds(2)));
+    const Readiness readiness = response ? is_ready(*response) : Readiness::kNotYet;
+    if (readiness == Readiness::kReady && !process::has_exited(pid)) return {};
+    if (response && waits_for != nullptr) wait_reporter.update(name, waits_for(*response));
+    if (process::has_exited(pid)) return fail(error_with_log_tail(name + " exited during startup", files, log_offset));
     if (readiness == Readiness::kFailed) {
       // Wait for the exit, because the process logs the reason last.
-      while (!has_exited(pid) && std::chrono::steady_clock::now() < deadline) std::this_thread::sleep_for(pause);
-      return fail(with_log(name + " failed to start", files, log_from));
+      while (!process::has_exited(pid) && std::chrono::steady_clock::now() < deadline) std::this_thread::sleep_for(pause);
+      return fail(error_with_log_tail(name + " failed to start", files, log_offset));
     }
     if (std::chrono::steady_clock::now() >= deadline) {
-      return fail(with_log(fmt::format("{} does not respond at {} after {} s", name, to_string(status),
+      return fail(error_with_log_tail(fmt::format("{} does not respond at {} after {} s", name, to_string(status),
                                        std::chrono::duration_cast<std::chrono::seconds>(timeout).count()),
-                           files, log_from));
+                           files, log_offset));
     }
-    if (!said && std::chrono::steady_clock::now() >= begin + kDaemonSilence) {
-      tell("Waiting for {} to respond at {} (its log: '{}') ...", name, to_string(status), files.log_file.string());
-      said = true;
+    if (!printed_notice && std::chrono::steady_clock::now() >= begin + kWaitNoticeDelay) {
+      print_progress("Waiting for {} to respond at {} (its log: '{}') ...", name, to_string(status), files.log_file.string());
+      printed_notice = true;
     }
     std::this_thread::sleep_for(pause);
     pause = kBackoff.next(pause);
@@ -266,44 +266,44 @@ Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& stat
 
 namespace {
 
-Status await_start(const Daemon& daemon, Result<Started> launched) {
-  say("{}", daemon.announced);
+Status wait_for_start(const Daemon& daemon, Result<LaunchedProcess> launched) {
+  print_line("{}", daemon.start_message);
   for (int attempt = 1;; ++attempt) {
     if (!launched) return fail(std::move(launched).error().context(daemon.name));
-    Status ready = wait_until_ready(daemon.name, launched->pid, daemon.status, daemon.files, launched->log_from, kStartTimeout,
+    Status ready = wait_until_ready(daemon.name, launched->pid, daemon.status, daemon.files, launched->log_offset, kStartTimeout,
                                     [](const std::string&) { return Readiness::kReady; });
     if (ready) break;
     // Retry if an outgoing connection took the port between the check and the launch.
-    if (attempt == kPortAttempts || !has_exited(launched->pid) || !has_a_taken_port(daemon)) return ready;
+    if (attempt == kPortAttempts || !process::has_exited(launched->pid) || !has_a_taken_port(daemon)) return ready;
     HELIUM_TRY(wait_for_ports(daemon));
     launched = launch(daemon);
   }
-  say("{} started, pid: {}", daemon.name, launched->pid);
+  print_line("{} started, pid: {}", daemon.name, launched->pid);
   return {};
 }
 
 }  // namespace
 
-Status start_daemons(const std::vector<Daemon>& daemons, Status* done_without) {
-  const auto judge = [&](const Daemon& daemon, Status status) {
-    if (!daemon.is_dispensable || done_without == nullptr) return status;
-    keep_first(*done_without, std::move(status));
+Status start_daemons(const std::vector<Daemon>& daemons, Status* optional_daemon_error) {
+  const auto defer_optional_error = [&](const Daemon& daemon, Status status) {
+    if (!daemon.is_optional || optional_daemon_error == nullptr) return status;
+    keep_first_error(*optional_daemon_error, std::move(status));
     return Status();
   };
   // Daemons whose ports are usable, with the pid if already running.
-  std::vector<std::pair<const Daemon*, std::optional<pid_t>>> able;
+  std::vector<std::pair<const Daemon*, std::optional<pid_t>>> startable;
   for (const Daemon& daemon : daemons) {
     const std::optional<pid_t> running = find_daemon(daemon);
     const Status has_ports = running ? Status() : wait_for_ports(daemon);
-    HELIUM_TRY(judge(daemon, has_ports));
-    if (has_ports) able.emplace_back(&daemon, running);
+    HELIUM_TRY(defer_optional_error(daemon, has_ports));
+    if (has_ports) startable.emplace_back(&daemon, running);
   }
-  std::vector<Result<Started>> launched;
-  for (const auto& [daemon, running] : able) launched.push_back(running ? Result<Started>(Started{*running, 0}) : launch(*daemon));
-  for (size_t i = 0; i < able.size(); ++i) {
-    const auto& [daemon, running] = able[i];
-    if (running) say("{} is already running, pid: {}", daemon->name, *running);
-    else HELIUM_TRY(judge(*daemon, await_start(*daemon, std::move(launched[i]))));
+  std::vector<Result<LaunchedProcess>> launched;
+  for (const auto& [daemon, running] : startable) launched.push_back(running ? Result<LaunchedProcess>(LaunchedProcess{*running, 0}) : launch(*daemon));
+  for (size_t i = 0; i < startable.size(); ++i) {
+    const auto& [daemon, running] = startable[i];
+    if (running) print_line("{} is already running, pid: {}", daemon->name, *running);
+    else HELIUM_TRY(defer_optional_error(*daemon, wait_for_start(*daemon, std::move(launched[i]))));
   }
   return {};
 }
@@ -311,21 +311,21 @@ Status start_daemons(const std::vector<Daemon>& daemons, Status* done_without) {
 Status replace_daemon(Daemon daemon) {
   const std::optional<pid_t> old = find_daemon(daemon);
   if (!old) return start_daemons({daemon});
-  const std::string aside = daemon.files.pid_file.string() + ".old";  // The lock stays with the renamed file.
-  if (::rename(daemon.files.pid_file.c_str(), aside.c_str()) != 0) return fail_errno("rename the pid file", errno);
+  const std::string old_pid_file = daemon.files.pid_file.string() + ".old";  // The lock stays with the renamed file.
+  if (::rename(daemon.files.pid_file.c_str(), old_pid_file.c_str()) != 0) return fail_errno("rename the pid file", errno);
   daemon.arguments.push_back("--take-over");
   Fd ready_pipe;  // The port cannot show readiness, because the old process responds on it.
-  const Result<Started> started = launch(daemon, &ready_pipe);
-  pollfd word{ready_pipe.get(), POLLIN, 0};
-  if (started && ::poll(&word, 1, static_cast<int>(kStartTimeout.count())) == 1 && (word.revents & POLLIN) != 0) {
-    ::unlink(aside.c_str());
-    say("{} started, pid: {}; the previous process (pid: {}) exits when its last session ends", daemon.name, started->pid, *old);
+  const Result<LaunchedProcess> started = launch(daemon, &ready_pipe);
+  pollfd ready_poll{ready_pipe.get(), POLLIN, 0};
+  if (started && ::poll(&ready_poll, 1, static_cast<int>(kStartTimeout.count())) == 1 && (ready_poll.revents & POLLIN) != 0) {
+    ::unlink(old_pid_file.c_str());
+    print_line("{} started, pid: {}; the previous process (pid: {}) exits when its last session ends", daemon.name, started->pid, *old);
     return {};
   }
   if (started) ::kill(started->pid, SIGKILL);
-  ::rename(aside.c_str(), daemon.files.pid_file.c_str());
+  ::rename(old_pid_file.c_str(), daemon.files.pid_file.c_str());
   if (!started) return fail(started.error());
-  return fail(with_log(fmt::format("the new {} did not start, and the old one is still running", daemon.name), daemon.files, started->log_from));
+  return fail(error_with_log_tail(fmt::format("the new {} did not start, and the old one is still running", daemon.name), daemon.files, started->log_offset));
 }
 
 Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode) {
@@ -333,16 +333,16 @@ Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode) {
   std::vector<bool> signalled;
   for (const Daemon& daemon : daemons) {
     find_daemon(daemon);  // Recreates the pid file if it was lost.
-    signalled.push_back(signal_daemon(daemon.files.pid_file, mode == StopMode::kFast ? SIGTERM : SIGKILL));
+    signalled.push_back(process::signal_daemon(daemon.files.pid_file, mode == StopMode::kFast ? SIGTERM : SIGKILL));
   }
   Status status;
   for (size_t i = 0; i < daemons.size(); ++i) {
     const Daemon& daemon = daemons[i];
     if (!signalled[i]) {
-      wait_until_stopped(daemon.files.pid_file, Timeout(0));  // Removes a stale pid file.
-      say("{} is not running", daemon.name);
-    } else if (wait_until_stopped(daemon.files.pid_file, timeout, daemon.name)) {
-      say("{} stopped", daemon.name);
+      process::wait_until_stopped(daemon.files.pid_file, Timeout(0));  // Removes a stale pid file.
+      print_line("{} is not running", daemon.name);
+    } else if (process::wait_until_stopped(daemon.files.pid_file, timeout, daemon.name)) {
+      print_line("{} stopped", daemon.name);
     } else if (status) {
       status = fail(ErrorCode::kTimeout, fmt::format("{} did not stop within {} s", daemon.name, timeout.count() / 1000),
                     fmt::format("Check its log '{}'{}.", daemon.files.log_file.string(),
@@ -357,16 +357,16 @@ Status print_daemon_status(const Daemon& daemon) {
   if (!pid) return fail(ErrorCode::kUnavailable,
                         fmt::format("{} is not running", daemon.name),
                         "Start it with 'helium start'.");
-  const Result<std::string> answer =
+  const Result<std::string> response =
       http::expect_ok(http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(2)));
-  if (!answer) {
+  if (!response) {
     return fail(ErrorCode::kUnavailable,
                 fmt::format("{} is running (pid: {}), but does not respond at {}", daemon.name, *pid, to_string(daemon.status)),
                 fmt::format("Check its log '{}'.", daemon.files.log_file.string()));
   }
-  say("{} is running, pid: {}, at {}, HTTP at {}", daemon.name, *pid, to_string(daemon.ports.front().first),
+  print_line("{} is running, pid: {}, at {}, HTTP at {}", daemon.name, *pid, to_string(daemon.ports.front().first),
       to_string(daemon.status));
   return {};
 }
 
-}  // namespace helium::cluster
+}  // namespace helium::node

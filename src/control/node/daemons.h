@@ -13,31 +13,31 @@
 #include "common/base/result.h"
 #include "control/state/cluster.h"
 
-namespace helium::cluster {
+namespace helium::node {
 
 enum class StopMode { kFast, kImmediate };
 
 struct Daemon {
   std::string name;       // The name in messages, such as "safekeeper 1".
   // Printed at the start, such as "Starting safekeeper at '127.0.0.1:5454' in '.helium/safekeepers/sk1'."
-  std::string announced;
+  std::string start_message;
   std::string program;    // The executable's name, in the same directory as this program.
   std::vector<std::string> arguments;
-  DaemonFiles files;
+  process::DaemonFiles files;
   std::vector<std::pair<HostPort, std::string>> ports;  // The addresses that it listens on, with their purposes.
   HostPort status;                                      // Responds to /v1/status once the daemon is ready.
-  std::string remedy;                                   // The hint for the error that one of the ports is in use.
-  bool is_dispensable = false;  // True for one of several pageservers, because other tenants do not need it.
-  std::function<Status(std::vector<std::string>& argv)> admit;  // If set, called before each launch to add credentials.
+  std::string port_conflict_hint;                                   // The hint for the error that one of the ports is in use.
+  bool is_optional = false;  // True for one of several pageservers, because other tenants do not need it.
+  std::function<Status(std::vector<std::string>& argv)> add_credentials;  // If set, called before each launch to add credentials.
 };
 
 // `cluster` must outlive the Daemon objects that these functions return.
-Daemon broker_daemon(const Cluster& cluster);
-Daemon pageserver_daemon(const Cluster& cluster, const PageserverConfig& pageserver);
+Daemon broker_daemon(const state::Cluster& cluster);
+Daemon pageserver_daemon(const state::Cluster& cluster, const state::PageserverConfig& pageserver);
 // Returns kNotFound, listing the existing ids, if the cluster has no such safekeeper.
-Result<Daemon> safekeeper_daemon(const Cluster& cluster, uint64_t id);
+Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id);
 // Returns the broker, the pageservers and the safekeepers, in the order in which `helium start` starts them.
-std::vector<Daemon> storage_daemons(const Cluster& cluster);
+std::vector<Daemon> storage_daemons(const state::Cluster& cluster);
 
 // Returns the pid of the running daemon, found through its pid file or its port.
 std::optional<pid_t> find_daemon(const Daemon& daemon);
@@ -45,9 +45,9 @@ std::optional<pid_t> find_daemon(const Daemon& daemon);
 bool has_crashed(const Daemon& daemon);
 
 // Starts the daemons that are not running yet, and returns when they respond. An error names the daemon and includes
-// the last lines of its log. The other daemons keep running. If `done_without` is given, the error of a dispensable
+// the last lines of its log. The other daemons keep running. If `optional_daemon_error` is given, the error of a dispensable
 // daemon is stored there and does not fail the call.
-Status start_daemons(const std::vector<Daemon>& daemons, Status* done_without = nullptr);
+Status start_daemons(const std::vector<Daemon>& daemons, Status* optional_daemon_error = nullptr);
 
 // Starts a new process that takes over the ports of the running daemon. The caller must hold the cluster lock.
 Status replace_daemon(Daemon daemon);
@@ -61,10 +61,10 @@ Status print_daemon_status(const Daemon& daemon);
 
 // wait_until_ready() polls GET /v1/status at `status` until `is_ready` returns kReady for the response body. It fails
 // early if the process exits. If `waits_for` keeps returning the same reason for the delay, that reason is printed
-// once. Errors include the last lines of the log, starting no earlier than byte `log_from`.
+// once. Errors include the last lines of the log, starting no earlier than byte `log_offset`.
 enum class Readiness { kNotYet, kReady, kFailed };
-Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& status, const DaemonFiles& files,
-                        uintmax_t log_from, Timeout timeout, Readiness (*is_ready)(const std::string& body),
+Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& status, const process::DaemonFiles& files,
+                        uintmax_t log_offset, Timeout timeout, Readiness (*is_ready)(const std::string& body),
                         std::string (*waits_for)(const std::string& body) = nullptr, const Fd& ready_pipe = {});
 
-}  // namespace helium::cluster
+}  // namespace helium::node

@@ -11,12 +11,12 @@
 
 #include "control/state/cluster.h"
 
-namespace helium::cluster {
+namespace helium::node {
 
 constexpr uint64_t default_disk_reserve(uint64_t disk_bytes) { return std::min(disk_bytes / 5, uint64_t{1} << 30); }
 
 // Returns the reserve of the file system that has `directory`, or that would have it once it is created. Returns 0 if
 // neither control.db nor a safekeeper is on that file system.
-uint64_t disk_reserve_at(const Cluster& cluster, std::filesystem::path directory);
+uint64_t disk_reserve_at(const state::Cluster& cluster, std::filesystem::path directory);
 
-}  // namespace helium::cluster
+}  // namespace helium::node

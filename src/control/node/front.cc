@@ -3,28 +3,28 @@
 #include "common/base/output.h"
 #include "common/process/ports.h"
 
-namespace helium::cluster {
+namespace helium::node {
 namespace {
 
-Daemon front_daemon(const Cluster& cluster, const std::string& name, const FrontPorts& front) {
+Daemon front_daemon(const state::Cluster& cluster, const std::string& name, const state::FrontPorts& front) {
   const HostPort address{front.host, front.port};
   Daemon daemon;
   daemon.name = name;
   daemon.program = "helium_" + name;
-  daemon.announced = fmt::format("Starting {} at '{}'.", name, name == "control" ? api_url(cluster.config) : to_string(address));
-  daemon.arguments = {"--dir", cluster.folder().string()};
-  daemon.files = {cluster.folder(), cluster.folder() / (name + ".pid"), cluster.folder() / (name + ".log")};
+  daemon.start_message = fmt::format("Starting {} at '{}'.", name, name == "control" ? api_url(cluster.config) : to_string(address));
+  daemon.arguments = {"--dir", cluster.dir().string()};
+  daemon.files = {cluster.dir(), cluster.dir() / (name + ".pid"), cluster.dir() / (name + ".log")};
   // The proxy has no keys to verify tokens, so its status port is on loopback only.
   daemon.status = {name == "proxy" ? "127.0.0.1" : cluster.config.host, front.http_port};
   daemon.ports = {{address, name}, {daemon.status, name + "'s metrics"}};
-  daemon.remedy = fmt::format("Stop that program, or change the port under \"{}\" in '{}/config.json'.", name, cluster.shown());
+  daemon.port_conflict_hint = fmt::format("Stop that program, or change the port under \"{}\" in '{}/config.json'.", name, cluster.display_path());
   return daemon;
 }
 
 }  // namespace
 
-std::vector<Daemon> front_daemons(const Cluster& cluster) {
-  const ProxyConfig& config = cluster.config.proxy;
+std::vector<Daemon> front_daemons(const state::Cluster& cluster) {
+  const state::ProxyConfig& config = cluster.config.proxy;
   std::vector<Daemon> daemons{front_daemon(cluster, "control", cluster.config.control.listen)};
   Daemon proxy = front_daemon(cluster, "proxy", config.listen);
   proxy.arguments.insert(proxy.arguments.end(), {"--listen", to_string(proxy.ports[0].first), "--listen-http",
@@ -36,17 +36,17 @@ std::vector<Daemon> front_daemons(const Cluster& cluster) {
   return daemons;
 }
 
-std::vector<Daemon> all_daemons(const Cluster& cluster) {
+std::vector<Daemon> all_daemons(const state::Cluster& cluster) {
   std::vector<Daemon> daemons = storage_daemons(cluster);
   for (Daemon& daemon : front_daemons(cluster)) daemons.push_back(std::move(daemon));
   return daemons;
 }
 
-Status move_taken_front_ports(Cluster& cluster) {
-  ClusterConfig& config = cluster.config;
+Status move_taken_front_ports(state::Cluster& cluster) {
+  state::ClusterConfig& config = cluster.config;
   for (const Daemon& daemon : front_daemons(cluster)) {
-    FrontPorts& front = daemon.name == "control" ? config.control.listen : config.proxy.listen;
-    const auto is_taken = [&](uint16_t port) { return port_owner(config, port) || !is_port_free({config.host, port}); };
+    state::FrontPorts& front = daemon.name == "control" ? config.control.listen : config.proxy.listen;
+    const auto is_taken = [&](uint16_t port) { return state::port_owner(config, port) || !process::is_port_free({config.host, port}); };
     if (front.are_chosen || find_daemon(daemon)) continue;
     const uint16_t before = front.port;
     for (int tries = 0; tries < 200 && (is_taken(front.port) || is_taken(front.http_port)); ++tries) {
@@ -54,16 +54,16 @@ Status move_taken_front_ports(Cluster& cluster) {
       front.http_port += 2;
     }
     if (front.port == before) continue;
-    say("the ports of {} are taken; using port {} instead of {}", daemon.name, front.port, before);
+    print_line("the ports of {} are taken; using port {} instead of {}", daemon.name, front.port, before);
     HELIUM_TRY(cluster.store());
   }
   return {};
 }
 
-HostPort local_address(const FrontPorts& front) { return {front.host == "0.0.0.0" ? "127.0.0.1" : front.host, front.port}; }
+HostPort local_address(const state::FrontPorts& front) { return {front.host == "0.0.0.0" ? "127.0.0.1" : front.host, front.port}; }
 
-std::string api_url(const ClusterConfig& config) {
+std::string api_url(const state::ClusterConfig& config) {
   return fmt::format("http://{}/api/v2", to_string(local_address(config.control.listen)));
 }
 
-}  // namespace helium::cluster
+}  // namespace helium::node

@@ -3,17 +3,17 @@
 
 #include "control/node/daemons.h"
 
-namespace helium::cluster {
+namespace helium::node {
 
 // Returns the daemons "control" and "proxy", in that order.
-std::vector<Daemon> front_daemons(const Cluster& cluster);
-std::vector<Daemon> all_daemons(const Cluster& cluster);  // The storage daemons come first.
+std::vector<Daemon> front_daemons(const state::Cluster& cluster);
+std::vector<Daemon> all_daemons(const state::Cluster& cluster);  // The storage daemons come first.
 // Moves a stopped user-facing daemon to free ports if its ports are in use and the user did not choose them. Prints the
 // change. The caller must hold the cluster lock.
-Status move_taken_front_ports(Cluster& cluster);
+Status move_taken_front_ports(state::Cluster& cluster);
 
-std::string api_url(const ClusterConfig& config);
+std::string api_url(const state::ClusterConfig& config);
 // Returns the address at which clients on this machine reach the daemon.
-HostPort local_address(const FrontPorts& front);
+HostPort local_address(const state::FrontPorts& front);
 
-}  // namespace helium::cluster
+}  // namespace helium::node

@@ -6,18 +6,18 @@
 
 #include "common/io/durable_file.h"
 
-namespace helium::cluster {
+namespace helium::state {
 namespace {
 
 constexpr const char* kTimelineRecord = ".timeline";
 constexpr const char* kExpiryRecord = ".expiry";
 
 std::filesystem::path record_file(const Cluster& cluster, const std::string& branch_id, const char* kind) {
-  return cluster.folder() / "branch_records" / (branch_id + kind);
+  return cluster.dir() / "branch_records" / (branch_id + kind);
 }
 
 void write_branch_record(const std::filesystem::path& file, const std::string& text) {
-  if (!make_folders(file.parent_path()) || !write_durable(file, as_bytes(text))) ::unlink(file.c_str());
+  if (!make_dirs(file.parent_path()) || !write_durable(file, as_bytes(text))) ::unlink(file.c_str());
 }
 
 }  // namespace
@@ -58,4 +58,4 @@ bool has_outdated_expiry(const Cluster& cluster, const Branch& branch) {
   return recorded && *recorded != std::to_string(branch.expires_at);
 }
 
-}  // namespace helium::cluster
+}  // namespace helium::state

@@ -8,7 +8,7 @@
 
 #include "control/state/cluster.h"
 
-namespace helium::cluster {
+namespace helium::state {
 
 // Updates the records after a commit to control.db. A record that cannot be written is removed. Call under the lock.
 void update_branch_records(const Cluster& cluster, const StateChanges& changes);
@@ -19,4 +19,4 @@ std::optional<TimelineId> recorded_timeline(const Cluster& cluster, const Branch
 // Returns true if `branch`, as control.db has it, has an expiry that was changed or removed later.
 bool has_outdated_expiry(const Cluster& cluster, const Branch& branch);
 
-}  // namespace helium::cluster
+}  // namespace helium::state

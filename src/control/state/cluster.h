@@ -1,7 +1,7 @@
 // Cluster represents a cluster's directory on disk: its file names, its stored state, and the lock that guards changes.
 //
 // The directory is $HELIUM_REPO_DIR, or else .helium in the current directory. All paths are absolute, except that
-// shown() returns the directory as the user specified it, for messages. Not thread safe.
+// display_path() returns the directory as the user specified it, for messages. Not thread safe.
 
 #pragma once
 
@@ -19,11 +19,11 @@
 #include "control/state/state_store.h"
 #include "common/io/fd.h"
 
-namespace helium::cluster {
+namespace helium::state {
 
 // Holds the cluster lock. Other processes poll the file lock, and other threads of this process block on the mutex.
 struct ClusterLock {
-  std::unique_lock<std::timed_mutex> turn;
+  std::unique_lock<std::timed_mutex> thread_lock;
   Fd file;
 };
 
@@ -32,15 +32,15 @@ class Cluster {
   // Loads the existing cluster. If there is none, returns kNotFound with a hint on how to create one.
   static Result<Cluster> open();
   // Locates the cluster directory without reading its state. Used by init.
-  static Result<Cluster> at_default_place();
+  static Result<Cluster> locate();
 
-  const std::filesystem::path& folder() const { return folder_; }
-  const std::string& shown() const { return shown_; }
+  const std::filesystem::path& dir() const { return dir_; }
+  const std::string& display_path() const { return display_path_; }
   bool exists() const { return std::filesystem::exists(config_file()); }
 
   // Takes the cluster lock, reloads the state, applies `change`, and stores the result durably. If `change` returns an
-  // error, nothing is stored. Otherwise `then` is called with the result of storing, while the lock is still held.
-  Status update(const std::function<Status(ClusterConfig&)>& change, const std::function<void(const Status&)>& then = {});
+  // error, nothing is stored. Otherwise `after_store` is called with the result of storing, while the lock is still held.
+  Status update(const std::function<Status(ClusterConfig&)>& change, const std::function<void(const Status&)>& after_store = {});
   // Takes the cluster lock until the result is destroyed. Returns kTimeout if another command holds it for too long.
   Result<ClusterLock> take_lock() const;
   // Writes the changes made to `config` since load(), and the staged documents. Does not take the lock. Assigns ids and
@@ -52,7 +52,7 @@ class Cluster {
   // branches. It relies on the rule that the tenants in `config` are modified only under the lock.
   Status refresh();
   // True if config.json still holds the tenants. The next store() moves them to control.db.
-  bool has_earlier_format() const { return file_text_.contains("\"tenants\":"); }
+  bool has_legacy_format() const { return file_text_.contains("\"tenants\":"); }
   // Valid only after the cluster has been loaded or stored.
   StateStore& state() const { return *state_; }
   // Queues a document, which the next store() writes in the same commit as the other changes.
@@ -61,43 +61,43 @@ class Cluster {
   static inline void (*on_change)(const Cluster&, const StateChanges&) = nullptr;
 
   // These functions return the directory, pid file and log file of a process. They do no I/O.
-  DaemonFiles pageserver_files(uint64_t id) const;
-  DaemonFiles safekeeper_files(uint64_t id) const;
-  DaemonFiles broker_files() const;
-  DaemonFiles endpoint_files(const std::string& name) const;
+  process::DaemonFiles pageserver_files(uint64_t id) const;
+  process::DaemonFiles safekeeper_files(uint64_t id) const;
+  process::DaemonFiles broker_files() const;
+  process::DaemonFiles endpoint_files(const std::string& name) const;
   // Returns the object store for layers and finished WAL, or nullopt if the cluster has none.
   std::optional<StoreLocation> object_store() const {
     if (config.object_store == "none") return std::nullopt;
-    return StoreLocation{config.object_store.empty() ? (folder_ / "object_store").string() : config.object_store, config.s3};
+    return StoreLocation{config.object_store.empty() ? (dir_ / "object_store").string() : config.object_store, config.s3};
   }
-  std::filesystem::path endpoints_folder() const { return folder_ / "endpoints"; }
+  std::filesystem::path endpoints_dir() const { return dir_ / "endpoints"; }
 
   // Returns the identity that the cluster's processes are started with and include in their requests.
-  ClusterIdentity identity() const { return {config.cluster_id, folder_.string()}; }
+  ClusterIdentity identity() const { return {config.cluster_id, dir_.string()}; }
   // Assigns an id to a cluster that an earlier release created without one. The caller must hold the lock.
   Status ensure_id();
 
   ClusterConfig config;
 
  private:
-  Cluster(std::filesystem::path folder, std::string shown) : folder_(std::move(folder)), shown_(std::move(shown)) {}
+  Cluster(std::filesystem::path dir, std::string display_path) : dir_(std::move(dir)), display_path_(std::move(display_path)) {}
 
-  std::filesystem::path config_file() const { return folder_ / "config.json"; }
+  std::filesystem::path config_file() const { return dir_ / "config.json"; }
   Status open_state(bool may_create);
-  Status read(bool was_untouched);
+  Status read(bool was_unmodified);
 
-  std::filesystem::path folder_;
-  std::string shown_;
-  std::string file_text_;  // The text of config.json as last read. in_file_ is its decoded form.
-  ClusterConfig in_file_;
+  std::filesystem::path dir_;
+  std::string display_path_;
+  std::string file_text_;  // The text of config.json as last read. file_config_ is its decoded form.
+  ClusterConfig file_config_;
   std::unique_ptr<StateStore> state_;
   std::vector<Document> staged_;
-  mutable bool is_untouched_ = false;  // True if the tenants in `config` equal those that state_ last read or wrote.
+  mutable bool is_unmodified_ = false;  // True if the tenants in `config` equal those that state_ last read or wrote.
 };
 
 // Returns the path of a program in the same directory as this executable. The kNotFound error explains how to build it.
 Result<std::filesystem::path> sibling_program(std::string_view name);
 // Replaces this process with a program from the same directory. Returns only on failure.
-Status become_sibling(std::string_view name, std::vector<std::string> arguments);
+Status exec_sibling_program(std::string_view name, std::vector<std::string> arguments);
 
-}  // namespace helium::cluster
+}  // namespace helium::state

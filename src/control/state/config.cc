@@ -9,7 +9,7 @@
 #include "common/base/quantity.h"
 #include "control/state/names.h"
 
-namespace helium::cluster {
+namespace helium::state {
 
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(FrontPorts, port, http_port, host, are_chosen)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ControlConfig, listen, recovery_seconds, projects_max, branches_max, endpoints_max)
@@ -21,13 +21,13 @@ using nlohmann::json;
 
 // Reports malformed text within this file. It is an exception because the JSON library also throws. decode_config()
 // catches both.
-struct Malformed : std::runtime_error {
+struct MalformedConfig : std::runtime_error {
   using std::runtime_error::runtime_error;
 };
 
 template <typename T>
 T value_or_throw(Result<T> result) {
-  if (!result) throw Malformed(result.error().message);
+  if (!result) throw MalformedConfig(result.error().message);
   return *std::move(result);
 }
 
@@ -46,11 +46,11 @@ TimelineConfig decode_timeline_config(const json& in) {
   }
   timeline.parent_name = in.value("parent_name", "");
   if (in.contains("creation")) {
-    const json& order = in["creation"];
-    Creation creation;
-    creation.ancestor_lsn = value_or_throw(parse_lsn(order.at("ancestor_lsn").get<std::string>()));
-    creation.exact = order.at("exact").get<bool>();
-    if (order.contains("data_checksums")) creation.data_checksums = order["data_checksums"].get<bool>();
+    const json& creation_params = in["creation"];
+    PendingCreation creation;
+    creation.ancestor_lsn = value_or_throw(parse_lsn(creation_params.at("ancestor_lsn").get<std::string>()));
+    creation.exact = creation_params.at("exact").get<bool>();
+    if (creation_params.contains("data_checksums")) creation.data_checksums = creation_params["data_checksums"].get<bool>();
     timeline.creation = creation;
   }
   return timeline;
@@ -63,13 +63,13 @@ std::optional<HostPort> decode_advertised(const json& daemon) {
   return HostPort{in.at("host").get<std::string>(), in.at("port").get<uint16_t>()};
 }
 
-void advertise(json& daemon, const std::optional<HostPort>& address) {
+void encode_advertised(json& daemon, const std::optional<HostPort>& address) {
   if (address) daemon["advertised"] = {{"host", address->host}, {"port", address->port}};
 }
 
 json encode_pageserver(const PageserverConfig& pageserver) {
   json out{{"id", pageserver.id}, {"port", pageserver.port}, {"http_port", pageserver.http_port}};
-  advertise(out, pageserver.advertised);
+  encode_advertised(out, pageserver.advertised);
   if (!pageserver.disk_budget.empty()) out["disk_budget"] = pageserver.disk_budget;
   if (!pageserver.memory_budget.empty()) out["memory_budget"] = pageserver.memory_budget;
   if (!pageserver.job_budget.empty()) out["job_budget"] = pageserver.job_budget;
@@ -81,13 +81,13 @@ void decode_pageservers(const json& in, ClusterConfig& config) {
   config.last_pageserver_id = in.value("last_pageserver_id", uint64_t{0});
   for (const json& each : in.at("format_version") == 1 ? json::array({in.at("pageserver")}) : in.at("pageservers")) {
     const auto id = each.at("id").get<uint64_t>();
-    if (config.find_pageserver(id)) throw Malformed(fmt::format("pageserver {} is listed twice", id));
+    if (config.find_pageserver(id)) throw MalformedConfig(fmt::format("pageserver {} is listed twice", id));
     config.pageservers.push_back({id, each.at("port").get<uint16_t>(), each.at("http_port").get<uint16_t>(),
                                   decode_advertised(each), each.value("disk_budget", ""), each.value("memory_budget", ""),
                                   each.value("job_budget", "")});
     config.last_pageserver_id = std::max(config.last_pageserver_id, id);
   }
-  if (config.pageservers.empty()) throw Malformed("no pageserver is configured");
+  if (config.pageservers.empty()) throw MalformedConfig("no pageserver is configured");
 }
 
 TenantConfig decode_tenant(const json& in, const ClusterConfig& config) {
@@ -112,7 +112,7 @@ SafekeeperRole decode_role(const std::string& name) {
   for (const auto& [role, its_name] : kRoles) {
     if (name == its_name) return role;
   }
-  throw Malformed(fmt::format("invalid safekeeper role '{}': it must be active, spare or retired", name));
+  throw MalformedConfig(fmt::format("invalid safekeeper role '{}': it must be active, spare or retired", name));
 }
 
 SafekeeperConfig decode_safekeeper(const json& in) {
@@ -173,7 +173,7 @@ ClusterConfig decode_or_throw(const json& in) {
 
 }  // namespace
 
-void ClusterConfig::forget_tenant(TenantId id) {
+void ClusterConfig::remove_tenant(TenantId id) {
   if (default_tenant == id) default_tenant.reset();
   std::erase_if(tenants, [&](const TenantConfig& each) { return each.id == id; });
 }
@@ -184,7 +184,7 @@ void TenantConfig::begin_move(uint64_t to) {
   moving_to = to;
 }
 
-void TenantConfig::arrive() {
+void TenantConfig::finish_move() {
   if (moving_to != pageserver) left_at.insert(pageserver);
   pageserver = moving_to.value();
 }
@@ -240,7 +240,7 @@ std::vector<TenantId> ClusterConfig::tenants_at(uint64_t pageserver_id) const {
   return ids;
 }
 
-std::vector<uint64_t> ClusterConfig::emptiest_pageservers() const {
+std::vector<uint64_t> ClusterConfig::pageservers_by_tenant_count() const {
   std::vector<uint64_t> ids;
   for (const PageserverConfig& pageserver : pageservers) ids.push_back(pageserver.id);
   std::ranges::sort(ids, {}, [&](uint64_t id) { return std::pair(tenants_at(id).size(), id); });
@@ -350,7 +350,7 @@ std::string encode_config(const ClusterConfig& config) {
            {"object_store", config.object_store},
            {"control", config.control},
            {"proxy", config.proxy}};
-  advertise(out["storage_broker"], config.advertised_broker);
+  encode_advertised(out["storage_broker"], config.advertised_broker);
   for (const PageserverConfig& pageserver : config.pageservers) out["pageservers"].push_back(encode_pageserver(pageserver));
   for (const SafekeeperConfig& safekeeper : config.safekeepers) out["safekeepers"].push_back(encode_safekeeper(safekeeper));
   if (const S3Access& s3 = config.s3; s3 != S3Access()) {
@@ -378,4 +378,4 @@ Result<ClusterConfig> decode_config(std::string_view text) {
   }
 }
 
-}  // namespace helium::cluster
+}  // namespace helium::state

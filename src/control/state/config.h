@@ -24,14 +24,14 @@
 #include "common/io/net.h"
 #include "common/object_store/location.h"
 
-namespace helium::cluster {
+namespace helium::state {
 
 // Version 1 had a single pageserver. Version 2 held the tenants and had no `auth`.
 inline constexpr int kConfigFormatVersion = 3;
 inline constexpr int kDefaultPgVersion = 15;
 
 // Options for the empty PostgreSQL cluster that a branch without an ancestor starts from.
-struct NewCluster {
+struct InitdbOptions {
   int pg_version = kDefaultPgVersion;
   std::optional<bool> data_checksums = std::nullopt;  // If unset, initdb's default applies (on since version 18).
 };
@@ -70,11 +70,11 @@ struct PageserverConfig {
 };
 
 // The parameters of a timeline that is still being created. They are stored so that an interrupted creation can resume.
-struct Creation {
+struct PendingCreation {
   std::optional<bool> data_checksums;  // Only for a timeline without an ancestor.
   Lsn ancestor_lsn;                    // Only for a timeline with an ancestor.
   bool exact = false;
-  friend bool operator==(const Creation&, const Creation&) = default;
+  friend bool operator==(const PendingCreation&, const PendingCreation&) = default;
 };
 
 struct TimelineConfig {
@@ -88,7 +88,7 @@ struct TimelineConfig {
   std::vector<uint64_t> members;       // The safekeepers that form the quorum.
   // Members that have created the timeline. They are never sent a create request again.
   std::vector<uint64_t> confirmed_by;
-  std::optional<Creation> creation;    // Set while creation is unfinished and start_lsn and system_id are unknown.
+  std::optional<PendingCreation> creation;    // Set while creation is unfinished and start_lsn and system_id are unknown.
   // The parent branch, if a reset or restore made it differ from the ancestor. The branch's own name means that it has
   // no parent.
   std::string parent_name;
@@ -100,8 +100,8 @@ struct TimelineConfig {
   // starts, and no WAL is written before then.
   bool has_wal() const { return confirmed_by.size() > members.size() / 2; }
   // Returns the record of a new, unnamed branch of this timeline. It has the same PostgreSQL version and system id.
-  TimelineConfig offshoot(const TimelineId& new_id, const Creation& order) const {
-    return {.id = new_id, .ancestor_id = id, .pg_version = pg_version, .system_id = system_id, .creation = order};
+  TimelineConfig new_child(const TimelineId& new_id, const PendingCreation& creation_params) const {
+    return {.id = new_id, .ancestor_id = id, .pg_version = pg_version, .system_id = system_id, .creation = creation_params};
   }
 };
 
@@ -115,9 +115,9 @@ struct TenantConfig {
   friend bool operator==(const TenantConfig&, const TenantConfig&) = default;
 
   void begin_move(uint64_t to);  // Starts a migration, replacing any unfinished one.
-  void arrive();                 // Records that the pageserver `moving_to` has attached the tenant.
-  bool needs_pageserver(uint64_t which) const {
-    return pageserver == which || moving_to == which || (moving_to && left_at.contains(which));
+  void finish_move();                 // Records that the pageserver `moving_to` has attached the tenant.
+  bool needs_pageserver(uint64_t pageserver_id) const {
+    return pageserver == pageserver_id || moving_to == pageserver_id || (moving_to && left_at.contains(pageserver_id));
   }
   const TimelineConfig* find_branch(std::string_view branch_name) const;
   TimelineConfig* find_timeline(const TimelineId& id);
@@ -184,11 +184,11 @@ struct ClusterConfig {
   HostPort broker_http() const { return {host, broker_http_port}; }
 
   // These functions return the address that other daemons connect to.
-  HostPort broker_for_others() const { return advertised_broker.value_or(broker()); }
-  HostPort address_for_others(const PageserverConfig& pageserver) const {
+  HostPort advertised_broker_address() const { return advertised_broker.value_or(broker()); }
+  HostPort advertised_address(const PageserverConfig& pageserver) const {
     return pageserver.advertised.value_or(HostPort{host, pageserver.port});
   }
-  SafekeeperAddress address_for_others(const SafekeeperConfig& safekeeper) const {
+  SafekeeperAddress advertised_address(const SafekeeperConfig& safekeeper) const {
     return safekeeper.advertised.value_or(SafekeeperAddress{host, safekeeper.pg_port, safekeeper.http_port});
   }
 
@@ -198,7 +198,7 @@ struct ClusterConfig {
   PageserverConfig pageserver_of(const TenantId& tenant) const;  // Returns the first pageserver for an unknown tenant.
   std::string pageserver_name(uint64_t id) const;  // "pageserver 2", or "the pageserver" if there is only one.
   std::vector<TenantId> tenants_at(uint64_t pageserver_id) const;
-  std::vector<uint64_t> emptiest_pageservers() const;  // Returns all ids, those with the fewest tenants first.
+  std::vector<uint64_t> pageservers_by_tenant_count() const;  // Returns all ids, those with the fewest tenants first.
 
   const SafekeeperConfig* find_safekeeper(uint64_t id) const;
   SafekeeperConfig* find_safekeeper(uint64_t id);
@@ -209,7 +209,7 @@ struct ClusterConfig {
   TimelineConfig* find_timeline(const TenantTimelineId& id);
   const TimelineConfig* find_timeline(const TenantTimelineId& id) const;
   // Removes the tenant from this configuration, and unsets the default tenant if it was that one.
-  void forget_tenant(TenantId id);
+  void remove_tenant(TenantId id);
 };
 
 std::string new_cluster_id();
@@ -227,4 +227,4 @@ Status check_ports_differ(const ClusterConfig& config);
 std::string encode_config(const ClusterConfig& config);
 Result<ClusterConfig> decode_config(std::string_view text);
 
-}  // namespace helium::cluster
+}  // namespace helium::state

@@ -5,7 +5,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-namespace helium::cluster {
+namespace helium::state {
 namespace {
 
 using testing::HasSubstr;
@@ -32,7 +32,7 @@ ClusterConfig sample() {
   branch.ancestor_id = main.id;
   branch.members.clear();
   branch.confirmed_by.clear();
-  branch.creation = Creation{true, Lsn(0x16B5A50), true};
+  branch.creation = PendingCreation{true, Lsn(0x16B5A50), true};
   tenant.timelines = {main, branch};
   config.default_tenant = tenant.id;
   config.tenants = {tenant};
@@ -41,7 +41,7 @@ ClusterConfig sample() {
 
 TEST(Config, RoundTrip) {
   ClusterConfig config = sample();
-  config.forget_tenant(config.tenants[0].id);  // Tenants are stored in control.db.
+  config.remove_tenant(config.tenants[0].id);  // Tenants are stored in control.db.
   config.control = {{1, 2, "0.0.0.0", true}, 3, 4, 5, 6};
   config.proxy = {{7, 8}, "db.example", "/cert", "/key"};
   const Result<ClusterConfig> decoded = decode_config(encode_config(config));
@@ -68,21 +68,21 @@ TEST(Config, TheOnePageserverOfFormat1HasAllTenants) {
   EXPECT_EQ(decoded->last_pageserver_id, 7u);
 }
 
-TEST(Config, ANewPageserverHasANewIdAndIsAmongTheEmptiest) {
+TEST(Config, NewPageserverGetsANewIdAndHasTheFewestTenants) {
   ClusterConfig config = sample();
   ASSERT_TRUE(config.add_pageserver({}));
-  EXPECT_THAT(config.emptiest_pageservers(), testing::ElementsAre(1, 5, 3));
+  EXPECT_THAT(config.pageservers_by_tenant_count(), testing::ElementsAre(1, 5, 3));
 }
 
-TEST(Config, MovesThatReplaceEachOtherRememberAllButTheOwner) {
+TEST(Config, SupersededMovesRecordEveryPageserverExceptTheOwner) {
   TenantConfig tenant;
   tenant.begin_move(2);
   tenant.begin_move(3);
-  tenant.arrive();
+  tenant.finish_move();
   EXPECT_THAT(tenant.left_at, testing::ElementsAre(1, 2));
   for (int repeated = 0; repeated < 2; ++repeated) {
     tenant.begin_move(1);
-    tenant.arrive();
+    tenant.finish_move();
     EXPECT_EQ(tenant.pageserver, 1u);
     EXPECT_THAT(tenant.left_at, testing::ElementsAre(2, 3));
   }
@@ -124,4 +124,4 @@ TEST(Config, TwoPartsOnOnePortAreRefusedByName) {
 }
 
 }  // namespace
-}  // namespace helium::cluster
+}  // namespace helium::state

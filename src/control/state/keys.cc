@@ -7,14 +7,14 @@
 #include "common/base/output.h"
 #include "control/state/pgpass.h"
 
-namespace helium::cluster {
+namespace helium::state {
 namespace {
 
 std::set<std::string> safekeeper_addresses(const ClusterConfig& config) {
   std::set<std::string> addresses;
   for (const SafekeeperConfig& each : config.safekeepers) {
     for (const SafekeeperAddress& at :
-         {config.address_for_others(each), SafekeeperAddress{config.host, each.pg_port, each.http_port}})
+         {config.advertised_address(each), SafekeeperAddress{config.host, each.pg_port, each.http_port}})
       addresses.insert({to_string(at.pg()), to_string(at.http())});
   }
   return addresses;
@@ -22,8 +22,8 @@ std::set<std::string> safekeeper_addresses(const ClusterConfig& config) {
 
 }  // namespace
 
-std::filesystem::path credentials_file(const Cluster& cluster, const std::string& holder) {
-  return cluster.config.auth ? auth::Keyring::holder_file(keys_folder(cluster), holder) : "";
+std::filesystem::path credentials_file(const Cluster& cluster, const std::string& principal) {
+  return cluster.config.auth ? auth::Keyring::credentials_path(keys_dir(cluster), principal) : "";
 }
 
 Status create_keys(const Cluster& cluster) {
@@ -33,8 +33,8 @@ Status create_keys(const Cluster& cluster) {
     return fail(ErrorCode::kInvalid,
                 "HELIUM_ADMIN_PASSWORD must contain only printable ASCII characters",
                 "Change it, or unset it to get a random password.");
-  HELIUM_TRY(auth::Keyring::create(keys_folder(cluster), password));
-  tell("Authentication is on. Run 'helium auth password' to see the password of cloud_admin{}.",
+  HELIUM_TRY(auth::Keyring::create(keys_dir(cluster), password));
+  print_progress("Authentication is on. Run 'helium auth password' to see the password of cloud_admin{}.",
        cluster.config.pgpass
            ? fmt::format(". Starting an endpoint also writes it to '{}', where psql finds it", pgpass_file().string())
            : "");
@@ -45,29 +45,29 @@ Result<auth::Keyring> open_keys(const Cluster& cluster) {
   if (!cluster.config.auth) return fail(ErrorCode::kInvalid,
                         "authentication is off",
                         "Turn it on with 'helium auth enable'.");
-  Result<auth::Keyring> keys = auth::Keyring::open(keys_folder(cluster));
+  Result<auth::Keyring> keys = auth::Keyring::open(keys_dir(cluster));
   if (keys || (keys.error().code != ErrorCode::kNotFound && keys.error().code != ErrorCode::kCorrupt)) return keys;
   return fail(ErrorCode::kCorrupt,
               keys.error().message,
               "Restore the cluster's keys from a backup, or create new ones with 'helium auth enable'.");
 }
 
-void become_control(const Cluster& cluster) {
-  const std::filesystem::path file = credentials_file(cluster, auth::kControlHolder);
-  if (auth::adopt_credentials(file)) return;
+void authenticate_as_control(const Cluster& cluster) {
+  const std::filesystem::path file = credentials_file(cluster, auth::kControlCredentialsName);
+  if (auth::load_credentials(file)) return;
   const Result<auth::Keyring> keys = open_keys(cluster);
-  if (keys && keys->issue(auth::kControlHolder, {.role = auth::Role::kControl})) std::ignore = auth::adopt_credentials(file);
+  if (keys && keys->issue(auth::kControlCredentialsName, {.role = auth::Role::kControl})) std::ignore = auth::load_credentials(file);
 }
 
-Status admit_daemon(const Cluster& cluster, const auth::Claims& claims, std::vector<std::string>& argv) {
+Status issue_daemon_credentials(const Cluster& cluster, const auth::Claims& claims, std::vector<std::string>& argv) {
   if (!cluster.config.auth) return {};
   HELIUM_ASSIGN(auth::Keyring keys, open_keys(cluster));
   HELIUM_TRY(keys.set_safekeepers(safekeeper_addresses(cluster.config)));
-  const std::string holder =
+  const std::string principal =
       claims.role == auth::Role::kBroker ? "broker" : fmt::format("{}-{}", role_name(claims.role), claims.number);
-  HELIUM_ASSIGN(const std::filesystem::path file, keys.issue(holder, claims));
+  HELIUM_ASSIGN(const std::filesystem::path file, keys.issue(principal, claims));
   argv.insert(argv.end(), {"--credentials", file.string()});
   return {};
 }
 
-}  // namespace helium::cluster
+}  // namespace helium::state

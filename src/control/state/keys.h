@@ -6,11 +6,11 @@
 #include "common/auth/keyring.h"
 #include "control/state/cluster.h"
 
-namespace helium::cluster {
+namespace helium::state {
 
-inline std::filesystem::path keys_folder(const Cluster& cluster) { return cluster.folder() / "keys"; }
+inline std::filesystem::path keys_dir(const Cluster& cluster) { return cluster.dir() / "keys"; }
 // Returns the path of the holder's credentials, or an empty path if authentication is off.
-std::filesystem::path credentials_file(const Cluster& cluster, const std::string& holder);
+std::filesystem::path credentials_file(const Cluster& cluster, const std::string& principal);
 
 // Creates the cluster's keys and prints how to find cloud_admin's password. The password is $HELIUM_ADMIN_PASSWORD, or
 // else random.
@@ -20,9 +20,9 @@ Result<auth::Keyring> open_keys(const Cluster& cluster);
 
 // Makes this process authenticate as the control plane from now on. If the keys are missing, the process can still stop
 // the cluster, but nothing else.
-void become_control(const Cluster& cluster);
+void authenticate_as_control(const Cluster& cluster);
 
 // Issues credentials for a storage daemon that is about to be launched, and adds them to its arguments.
-Status admit_daemon(const Cluster& cluster, const auth::Claims& claims, std::vector<std::string>& argv);
+Status issue_daemon_credentials(const Cluster& cluster, const auth::Claims& claims, std::vector<std::string>& argv);
 
-}  // namespace helium::cluster
+}  // namespace helium::state

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-namespace helium::cluster {
+namespace helium::state {
 namespace {
 
 bool is_letter(char c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'); }
@@ -27,9 +27,9 @@ Status check_name(std::string_view what, std::string_view name) {
   const auto allowed = [](char c) { return is_letter(c) || is_digit(c) || c == '_' || c == '-' || c == '.'; };
   if (const auto bad = std::ranges::find_if_not(name, allowed); bad != name.end()) {
     const auto byte = static_cast<unsigned char>(*bad);
-    const std::string shown = byte >= 0x20 && byte < 0x7f ? fmt::format("'{}'", *bad) : fmt::format("byte 0x{:02x}", byte);
+    const std::string bad_character = byte >= 0x20 && byte < 0x7f ? fmt::format("'{}'", *bad) : fmt::format("byte 0x{:02x}", byte);
     return fail(ErrorCode::kInvalid,
-                fmt::format("invalid {} name '{}': {} is not allowed, only letters, digits, '_', '-' and '.' are", what, name, shown));
+                fmt::format("invalid {} name '{}': {} is not allowed, only letters, digits, '_', '-' and '.' are", what, name, bad_character));
   }
   if (!is_letter(name[0]) && !is_digit(name[0]) && name[0] != '_') {
     return fail(ErrorCode::kInvalid,
@@ -68,4 +68,4 @@ std::string join_names(const std::vector<std::string>& names) {
   return text;
 }
 
-}  // namespace helium::cluster
+}  // namespace helium::state

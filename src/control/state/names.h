@@ -9,7 +9,7 @@
 
 #include "common/base/result.h"
 
-namespace helium::cluster {
+namespace helium::state {
 
 inline constexpr size_t kNameLengthMax = 63;
 
@@ -28,4 +28,4 @@ Result<std::pair<std::string, std::string>> parse_setting(std::string_view text)
 // Joins names as "a, b and c". Returns "none yet" for an empty list.
 std::string join_names(const std::vector<std::string>& names);
 
-}  // namespace helium::cluster
+}  // namespace helium::state

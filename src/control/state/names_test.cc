@@ -5,19 +5,19 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-namespace helium::cluster {
+namespace helium::state {
 namespace {
 
 using testing::HasSubstr;
 
-TEST(Names, TakesWhatCanBeAFolder) {
+TEST(Names, AcceptsValidDirectoryNames) {
   for (const char* name : {"main", "migration_check", "a", "9lives", "_x", "v1.2-rc3", "MiXeD"}) {
     EXPECT_TRUE(check_name("endpoint", name)) << name;
   }
   EXPECT_TRUE(check_name("endpoint", std::string(kNameLengthMax, 'n')));
 }
 
-TEST(Names, RefusesWhatCannotAndSaysWhy) {
+TEST(Names, RejectsInvalidNamesWithTheReason) {
   const auto refusal = [](std::string_view name) { return check_name("endpoint", name).error().message; };
   EXPECT_THAT(refusal(""), HasSubstr("empty"));
   EXPECT_THAT(refusal("a/b"), HasSubstr("'/'"));
@@ -47,4 +47,4 @@ TEST(Names, AreJoinedAsInASentence) {
 }
 
 }  // namespace
-}  // namespace helium::cluster
+}  // namespace helium::state

@@ -1,5 +1,5 @@
 // Notice prints "Waiting for WHAT ..." once if it still exists after one second. Keep one in scope during a slow call.
-// It prints nothing in a daemon, or if its thread already has a Notice, since the outer one describes the work better.
+// It prints nothing in a daemon, or if its thread already has a WaitNotice, since the outer one describes the work better.
 
 #pragma once
 
@@ -8,20 +8,20 @@
 
 #include "common/base/threads/mutex.h"
 
-namespace helium::cluster {
+namespace helium::state {
 
-class Notice {
+class WaitNotice {
  public:
-  explicit Notice(std::string what);
-  ~Notice();
-  Notice(const Notice&) = delete;
-  Notice& operator=(const Notice&) = delete;
+  explicit WaitNotice(std::string what);
+  ~WaitNotice();
+  WaitNotice(const WaitNotice&) = delete;
+  WaitNotice& operator=(const WaitNotice&) = delete;
 
  private:
   Mutex mutex_;
   CondVar changed_;
-  bool is_over_ GUARDED_BY(mutex_) = false;
+  bool is_done_ GUARDED_BY(mutex_) = false;
   std::thread thread_;
 };
 
-}  // namespace helium::cluster
+}  // namespace helium::state

@@ -12,7 +12,7 @@
 
 #include "common/io/durable_file.h"
 
-namespace helium::cluster {
+namespace helium::state {
 namespace {
 
 std::string pgpass_field(std::string_view text) {
@@ -38,21 +38,21 @@ std::filesystem::path pgpass_file() {
 }
 
 std::string with_admin_password(const std::string& pgpass, const HostPort& endpoint, std::string_view password) {
-  const std::string ours = pgpass_line(endpoint, password), where = pgpass_line(endpoint, "");
-  std::string changed = ours + "\n";
+  const std::string admin_line = pgpass_line(endpoint, password), line_prefix = pgpass_line(endpoint, "");
+  std::string changed = admin_line + "\n";
   std::istringstream lines(pgpass);
   for (std::string line; std::getline(lines, line);) {
-    if (line == ours) return pgpass;
+    if (line == admin_line) return pgpass;
     // Comment out an old line instead of deleting it, because it may be the last copy of that password.
-    if (line != "# " + ours) changed += (line.starts_with(where) ? "# " : "") + line + "\n";
+    if (line != "# " + admin_line) changed += (line.starts_with(line_prefix) ? "# " : "") + line + "\n";
   }
   return changed;
 }
 
 std::string without_admin_password(const std::string& pgpass, const HostPort& endpoint, std::string_view password) {
-  const std::string ours = pgpass_line(endpoint, password) + "\n";
-  const size_t at = ("\n" + pgpass).find("\n" + ours);
-  return at == pgpass.npos ? pgpass : std::string(pgpass).erase(at, ours.size());
+  const std::string admin_line = pgpass_line(endpoint, password) + "\n";
+  const size_t at = ("\n" + pgpass).find("\n" + admin_line);
+  return at == pgpass.npos ? pgpass : std::string(pgpass).erase(at, admin_line.size());
 }
 
 Status change_pgpass(const std::function<std::string(const std::string&)>& change) {
@@ -61,9 +61,9 @@ Status change_pgpass(const std::function<std::string(const std::string&)>& chang
       // Resolve symlinks, so that the write does not replace a link.
       std::filesystem::weakly_canonical(std::filesystem::absolute(pgpass_file(), error), error);
   if (error) return fail_errno("resolve the path of the password file", error.value());
-  HELIUM_ASSIGN(const Fd folder, open_file(file.parent_path(), O_RDONLY | O_DIRECTORY));
+  HELIUM_ASSIGN(const Fd dir, open_file(file.parent_path(), O_RDONLY | O_DIRECTORY));
   // Wait at most about a second, because any user who can read the directory could hold its lock forever.
-  for (int ms = 0; ms < 1000 && ::flock(folder.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK; ++ms)
+  for (int ms = 0; ms < 1000 && ::flock(dir.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK; ++ms)
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   std::string before;
   if (struct stat status {}; ::lstat(file.c_str(), &status) == 0) {
@@ -75,4 +75,4 @@ Status change_pgpass(const std::function<std::string(const std::string&)>& chang
   return after == before ? Status() : write_durable(file, as_bytes(after));
 }
 
-}  // namespace helium::cluster
+}  // namespace helium::state

@@ -11,7 +11,7 @@
 
 #include "common/io/net.h"
 
-namespace helium::cluster {
+namespace helium::state {
 
 // Returns $PGPASSFILE, or else ~/.pgpass.
 std::filesystem::path pgpass_file();
@@ -24,4 +24,4 @@ std::string without_admin_password(const std::string& pgpass, const HostPort& en
 // 077.
 Status change_pgpass(const std::function<std::string(const std::string&)>& change);
 
-}  // namespace helium::cluster
+}  // namespace helium::state

@@ -2,10 +2,10 @@
 
 #include <gtest/gtest.h>
 
-namespace helium::cluster {
+namespace helium::state {
 namespace {
 
-TEST(Pgpass, OursComeFirstInPlaceOfAnEarlierClustersAndTheRestStays) {
+TEST(Pgpass, AdminLineComesFirstAndOtherLinesAreKept) {
   const HostPort endpoint{"127.0.0.1", 5543};
   const std::string others = "# mine\n*:*:*:*:x\n127.0.0.1:55432:*:cloud_admin:y";
   const std::string text = with_admin_password("127.0.0.1:5543:*:cloud_admin:old\n" + others, endpoint, "a:b\\");
@@ -16,4 +16,4 @@ TEST(Pgpass, OursComeFirstInPlaceOfAnEarlierClustersAndTheRestStays) {
 }
 
 }  // namespace
-}  // namespace helium::cluster
+}  // namespace helium::state

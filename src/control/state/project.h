@@ -7,7 +7,7 @@
 #include <string>
 #include <string_view>
 
-namespace helium::cluster {
+namespace helium::state {
 
 using UnixMillis = int64_t;  // 0 means never.
 
@@ -17,7 +17,7 @@ inline UnixMillis unix_millis() { return std::chrono::system_clock::now().time_s
 // by both, so a jump of the wall clock destroys nothing.
 struct Instant {
   UnixMillis at = 0;
-  int64_t ran_ms = 0;  // The total running time of helium_control, over all its runs.
+  int64_t uptime_ms = 0;  // The total running time of helium_control, over all its runs.
   explicit operator bool() const { return at != 0; }
   friend bool operator==(const Instant&, const Instant&) = default;
 };
@@ -44,7 +44,7 @@ struct Branch {
   bool is_protected = false;
   bool is_closed = false;        // True while the branch moves to another timeline. No endpoint can start.
   std::string annotation;        // JSON, or empty.
-  std::string meant_to_replace;  // For a snapshot, or a branch restored from one: the id of the original branch.
+  std::string source_branch_id;  // For a snapshot, or a branch restored from one: the id of the original branch.
   bool is_snapshot() const { return id.starts_with("snap-"); }
   bool is_listed() const { return !deleted && !is_snapshot(); }
   friend bool operator==(const Branch&, const Branch&) = default;
@@ -54,4 +54,4 @@ struct Branch {
 // ids from names.
 std::string readable_id(std::string_view prefix, std::string_view seed);
 
-}  // namespace helium::cluster
+}  // namespace helium::state

@@ -4,7 +4,7 @@
 
 #include "control/state/sqlite/state_columns.h"
 
-namespace helium::cluster {
+namespace helium::state {
 namespace {
 
 constexpr int64_t kStateFormatVersion = 1;
@@ -14,18 +14,18 @@ constexpr int64_t kStateFormatVersion = 1;
 template <typename T>
 struct Table {
   explicit Table(const char* name) {
-    std::string columns, places;
+    std::string columns, placeholders;
     T any;
     visit_columns(any, [&](const char* column, auto&) {
       columns += fmt::format(", {}", column);
-      places += ", ?";
+      placeholders += ", ?";
     });
     create = fmt::format("CREATE TABLE {} (number INTEGER PRIMARY KEY, revision, tenant{}, UNIQUE (tenant, id))", name, columns);
     index = fmt::format("CREATE INDEX {0}_by_revision ON {0} (revision)", name);
     // The '+' makes SQLite use the revision index.
     select = fmt::format("SELECT tenant{} FROM {} WHERE revision > ? ORDER BY +number", columns, name);
     replace = fmt::format("REPLACE INTO {0} VALUES ((SELECT number FROM {0} WHERE tenant = ?2 AND id = ?3), ?1, ?2, ?3{1})", name,
-                          places.substr(3));
+                          placeholders.substr(3));
     remove = fmt::format("DELETE FROM {} WHERE tenant = ? AND id = ?", name);
   }
   std::string create, index, select, replace, remove;
@@ -42,10 +42,10 @@ std::vector<SqlValue> row_of(int64_t revision, const TenantId& tenant, const T& 
 
 // Calls act(before, after) for each element of either list, with null for a missing side. New elements come last.
 template <typename T, typename Act>
-Status pair_up(const std::vector<T>& before, const std::vector<T>& after, Act act) {
+Status for_each_pair(const std::vector<T>& before, const std::vector<T>& after, Act action) {
   size_t next = 0;
-  for (const T& old : before) HELIUM_TRY(act(&old, next < after.size() && after[next].id == old.id ? &after[next++] : nullptr));
-  while (next < after.size()) HELIUM_TRY(act(nullptr, &after[next++]));
+  for (const T& old : before) HELIUM_TRY(action(&old, next < after.size() && after[next].id == old.id ? &after[next++] : nullptr));
+  while (next < after.size()) HELIUM_TRY(action(nullptr, &after[next++]));
   return {};
 }
 
@@ -96,39 +96,39 @@ Status StateStore::create_tables() {
   return {};
 }
 
-Status StateStore::load(ClusterConfig& config, bool is_untouched) {
+Status StateStore::load(ClusterConfig& config, bool is_unmodified) {
   std::optional<StateChanges> changes;
   HELIUM_TRY(db_.transaction(false, [&] { return read_changes(changes); }));
-  if (!is_untouched) changes.reset();
+  if (!is_unmodified) changes.reset();
   copy_state(stored_, config, changes);
   return {};
 }
 
 Status StateStore::read_changes(std::optional<StateChanges>& changes) {
-  std::string damage;
+  std::string bad_column;
   int64_t newest = 0, known = std::exchange(revision_, 0);
   HELIUM_TRY(db_.run("SELECT * FROM cluster", {}, [&](SqlRow row) {
     newest = row.number();
     if (row.number() > known) known = 0;  // Reread everything after a removal, because a removed row leaves no trace.
-    ColumnReader column(row, damage);
+    ColumnReader column(row, bad_column);
     column("default_tenant", stored_.default_tenant);
     column("deletions", stored_.deletions);
   }));
   TenantId id;
   const auto read_tenant = [&](SqlRow row) {
-    ColumnReader column(row, damage);
+    ColumnReader column(row, bad_column);
     column("tenant", id);
     TenantConfig* tenant = stored_.find_tenant(id);
     visit_columns(tenant != nullptr ? *tenant : stored_.tenants.emplace_back(), column);
     if (changes) changes->tenants.push_back(id);
   };
   const auto read_timeline = [&](SqlRow row) {
-    ColumnReader column(row, damage);
+    ColumnReader column(row, bad_column);
     column("tenant", id);
     TenantConfig* tenant = stored_.find_tenant(id);
     TimelineConfig read;
     visit_columns(read, column);
-    if (tenant == nullptr) return void(damage = "tenant");
+    if (tenant == nullptr) return void(bad_column = "tenant");
     TimelineConfig* old = changes ? tenant->find_timeline(read.id) : nullptr;
     if (changes) changes->timelines.push_back({id, old ? std::optional(*old) : std::nullopt, read});
     (old ? *old : tenant->timelines.emplace_back()) = std::move(read);
@@ -139,7 +139,7 @@ Status StateStore::read_changes(std::optional<StateChanges>& changes) {
     HELIUM_TRY(db_.run(kTenants.select, {known}, read_tenant));
     HELIUM_TRY(db_.run(kTimelines.select, {known}, read_timeline));
   }
-  if (!damage.empty()) return fail(ErrorCode::kCorrupt, fmt::format("control.db has an invalid value in column '{}'", damage));
+  if (!bad_column.empty()) return fail(ErrorCode::kCorrupt, fmt::format("control.db has an invalid value in column '{}'", bad_column));
   revision_ = newest;
   return {};
 }
@@ -169,16 +169,16 @@ Status StateStore::write_changes(const ClusterConfig& config, StateChanges& chan
     return db_.run(table.remove, {to_string(tenant), to_string(before->id)});
   };
   const std::vector<TimelineConfig> none;
-  HELIUM_TRY(pair_up(stored_.tenants, config.tenants, [&](const TenantConfig* was, const TenantConfig* is) -> Status {
-    if (was && is && *was == *is) return {};
-    const TenantId id = (is ? is : was)->id;
-    if (!was || !is || row_of(0, id, *was) != row_of(0, id, *is)) {
+  HELIUM_TRY(for_each_pair(stored_.tenants, config.tenants, [&](const TenantConfig* old_tenant, const TenantConfig* new_tenant) -> Status {
+    if (old_tenant && new_tenant && *old_tenant == *new_tenant) return {};
+    const TenantId id = (new_tenant ? new_tenant : old_tenant)->id;
+    if (!old_tenant || !new_tenant || row_of(0, id, *old_tenant) != row_of(0, id, *new_tenant)) {
       changes.tenants.push_back(id);
-      HELIUM_TRY(write(kTenants, id, was, is));
+      HELIUM_TRY(write(kTenants, id, old_tenant, new_tenant));
     }
     if (!config.find_tenant(id)) HELIUM_TRY(db_.run("DELETE FROM documents WHERE owner = ?", {to_string(id)}));
-    return pair_up(
-        was ? was->timelines : none, is ? is->timelines : none,
+    return for_each_pair(
+        old_tenant ? old_tenant->timelines : none, new_tenant ? new_tenant->timelines : none,
         [&](const TimelineConfig* before, const TimelineConfig* after) -> Status {
           if (before && after && *before == *after) return Status();
           changes.timelines.push_back(
@@ -189,7 +189,7 @@ Status StateStore::write_changes(const ClusterConfig& config, StateChanges& chan
         });
   }));
   return db_.run("UPDATE cluster SET revision = ?, removal_revision = max(removal_revision, ?), default_tenant = ?, deletions = ?",
-                 {revision, removal_revision, ColumnWriter::words(config.default_tenant), ColumnWriter::words(config.deletions)});
+                 {revision, removal_revision, ColumnWriter::encode(config.default_tenant), ColumnWriter::encode(config.deletions)});
 }
 
 Status StateStore::write_documents(const std::vector<Document>& documents) {
@@ -239,8 +239,8 @@ Result<std::vector<Document>> StateStore::list(const std::string& kind, const st
   return select("owner = ? AND kind = ? AND number < ? ORDER BY number DESC LIMIT ?", {owner, kind, below, limit});
 }
 
-Status StateStore::remove_below(const std::string& kind, const std::string& field, int64_t least) {
-  return db_.run("DELETE FROM documents WHERE kind = ? AND json_extract(body, ?) < ?", {kind, "$." + field, least});
+Status StateStore::remove_below(const std::string& kind, const std::string& field, int64_t minimum) {
+  return db_.run("DELETE FROM documents WHERE kind = ? AND json_extract(body, ?) < ?", {kind, "$." + field, minimum});
 }
 
-}  // namespace helium::cluster
+}  // namespace helium::state

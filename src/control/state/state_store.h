@@ -10,7 +10,7 @@
 #include "control/state/config.h"
 #include "control/state/sqlite/sqlite.h"
 
-namespace helium::cluster {
+namespace helium::state {
 
 struct Document {
   std::string kind, id;
@@ -38,9 +38,9 @@ class StateStore {
   Status open(const std::filesystem::path& file, bool may_create);
   bool can_write() const { return db_.can_write(); }
 
-  // Loads the tenants, the default tenant and the deletions. If `is_untouched` is set, the tenants in `config` must be
+  // Loads the tenants, the default tenant and the deletions. If `is_unmodified` is set, the tenants in `config` must be
   // as the last load() or store() left them, and only the changes of other writers are copied.
-  Status load(ClusterConfig& config, bool is_untouched = false);
+  Status load(ClusterConfig& config, bool is_unmodified = false);
   // Stores the tenants, the default tenant, the deletions and `documents` in one commit. Returns kExists if another
   // writer has stored since load().
   Result<StateChanges> store(const ClusterConfig& config, const std::vector<Document>& documents);
@@ -56,8 +56,8 @@ class StateStore {
   Result<std::vector<Document>> list_all(const std::string& kind) { return select("kind = ?", {kind}); }
   // Writes the documents in one commit, replacing those with the same kind and id.
   Status put(const std::vector<Document>& documents);
-  // Removes the documents whose JSON field `field` holds a number less than `least`.
-  Status remove_below(const std::string& kind, const std::string& field, int64_t least);
+  // Removes the documents whose JSON field `field` holds a number less than `minimum`.
+  Status remove_below(const std::string& kind, const std::string& field, int64_t minimum);
 
  private:
   Status create_tables();
@@ -71,4 +71,4 @@ class StateStore {
   ClusterConfig stored_;
 };
 
-}  // namespace helium::cluster
+}  // namespace helium::state

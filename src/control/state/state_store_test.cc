@@ -11,30 +11,30 @@
 #include "control/state/cluster.h"
 #include "common/io/durable_file.h"
 
-namespace helium::cluster {
+namespace helium::state {
 namespace {
 
 class StateTest : public testing::Test {
  protected:
   StateTest() {
     std::string pattern = std::filesystem::temp_directory_path() / "helium state XXXXXX";
-    folder_ = mkdtemp(pattern.data());
-    ::setenv("HELIUM_REPO_DIR", folder_.c_str(), 1);
+    dir_ = mkdtemp(pattern.data());
+    ::setenv("HELIUM_REPO_DIR", dir_.c_str(), 1);
   }
   ~StateTest() override {
     Cluster::on_change = nullptr;
     ::unsetenv("HELIUM_REPO_DIR");
-    std::filesystem::remove_all(folder_);
+    std::filesystem::remove_all(dir_);
   }
 
   static TimelineConfig full_timeline() {
     return {random_id<TimelineId>(), "a 'name'", random_id<TimelineId>(), Lsn(1ull << 40), 17, "73", 2, {1, 2, 4}, {4},
-            Creation{false, Lsn(8), true}, "parent", {"br-x", "label", 1, 2, 3, 4, {5, 6}, true, true, true, "{}", "br-y"}, true};
+            PendingCreation{false, Lsn(8), true}, "parent", {"br-x", "label", 1, 2, 3, 4, {5, 6}, true, true, true, "{}", "br-y"}, true};
   }
   static Cluster stored_cluster() {
-    Cluster cluster = *Cluster::at_default_place();
+    Cluster cluster = *Cluster::locate();
     cluster.config.tenants = {{random_id<TenantId>(),
-                               {full_timeline(), {.id = random_id<TimelineId>(), .creation = Creation()}, full_timeline()},
+                               {full_timeline(), {.id = random_id<TimelineId>(), .creation = PendingCreation()}, full_timeline()},
                                1,
                                1,
                                {2, 3},
@@ -46,12 +46,12 @@ class StateTest : public testing::Test {
   }
   std::string error_after(const std::string& sql) {
     Sqlite db;
-    EXPECT_TRUE(db.open(folder_ / "control.db", false) && db.run(sql));
+    EXPECT_TRUE(db.open(dir_ / "control.db", false) && db.run(sql));
     const Result<Cluster> opened = Cluster::open();
     return opened ? "" : opened.error().message;
   }
 
-  std::filesystem::path folder_;
+  std::filesystem::path dir_;
 };
 
 TEST_F(StateTest, EachChangeWritesOneRowAndReachesOthersInOrder) {
@@ -74,7 +74,7 @@ TEST_F(StateTest, EachChangeWritesOneRowAndReachesOthersInOrder) {
   }
 }
 
-TEST_F(StateTest, WhoCopiesOnlyWhatHasChangedSeesWhatANewcomerSees) {
+TEST_F(StateTest, IncrementalLoadEqualsFullLoad) {
   stored_cluster();
   std::array clusters{Cluster::open().value(), Cluster::open().value(), Cluster::open().value()};
   std::mt19937 random(1);
@@ -105,7 +105,7 @@ TEST_F(StateTest, WhoCopiesOnlyWhatHasChangedSeesWhatANewcomerSees) {
   }
 }
 
-TEST_F(StateTest, DocumentsComeWithTheirCommitAndGoWithTheirTenant) {
+TEST_F(StateTest, DocumentsAreCommittedAtomicallyAndDeletedWithTheirTenant) {
   Cluster cluster = stored_cluster();
   const TenantId tenant = cluster.config.tenants[0].id;
   cluster.stage({"note", "dropped", "", "1"});
@@ -114,36 +114,36 @@ TEST_F(StateTest, DocumentsComeWithTheirCommitAndGoWithTheirTenant) {
   ASSERT_TRUE(cluster.store());
   EXPECT_FALSE(cluster.state().find("note", "dropped"));
   EXPECT_EQ(cluster.state().find("note", "kept").value().body, "2");
-  cluster.config.forget_tenant(tenant);
+  cluster.config.remove_tenant(tenant);
   ASSERT_TRUE(cluster.store());
   EXPECT_FALSE(cluster.state().find("note", "kept"));
 }
 
-TEST_F(StateTest, TenantsOfAnEarlierFormatMoveInThoughThatIsCutShort) {
+TEST_F(StateTest, LegacyTenantsAreMigratedEvenAfterAnInterruption) {
   auto earlier = nlohmann::json::parse(encode_config({}));
   earlier.update(nlohmann::json::parse(R"({"format_version": 2, "default_tenant_id": "0123456789abcdef0123456789abcdef",
     "tenants": [{"tenant_id": "0123456789abcdef0123456789abcdef", "timelines": [{"timeline_id": "ff23456789abcdef0123456789abcdef",
       "branch_name": "main", "start_lsn": "0/8", "pg_version": 15, "system_id": "7", "generation": 1, "members": [1], "confirmed_by": []}]}]})"));
   for (const uint32_t generation : {1, 2}) {  // The second round simulates a crash between writing the two files.
-    ASSERT_TRUE(write_durable(folder_ / "config.json", as_bytes(earlier.dump())));
+    ASSERT_TRUE(write_durable(dir_ / "config.json", as_bytes(earlier.dump())));
     Cluster cluster = Cluster::open().value();
     ASSERT_EQ(cluster.config.tenants.size(), 1u);
     EXPECT_EQ(cluster.config.default_tenant, cluster.config.tenants[0].id);
     EXPECT_EQ(cluster.config.tenants[0].timelines.at(0).generation++, generation);
     ASSERT_TRUE(cluster.store());
-    EXPECT_FALSE(Cluster::open()->has_earlier_format());
+    EXPECT_FALSE(Cluster::open()->has_legacy_format());
     EXPECT_EQ(Cluster::open()->config, cluster.config);
   }
 }
 
-TEST_F(StateTest, DamageAndLossAreNeverAnEmptyCluster) {
+TEST_F(StateTest, DamagedOrMissingDatabaseIsAnError) {
   stored_cluster();
   EXPECT_THAT(error_after("UPDATE tenants SET pageserver = 3"), testing::HasSubstr("no pageserver 3"));
   EXPECT_THAT(error_after("UPDATE timelines SET members = '1 x'"), testing::HasSubstr("members"));
   EXPECT_THAT(error_after("PRAGMA user_version = 99"), testing::HasSubstr("too new"));
-  std::filesystem::remove(folder_ / "control.db");
+  std::filesystem::remove(dir_ / "control.db");
   EXPECT_FALSE(Cluster::open());
 }
 
 }  // namespace
-}  // namespace helium::cluster
+}  // namespace helium::state

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-namespace helium::cluster {
+namespace helium::state {
 namespace {
 
 constexpr size_t kSuggestionsMax = 3;
@@ -59,4 +59,4 @@ std::string join_alternatives(const std::vector<std::string>& words) {
   return text;
 }
 
-}  // namespace helium::cluster
+}  // namespace helium::state

@@ -6,7 +6,7 @@
 #include <string_view>
 #include <vector>
 
-namespace helium::cluster {
+namespace helium::state {
 
 // Returns the number of insertions, deletions, substitutions and swaps of adjacent letters that turn `a` into `b`.
 size_t edit_distance(std::string_view a, std::string_view b);
@@ -20,4 +20,4 @@ std::vector<std::string> similar_commands(std::string_view word, const std::vect
 // Formats words as "'a'", "'a' or 'b'", or "'a', 'b' or 'c'".
 std::string join_alternatives(const std::vector<std::string>& words);
 
-}  // namespace helium::cluster
+}  // namespace helium::state

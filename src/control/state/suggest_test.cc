@@ -5,7 +5,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-namespace helium::cluster {
+namespace helium::state {
 namespace {
 
 using testing::ElementsAre;
@@ -40,4 +40,4 @@ TEST(Suggest, Alternatives) {
 }
 
 }  // namespace
-}  // namespace helium::cluster
+}  // namespace helium::state

@@ -7,7 +7,7 @@
 #include "common/io/durable_file.h"
 #include "pageserver/format.h"
 #include "pageserver/read/values.h"
-#include "common/pg/files/data_folder.h"
+#include "common/pg/files/data_dir.h"
 #include "common/pg/files/origin_file.h"
 #include "common/pg/page/page.h"
 #include "common/pg/wal/wal_stream.h"
@@ -27,7 +27,7 @@ Status add_page(layer::ImageImport& import, const Key& key, ByteView page) {
 
 // Calls `visit` for each page of a file. Zeros after the last whole page come from a failed extension and are ignored,
 // as PostgreSQL ignores them.
-Status for_pages_of_file(const fs::path& path, uint64_t bytes, ImageProgress& progress,
+Status for_each_page_of_file(const fs::path& path, uint64_t bytes, ImageProgress& progress,
                          const std::function<Status(uint32_t, MutableByteView)>& visit) {
   HELIUM_ASSIGN(const Fd file, open_file(path, O_RDONLY | O_NOFOLLOW));
   Bytes page;
@@ -62,14 +62,14 @@ Result<ClusterImage> ClusterImage::open(const fs::path& data_dir) {
     return fail(ErrorCode::kInvalid, data_dir.string() + " needs recovery",
                 "Start PostgreSQL on the data directory, and stop it cleanly.");
   ClusterImage image(data_dir, pg_version, std::move(control));
-  HELIUM_TRY(image.find_end());
+  HELIUM_TRY(image.find_end_lsn());
   HELIUM_ASSIGN(image.files_, ClusterFiles::list(data_dir, pg_version, image.control_.catalog_version()));
   return image;
 }
 
 // Finds the end of the shutdown checkpoint record. Reads page by page, because the record may continue in the next
 // segment.
-Status ClusterImage::find_end() {
+Status ClusterImage::find_end_lsn() {
   pg::WalStreamDecoder decoder(control_.checkpoint_lsn(), pg_version_);
   while (!end_lsn_.is_valid()) {
     const Lsn at = decoder.fed_lsn();
@@ -107,7 +107,7 @@ Status ClusterImage::check_page(const pg::RelTag& rel, uint32_t blkno, MutableBy
 Status ClusterImage::import_relations(layer::ImageImport& import, ImageProgress& progress) const {
   for (const auto& [file, bytes] : files_.rel_bytes) {
     const fs::path path = files_.databases.at({file.rel.spcnode, file.rel.dbnode}) / pg::rel_file_name(file);
-    HELIUM_TRY(for_pages_of_file(path, bytes, progress, [&](uint32_t number, MutableByteView page) -> Status {
+    HELIUM_TRY(for_each_page_of_file(path, bytes, progress, [&](uint32_t number, MutableByteView page) -> Status {
       const uint32_t blkno = file.segno * pg::kRelSegBlocks + number;
       HELIUM_TRY(check_page(file.rel, blkno, page));
       return add_page(import, Key::rel_block(file.rel, blkno), page);
@@ -120,7 +120,7 @@ Status ClusterImage::import_relations(layer::ImageImport& import, ImageProgress&
 
 Status ClusterImage::import_slrus(layer::ImageImport& import, ImageProgress& progress) const {
   for (const auto& [segment, bytes] : files_.slru_bytes) {
-    HELIUM_TRY(for_pages_of_file(data_dir_ / to_string(segment), bytes, progress, [&](uint32_t number, MutableByteView page) {
+    HELIUM_TRY(for_each_page_of_file(data_dir_ / to_string(segment), bytes, progress, [&](uint32_t number, MutableByteView page) {
       return add_page(import, Key::slru_block(segment, number), page);
     }));
     const SlruSizeValue size{static_cast<uint32_t>(bytes / pg::kBlockSize)};
@@ -129,14 +129,14 @@ Status ClusterImage::import_slrus(layer::ImageImport& import, ImageProgress& pro
   return {};
 }
 
-Status ClusterImage::import_folders(layer::ImageImport& import) const {
+Status ClusterImage::import_dirs(layer::ImageImport& import) const {
   for (const uint32_t spcnode : files_.tablespaces) {
     HELIUM_ASSIGN(const Bytes location, read_or_empty(data_dir_ / fmt::format("pg_tblspc/{}.location", spcnode)));
     HELIUM_TRY(import.add(Key::db_dir(spcnode, 0), ValueKind::kData, location));
   }
-  for (const auto& [ids, folder] : files_.databases) {
+  for (const auto& [ids, dir] : files_.databases) {
     const auto [spcnode, dbnode] = ids;
-    HELIUM_ASSIGN(const Bytes map, read_or_empty(folder / "pg_filenode.map"));
+    HELIUM_ASSIGN(const Bytes map, read_or_empty(dir / "pg_filenode.map"));
     if (!map.empty()) HELIUM_TRY(import.add(Key::relmap(spcnode, dbnode), ValueKind::kData, map));
     const DbDirValue kind = map.empty() ? DbDirValue::kRelationsOnly : DbDirValue::kWholeDatabase;
     if (dbnode != 0) HELIUM_TRY(import.add(Key::db_dir(spcnode, dbnode), ValueKind::kData, encode(kind)));
@@ -159,11 +159,11 @@ Status ClusterImage::import_transactions(layer::ImageImport& import) const {
 }
 
 Status ClusterImage::import_into(layer::TimelineStore& store, ImageProgress& progress) const {
-  progress.all_bytes = files_.block_bytes();
+  progress.total_bytes = files_.block_bytes();
   HELIUM_ASSIGN(const auto import, store.writer().begin_import());
   HELIUM_TRY(import_relations(*import, progress));
   HELIUM_TRY(import_slrus(*import, progress));
-  HELIUM_TRY(import_folders(*import));
+  HELIUM_TRY(import_dirs(*import));
   HELIUM_TRY(import_transactions(*import));
 
   const Lsn record_start = control_.checkpoint_lsn();
@@ -171,7 +171,7 @@ Status ClusterImage::import_into(layer::TimelineStore& store, ImageProgress& pro
   checkpoint.this_tli = checkpoint.prev_tli = 1;
   pg::ControlFile control = control_;
   control.set_shutdown_checkpoint(record_start, checkpoint, checkpoint.time);
-  pg::give_new_identity(control);
+  pg::assign_new_identity(control);
   HELIUM_TRY(import->add(Key::control_file(), ValueKind::kData, control.encode()));
   HELIUM_TRY(import->add(Key::checkpoint(), ValueKind::kData, pg::encode_checkpoint(checkpoint, pg_version_)));
   const WalPosition position{record_start, checkpoint.next_full_xid, checkpoint.next_multi, checkpoint.next_multi_offset, 0};

@@ -23,7 +23,7 @@ namespace helium::pageserver {
 
 // The progress of an import. Other threads may read the counters and set `canceled`.
 struct ImageProgress {
-  std::atomic<uint64_t> done_bytes{0}, all_bytes{0};
+  std::atomic<uint64_t> done_bytes{0}, total_bytes{0};
   std::atomic<bool> canceled{false};
 };
 
@@ -42,11 +42,11 @@ class ClusterImage {
   ClusterImage(std::filesystem::path data_dir, int pg_version, pg::ControlFile control)
       : data_dir_(std::move(data_dir)), pg_version_(pg_version), control_(std::move(control)) {}
 
-  Status find_end();
+  Status find_end_lsn();
   Status check_page(const pg::RelTag& rel, uint32_t blkno, MutableByteView page) const;
   Status import_relations(layer::ImageImport& import, ImageProgress& progress) const;
   Status import_slrus(layer::ImageImport& import, ImageProgress& progress) const;
-  Status import_folders(layer::ImageImport& import) const;
+  Status import_dirs(layer::ImageImport& import) const;
   Status import_transactions(layer::ImageImport& import) const;
 
   std::filesystem::path data_dir_;

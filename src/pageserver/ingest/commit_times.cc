@@ -30,11 +30,11 @@ std::vector<Timestamp> corrected_times(std::span<const TimedCommit> commits) {
     const auto contradicts = [&](Timestamp earlier) {
       return earlier > commit.time + kCommitReorderMax && earlier <= commit.arrival;
     };
-    const bool is_behind = 2 * static_cast<size_t>(std::ranges::count_if(trusted, contradicts)) > trusted.size();
-    const bool is_ahead = commit.time > commit.arrival + kClockSkewMax;
+    const bool is_too_early = 2 * static_cast<size_t>(std::ranges::count_if(trusted, contradicts)) > trusted.size();
+    const bool is_too_late = commit.time > commit.arrival + kClockSkewMax;
     if (is_ahead_of_successors(commits, i)) {
       times.push_back(std::min(commit.arrival, commits[i + 1].time));
-    } else if (is_behind || is_ahead) {
+    } else if (is_too_early || is_too_late) {
       times.push_back(commit.arrival);
     } else {
       times.push_back(commit.time);

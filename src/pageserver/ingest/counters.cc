@@ -15,7 +15,7 @@ Status Counters::apply(const pg::DecodedRecord& record, bool track_commit_timest
     case pg::Rmgr::kXlog:
       return apply_xlog(record);
     case pg::Rmgr::kXact:
-      if (track_commit_timestamp && redo::is_xact_end(record)) return apply_commit_ts_of_end(record);
+      if (track_commit_timestamp && redo::is_xact_end(record)) return apply_commit_ts(record);
       return {};
     case pg::Rmgr::kMultixact:
       return apply_multixact(record);
@@ -66,7 +66,7 @@ Status Counters::apply_xlog(const pg::DecodedRecord& record) {
       checkpoint_.next_full_xid = std::max(before.next_full_xid, online.next_full_xid);
       checkpoint_.next_multi = before.next_multi;
       checkpoint_.next_multi_offset = before.next_multi_offset;
-      raise_multixact(online.next_multi, online.next_multi_offset);
+      advance_multixact(online.next_multi, online.next_multi_offset);
       if (!wraps_before(before.oldest_xid, online.oldest_xid)) {
         checkpoint_.oldest_xid = before.oldest_xid;
         checkpoint_.oldest_xid_db = before.oldest_xid_db;
@@ -97,7 +97,7 @@ Status Counters::apply_xlog(const pg::DecodedRecord& record) {
 Status Counters::apply_multixact(const pg::DecodedRecord& record) {
   if (record.op() == redo::kMultixactCreateId) {
     HELIUM_ASSIGN(const auto create, redo::parse_multixact_create(record));
-    raise_multixact(create.next_mid(), create.next_offset());
+    advance_multixact(create.next_mid(), create.next_offset());
   } else if (record.op() == redo::kMultixactTruncateId) {
     HELIUM_ASSIGN(const auto truncate, redo::parse_multixact_truncate(record));
     checkpoint_.oldest_multi = truncate.end_off;
@@ -106,19 +106,19 @@ Status Counters::apply_multixact(const pg::DecodedRecord& record) {
   return {};
 }
 
-Status Counters::apply_commit_ts_of_end(const pg::DecodedRecord& record) {
+Status Counters::apply_commit_ts(const pg::DecodedRecord& record) {
   HELIUM_ASSIGN(const auto end, redo::parse_xact_end(record, pg_version_));
   if (!end.commit || end.xid == 0) return {};
-  const auto raise = [this](uint32_t xid) {
+  const auto advance_newest_xid = [this](uint32_t xid) {
     if (checkpoint_.newest_commit_ts_xid == 0 || wraps_before(checkpoint_.newest_commit_ts_xid, xid))
       checkpoint_.newest_commit_ts_xid = xid;
   };
-  raise(end.xid);
-  for (const uint32_t subxid : end.subxids) raise(subxid);
+  advance_newest_xid(end.xid);
+  for (const uint32_t subxid : end.subxids) advance_newest_xid(subxid);
   return {};
 }
 
-void Counters::raise_multixact(uint32_t next_multi, uint32_t next_offset) {
+void Counters::advance_multixact(uint32_t next_multi, uint32_t next_offset) {
   if (wraps_before(checkpoint_.next_multi, next_multi)) checkpoint_.next_multi = next_multi;
   if (wraps_before(checkpoint_.next_multi_offset, next_offset)) checkpoint_.next_multi_offset = next_offset;
 }

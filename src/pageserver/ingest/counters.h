@@ -33,8 +33,8 @@ class Counters {
  private:
   Status apply_xlog(const pg::DecodedRecord& record);
   Status apply_multixact(const pg::DecodedRecord& record);
-  Status apply_commit_ts_of_end(const pg::DecodedRecord& record);
-  void raise_multixact(uint32_t next_multi, uint32_t next_offset);
+  Status apply_commit_ts(const pg::DecodedRecord& record);
+  void advance_multixact(uint32_t next_multi, uint32_t next_offset);
 
   pg::Checkpoint checkpoint_;
   int pg_version_;

@@ -1,6 +1,6 @@
 #include "pageserver/ingest/ingest.h"
 
-#include "pageserver/layer/reach.h"
+#include "pageserver/layer/read_tier.h"
 #include "pageserver/format.h"
 #include "common/redo/side_effects.h"
 
@@ -8,7 +8,7 @@ namespace helium::pageserver {
 
 // The handler of each resource manager. A record without a handler changes only blocks, SLRU pages and counters, which
 // apply() processes for all records.
-const Ingest::Row Ingest::kRows[pg::kLastBuiltinRmgr + 1] = {
+const Ingest::RmgrEntry Ingest::kRmgrTable[pg::kLastBuiltinRmgr + 1] = {
     /* xlog */ {&Ingest::on_xlog},
     /* xact */ {&Ingest::on_xact},
     /* smgr */ {&Ingest::on_smgr},
@@ -37,11 +37,11 @@ Result<std::unique_ptr<Ingest>> Ingest::start(std::shared_ptr<layer::TimelineSto
                                               IngestState state, std::function<Timestamp()> clock) {
   HELIUM_ASSIGN(pg::ControlFile control, reader.control_file(state.last_record_lsn));
   HELIUM_ASSIGN(const auto stored, store->reader().get_latest(layer::Key::wal_position(), state.last_record_lsn));
-  HELIUM_ASSIGN(const WalPosition before, stored ? decode_wal_position(stored->bytes) : WalPosition());
+  HELIUM_ASSIGN(const WalPosition last_position, stored ? decode_wal_position(stored->bytes) : WalPosition());
   std::unique_ptr<Ingest> ingest(new Ingest(std::move(store), reader, std::move(state), std::move(control)));
   ingest->clock_ = std::move(clock);
-  ingest->commit_time_ = before.time;
-  ingest->commit_lsn_ = before.commit_lsn;
+  ingest->commit_time_ = last_position.time;
+  ingest->commit_lsn_ = last_position.commit_lsn;
   return ingest;
 }
 
@@ -80,19 +80,19 @@ Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
   const pg::DecodedRecord& record = decoded_;
   // A branch whose initial state is unknown (see timeline.cc) takes it from its first record. Every compute first
   // writes a shutdown checkpoint, which contains all counters.
-  const bool is_start = !state_.last_record_start.is_valid() && record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) &&
+  const bool is_first_checkpoint = !state_.last_record_start.is_valid() && record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) &&
                         record.op() == redo::kXlogCheckpointShutdown;
-  if (record.prev_lsn != state_.last_record_start && !is_start)
+  if (record.prev_lsn != state_.last_record_start && !is_first_checkpoint)
     return fail(ErrorCode::kCorrupt,
                 fmt::format("the WAL record at {} links to a previous record at {}, but the last ingested record "
                             "starts at {}", view.start_lsn,
                             record.prev_lsn, state_.last_record_start));
   const std::pair last_commit{commit_lsn_, commit_time_};
-  auto done = apply({record, view}, store_position);
-  if (!done) {
+  auto applied = apply({record, view}, store_position);
+  if (!applied) {
     std::tie(commit_lsn_, commit_time_) = last_commit;
     roll_back();
-    return fail(std::move(done).error().context(
+    return fail(std::move(applied).error().context(
         fmt::format("ingest {} at {} that ends at {}",
                     pg::record_type_name(record.rmgr, record.info, pg_version_), view.start_lsn, view.end_lsn)));
   }
@@ -102,10 +102,10 @@ Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
 // Stores images of the pages whose record chains have become long. Each image replaces the record at the same LSN,
 // which is safe because readers cannot see that LSN yet.
 Status Ingest::put_hot_images(Lsn lsn) {
-  for (const layer::Key& key : hot_pages_.count(out_.puts())) {
+  for (const layer::Key& key : hot_pages_.count_puts(writer_.puts())) {
     // Readers wait for this batch, so do not access the object store.
-    const layer::ReachLimit limit(layer::Reach::kDisk);
-    const auto page = reader_.page_of_key(key, lsn);
+    const layer::ReadTierLimit limit(layer::ReadTier::kDisk);
+    const auto page = reader_.reconstruct_page(key, lsn);
     if (!page) continue;  // The page stays unreadable, or gets its image at the next flush.
     const layer::Put image{key, layer::ValueKind::kImage, true, *page};
     HELIUM_TRY(store_->writer().write(lsn, {&image, 1}));
@@ -124,14 +124,14 @@ void Ingest::roll_back() {
   if (control_before_) control_ = std::move(*control_before_);
 }
 
-Status Ingest::apply(const Context& context, bool store_position) {
+Status Ingest::apply(const RecordContext& context, bool store_position) {
   control_before_.reset();
-  out_.start(context.view.bytes);
-  rel_sizes_.start(context.view.end_lsn);
-  slru_sizes_.start(context.view.end_lsn);
+  writer_.start(context.view.bytes);
+  rel_sizes_.start_record(context.view.end_lsn);
+  slru_sizes_.start_record(context.view.end_lsn);
 
   if (context.record.rmgr <= pg::kLastBuiltinRmgr)
-    if (const Handler effects = kRows[context.record.rmgr].effects) HELIUM_TRY((this->*effects)(context));
+    if (const Handler effects = kRmgrTable[context.record.rmgr].effects) HELIUM_TRY((this->*effects)(context));
   HELIUM_TRY(put_blocks(context));
   HELIUM_TRY(put_vm_effects(context));
   if (redo::changes_only_blocks(context.record) && stored_checkpoint_) {
@@ -141,9 +141,9 @@ Status Ingest::apply(const Context& context, bool store_position) {
     HELIUM_TRY(counters_.apply(context.record, control_.track_commit_timestamp()));
     store_position |= put_checkpoint(context);
   }
-  rel_sizes_.flush(out_);
+  rel_sizes_.flush(writer_);
   if (store_position || context.view.end_lsn - stored_position_lsn_ >= kPositionDistanceBytes) put_position(context);
-  HELIUM_TRY(out_.write(*store_, context.view.end_lsn));
+  HELIUM_TRY(writer_.write(*store_, context.view.end_lsn));
   HELIUM_TRY(put_hot_images(context.view.end_lsn));
   store_->writer().settle(context.view.end_lsn);
 

@@ -57,7 +57,7 @@ class Ingest {
   Status ingest(const pg::WalRecordView& record, bool store_position);
 
   // Prefetches the memory needed for the next `records` records in `wal`, which begins at LSN `at`. Changes no state.
-  void expect(ByteView wal, Lsn at, size_t records);
+  void prefetch(ByteView wal, Lsn at, size_t records);
 
   // Stores a WalPosition at the last record if it has none, because the GC cutoff may later be placed there.
   Status store_position();
@@ -69,77 +69,77 @@ class Ingest {
 
   // If the last record was a logical message that falsely claimed to come from the compute, returns why it was
   // rejected. The call clears the value.
-  std::optional<pg::AuxiliaryVerdict> take_refused_message() { return std::exchange(refused_message_, std::nullopt); }
+  std::optional<pg::AuxiliaryDecodeStatus> take_rejected_message() { return std::exchange(rejected_message_, std::nullopt); }
 
  private:
   // The record that is being ingested.
-  struct Context {
+  struct RecordContext {
     const pg::DecodedRecord& record;
     const pg::WalRecordView& view;
   };
-  using Handler = Status (Ingest::*)(const Context&);
-  struct Row {
+  using Handler = Status (Ingest::*)(const RecordContext&);
+  struct RmgrEntry {
     Handler effects;  // Applies effects other than blocks, SLRU pages and counters. May be null.
   };
-  static const Row kRows[pg::kLastBuiltinRmgr + 1];
+  static const RmgrEntry kRmgrTable[pg::kLastBuiltinRmgr + 1];
 
   Ingest(std::shared_ptr<layer::TimelineStore> store, const PageReader& reader, IngestState state,
          pg::ControlFile control);
 
-  Status apply(const Context& context, bool store_position);
+  Status apply(const RecordContext& context, bool store_position);
   Status put_hot_images(Lsn lsn);
   void roll_back();
 
   // ingest_blocks.cc
-  Status put_blocks(const Context& context);
-  Status put_block(const Context& context, const pg::BlockRef& ref);
-  Status put_vm_effects(const Context& context);
+  Status put_blocks(const RecordContext& context);
+  Status put_block(const RecordContext& context, const pg::BlockRef& ref);
+  Status put_vm_effects(const RecordContext& context);
   // ingest_revmaps.cc
   // Fills in the entries of a copied BRIN revmap page. Returns false if its source page cannot be read.
   Result<bool> fill_copied_revmap(const pg::BlockRef& ref, MutableByteView page);
   // ingest_rels.cc
-  Status on_smgr(const Context& context);
+  Status on_smgr(const RecordContext& context);
   Status drop_rel(const pg::RelTag& any_fork);
   // ingest_slru.cc
-  Status put_slru_effects(const Context& context);
-  Status on_clog(const Context& context);
-  Status on_commit_ts(const Context& context);
-  Status on_multixact(const Context& context);
-  Status truncate_slru(const Context& context, pg::SlruKind kind);
+  Status put_slru_effects(const RecordContext& context);
+  Status on_clog(const RecordContext& context);
+  Status on_commit_ts(const RecordContext& context);
+  Status on_multixact(const RecordContext& context);
+  Status truncate_slru(const RecordContext& context, pg::SlruKind kind);
   Status start_commit_ts();
   Status stop_commit_ts();
   // ingest_database.cc
-  Status on_dbase(const Context& context);
+  Status on_dbase(const RecordContext& context);
   Status copy_database(uint32_t from_spcnode, uint32_t from_dbnode, uint32_t to_spcnode, uint32_t to_dbnode);
   Status drop_database(uint32_t spcnode, uint32_t dbnode);
-  Status make_database_folder(const pg::RelTag& rel);
-  Status on_tblspc(const Context& context);
-  Status on_relmap(const Context& context);
+  Status make_database_dir(const pg::RelTag& rel);
+  Status on_tblspc(const RecordContext& context);
+  Status on_relmap(const RecordContext& context);
   // ingest_origins.cc
-  Status on_repl_origin(const Context& context);
-  Status advance_origin(const Context& context, uint16_t origin_id, Lsn remote_lsn, bool backward);
+  Status on_repl_origin(const RecordContext& context);
+  Status advance_origin(const RecordContext& context, uint16_t origin_id, Lsn remote_lsn, bool allow_backward);
 
   // ingest_auxiliary.cc
-  Status on_logical_message(const Context& context);
-  Status put_auxiliary(const Context& context, const pg::AuxiliaryMessage& message);
-  struct AuxiliaryPlace {
-    std::optional<layer::Key> present;
+  Status on_logical_message(const RecordContext& context);
+  Status put_auxiliary(const RecordContext& context, const pg::AuxiliaryMessage& message);
+  struct AuxiliaryKeys {
+    std::optional<layer::Key> existing;
     std::optional<layer::Key> unused;
   };
-  Result<AuxiliaryPlace> find_auxiliary(std::string_view path, uint64_t piece_index) const;
+  Result<AuxiliaryKeys> find_auxiliary(std::string_view path, uint64_t piece_index) const;
   Status drop_auxiliary_pieces(std::string_view path, uint64_t first_index);
 
   // ingest_pages.cc
-  Status put_carried_page(const pg::PageMessage& message);
-  Result<bool> awaits_first_record(const pg::RelTag& rel, uint32_t blkno);
+  Status put_page_from_message(const pg::PageMessage& message);
+  Result<bool> is_unwritten_block(const pg::RelTag& rel, uint32_t blkno);
   Status truncate_free_space_map(const pg::RelTag& map, uint32_t main_nblocks);
 
   // ingest_files.cc
-  Status on_xlog(const Context& context);
-  Status on_xact(const Context& context);
+  Status on_xlog(const RecordContext& context);
+  Status on_xact(const RecordContext& context);
   // Stores the checkpoint if it changed. Returns true if this record needs a WalPosition.
-  bool put_checkpoint(const Context& context);
-  void put_position(const Context& context);
+  bool put_checkpoint(const RecordContext& context);
+  void put_position(const RecordContext& context);
 
   const std::shared_ptr<layer::TimelineStore> store_;
   const PageReader& reader_;
@@ -153,12 +153,12 @@ class Ingest {
   RelSizes rel_sizes_;
   SlruSizes slru_sizes_;
   pg::DecodedRecord decoded_;  // Reused for every record, to avoid allocations.
-  RecordWriter out_;
-  std::vector<uint64_t> expected_;  // The key hashes that expect() prefetches.
+  RecordWriter writer_;
+  std::vector<uint64_t> prefetch_hashes_;  // The key hashes that prefetch() prefetches.
   HotPages hot_pages_;
   // A cache of remote LSNs by origin id. An empty value means that the origin does not exist.
   std::map<uint16_t, std::optional<Lsn>> origins_;
-  std::optional<pg::AuxiliaryVerdict> refused_message_;
+  std::optional<pg::AuxiliaryDecodeStatus> rejected_message_;
   std::optional<pg::Checkpoint> stored_checkpoint_;  // The checkpoint that was last written to the store.
   Lsn stored_position_lsn_;
   std::function<Timestamp()> clock_;

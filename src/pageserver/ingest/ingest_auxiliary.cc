@@ -16,66 +16,66 @@ namespace {
 constexpr uint8_t kKeySlots = 4;  // The slot number in the key distinguishes names whose hashes collide.
 }  // namespace
 
-Status Ingest::on_logical_message(const Context& context) {
+Status Ingest::on_logical_message(const RecordContext& context) {
   HELIUM_ASSIGN(const redo::LogicalMessage record, redo::parse_logical_message(context.record));
-  const auto is_good = [&](auto decode, auto& message) {
+  const auto decode_and_verify = [&](auto decode, auto& message) {
     const bool by_sql = record.dbnode != 0 || record.transactional;  // A SQL session is always connected to a database.
-    const auto verdict = by_sql ? pg::AuxiliaryVerdict::kForged : decode(record.payload, auxiliary_key_, message);
-    if (verdict != pg::AuxiliaryVerdict::kGood) refused_message_ = verdict;
-    return verdict == pg::AuxiliaryVerdict::kGood;
+    const auto verdict = by_sql ? pg::AuxiliaryDecodeStatus::kForged : decode(record.payload, auxiliary_key_, message);
+    if (verdict != pg::AuxiliaryDecodeStatus::kValid) rejected_message_ = verdict;
+    return verdict == pg::AuxiliaryDecodeStatus::kValid;
   };
   if (record.prefix == pg::kAuxiliaryPrefix) {
-    if (pg::AuxiliaryMessage message; is_good(pg::decode_auxiliary_message, message)) return put_auxiliary(context, message);
+    if (pg::AuxiliaryMessage message; decode_and_verify(pg::decode_auxiliary_message, message)) return put_auxiliary(context, message);
   } else if (record.prefix == pg::kPageMessagePrefix) {
-    if (pg::PageMessage message; is_good(pg::decode_page_message, message)) return put_carried_page(message);
+    if (pg::PageMessage message; decode_and_verify(pg::decode_page_message, message)) return put_page_from_message(message);
   }
   return {};
 }
 
 // Finds the key under which a piece of a file is stored, or else a free key for it.
-Result<Ingest::AuxiliaryPlace> Ingest::find_auxiliary(std::string_view path, uint64_t piece_index) const {
+Result<Ingest::AuxiliaryKeys> Ingest::find_auxiliary(std::string_view path, uint64_t piece_index) const {
   Sha256 name;
   name.add(as_bytes(path));
   std::byte number[sizeof(piece_index)];
   store(number, piece_index);
   if (piece_index > 0) name.add(number);
   const uint64_t hash = load<uint64_t>(name.finish().data());
-  AuxiliaryPlace place;
-  for (uint8_t slot = 0; slot < kKeySlots && !place.present; ++slot) {
+  AuxiliaryKeys keys;
+  for (uint8_t slot = 0; slot < kKeySlots && !keys.existing; ++slot) {
     const Key key = Key::aux_file(hash, slot);
     HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(key, Lsn::max()));
     if (!stored || stored->kind != layer::ValueKind::kData) {
-      if (!place.unused) place.unused = key;
+      if (!keys.unused) keys.unused = key;
       continue;
     }
     HELIUM_ASSIGN(const AuxFileValue value, decode_aux_file(stored->bytes.view()));
-    if (value.path == path && value.offset / pg::kAuxiliaryPieceMax == piece_index) place.present = key;
+    if (value.path == path && value.offset / pg::kAuxiliaryPieceMax == piece_index) keys.existing = key;
   }
-  return place;
+  return keys;
 }
 
 // Removes a file's pieces from `first_index` on. Pieces are contiguous, so the search stops at the first missing one.
 Status Ingest::drop_auxiliary_pieces(std::string_view path, uint64_t first_index) {
   for (uint64_t index = first_index;; ++index) {
-    HELIUM_ASSIGN(const AuxiliaryPlace place, find_auxiliary(path, index));
-    if (!place.present) return {};
-    out_.put_tombstone(*place.present);
+    HELIUM_ASSIGN(const AuxiliaryKeys keys, find_auxiliary(path, index));
+    if (!keys.existing) return {};
+    writer_.put_tombstone(*keys.existing);
   }
 }
 
-Status Ingest::put_auxiliary(const Context& context, const pg::AuxiliaryMessage& message) {
+Status Ingest::put_auxiliary(const RecordContext& context, const pg::AuxiliaryMessage& message) {
   if (message.removed) return drop_auxiliary_pieces(message.path, 0);
-  HELIUM_ASSIGN(const AuxiliaryPlace place, find_auxiliary(message.path, message.piece_index()));
-  if (!place.present && !place.unused) {
-    refused_message_ = pg::AuxiliaryVerdict::kUnknownName;  // This many hash collisions must be deliberate.
+  HELIUM_ASSIGN(const AuxiliaryKeys keys, find_auxiliary(message.path, message.piece_index()));
+  if (!keys.existing && !keys.unused) {
+    rejected_message_ = pg::AuxiliaryDecodeStatus::kUnknownName;  // This many hash collisions must be deliberate.
     return {};
   }
-  out_.put_data(place.present ? *place.present : *place.unused,
+  writer_.put_data(keys.existing ? *keys.existing : *keys.unused,
                 encode(AuxFileValue{context.view.end_lsn, std::string(message.path),
                                     Bytes(message.content.begin(), message.content.end()), message.offset, message.file_size}));
   // After the last piece, remove any pieces left from a longer version of the file.
-  const bool last = message.offset + message.content.size() >= message.file_size;
-  return last ? drop_auxiliary_pieces(message.path, message.piece_index() + 1) : Status{};
+  const bool is_last_piece = message.offset + message.content.size() >= message.file_size;
+  return is_last_piece ? drop_auxiliary_pieces(message.path, message.piece_index() + 1) : Status{};
 }
 
 }  // namespace helium::pageserver

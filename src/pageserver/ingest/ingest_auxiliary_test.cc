@@ -77,7 +77,7 @@ class IngestAuxiliary : public TestTimeline {
   }
 };
 
-TEST_F(IngestAuxiliary, EachFileIsWhatItsLastMessageSays) {
+TEST_F(IngestAuxiliary, EachFileHasTheContentOfItsLastMessage) {
   const Lsn before = ingest(commit(1001));
   EXPECT_EQ(files(before), Files{});
   const Lsn first = ingest(message(kSlot, "one"));
@@ -90,7 +90,7 @@ TEST_F(IngestAuxiliary, EachFileIsWhatItsLastMessageSays) {
   EXPECT_EQ(files(first), (Files{{kSlot, "one"}})) << "what was stays";
 }
 
-TEST_F(IngestAuxiliary, AFileInPiecesCountsWhenItIsComplete) {
+TEST_F(IngestAuxiliary, AFileInPiecesIsUsedOnlyWhenComplete) {
   using Sizes = std::map<std::string, uint64_t>;
   constexpr uint64_t kTwo = pg::kAuxiliaryPieceMax + 9, kThree = 2 * pg::kAuxiliaryPieceMax + 1;
   ingest(message(kSlot, "one"));
@@ -121,13 +121,13 @@ TEST_F(IngestAuxiliary, FilesSurviveFreezeAndReopening) {
   const Lsn lsn = ingest(message(kSnapshot, "snap"));
   ASSERT_TRUE(timeline_->checkpoint().has_value());
   timeline_.reset();
-  timeline_ = *Timeline::attach(root_id_, *layer::TimelineStore::open(folder_ / "root", {}), nullptr, options());
+  timeline_ = *Timeline::attach(root_id_, *layer::TimelineStore::open(dir_ / "root", {}), nullptr, options());
   ASSERT_TRUE(timeline_->start_ingest().has_value());
   EXPECT_EQ(files(lsn), (Files{{kSlot, "one"}, {kSnapshot, "snap"}}));
   EXPECT_EQ(files(ingest(removal(kSlot))), (Files{{kSnapshot, "snap"}}));
 }
 
-TEST_F(IngestAuxiliary, WhatSomebodyElseWroteChangesNothing) {
+TEST_F(IngestAuxiliary, ForgedMessagesAreIgnored) {
   ingest(message(kSlot, "mine"));
   const Bytes good = pg::encode_auxiliary_message({kSlot, false, as_bytes("forged")}, key());
   std::vector<Bytes> forged;
@@ -145,11 +145,11 @@ TEST_F(IngestAuxiliary, WhatSomebodyElseWroteChangesNothing) {
   for (const Bytes& main : forged)
     EXPECT_EQ(files(ingest(RecordBuilder(pg::Rmgr::kLogicalMsg, 0).main(main))), (Files{{kSlot, "mine"}}));
   Bytes other_prefix = good;
-  other_prefix[pg::kLogicalMessageHead] = std::byte{'H'};
+  other_prefix[pg::kLogicalMessageHeaderSize] = std::byte{'H'};
   EXPECT_EQ(files(ingest(RecordBuilder(pg::Rmgr::kLogicalMsg, 0).main(other_prefix))), (Files{{kSlot, "mine"}}));
 }
 
-TEST_F(IngestAuxiliary, TheLatestStatisticsCountAlsoOnABranch) {
+TEST_F(IngestAuxiliary, ABranchInheritsTheLatestStatistics) {
   ingest(checkpoint());
   ingest(message(kSlot, "one"));
   const Lsn stopped = ingest(message(kStatistics, "counted"));

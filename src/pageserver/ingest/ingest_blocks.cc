@@ -19,17 +19,17 @@ bool is_plain_image(const pg::DecodedRecord& record, const pg::BlockRef& ref) {
 
 }  // namespace
 
-void Ingest::expect(ByteView wal, Lsn at, size_t records) {
-  expected_.clear();
-  pg::guess_blocks(wal, at, records, [this](const pg::RelTag& rel, uint32_t blkno) {
+void Ingest::prefetch(ByteView wal, Lsn at, size_t records) {
+  prefetch_hashes_.clear();
+  pg::peek_block_refs(wal, at, records, [this](const pg::RelTag& rel, uint32_t blkno) {
     const uint64_t hash = Key::rel_block(rel, blkno).hash();
-    if (expected_.empty() || expected_.back() != hash) expected_.push_back(hash);
+    if (prefetch_hashes_.empty() || prefetch_hashes_.back() != hash) prefetch_hashes_.push_back(hash);
   });
-  hot_pages_.expect(expected_);
-  store_->writer().expect(expected_);
+  hot_pages_.prefetch(prefetch_hashes_);
+  store_->writer().prefetch(prefetch_hashes_);
 }
 
-Status Ingest::put_blocks(const Context& context) {
+Status Ingest::put_blocks(const RecordContext& context) {
   for (const pg::BlockRef& ref : context.record.blocks) {
     if (ref.rel.forknum == pg::Fork::kFsm) continue;  // FSM pages arrive in page messages, and are clamped there.
     if (redo::redo_has_no_effect(context.record, ref)) continue;
@@ -38,9 +38,9 @@ Status Ingest::put_blocks(const Context& context) {
   return {};
 }
 
-Status Ingest::put_block(const Context& context, const pg::BlockRef& ref) {
+Status Ingest::put_block(const RecordContext& context, const pg::BlockRef& ref) {
   // A new block starts from zeros, even if the store has versions from an earlier incarnation of it (rule 17).
-  HELIUM_ASSIGN(const bool is_new, rel_sizes_.extend_to_hold(ref.rel, ref.blkno, out_));
+  HELIUM_ASSIGN(const bool is_new, rel_sizes_.extend_to_include(ref.rel, ref.blkno, writer_));
   const Key key = Key::rel_block(ref.rel, ref.blkno);
   if (is_plain_image(context.record, ref)) {
     // Store each page separately, because the record may hold 32 pages and a reader needs only one.
@@ -51,19 +51,19 @@ Status Ingest::put_block(const Context& context, const pg::BlockRef& ref) {
     redo_context.rel = ref.rel;
     Bytes page(pg::kBlockSize);
     if (redo::redo_block_in_place(context.record, ref, redo_context, page)) {
-      HELIUM_ASSIGN(const bool is_whole, fill_copied_revmap(ref, page));
-      if (is_whole) {
-        out_.put_image(key, std::move(page));
+      HELIUM_ASSIGN(const bool is_complete, fill_copied_revmap(ref, page));
+      if (is_complete) {
+        writer_.put_image(key, std::move(page));
         return {};
       }
     }
     // An image that cannot be restored is stored as a record, so that only reads of this page fail.
   }
-  out_.put_record(key, is_new || redo::redo_starts_from_nothing(context.record, ref));
+  writer_.put_record(key, is_new || redo::redo_initializes_page(context.record, ref));
   return {};
 }
 
-Status Ingest::put_vm_effects(const Context& context) {
+Status Ingest::put_vm_effects(const RecordContext& context) {
   Status status;
   redo::for_each_vm_effect(context.record, pg_version_, [&](const redo::VmPage& page) {
     if (!status) return;
@@ -73,7 +73,7 @@ Status Ingest::put_vm_effects(const Context& context) {
       return;
     }
     // If the map page does not exist, there are no bits to clear.
-    if (*size && page.blkno < (*size)->nblocks) out_.put_record(Key::rel_block(page.rel, page.blkno), false);
+    if (*size && page.blkno < (*size)->nblocks) writer_.put_record(Key::rel_block(page.rel, page.blkno), false);
   });
   return status;
 }

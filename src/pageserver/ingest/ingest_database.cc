@@ -10,13 +10,13 @@ using layer::Key;
 using layer::KeyRange;
 using layer::Version;
 
-Status Ingest::on_dbase(const Context& context) {
+Status Ingest::on_dbase(const RecordContext& context) {
   HELIUM_ASSIGN(const redo::DbaseRecord dbase, redo::parse_dbase(context.record, pg_version_));
   switch (dbase.op) {
     case redo::DbaseOp::kCreateFileCopy:
       return copy_database(dbase.src_spcnode, dbase.src_dbnode, dbase.spcnode, dbase.dbnode);
     case redo::DbaseOp::kCreateWalLog:  // The pages, forks and relation map follow in separate records.
-      out_.put_data(Key::db_dir(dbase.spcnode, dbase.dbnode), encode(DbDirValue::kWholeDatabase));
+      writer_.put_data(Key::db_dir(dbase.spcnode, dbase.dbnode), encode(DbDirValue::kWholeDatabase));
       return {};
     case redo::DbaseOp::kDrop:
       for (const uint32_t spcnode : dbase.drop_spcnodes) HELIUM_TRY(drop_database(spcnode, dbase.dbnode));
@@ -33,18 +33,18 @@ Status Ingest::copy_database(uint32_t from_spcnode, uint32_t from_dbnode, uint32
   HELIUM_ASSIGN(const auto source, reader_.list_rels(from_spcnode, from_dbnode, source_lsn));
   HELIUM_ASSIGN(const auto map, store_->reader().get_latest(Key::relmap(from_spcnode, from_dbnode), source_lsn));
 
-  HELIUM_ASSIGN(const auto folder, store_->reader().get_latest(Key::db_dir(from_spcnode, from_dbnode), source_lsn));
+  HELIUM_ASSIGN(const auto dir, store_->reader().get_latest(Key::db_dir(from_spcnode, from_dbnode), source_lsn));
   HELIUM_TRY(drop_database(to_spcnode, to_dbnode));  // Remove what an earlier database with this OID left there.
   // A directory outside the database's default tablespace has no PG_VERSION, and neither does its copy.
-  const bool whole = !folder || folder->kind != layer::ValueKind::kData || is_whole_database(folder->bytes.view());
-  out_.put_data(Key::db_dir(to_spcnode, to_dbnode),
-                encode(whole ? DbDirValue::kWholeDatabase : DbDirValue::kRelationsOnly));
+  const bool is_full_database = !dir || dir->kind != layer::ValueKind::kData || is_whole_database(dir->bytes.view());
+  writer_.put_data(Key::db_dir(to_spcnode, to_dbnode),
+                encode(is_full_database ? DbDirValue::kWholeDatabase : DbDirValue::kRelationsOnly));
   if (map && map->kind == layer::ValueKind::kData)
-    out_.put_data(Key::relmap(to_spcnode, to_dbnode), map->bytes.to_bytes());
-  ForkCopier copier(reader_, source, source_lsn, out_);
+    writer_.put_data(Key::relmap(to_spcnode, to_dbnode), map->bytes.to_bytes());
+  ForkCopier copier(reader_, source, source_lsn, writer_);
   for (const PageReader::RelFork& fork : source) {
     const pg::RelTag target{to_spcnode, to_dbnode, fork.rel.relnode, fork.rel.forknum};
-    rel_sizes_.reshape(target, copier.copy(fork, target));
+    rel_sizes_.set_created_or_truncated(target, copier.copy(fork, target));
   }
   return {};
 }
@@ -53,45 +53,45 @@ Status Ingest::drop_database(uint32_t spcnode, uint32_t dbnode) {
   HELIUM_ASSIGN(const auto rels, reader_.list_rels(spcnode, dbnode, Lsn::max()));
   for (const PageReader::RelFork& fork : rels) rel_sizes_.drop(fork.rel);
   for (const Key& key : {Key::db_dir(spcnode, dbnode), Key::relmap(spcnode, dbnode)}) {
-    HELIUM_ASSIGN(const auto known, store_->reader().get_latest(key, Lsn::max()));
-    if (known && known->kind != layer::ValueKind::kTombstone) out_.put_tombstone(key);
+    HELIUM_ASSIGN(const auto existing, store_->reader().get_latest(key, Lsn::max()));
+    if (existing && existing->kind != layer::ValueKind::kTombstone) writer_.put_tombstone(key);
   }
   return {};
 }
 
 // A tablespace is stored as the directory key (spcnode, 0), with its path as the value.
-Status Ingest::on_tblspc(const Context& context) {
+Status Ingest::on_tblspc(const RecordContext& context) {
   HELIUM_ASSIGN(const redo::TblspcRecord tablespace, redo::parse_tblspc(context.record));
   const Key key = Key::db_dir(tablespace.spcnode, 0);
   if (tablespace.create) {
     const ByteView path = as_bytes(tablespace.path);
-    out_.put_data(key, Bytes(path.begin(), path.end()));
+    writer_.put_data(key, Bytes(path.begin(), path.end()));
     return {};
   }
   std::vector<uint32_t> databases;
-  const KeyRange folders{key.next(), Key::db_dir(tablespace.spcnode, UINT32_MAX).next()};
-  HELIUM_TRY(store_->reader().scan_latest(folders, Lsn::max(), [&](const Key& folder, const Version&) {
-    databases.push_back(folder.dbnode());
+  const KeyRange dirs{key.next(), Key::db_dir(tablespace.spcnode, UINT32_MAX).next()};
+  HELIUM_TRY(store_->reader().scan_latest(dirs, Lsn::max(), [&](const Key& dir, const Version&) {
+    databases.push_back(dir.dbnode());
     return true;
   }));
   for (const uint32_t dbnode : databases) HELIUM_TRY(drop_database(tablespace.spcnode, dbnode));
-  out_.put_tombstone(key);
+  writer_.put_tombstone(key);
   return {};
 }
 
 // Creates a database's directory in an additional tablespace. PostgreSQL does that for the first relation there
 // (TablespaceCreateDbspace), without a separate WAL record.
-Status Ingest::make_database_folder(const pg::RelTag& rel) {
+Status Ingest::make_database_dir(const pg::RelTag& rel) {
   if (rel.spcnode == pg::kDefaultTablespace || rel.spcnode == pg::kGlobalTablespace) return {};
   const Key key = Key::db_dir(rel.spcnode, rel.dbnode);
-  HELIUM_ASSIGN(const auto known, store_->reader().get_latest(key, Lsn::max()));
-  if (!known || known->kind == layer::ValueKind::kTombstone) out_.put_data(key, encode(DbDirValue::kRelationsOnly));
+  HELIUM_ASSIGN(const auto existing, store_->reader().get_latest(key, Lsn::max()));
+  if (!existing || existing->kind == layer::ValueKind::kTombstone) writer_.put_data(key, encode(DbDirValue::kRelationsOnly));
   return {};
 }
 
-Status Ingest::on_relmap(const Context& context) {
+Status Ingest::on_relmap(const RecordContext& context) {
   HELIUM_ASSIGN(const redo::RelmapUpdate update, redo::parse_relmap_update(context.record));
-  out_.put_data(Key::relmap(update.spcnode, update.dbnode), Bytes(update.map.begin(), update.map.end()));
+  writer_.put_data(Key::relmap(update.spcnode, update.dbnode), Bytes(update.map.begin(), update.map.end()));
   return {};
 }
 

@@ -17,7 +17,7 @@ using namespace helium::pageserver;
 
 namespace {
 
-constexpr size_t kXidAt = 4, kPrevAt = 8;
+constexpr size_t kXidOffset = 4, kPrevLsnOffset = 8;
 
 // Returns a few recorded records of each type, plus handmade records of types that the workload does not produce.
 std::vector<Bytes> sample_records() {
@@ -45,10 +45,10 @@ std::vector<Bytes> sample_records() {
 
 // Changes a byte near either end of the record. The headers are at the start, the main data at the end, and page images
 // in between.
-void change_a_byte(Bytes& record, std::mt19937& random) {
+void mutate_byte(Bytes& record, std::mt19937& random) {
   constexpr uint8_t kEdges[] = {0, 1, 0x7F, 0x80, 0xFF};
-  const size_t depth = random() % std::min<size_t>(record.size() - kXidAt, 96);
-  record[random() % 3 == 0 ? kXidAt + depth : record.size() - 1 - depth] =
+  const size_t depth = random() % std::min<size_t>(record.size() - kXidOffset, 96);
+  record[random() % 3 == 0 ? kXidOffset + depth : record.size() - 1 - depth] =
       static_cast<std::byte>(random() % 2 == 0 ? random() : kEdges[random() % std::size(kEdges)]);
 }
 
@@ -57,8 +57,8 @@ void ingest_all(Timeline& timeline, std::mt19937 random) {
   Lsn last_start(kTestStart.bytes() - 0x78), start = kTestStart;
   for (int number = 0; number < 400; ++number) {
     Bytes record = samples[random() % samples.size()];
-    for (size_t changes = random() % 5; changes > 0; --changes) change_a_byte(record, random);
-    store(record.data() + kPrevAt, last_start.bytes());
+    for (size_t changes = random() % 5; changes > 0; --changes) mutate_byte(record, random);
+    store(record.data() + kPrevLsnOffset, last_start.bytes());
     const Lsn end = start + ((record.size() + 7) & ~size_t{7});
     if (timeline.ingest({start, end, record})) last_start = std::exchange(start, end);
     CHECK(timeline.last_record_lsn() == start);
@@ -70,16 +70,16 @@ void ingest_all(Timeline& timeline, std::mt19937 random) {
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   log::set_level(log::Level::kError);
-  char folder[] = "/dev/shm/helium-ingest-XXXXXX";
-  CHECK(::mkdtemp(folder) != nullptr);
+  char dir[] = "/dev/shm/helium-ingest-XXXXXX";
+  CHECK(::mkdtemp(dir) != nullptr);
   {
     const TenantTimelineId id{{{1}}, {{2}}};
-    const auto store = create_test_root(std::filesystem::path(folder) / "root", id.timeline, layer::StoreOptions::defaults());
+    const auto store = create_test_root(std::filesystem::path(dir) / "root", id.timeline, layer::StoreOptions::defaults());
     const std::shared_ptr<Timeline> timeline = *Timeline::attach(id, store, nullptr, {});
     CHECK(timeline->start_ingest().has_value());
     std::seed_seq seed(data, data + size);
     ingest_all(*timeline, std::mt19937(seed));
   }
-  std::filesystem::remove_all(folder);
+  std::filesystem::remove_all(dir);
   return 0;
 }

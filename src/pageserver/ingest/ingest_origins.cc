@@ -18,29 +18,29 @@ constexpr uint16_t kNoOrigin = 0;
 constexpr uint16_t kDoNotReplicate = UINT16_MAX;
 }  // namespace
 
-Status Ingest::advance_origin(const Context& context, uint16_t origin_id, Lsn remote_lsn, bool backward) {
+Status Ingest::advance_origin(const RecordContext& context, uint16_t origin_id, Lsn remote_lsn, bool allow_backward) {
   if (origin_id == kNoOrigin || origin_id == kDoNotReplicate) return {};
-  auto known = origins_.find(origin_id);
-  if (known == origins_.end()) {
+  auto existing = origins_.find(origin_id);
+  if (existing == origins_.end()) {
     std::optional<Lsn> progress;
     HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(Key::repl_origin(origin_id), Lsn::max()));
     if (stored && stored->kind == layer::ValueKind::kData) {
       HELIUM_ASSIGN(const ReplOriginValue value, decode_repl_origin(stored->bytes.view()));
-      if (value.local_lsn > store_->birth_lsn()) progress = value.remote_lsn;
+      if (value.local_lsn > store_->branch_point_lsn()) progress = value.remote_lsn;
     }
-    known = origins_.emplace(origin_id, progress).first;
+    existing = origins_.emplace(origin_id, progress).first;
   }
-  std::optional<Lsn>& progress = known->second;
-  progress = progress && !backward ? std::max(*progress, remote_lsn) : remote_lsn;
-  out_.put_data(Key::repl_origin(origin_id), encode(ReplOriginValue{*progress, context.view.end_lsn}));
+  std::optional<Lsn>& progress = existing->second;
+  progress = progress && !allow_backward ? std::max(*progress, remote_lsn) : remote_lsn;
+  writer_.put_data(Key::repl_origin(origin_id), encode(ReplOriginValue{*progress, context.view.end_lsn}));
   return {};
 }
 
-Status Ingest::on_repl_origin(const Context& context) {
+Status Ingest::on_repl_origin(const RecordContext& context) {
   HELIUM_ASSIGN(const redo::ReplOriginRecord record, redo::parse_repl_origin(context.record));
   if (record.set) return advance_origin(context, record.origin_id, record.remote_lsn, record.backward);
   origins_[record.origin_id] = std::nullopt;
-  out_.put_tombstone(Key::repl_origin(record.origin_id));
+  writer_.put_tombstone(Key::repl_origin(record.origin_id));
   return {};
 }
 

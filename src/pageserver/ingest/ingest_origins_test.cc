@@ -30,46 +30,46 @@ class IngestOrigins : public TestTimeline {
   // Builds a transaction end record with xact_time, xinfo (HAS_ORIGIN, plus HAS_TWOPHASE and the xid if prepared),
   // origin_lsn and origin_timestamp.
   static RecordBuilder end(uint8_t op, uint32_t xid, uint16_t origin, uint64_t remote_lsn, bool prepared = false) {
-    ByteWriter out;
-    out.u64(1);
-    out.u32(1u << 5 | (prepared ? 1u << 4 : 0));
-    if (prepared) out.u32(xid);
-    out.u64(remote_lsn);
-    out.u64(2);
-    return RecordBuilder(pg::Rmgr::kXact, op | 0x80, prepared ? 0 : xid).origin(origin).main(out.view());
+    ByteWriter writer;
+    writer.u64(1);
+    writer.u32(1u << 5 | (prepared ? 1u << 4 : 0));
+    if (prepared) writer.u32(xid);
+    writer.u64(remote_lsn);
+    writer.u64(2);
+    return RecordBuilder(pg::Rmgr::kXact, op | 0x80, prepared ? 0 : xid).origin(origin).main(writer.view());
   }
   // Builds PostgreSQL 15's xl_xact_prepare without subtransactions.
   static RecordBuilder prepare(uint32_t xid, uint16_t origin, uint64_t remote_lsn) {
-    ByteWriter out;
-    out.u32(0x57F94534);
-    out.u32(0);
-    out.u32(xid);
-    out.u32(5);
-    out.zeros(38);
-    out.u16(8);  // gid length
-    out.u64(remote_lsn);
-    out.u64(2);
-    out.raw(Bytes(8, std::byte{'g'}));
+    ByteWriter writer;
+    writer.u32(0x57F94534);
+    writer.u32(0);
+    writer.u32(xid);
+    writer.u32(5);
+    writer.zeros(38);
+    writer.u16(8);  // gid length
+    writer.u64(remote_lsn);
+    writer.u64(2);
+    writer.raw(Bytes(8, std::byte{'g'}));
     RecordBuilder record(pg::Rmgr::kXact, 0x10, xid);
     if (origin != 0) record.origin(origin);
-    return record.main(out.view());
+    return record.main(writer.view());
   }
-  static RecordBuilder set(uint16_t origin, uint64_t remote_lsn, bool backward) {
-    ByteWriter out;
-    out.u64(remote_lsn);
-    out.u16(origin);
-    out.u8(backward);
-    out.zeros(5);
-    return RecordBuilder(pg::Rmgr::kReplOrigin, 0x00).main(out.view());
+  static RecordBuilder set(uint16_t origin, uint64_t remote_lsn, bool allow_backward) {
+    ByteWriter writer;
+    writer.u64(remote_lsn);
+    writer.u16(origin);
+    writer.u8(allow_backward);
+    writer.zeros(5);
+    return RecordBuilder(pg::Rmgr::kReplOrigin, 0x00).main(writer.view());
   }
   static RecordBuilder drop(uint16_t origin) {
-    ByteWriter out;
-    out.u16(origin);
-    return RecordBuilder(pg::Rmgr::kReplOrigin, 0x10).main(out.view());
+    ByteWriter writer;
+    writer.u16(origin);
+    return RecordBuilder(pg::Rmgr::kReplOrigin, 0x10).main(writer.view());
   }
 };
 
-TEST_F(IngestOrigins, EveryRecordThatCarriesProgressCounts) {
+TEST_F(IngestOrigins, EveryRecordWithProgressAdvancesTheOrigin) {
   EXPECT_EQ(origins(ingest(commit(1001))), Origins{});
   EXPECT_EQ(origins(ingest(end(0x00, 1002, 1, 0x100))), (Origins{{1, Lsn(0x100)}}));          // commit
   EXPECT_EQ(origins(ingest(end(0x20, 1003, 1, 0x180))), (Origins{{1, Lsn(0x180)}}));          // abort
@@ -93,13 +93,13 @@ TEST_F(IngestOrigins, ProgressSurvivesFreezeAndReopening) {
   const Lsn lsn = ingest(end(0x00, 1002, 7, 0x100));
   ASSERT_TRUE(timeline_->checkpoint().has_value());
   timeline_.reset();
-  timeline_ = *Timeline::attach(root_id_, *layer::TimelineStore::open(folder_ / "root", {}), nullptr, options());
+  timeline_ = *Timeline::attach(root_id_, *layer::TimelineStore::open(dir_ / "root", {}), nullptr, options());
   ASSERT_TRUE(timeline_->start_ingest().has_value());
   EXPECT_EQ(origins(lsn), (Origins{{7, Lsn(0x100)}}));
   EXPECT_EQ(origins(ingest(end(0x00, 1003, 7, 0x80))), (Origins{{7, Lsn(0x100)}})) << "what is stored counts";
 }
 
-TEST_F(IngestOrigins, ABranchStartsWithoutItsParents) {
+TEST_F(IngestOrigins, ABranchStartsWithoutItsParentsOrigins) {
   ingest(set(1, 0x500, false));
   ingest(set(2, 0x500, false));
   const Lsn at = ingest(commit(1001));

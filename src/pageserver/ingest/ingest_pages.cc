@@ -11,33 +11,33 @@ namespace helium::pageserver {
 
 using layer::Key;
 
-Status Ingest::put_carried_page(const pg::PageMessage& message) {
+Status Ingest::put_page_from_message(const pg::PageMessage& message) {
   const pg::RelTag& rel = message.rel;
   HELIUM_ASSIGN(const auto main, rel_sizes_.get(with_fork(rel, pg::Fork::kMain)));
   HELIUM_ASSIGN(const auto init, rel_sizes_.get(with_fork(rel, pg::Fork::kInit)));
-  if (!main || init || main->reshaped_lsn > message.copied_lsn) return {};
+  if (!main || init || main->created_or_truncated_lsn > message.copied_lsn) return {};
   Bytes page(message.page.begin(), message.page.end());
   if (rel.forknum == pg::Fork::kFsm) {
     if (message.blkno >= pg::fsm_nblocks_for(main->nblocks)) return {};
     // Blocks that were added but never used are not in the WAL.
     pg::clamp_fsm_page(page, message.blkno, main->nblocks);
   } else {
-    HELIUM_ASSIGN(const bool is_free, awaits_first_record(rel, message.blkno));
-    if (!is_free) return {};
+    HELIUM_ASSIGN(const bool is_unwritten, is_unwritten_block(rel, message.blkno));
+    if (!is_unwritten) return {};
   }
-  HELIUM_TRY(rel_sizes_.extend_to_hold(rel, message.blkno, out_));
-  out_.put_image(Key::rel_block(rel, message.blkno), std::move(page));
+  HELIUM_TRY(rel_sizes_.extend_to_include(rel, message.blkno, writer_));
+  writer_.put_image(Key::rel_block(rel, message.blkno), std::move(page));
   return {};
 }
 
 // Returns true if no WAL record has written the block yet. An index build logs its pages from shared buffers, while
 // page messages are copied from the file, which can stay older for a long time.
-Result<bool> Ingest::awaits_first_record(const pg::RelTag& rel, uint32_t blkno) {
+Result<bool> Ingest::is_unwritten_block(const pg::RelTag& rel, uint32_t blkno) {
   constexpr Lsn kBuildLsn{1};  // GistBuildLSN. Other index builds leave the LSN at 0.
   HELIUM_ASSIGN(const auto size, rel_sizes_.get(rel));
   if (!size || (size->copied_from && blkno < size->copied_from->nblocks)) return false;
   if (blkno >= size->nblocks) return true;
-  const auto page = reader_.page_of_key(Key::rel_block(rel, blkno), state_.last_record_lsn);
+  const auto page = reader_.reconstruct_page(Key::rel_block(rel, blkno), state_.last_record_lsn);
   if (!page && page.error().code != ErrorCode::kRedo) return fail(page.error());
   return page && pg::page_lsn(*page) <= kBuildLsn;
 }
@@ -49,9 +49,9 @@ Status Ingest::truncate_free_space_map(const pg::RelTag& map, uint32_t main_nblo
   HELIUM_ASSIGN(const auto size, rel_sizes_.get(map));
   if (!size || size->nblocks < nblocks) return {};
   const Key last = Key::rel_block(map, nblocks - 1);
-  HELIUM_ASSIGN(Bytes page, reader_.page_of_key(last, state_.last_record_lsn));
+  HELIUM_ASSIGN(Bytes page, reader_.reconstruct_page(last, state_.last_record_lsn));
   pg::clamp_fsm_page(page, nblocks - 1, main_nblocks);
-  out_.put_image(last, std::move(page));
+  writer_.put_image(last, std::move(page));
   return rel_sizes_.truncate(map, nblocks);
 }
 

@@ -21,14 +21,14 @@ class IngestPages : public TestTimeline {
     const auto key = pg::auxiliary_key(test_control_file().mock_authentication_nonce(), std::as_bytes(std::span(id.bytes)));
     return RecordBuilder(pg::Rmgr::kLogicalMsg, 0).main(pg::encode_page_message(message, key).view());
   }
-  int64_t blocks_with_room(uint32_t blkno, Lsn at) const {
+  int64_t blocks_with_free_space(uint32_t blkno, Lsn at) const {
     const auto page = timeline_->reader().get_rel_page(map_, blkno, at);
     return page ? std::ranges::count(page->view().subspan(pg::kFsmSlotsAt), std::byte{9}) : -1;
   }
   const pg::RelTag map_ = with_fork(kRel, pg::Fork::kFsm);
 };
 
-TEST_F(IngestPages, APageOfABuildCountsUntilItsBlockIsLogged) {
+TEST_F(IngestPages, AnIndexBuildPageIsAcceptedUntilItsBlockIsLogged) {
   ingest(smgr_create(kRel));
   EXPECT_EQ(fill_of(kRel, 3, ingest(carried(kRel, 3, 1))), 1);
   EXPECT_EQ(fill_of(kRel, 1, ingest(carried(kRel, 1, 2))), 2);
@@ -72,10 +72,10 @@ TEST_F(IngestPages, AMapEndsWhereItsRelationEnds) {
   for (const uint32_t blkno : {2, 3, 4}) ingest(carried(map_, blkno, 9));
   const Lsn whole = next_start_, cut = ingest(smgr_truncate(kRel, 7));
   EXPECT_EQ(nblocks(map_, whole), 4u);
-  EXPECT_EQ(blocks_with_room(2, whole), 4069);
-  EXPECT_EQ(blocks_with_room(3, whole), 10);
+  EXPECT_EQ(blocks_with_free_space(2, whole), 4069);
+  EXPECT_EQ(blocks_with_free_space(3, whole), 10);
   EXPECT_EQ(nblocks(map_, cut), 3u);
-  EXPECT_EQ(blocks_with_room(2, cut), 7);
+  EXPECT_EQ(blocks_with_free_space(2, cut), 7);
 }
 
 }  // namespace

@@ -6,21 +6,21 @@
 
 namespace helium::pageserver {
 
-Status Ingest::on_smgr(const Context& context) {
+Status Ingest::on_smgr(const RecordContext& context) {
   if (context.record.op() == redo::kSmgrCreate) {
     HELIUM_ASSIGN(const pg::RelTag rel, redo::parse_smgr_create(context.record));
-    HELIUM_TRY(make_database_folder(rel));
+    HELIUM_TRY(make_database_dir(rel));
     if (rel.forknum == pg::Fork::kFsm) return {};
-    HELIUM_ASSIGN(const auto known, rel_sizes_.get(rel));
-    rel_sizes_.reshape(rel, known.value_or(RelSizeValue{}));
+    HELIUM_ASSIGN(const auto existing, rel_sizes_.get(rel));
+    rel_sizes_.set_created_or_truncated(rel, existing.value_or(RelSizeValue{}));
     return {};
   }
   if (context.record.op() != redo::kSmgrTruncate) return {};
 
   HELIUM_ASSIGN(const redo::SmgrTruncate truncate, redo::parse_smgr_truncate(context.record));
   if (truncate.main) {
-    HELIUM_ASSIGN(const auto known, rel_sizes_.get(truncate.rel));
-    rel_sizes_.reshape(truncate.rel, known.value_or(RelSizeValue{}));  // PostgreSQL's redo creates the fork first.
+    HELIUM_ASSIGN(const auto existing, rel_sizes_.get(truncate.rel));
+    rel_sizes_.set_created_or_truncated(truncate.rel, existing.value_or(RelSizeValue{}));  // PostgreSQL's redo creates the fork first.
     HELIUM_TRY(rel_sizes_.truncate(truncate.rel, truncate.nblocks));
   }
   if (truncate.fsm) HELIUM_TRY(truncate_free_space_map(with_fork(truncate.rel, pg::Fork::kFsm), truncate.nblocks));
@@ -34,8 +34,8 @@ Status Ingest::on_smgr(const Context& context) {
 Status Ingest::drop_rel(const pg::RelTag& any_fork) {
   for (const pg::Fork fork : {pg::Fork::kMain, pg::Fork::kFsm, pg::Fork::kVm, pg::Fork::kInit}) {
     const pg::RelTag rel = with_fork(any_fork, fork);
-    HELIUM_ASSIGN(const auto known, rel_sizes_.get(rel));
-    if (known) rel_sizes_.drop(rel);
+    HELIUM_ASSIGN(const auto existing, rel_sizes_.get(rel));
+    if (existing) rel_sizes_.drop(rel);
   }
   return {};
 }

@@ -37,28 +37,28 @@ Result<bool> Ingest::fill_copied_revmap(const pg::BlockRef& ref, MutableByteView
   if (source_lsn == Lsn()) return true;
 
   std::vector<pg::RelTag> candidates;
-  const KeyRange folders{Key::db_dir(0, 0), Key::db_dir(UINT32_MAX, UINT32_MAX)};
-  HELIUM_TRY(store_->reader().scan_latest(folders, state_.last_record_lsn, [&](const Key& folder, const Version&) {
-    if (folder.dbnode() != 0 && folder.dbnode() != ref.rel.dbnode)
-      candidates.push_back({folder.spcnode(), folder.dbnode(), ref.rel.relnode, pg::Fork::kMain});
+  const KeyRange dirs{Key::db_dir(0, 0), Key::db_dir(UINT32_MAX, UINT32_MAX)};
+  HELIUM_TRY(store_->reader().scan_latest(dirs, state_.last_record_lsn, [&](const Key& dir, const Version&) {
+    if (dir.dbnode() != 0 && dir.dbnode() != ref.rel.dbnode)
+      candidates.push_back({dir.spcnode(), dir.dbnode(), ref.rel.relnode, pg::Fork::kMain});
     return true;
   }));
-  bool is_whole = true;
+  bool is_complete = true;
   for (const pg::RelTag& candidate : candidates) {
     HELIUM_ASSIGN(const auto size, reader_.rel_size(candidate, state_.last_record_lsn));
     if (!size || ref.blkno >= size->nblocks) continue;
     const auto source = reader_.get_rel_page(candidate, *size, ref.blkno, state_.last_record_lsn);
     if (!source) {
-      if (source.error().code == ErrorCode::kIo || may_pass(source.error()))
+      if (source.error().code == ErrorCode::kIo || is_retryable(source.error()))
         return fail(Error(source.error()));  // The error may be temporary, so the record is retried.
-      is_whole = false;
+      is_complete = false;
       continue;
     }
     if (!redo::is_brin_revmap_page(source->view()) || pg::page_lsn(source->view()) != source_lsn) continue;
     std::ranges::copy(source->view().first(kContentEnd).subspan(pg::kPageHeaderSize), page.begin() + pg::kPageHeaderSize);
     return true;
   }
-  return is_whole;
+  return is_complete;
 }
 
 }  // namespace helium::pageserver

@@ -31,7 +31,7 @@ TEST_F(IngestRecords, EachVersionOfAPageStaysReadable) {
   EXPECT_EQ(nblocks(kRel, first), 1u);
 }
 
-TEST_F(IngestRecords, AGapIsZeroAndTheBlockBehindTheEndIsNoPage) {
+TEST_F(IngestRecords, AGapReadsAsZerosAndABlockPastTheEndIsNotFound) {
   const Lsn lsn = ingest(full_page(kRel, 10, 1));
   EXPECT_EQ(nblocks(kRel, lsn), 11u);
   for (uint32_t blkno = 0; blkno < 10; ++blkno) EXPECT_EQ(fill_of(kRel, blkno, lsn), 0);
@@ -52,13 +52,13 @@ TEST_F(IngestRecords, ALargeGapIsOneMarkerWhateverTheBlockNumber) {
 TEST_F(IngestRecords, ARefusedPageWithManyRecordsIsReadByItself) {
   Lsn lsn;
   for (const uint32_t blkno : {0u, 1u, 2u}) ingest(full_page(kRel, blkno, 9));
-  for (size_t i = 0; i < layer::kVersionsAmongOthersMax; ++i)
+  for (size_t i = 0; i < layer::kBatchedVersionsMax; ++i)
     lsn = ingest(RecordBuilder(pg::Rmgr::kHeap, 0x00, 1001).block(0, kRel, 1, false, Bytes(16)).main(Bytes(3, std::byte{1})));
   const layer::BlockQuery blocks[] = {{layer::Key::rel_block(kRel, 1), Lsn()}, {layer::Key::rel_block(kRel, 2), Lsn()}};
   const PageReader& reader = timeline_->reader();
   for (const char* where : {"in memory", "in a file"}) {
-    const auto histories = timeline_->store()->reader().get_many(blocks, lsn).value();
-    EXPECT_TRUE(histories[0].is_put_off && !histories[1].is_put_off) << where;
+    const auto histories = timeline_->store()->reader().get_blocks(blocks, lsn).value();
+    EXPECT_TRUE(histories[0].is_deferred && !histories[1].is_deferred) << where;
     std::vector<Result<layer::SharedBytes>> pages;
     const auto keep = [&](uint32_t, Result<layer::SharedBytes> page) { pages.push_back(std::move(page)); };
     ASSERT_TRUE(reader.get_rel_pages(kRel, **reader.rel_size(kRel, lsn), std::array{0u, 1u, 2u}, lsn, keep));
@@ -68,7 +68,7 @@ TEST_F(IngestRecords, ARefusedPageWithManyRecordsIsReadByItself) {
   }
 }
 
-TEST_F(IngestRecords, ARefusedRecordLeavesNothingBehind) {
+TEST_F(IngestRecords, ARejectedRecordHasNoEffect) {
   const Lsn before = timeline_->last_record_lsn();
   EXPECT_FALSE(try_ingest(full_page(kRel, UINT32_MAX, 1)).has_value());
   EXPECT_EQ(timeline_->last_record_lsn(), before);
@@ -84,7 +84,7 @@ TEST_F(IngestRecords, ARecordThatDoesNotFollowTheLastOneIsRefused) {
   EXPECT_EQ(refused.error().code, ErrorCode::kCorrupt);
 }
 
-TEST_F(IngestRecords, PagesOfAnEarlierLifeDoNotShineThroughAfterTruncation) {
+TEST_F(IngestRecords, OldPagesDoNotReappearAfterTruncation) {
   for (uint32_t blkno = 0; blkno < 8; ++blkno) ingest(full_page(kRel, blkno, 9));
   const Lsn cut = ingest(smgr_truncate(kRel, 2));
   EXPECT_EQ(nblocks(kRel, cut), 2u);
@@ -95,7 +95,7 @@ TEST_F(IngestRecords, PagesOfAnEarlierLifeDoNotShineThroughAfterTruncation) {
   EXPECT_EQ(timeline_->reader().get_rel_page(kRel, 7, grown).error().code, ErrorCode::kNotFound);
 }
 
-TEST_F(IngestRecords, PagesOfAnEarlierLifeDoNotShineThroughALargeGap) {
+TEST_F(IngestRecords, OldPagesDoNotReappearInALargeGap) {
   for (const uint32_t blkno : {0u, 1u, 2u, 1500u}) ingest(full_page(kRel, blkno, 9));
   const Lsn before = timeline_->last_record_lsn();
   ingest(smgr_truncate(kRel, 1));
@@ -108,7 +108,7 @@ TEST_F(IngestRecords, PagesOfAnEarlierLifeDoNotShineThroughALargeGap) {
   EXPECT_EQ(fill_of(kRel, 1500, before), 9);
 }
 
-TEST_F(IngestRecords, ADroppedRelationIsGoneAndItsNumberStartsAnew) {
+TEST_F(IngestRecords, ADroppedRelationIsGoneAndItsNumberCanBeReused) {
   ingest(smgr_create(kRel));
   ingest(full_page(kRel, 0, 9));
   const Lsn dropped = ingest(commit_that_drops(1001, kRel));
@@ -119,7 +119,7 @@ TEST_F(IngestRecords, ADroppedRelationIsGoneAndItsNumberStartsAnew) {
   EXPECT_EQ(fill_of(kRel, 0, grown), 0);
 }
 
-TEST_F(IngestRecords, ImagesOfFreeSpaceMapsAreNotKeptAndThoseOfInitForksAre) {
+TEST_F(IngestRecords, ImagesAreStoredForInitForksButNotForFreeSpaceMaps) {
   pg::RelTag fsm = kRel, init = kRel;
   fsm.forknum = pg::Fork::kFsm;
   init.forknum = pg::Fork::kInit;
@@ -182,10 +182,10 @@ TEST_F(IngestRecords, ACopiedRevmapHasTheEntriesOfThePageThatWasCopied) {
   const auto copied = [&](const pg::RelTag& rel, const Bytes& page) {
     return ingest(RecordBuilder(pg::Rmgr::kXlog, 0xB0).standard_image(0, rel, 1, page));
   };
-  const pg::RelTag copy{1663, 77, 16384, pg::Fork::kMain}, stranger{1663, 78, 16384, pg::Fork::kMain};
+  const pg::RelTag copy{1663, 77, 16384, pg::Fork::kMain}, unrelated{1663, 78, 16384, pg::Fork::kMain};
   for (const uint32_t database : {77u, 78u})  // xl_dbase_create_wal_log_rec: db_id, tablespace_id
     ingest(RecordBuilder(pg::Rmgr::kDbase, 0x10).main(words({database, 1663})));
-  logged(stranger, revmap_page(9, Lsn()));
+  logged(unrelated, revmap_page(9, Lsn()));
   const Lsn first = logged(kRel, revmap_page(5, Lsn()));  // The page gets this record's LSN.
   const Lsn made = copied(copy, revmap_page(5, first));
   EXPECT_EQ(revmap_entry(*timeline_, copy, made), 5);
@@ -209,8 +209,8 @@ std::vector<std::string> tablespace_part(const Timeline& timeline, Lsn lsn) {
   std::vector<std::string> all;
   const auto reply = build_bootstrap(timeline, lsn);
   if (!reply) return {reply.error().message};
-  for (const std::string& folder : reply->folders)
-    if (folder.starts_with("pg_tblspc")) all.push_back(folder);
+  for (const std::string& dir : reply->dirs)
+    if (dir.starts_with("pg_tblspc")) all.push_back(dir);
   for (const wire::BootstrapFile& file : reply->files) {
     if (!file.path.starts_with("pg_tblspc")) continue;
     std::string text = file.path;
@@ -221,13 +221,13 @@ std::vector<std::string> tablespace_part(const Timeline& timeline, Lsn lsn) {
   return all;
 }
 
-TEST_F(IngestRecords, TablespacesAndTheFoldersInThemComeAndGo) {
+TEST_F(IngestRecords, TablespacesAndTheirDirectoriesAreCreatedAndDropped) {
   const auto create = [&](uint32_t oid, std::string_view path) {
-    ByteWriter out;
-    out.u32(oid);
-    out.raw(as_bytes(path));
-    out.u8(0);
-    return ingest(RecordBuilder(pg::Rmgr::kTblspc, 0x00).main(out.view()));
+    ByteWriter writer;
+    writer.u32(oid);
+    writer.raw(as_bytes(path));
+    writer.u8(0);
+    return ingest(RecordBuilder(pg::Rmgr::kTblspc, 0x00).main(writer.view()));
   };
   using Lines = std::vector<std::string>;
   const std::string version = fmt::format("PG_15_{}", test_control_file().catalog_version());
@@ -266,7 +266,7 @@ TEST_F(IngestRecords, TablespacesAndTheFoldersInThemComeAndGo) {
   EXPECT_EQ(fill_of(far_rel, 0, dropped), 4) << "what was stays";
 }
 
-TEST_F(IngestRecords, EveryRecordsXidIsPastForEver) {
+TEST_F(IngestRecords, NextXidAdvancesPastTheXidOfEveryRecord) {
   // A record of any resource manager advances nextXid (rule 12). This one is a logical message of a transaction that
   // never ends.
   ByteWriter message;
@@ -344,12 +344,12 @@ TEST_F(IngestRecords, ACopyOfARevmapThatNobodyCanReadIsRefusedAsWell) {
 
 // Builds an xl_parameter_change record. The fixture's control file starts with commit timestamps on.
 RecordBuilder parameters(uint8_t track) {
-  ByteWriter out;
-  for (const uint32_t value : {100u, 8u, 10u, 5u, 64u, 1u}) out.u32(value);
-  out.u8(0);
-  out.u8(track);
-  out.u16(0);
-  return RecordBuilder(pg::Rmgr::kXlog, 0x60).main(out.view());
+  ByteWriter writer;
+  for (const uint32_t value : {100u, 8u, 10u, 5u, 64u, 1u}) writer.u32(value);
+  writer.u8(0);
+  writer.u8(track);
+  writer.u16(0);
+  return RecordBuilder(pg::Rmgr::kXlog, 0x60).main(writer.view());
 }
 
 // A fixture in which disk reads fail temporarily and the failed record is retried.
@@ -357,8 +357,8 @@ class FailingReads : public TestTimeline {
  protected:
   void SetUp() override {
     store_options_.disk = disk_;
-    store_options_.cache = std::make_shared<layer::BlockCache>(0);
-    store_options_.versions = std::make_shared<layer::VersionCache>(0);
+    store_options_.block_cache = std::make_shared<layer::BlockCache>(0);
+    store_options_.version_cache = std::make_shared<layer::VersionCache>(0);
     TestTimeline::SetUp();
   }
   // Ingests the record while `count` disk reads, starting with number `first`, fail. Retries the record if that made it
@@ -379,7 +379,7 @@ class FailingReads : public TestTimeline {
   const std::shared_ptr<layer::FaultDisk> disk_ = std::make_shared<layer::FaultDisk>(0);
 };
 
-TEST_F(FailingReads, ACopiedRevmapIsNeverEmptyBecauseOfThem) {
+TEST_F(FailingReads, AFailedReadNeverLeavesACopiedRevmapEmpty) {
   const pg::RelTag copy{1663, 77, 16384, pg::Fork::kMain};
   ingest(RecordBuilder(pg::Rmgr::kDbase, 0x10).main(words({77, 1663})));
   const Lsn source = ingest(RecordBuilder(pg::Rmgr::kXlog, 0xB0).image(0, kRel, 1, revmap_page(5, Lsn())));
@@ -393,7 +393,7 @@ TEST_F(FailingReads, ACopiedRevmapIsNeverEmptyBecauseOfThem) {
   EXPECT_GT(reads, 0u);
 }
 
-TEST_F(FailingReads, ASettingThatChangesIsNotHalfRemembered) {
+TEST_F(FailingReads, AFailedParameterChangeIsRolledBack) {
   ingest(commit(1001));
   restart();
   const auto segments = [&] {
@@ -416,7 +416,7 @@ TEST_F(IngestRecords, ABusyPagesHistoryStaysShort) {
   for (uint32_t xid = 1000; xid < 3000; ++xid) lsn = ingest(commit(xid));
   const pg::SlruSegment segment{pg::SlruKind::kClog, 0};
   const auto versions = timeline_->store()->reader().get_versions(layer::Key::slru_block(segment, 0), lsn);
-  EXPECT_LE(versions->size(), HotPages::kChain);
+  EXPECT_LE(versions->size(), HotPages::kMaxChainLength);
   const auto page = timeline_->reader().get_slru_page(segment, 0, lsn);
   for (uint32_t xid = 1000; xid < 3000; ++xid)
     ASSERT_EQ(static_cast<int>(page->view()[xid / 4]) >> (xid % 4 * 2) & 3, 1) << xid;

@@ -32,7 +32,7 @@ struct User {
 
 Result<User> unprivileged_user() {
   std::vector<std::string> names;
-  if (const char* wanted = getenv("HELIUM_PG_USER"); wanted && *wanted) names = {wanted};
+  if (const char* configured = getenv("HELIUM_PG_USER"); configured && *configured) names = {configured};
   else names = {"postgres", "nobody"};
   for (const std::string& name : names)
     if (const passwd* entry = getpwnam(name.c_str()); entry && entry->pw_uid != 0)
@@ -45,9 +45,9 @@ Result<User> unprivileged_user() {
 
 // Runs a program, as `user` if one is given, and returns what it printed.
 Result<std::string> run_program(const std::vector<std::string>& arguments, const std::optional<User>& user) {
-  int ends[2];
-  if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("pipe", errno);
-  Fd read_end(ends[0]), write_end(ends[1]);
+  int pipe_fds[2];
+  if (pipe2(pipe_fds, O_CLOEXEC) != 0) return fail_errno("pipe", errno);
+  Fd read_end(pipe_fds[0]), write_end(pipe_fds[1]);
   const process::SpawnOptions options{
       .argv = arguments,
       // The pageserver's locale and PG* variables must not affect the cluster.
@@ -64,10 +64,10 @@ Result<std::string> run_program(const std::vector<std::string>& arguments, const
   std::string output;
   char buffer[4096];
   while (true) {
-    const ssize_t got = read(read_end.get(), buffer, sizeof(buffer));
-    if (got < 0 && errno == EINTR) continue;
-    if (got <= 0) break;
-    output.append(buffer, static_cast<size_t>(got));
+    const ssize_t bytes_read = read(read_end.get(), buffer, sizeof(buffer));
+    if (bytes_read < 0 && errno == EINTR) continue;
+    if (bytes_read <= 0) break;
+    output.append(buffer, static_cast<size_t>(bytes_read));
     if (output.size() > 64 * 1024) output.erase(0, output.size() - 32 * 1024);
   }
   int status = 0;
@@ -82,22 +82,22 @@ Result<std::string> run_program(const std::vector<std::string>& arguments, const
 }
 
 // A temporary directory that the destructor removes.
-class TemporaryFolder {
+class TemporaryDir {
  public:
-  static Result<TemporaryFolder> create() {
+  static Result<TemporaryDir> create() {
     std::string path = "/tmp/helium-initdb-XXXXXX";
     if (!mkdtemp(path.data())) return fail_errno("create temporary directory " + path, errno);
-    return TemporaryFolder(path);
+    return TemporaryDir(path);
   }
-  TemporaryFolder(TemporaryFolder&& other) noexcept : path_(std::exchange(other.path_, {})) {}
-  ~TemporaryFolder() {
+  TemporaryDir(TemporaryDir&& other) noexcept : path_(std::exchange(other.path_, {})) {}
+  ~TemporaryDir() {
     std::error_code ignored;
     if (!path_.empty()) fs::remove_all(path_, ignored);
   }
   const fs::path& path() const { return path_; }
 
  private:
-  explicit TemporaryFolder(fs::path path) : path_(std::move(path)) {}
+  explicit TemporaryDir(fs::path path) : path_(std::move(path)) {}
   fs::path path_;
 };
 
@@ -106,10 +106,10 @@ Status run_initdb(const fs::path& bin_dir, const char* checksum_option, const fs
   if (geteuid() == 0) {
     HELIUM_ASSIGN(user, unprivileged_user());
   }
-  HELIUM_ASSIGN(const TemporaryFolder folder, TemporaryFolder::create());
-  if (user && chown(folder.path().c_str(), user->uid, user->gid) != 0)
-    return fail_errno("change the owner of " + folder.path().string() + " to " + user->name, errno);
-  const fs::path cluster = folder.path() / "cluster";
+  HELIUM_ASSIGN(const TemporaryDir dir, TemporaryDir::create());
+  if (user && chown(dir.path().c_str(), user->uid, user->gid) != 0)
+    return fail_errno("change the owner of " + dir.path().string() + " to " + user->name, errno);
+  const fs::path cluster = dir.path() / "cluster";
   std::vector<std::string> arguments{(bin_dir / "initdb").string(), "-D", cluster.string(), "-U", "cloud_admin",
                                      "--auth=trust", "-E", "UTF8", "--locale=C.UTF-8", "--no-sync", "--no-instructions"};
   if (checksum_option) arguments.push_back(checksum_option);
@@ -122,49 +122,49 @@ Status run_initdb(const fs::path& bin_dir, const char* checksum_option, const fs
 
 }  // namespace
 
-Result<fs::path> cached_initdb(const fs::path& cache_folder, const fs::path& bin_dir, int pg_version,
+Result<fs::path> cached_initdb(const fs::path& cache_dir, const fs::path& bin_dir, int pg_version,
                                bool data_checksums) {
   // Serializes the runs of initdb, which share the cache directory.
-  static Mutex one_at_a_time;
-  MutexLock lock(one_at_a_time);
+  static Mutex initdb_mutex;
+  MutexLock lock(initdb_mutex);
   if (access((bin_dir / "initdb").c_str(), X_OK) != 0)
     return fail(ErrorCode::kNotFound, "could not create the timeline: initdb was not found",
                 "Install the PostgreSQL server programs in " + bin_dir.string() + ".");
 
   // The minor version is part of the cache key: "initdb (PostgreSQL) 15.18 (Debian …)".
   HELIUM_ASSIGN(const std::string version, run_program({(bin_dir / "initdb").string(), "--version"}, std::nullopt));
-  std::string kind;
+  std::string cache_key;
   for (const char c : version.substr(0, version.find('\n')))
-    if (isalnum(static_cast<unsigned char>(c)) || c == '.') kind += c;
-    else if (!kind.empty() && kind.back() != '_') kind += '_';
-  kind += "-cloud_admin-UTF8-C.UTF-8";
+    if (isalnum(static_cast<unsigned char>(c)) || c == '.') cache_key += c;
+    else if (!cache_key.empty() && cache_key.back() != '_') cache_key += '_';
+  cache_key += "-cloud_admin-UTF8-C.UTF-8";
   // Set only to override the default, because older versions have no option for "off".
   const char* checksum_option = nullptr;
   if (data_checksums != has_checksums_by_default(pg_version))
     checksum_option = data_checksums ? "--data-checksums" : "--no-data-checksums";
-  if (data_checksums) kind += "-checksums";
+  if (data_checksums) cache_key += "-checksums";
 
-  const fs::path ready = cache_folder / kind;
+  const fs::path cached_dir = cache_dir / cache_key;
   std::error_code error;
-  if (fs::exists(ready / "global" / "pg_control", error)) return ready;
+  if (fs::exists(cached_dir / "global" / "pg_control", error)) return cached_dir;
 
-  HELIUM_TRY(make_folders(cache_folder));
-  const fs::path partial = cache_folder / (kind + ".partial");
+  HELIUM_TRY(make_dirs(cache_dir));
+  const fs::path partial = cache_dir / (cache_key + ".partial");
   fs::remove_all(partial, error);  // Left over from an interrupted attempt.
   const auto started = std::chrono::steady_clock::now();
   HELIUM_TRY(run_initdb(bin_dir, checksum_option, partial));
   {
-    HELIUM_ASSIGN(const Fd folder, open_file(cache_folder, O_RDONLY | O_DIRECTORY));
-    if (syncfs(folder.get()) != 0) return fail_errno("sync " + partial.string(), errno);
+    HELIUM_ASSIGN(const Fd dir, open_file(cache_dir, O_RDONLY | O_DIRECTORY));
+    if (syncfs(dir.get()) != 0) return fail_errno("sync " + partial.string(), errno);
   }
-  fs::rename(partial, ready, error);
-  if (error) return fail(ErrorCode::kIo, "publish " + ready.string() + ": " + error.message());
-  HELIUM_TRY(sync_folder(cache_folder));
-  log::info("initdb finished, cached the new cluster", {{"path", ready.string()},
+  fs::rename(partial, cached_dir, error);
+  if (error) return fail(ErrorCode::kIo, "publish " + cached_dir.string() + ": " + error.message());
+  HELIUM_TRY(sync_dir(cache_dir));
+  log::info("initdb finished, cached the new cluster", {{"path", cached_dir.string()},
                                   {"ms", std::chrono::duration_cast<std::chrono::milliseconds>(
                                              std::chrono::steady_clock::now() - started)
                                              .count()}});
-  return ready;
+  return cached_dir;
 }
 
 }  // namespace helium::pageserver

@@ -25,7 +25,7 @@ constexpr bool has_checksums_by_default(int pg_version) { return pg_version >= 1
 
 // Returns the data directory of a fresh cluster with superuser cloud_admin, encoding UTF8 and locale C.UTF-8. The
 // cluster has never been started, and the caller must not modify it.
-Result<std::filesystem::path> cached_initdb(const std::filesystem::path& cache_folder,
+Result<std::filesystem::path> cached_initdb(const std::filesystem::path& cache_dir,
                                             const std::filesystem::path& bin_dir, int pg_version, bool data_checksums);
 
 }  // namespace helium::pageserver

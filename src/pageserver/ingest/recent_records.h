@@ -19,15 +19,15 @@ class RecentRecords {
 
   // Adds a record. End LSNs must be added in ascending order.
   void add(Lsn end_lsn, const WalPosition& position) {
-    if (ring_.size() < kCapacity) ring_.push_back({end_lsn, position});
-    else ring_[oldest_++ % kCapacity] = {end_lsn, position};
+    if (records_.size() < kCapacity) records_.push_back({end_lsn, position});
+    else records_[oldest_++ % kCapacity] = {end_lsn, position};
   }
 
   // Returns the position of the record that ends exactly at `end_lsn`, if it is remembered.
   std::optional<WalPosition> find(Lsn end_lsn) const {
-    const auto record = [this](size_t i) -> const Record& { return ring_[(oldest_ + i) % kCapacity]; };
-    const size_t before = count_while(ring_.size(), [&](size_t i) { return record(i).end_lsn < end_lsn; });
-    if (before == ring_.size() || record(before).end_lsn != end_lsn) return std::nullopt;
+    const auto record = [this](size_t i) -> const Record& { return records_[(oldest_ + i) % kCapacity]; };
+    const size_t before = count_while(records_.size(), [&](size_t i) { return record(i).end_lsn < end_lsn; });
+    if (before == records_.size() || record(before).end_lsn != end_lsn) return std::nullopt;
     return record(before).position;
   }
 
@@ -36,7 +36,7 @@ class RecentRecords {
     Lsn end_lsn;
     WalPosition position;
   };
-  std::vector<Record> ring_;
+  std::vector<Record> records_;
   size_t oldest_ = 0;
 };
 

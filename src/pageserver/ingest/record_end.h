@@ -2,7 +2,7 @@
 // their committed WAL ends there, or if a record with a valid CRC begins there.
 //
 // The check is needed for a branch point ahead of the pageserver's WAL, because a branch that begins inside a record
-// could never start. It blocks for at most kRecordEndPatience. Errors:
+// could never start. It blocks for at most kRecordEndTimeout. Errors:
 // - kInvalid: no record ends at the LSN.
 // - kLsnInFuture: the LSN is beyond all committed WAL.
 // - kUnavailable: no safekeeper gave a usable response.
@@ -19,7 +19,7 @@
 
 namespace helium::pageserver {
 
-inline constexpr std::chrono::seconds kRecordEndPatience{5};
+inline constexpr std::chrono::seconds kRecordEndTimeout{5};
 
 Status check_record_end(const std::vector<HostPort>& safekeepers, const TenantTimelineId& timeline, int pg_version, Lsn lsn);
 

@@ -10,9 +10,9 @@ namespace helium::pageserver {
 
 using layer::Key;
 
-void RelSizes::start(Lsn at) {
+void RelSizes::start_record(Lsn at) {
   CHECK(changed_.empty());
-  at_ = at;
+  record_end_lsn_ = at;
   forks_.trim(kMaxEntries);
 }
 
@@ -22,30 +22,30 @@ void RelSizes::reset() {
 }
 
 Result<std::optional<RelSizeValue>> RelSizes::get(const pg::RelTag& rel) {
-  if (const Fork* known = forks_.find(rel)) return known->size;
-  HELIUM_ASSIGN(const auto size, reader_.rel_size(rel, at_));
+  if (const Fork* existing = forks_.find(rel)) return existing->size;
+  HELIUM_ASSIGN(const auto size, reader_.rel_size(rel, record_end_lsn_));
   forks_.at(rel).size = size;
   return size;
 }
 
-void RelSizes::change(const pg::RelTag& rel, std::optional<RelSizeValue> size) {
+void RelSizes::update(const pg::RelTag& rel, std::optional<RelSizeValue> size) {
   Fork& fork = forks_.at(rel);
   fork.size = std::move(size);
   if (!std::exchange(fork.changed, true)) changed_.push_back(rel);
 }
 
-Result<bool> RelSizes::extend_to_hold(const pg::RelTag& rel, uint32_t blkno, RecordWriter& out) {
+Result<bool> RelSizes::extend_to_include(const pg::RelTag& rel, uint32_t blkno, RecordWriter& writer) {
   // This fast path avoids the copies that get() makes.
   if (const Fork* fork = forks_.find(rel); fork && fork->size && blkno < fork->size->nblocks) return false;
   if (blkno == UINT32_MAX) return fail(ErrorCode::kCorrupt, "invalid block number 4294967295 in relation " + to_string(rel));
-  HELIUM_ASSIGN(const auto known, get(rel));
-  RelSizeValue size = known.value_or(RelSizeValue{});
-  if (known && blkno < size.nblocks) return false;
+  HELIUM_ASSIGN(const auto existing, get(rel));
+  RelSizeValue size = existing.value_or(RelSizeValue{});
+  if (existing && blkno < size.nblocks) return false;
   const uint32_t gap = blkno - size.nblocks;
   if (gap <= kMaxExplicitZeros) {
-    for (uint32_t zero = size.nblocks; zero < blkno; ++zero) out.put_zero_page(Key::rel_block(rel, zero));
+    for (uint32_t zero = size.nblocks; zero < blkno; ++zero) writer.put_zero_page(Key::rel_block(rel, zero));
   } else {
-    out.put_data(Key::rel_zero_range(rel, size.nblocks), encode(ZeroRangeValue{blkno}));
+    writer.put_data(Key::rel_zero_range(rel, size.nblocks), encode(ZeroRangeValue{blkno}));
     size.has_zero_ranges = true;
   }
   size.nblocks = blkno + 1;
@@ -54,9 +54,9 @@ Result<bool> RelSizes::extend_to_hold(const pg::RelTag& rel, uint32_t blkno, Rec
 }
 
 Status RelSizes::truncate(const pg::RelTag& rel, uint32_t nblocks) {
-  HELIUM_ASSIGN(const auto known, get(rel));
-  if (!known || known->nblocks <= nblocks) return {};
-  RelSizeValue size = *known;
+  HELIUM_ASSIGN(const auto existing, get(rel));
+  if (!existing || existing->nblocks <= nblocks) return {};
+  RelSizeValue size = *existing;
   size.nblocks = nblocks;
   if (size.copied_from) {
     size.copied_from->nblocks = std::min(size.copied_from->nblocks, nblocks);
@@ -66,20 +66,20 @@ Status RelSizes::truncate(const pg::RelTag& rel, uint32_t nblocks) {
   return {};
 }
 
-void RelSizes::flush(RecordWriter& out) {
+void RelSizes::flush(RecordWriter& writer) {
   for (const pg::RelTag& rel : changed_) {
     Fork& fork = forks_.at(rel);
     fork.changed = false;
     if (fork.size)
-      out.put_data(Key::rel_size(rel), encode(*fork.size));
+      writer.put_data(Key::rel_size(rel), encode(*fork.size));
     else
-      out.put_tombstone(Key::rel_size(rel));
+      writer.put_tombstone(Key::rel_size(rel));
   }
   changed_.clear();
 }
 
-void SlruSizes::start(Lsn at) {
-  at_ = at;
+void SlruSizes::start_record(Lsn at) {
+  record_end_lsn_ = at;
   npages_.trim(kMaxEntries);
 }
 
@@ -87,25 +87,25 @@ namespace {
 uint64_t slru_id(const pg::SlruSegment& segment) { return uint64_t(segment.kind) << 32 | segment.segno; }
 }  // namespace
 
-Result<bool> SlruSizes::extend_to_hold(const pg::SlruSegment& segment, uint32_t page, RecordWriter& out) {
+Result<bool> SlruSizes::extend_to_include(const pg::SlruSegment& segment, uint32_t page, RecordWriter& writer) {
   if (page >= pg::kSlruSegPages) return fail(ErrorCode::kCorrupt, "page number is out of range for SLRU segment " + to_string(segment));
-  uint32_t* known = npages_.find(slru_id(segment));
-  if (known == nullptr) {
-    HELIUM_ASSIGN(const auto stored, reader_.slru_size(segment, at_));
-    known = &npages_.at(slru_id(segment));
-    *known = stored.value_or(0);
+  uint32_t* existing = npages_.find(slru_id(segment));
+  if (existing == nullptr) {
+    HELIUM_ASSIGN(const auto stored, reader_.slru_size(segment, record_end_lsn_));
+    existing = &npages_.at(slru_id(segment));
+    *existing = stored.value_or(0);
   }
-  uint32_t& npages = *known;
+  uint32_t& npages = *existing;
   if (page < npages) return false;
-  for (uint32_t zero = npages; zero < page; ++zero) out.put_zero_page(Key::slru_block(segment, zero));
+  for (uint32_t zero = npages; zero < page; ++zero) writer.put_zero_page(Key::slru_block(segment, zero));
   npages = page + 1;
-  out.put_data(Key::slru_size(segment), encode(SlruSizeValue{npages}));
+  writer.put_data(Key::slru_size(segment), encode(SlruSizeValue{npages}));
   return true;
 }
 
-void SlruSizes::drop(const pg::SlruSegment& segment, RecordWriter& out) {
+void SlruSizes::drop(const pg::SlruSegment& segment, RecordWriter& writer) {
   npages_.at(slru_id(segment)) = 0;
-  out.put_tombstone(Key::slru_size(segment));
+  writer.put_tombstone(Key::slru_size(segment));
 }
 
 }  // namespace helium::pageserver

@@ -28,29 +28,29 @@ class RelSizes {
   explicit RelSizes(const PageReader& reader) : reader_(reader) {}
 
   // Starts a record whose end LSN is `at`.
-  void start(Lsn at);
+  void start_record(Lsn at);
   // Clears the cache, including changes that were not written to the store.
   void reset();
 
   // Returns the fork's size, or nothing if the fork does not exist.
   Result<std::optional<RelSizeValue>> get(const pg::RelTag& rel);
-  void set(const pg::RelTag& rel, const RelSizeValue& value) { change(rel, value); }
+  void set(const pg::RelTag& rel, const RelSizeValue& value) { update(rel, value); }
   // Like set(), for a record that creates or truncates the fork. Page messages copied before this record become
   // invalid.
-  void reshape(const pg::RelTag& rel, RelSizeValue value) {
-    value.reshaped_lsn = at_;
+  void set_created_or_truncated(const pg::RelTag& rel, RelSizeValue value) {
+    value.created_or_truncated_lsn = record_end_lsn_;
     set(rel, value);
   }
-  void drop(const pg::RelTag& rel) { change(rel, std::nullopt); }  // Marks the fork as deleted.
+  void drop(const pg::RelTag& rel) { update(rel, std::nullopt); }  // Marks the fork as deleted.
 
   // Extends the fork to include `blkno`, and fills any gap before the block with zeros. Returns true if the block was
   // beyond the end. Returns kCorrupt for an impossible block number.
-  Result<bool> extend_to_hold(const pg::RelTag& rel, uint32_t blkno, RecordWriter& out);
+  Result<bool> extend_to_include(const pg::RelTag& rel, uint32_t blkno, RecordWriter& writer);
   // Truncates the fork. Does nothing if the fork is already shorter or does not exist.
   Status truncate(const pg::RelTag& rel, uint32_t nblocks);
 
   // Puts the new size of each fork that the current record changed.
-  void flush(RecordWriter& out);
+  void flush(RecordWriter& writer);
 
  private:
   struct Hash {
@@ -60,12 +60,12 @@ class RelSizes {
     }
   };
   const PageReader& reader_;
-  Lsn at_;
+  Lsn record_end_lsn_;
   struct Fork {
     std::optional<RelSizeValue> size;
     bool changed = false;  // True if the current record changed the fork, which is then listed in changed_.
   };
-  void change(const pg::RelTag& rel, std::optional<RelSizeValue> size);
+  void update(const pg::RelTag& rel, std::optional<RelSizeValue> size);
 
   LruMap<pg::RelTag, Fork, Hash> forks_;
   std::vector<pg::RelTag> changed_;
@@ -77,16 +77,16 @@ class SlruSizes {
 
   explicit SlruSizes(const PageReader& reader) : reader_(reader) {}
 
-  void start(Lsn at);
+  void start_record(Lsn at);
   void reset() { npages_.clear(); }
   // Extends the segment to include `page`, and fills any gap with zero pages. Returns true if the page was beyond the
   // end.
-  Result<bool> extend_to_hold(const pg::SlruSegment& segment, uint32_t page, RecordWriter& out);
-  void drop(const pg::SlruSegment& segment, RecordWriter& out);
+  Result<bool> extend_to_include(const pg::SlruSegment& segment, uint32_t page, RecordWriter& writer);
+  void drop(const pg::SlruSegment& segment, RecordWriter& writer);
 
  private:
   const PageReader& reader_;
-  Lsn at_;
+  Lsn record_end_lsn_;
   LruMap<uint64_t, uint32_t> npages_;  // 0 means that the segment does not exist.
 };
 

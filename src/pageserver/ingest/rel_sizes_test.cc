@@ -16,13 +16,13 @@ TEST_F(ForkSizes, OneRecordMayChangeVeryManyAndOnlyTheOldestAreForgotten) {
   constexpr uint32_t kForks = kSanitized ? RelSizes::kMaxEntries + 10 : 300'000;
   const auto rel = [](uint32_t number) { return pg::RelTag{1663, 5, 20'000 + number, pg::Fork::kMain}; };
   RelSizes sizes(timeline_->reader());
-  sizes.start(kStart);
+  sizes.start_record(kStart);
   for (uint32_t number = 0; number < kForks; ++number) sizes.set(rel(number), {.nblocks = 1});
-  RecordWriter out;
-  sizes.flush(out);
-  EXPECT_EQ(out.puts().size(), kForks);
+  RecordWriter writer;
+  sizes.flush(writer);
+  EXPECT_EQ(writer.puts().size(), kForks);
   ASSERT_TRUE(*sizes.get(rel(0)));
-  sizes.start(kStart);
+  sizes.start_record(kStart);
   EXPECT_TRUE(*sizes.get(rel(0))) << "it was just used";
   EXPECT_TRUE(*sizes.get(rel(kForks - RelSizes::kMaxEntries + 1)));
   EXPECT_FALSE(*sizes.get(rel(1)));

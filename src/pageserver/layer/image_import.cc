@@ -20,16 +20,16 @@ Status ImageImport::add(const Key& key, ValueKind kind, ByteView bytes) {
 Status ImageImport::finish(Bytes metadata) {
   const MutexLock lock(writer_.write_mutex_);
   HELIUM_TRY(writer_.check_importable());
-  for (const Column& column : layout_.columns) {
-    const Key& start = column.keys.start;
-    if (!start.is_block() || start == blocks_like(start).from) HELIUM_TRY(write(unspilled_, column.keys));
+  for (const KeyPartition& partition : layout_.partitions) {
+    const Key& start = partition.keys.start;
+    if (!start.is_block() || start == blocks_of_kind(start).first_unwritten) HELIUM_TRY(write(unspilled_, partition.keys));
   }
   for (LayerOutput* output : {&slru_blocks_.spilled, &rel_blocks_.spilled, &unspilled_}) {
     HELIUM_TRY(output->finish());
     for (const LayoutEntry& entry : output->entries()) layout_.insert(entry);
     output->keep();
   }
-  writer_.metadata_queued_ = metadata;
+  writer_.queued_metadata_ = metadata;
   const Status published = writer_.state_.publish([&](TimelineIndex& index) {
     index.metadata = metadata;
     index.layout = layout_;
@@ -39,27 +39,27 @@ Status ImageImport::finish(Bytes metadata) {
   return published;
 }
 
-LayerRange ImageImport::image_of(const KeyRange& keys) const {
+LayerRange ImageImport::image_range(const KeyRange& keys) const {
   return {LayerKind::kImage, keys, LsnRange(start_lsn_, start_lsn_ + 1)};
 }
 
 LayerOutput ImageImport::new_output() const {
-  return {*writer_.state_.home(), image_of(KeyRange::all()), kPackedSmall, writer_.options_.limits.column_bytes, writer_.stopping_};
+  return {*writer_.state_.layer_context(), image_range(KeyRange::all()), kHighCompression, writer_.options_.limits.partition_bytes, writer_.stopping_};
 }
 
 Status ImageImport::spill_if_full(const Key& key) {
-  Blocks& blocks = blocks_like(key);
-  if (key < blocks.from) return fail(ErrorCode::kInvalid, "could not import " + to_string(key) + ": blocks are not in ascending order");
-  if (++blocks.in_memory * kPageBytes <= writer_.options_.limits.column_bytes || key == blocks.from) return {};
-  HELIUM_TRY(write(blocks.spilled, {blocks.from, key}));
+  Blocks& blocks = blocks_of_kind(key);
+  if (key < blocks.first_unwritten) return fail(ErrorCode::kInvalid, "could not import " + to_string(key) + ": blocks are not in ascending order");
+  if (++blocks.blocks_in_memory * kPageBytes <= writer_.options_.limits.partition_bytes || key == blocks.first_unwritten) return {};
+  HELIUM_TRY(write(blocks.spilled, {blocks.first_unwritten, key}));
   layout_.split(key, nullptr);
-  blocks.from = key;
-  blocks.in_memory = 1;
+  blocks.first_unwritten = key;
+  blocks.blocks_in_memory = 1;
   return {};
 }
 
 Status ImageImport::write(LayerOutput& output, const KeyRange& keys) {
-  output.begin(image_of(keys));
+  output.begin(image_range(keys));
   for (auto image = images_.lower_bound(keys.start); image != images_.end() && image->first < keys.end;
        image = images_.erase(image)) {
     HELIUM_TRY(output.add(image->first, image->second));

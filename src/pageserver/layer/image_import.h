@@ -29,15 +29,15 @@ class ImageImport {
   friend class StoreWriter;
 
   struct Blocks {
-    Key from;  // blocks before this key have been written to `spilled`
+    Key first_unwritten;  // blocks before this key have been written to `spilled`
     LayerOutput spilled;
-    uint64_t in_memory = 0;
+    uint64_t blocks_in_memory = 0;
   };
 
   explicit ImageImport(StoreWriter& writer);
-  LayerRange image_of(const KeyRange& keys) const;
+  LayerRange image_range(const KeyRange& keys) const;
   LayerOutput new_output() const;
-  Blocks& blocks_like(const Key& key) { return key.kind() == KeyKind::kRelBlock ? rel_blocks_ : slru_blocks_; }
+  Blocks& blocks_of_kind(const Key& key) { return key.kind() == KeyKind::kRelBlock ? rel_blocks_ : slru_blocks_; }
   Status spill_if_full(const Key& key);
   Status write(LayerOutput& output, const KeyRange& keys);
 

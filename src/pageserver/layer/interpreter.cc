@@ -21,8 +21,8 @@ uint64_t LiveBlocks::count(const KeyRange& keys) const {
   uint64_t blocks = 0;
   for (auto run = std::ranges::upper_bound(runs_, keys.start, {}, &KeyRange::end); run != runs_.end() && run->start < keys.end;
        ++run) {
-    const KeyRange both = run->within(keys);
-    blocks += both.end.blkno() - both.start.blkno();
+    const KeyRange overlap = run->intersect(keys);
+    blocks += overlap.end.blkno() - overlap.start.blkno();
   }
   return blocks;
 }

@@ -38,7 +38,7 @@ class Interpreter {
   virtual Result<Bytes> page(const Key& key, Lsn at) const = 0;
   virtual Result<LiveBlocks> live_blocks(Lsn at) const = 0;
   // Returns the earlier points that reads at `point` depend on, which are the sources of copied databases.
-  virtual Result<std::vector<RetainedPoint>> points_read_from(const RetainedPoint& point) const = 0;
+  virtual Result<std::vector<RetainedPoint>> copy_source_points(const RetainedPoint& point) const = 0;
 };
 
 }  // namespace helium::layer

@@ -63,7 +63,7 @@ Key Key::next() const {
 }
 
 std::string to_string(const Key& key) {
-  const auto fork_tail = [&] {
+  const auto fork_suffix = [&] {
     switch (static_cast<int>(key.rel().forknum)) {
       case 0: return std::string();
       case 1: return std::string("_fsm");
@@ -73,13 +73,13 @@ std::string to_string(const Key& key) {
     }
   };
   const auto rel = [&] {
-    return fmt::format("{}/{}/{}{}", key.spcnode(), key.dbnode(), key.rel().relnode, fork_tail());
+    return fmt::format("{}/{}/{}{}", key.spcnode(), key.dbnode(), key.rel().relnode, fork_suffix());
   };
   const auto segment = [&] {
     const pg::SlruSegment slru = key.slru_segment();
-    static constexpr const char* kFolders[] = {"pg_xact", "pg_multixact/members", "pg_multixact/offsets", "pg_commit_ts"};
+    static constexpr const char* kSlruDirs[] = {"pg_xact", "pg_multixact/members", "pg_multixact/offsets", "pg_commit_ts"};
     const auto kind = static_cast<uint32_t>(slru.kind);
-    return fmt::format("{}/{:04X}", kind < 4 ? kFolders[kind] : "slru", slru.segno);
+    return fmt::format("{}/{:04X}", kind < 4 ? kSlruDirs[kind] : "slru", slru.segno);
   };
   switch (key.kind()) {
     case KeyKind::kWalPosition: return "wal_position";

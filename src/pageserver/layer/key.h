@@ -142,7 +142,7 @@ struct KeyRange {
   bool contains(const Key& key) const { return start <= key && key < end; }
   bool contains(const KeyRange& other) const { return start <= other.start && other.end <= end; }
   bool empty() const { return end <= start; }
-  KeyRange within(const KeyRange& other) const { return {std::max(start, other.start), std::min(end, other.end)}; }
+  KeyRange intersect(const KeyRange& other) const { return {std::max(start, other.start), std::min(end, other.end)}; }
   bool overlaps(const KeyRange& other) const { return start < other.end && other.start < end; }
   friend bool operator==(const KeyRange&, const KeyRange&) = default;
 };

@@ -10,7 +10,7 @@ namespace {
 
 const pg::RelTag kRel{1663, 5, 16384, pg::Fork::kVm};
 
-TEST(Key, PartsComeBack) {
+TEST(Key, FieldsRoundTrip) {
   const Key block = Key::rel_block(kRel, 77);
   EXPECT_EQ(block.kind(), KeyKind::kRelBlock);
   EXPECT_EQ(block.rel(), kRel);
@@ -28,7 +28,7 @@ TEST(Key, PartsComeBack) {
   EXPECT_EQ(Key::from_bytes(block.view()), block);
 }
 
-TEST(Key, OrderIsThatOfTheParts) {
+TEST(Key, KeysSortByTheirFields) {
   EXPECT_LT(Key::rel_block(kRel, 255), Key::rel_block(kRel, 256));
   EXPECT_LT(Key::rel_block({1663, 5, 255}, 9), Key::rel_block({1663, 5, 256}, 0));
   EXPECT_LT(Key::rel_size({9999, 9, 9, pg::Fork::kInit}), Key::rel_block({0, 0, 0}, 0));
@@ -39,7 +39,7 @@ TEST(Key, OrderIsThatOfTheParts) {
   EXPECT_EQ(Key::rel_block(kRel, UINT32_MAX).next(), Key::rel_block({1663, 5, 16384, pg::Fork::kInit}, 0));
 }
 
-TEST(Key, RangesHoldJustTheirOwn) {
+TEST(Key, RangesContainOnlyTheirOwnKeys) {
   EXPECT_TRUE(KeyRange::rel_sizes(1663, 5).contains(Key::rel_size({1663, 5, UINT32_MAX, pg::Fork::kInit})));
   EXPECT_TRUE(KeyRange::rel_sizes(1663, 5).contains(Key::rel_size({1663, 5, 0})));
   EXPECT_FALSE(KeyRange::rel_sizes(1663, 5).contains(Key::rel_size({1663, 6, 0})));

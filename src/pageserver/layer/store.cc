@@ -17,14 +17,14 @@ StoreOptions StoreOptions::defaults() {
   };
   if (const uint64_t bytes = from_environment("HELIUM_LAYER_FREEZE_BYTES")) options.freeze_bytes = bytes;
   if (const uint64_t bytes = from_environment("HELIUM_LAYER_COLUMN_BYTES")) {
-    options.limits.job_bytes = options.limits.job_bytes / options.limits.column_bytes * bytes;
-    options.limits.column_bytes = bytes;
+    options.limits.job_bytes = options.limits.job_bytes / options.limits.partition_bytes * bytes;
+    options.limits.partition_bytes = bytes;
   }
-  options.cache = BlockCache::process_wide();
-  static const auto versions = std::make_shared<VersionCache>(64 << 20);
-  options.versions = versions;
+  options.block_cache = BlockCache::process_wide();
+  static const auto version_cache = std::make_shared<VersionCache>(64 << 20);
+  options.version_cache = version_cache;
   options.disk = real_disk();
-  options.budget = std::make_shared<DiskBudget>();
+  options.disk_budget = std::make_shared<DiskBudget>();
   options.counters = std::make_shared<StoreCounters>();
   options.clock = [] { return UnixSeconds{std::time(nullptr)}; };
   options.random = random_u64;
@@ -46,11 +46,11 @@ Result<std::shared_ptr<TimelineStore>> TimelineStore::create(const fs::path& dir
     if (create.ancestor_lsn != create.start_lsn)
       return fail(ErrorCode::kInvalid, "could not create timeline: start_lsn of a branch must equal its ancestor_lsn");
     index.ancestor = TimelineIndex::Ancestor{create.ancestor->timeline_id(), create.ancestor_lsn};
-    HELIUM_TRY(create.ancestor->history().hold(index.timeline_id, create.ancestor_lsn));
+    HELIUM_TRY(create.ancestor->history().retain_branch_point(index.timeline_id, create.ancestor_lsn));
   }
   // The index is written last, because the directory is not a timeline without it.
-  HELIUM_TRY(disk.make_folder(dir));
-  HELIUM_TRY(disk.make_folder(dir / "layers"));
+  HELIUM_TRY(disk.make_dir(dir));
+  HELIUM_TRY(disk.make_dir(dir / "layers"));
   HELIUM_TRY(disk.replace_file(dir / "index", encode_timeline_index(index)));
   return open(dir, [&](const TimelineId&) { return create.ancestor; }, std::move(create.store));
 }
@@ -66,7 +66,7 @@ Result<std::shared_ptr<TimelineStore>> TimelineStore::open(const fs::path& dir, 
       return fail(ErrorCode::kInvalid,
                   "could not open timeline '" + dir.string() + "': the given ancestor is not the one in its index");
     }
-    HELIUM_TRY(ancestor->history().hold(index.timeline_id, index.ancestor->lsn));
+    HELIUM_TRY(ancestor->history().retain_branch_point(index.timeline_id, index.ancestor->lsn));
   }
   HELIUM_ASSIGN(auto state, StoreState::open(dir, options, std::move(index)));
   return std::shared_ptr<TimelineStore>(new TimelineStore(std::move(options), std::move(state), std::move(ancestor)));
@@ -79,7 +79,7 @@ TimelineStore::TimelineStore(StoreOptions options, std::unique_ptr<StoreState> s
       timeline_id_(index()->timeline_id),
       start_lsn_(index()->start_lsn),
       first_lsn_(index()->first_lsn()),
-      birth_lsn_(index()->birth_lsn()),
+      branch_point_lsn_(index()->branch_point_lsn()),
       ancestor_(std::move(ancestor)),
       reader_(*state_, options_, ancestor_ ? &ancestor_->reader_ : nullptr, [this] { compactor_.wake(); }),
       compactor_(*state_, options_, stopping_, reader_),
@@ -108,23 +108,23 @@ std::shared_ptr<const TimelineIndex> TimelineStore::index() const {
 
 StoreStats TimelineStore::stats() const {
   StoreStats stats;
-  const std::shared_ptr<const StoreSnapshot> now = state_->snapshot();
-  stats.open_bytes = now->open->memory();
-  stats.frozen_layers = now->frozen.size();
-  for (const auto& layer : now->frozen) stats.frozen_bytes += layer->memory();
-  for (const auto& [identity, file] : now->map->files) {
+  const std::shared_ptr<const StoreSnapshot> snapshot = state_->snapshot();
+  stats.open_bytes = snapshot->open->memory();
+  stats.frozen_layers = snapshot->frozen.size();
+  for (const auto& layer : snapshot->frozen) stats.frozen_bytes += layer->memory();
+  for (const auto& [identity, file] : snapshot->map->files) {
     ++(file->range().is_image() ? stats.image_layers : stats.delta_layers);
     stats.layer_file_bytes += file->desc().file_size;
-    if (!file->bytes().is_stored()) stats.unstored_bytes += file->desc().file_size;
+    if (!file->bytes().is_uploaded()) stats.not_uploaded_bytes += file->desc().file_size;
     stats.resident_bytes += file->bytes().local_bytes();
   }
-  const Layout& layout = now->map->index.layout;
+  const Layout& layout = snapshot->map->index.layout;
   stats.level0_layers = layout.level0.size();
-  for (const Column& column : layout.columns) {
-    for (size_t i = 1; i < column.top_deltas_begin(); ++i) {
-      const LayoutEntry& hidden = column.stack[i - 1];
-      if (hidden.weight > 0)
-        stats.history_bytes += static_cast<uint64_t>(1.0 * hidden.layer->file_size * hidden.weight / hidden.layer->weight);
+  for (const KeyPartition& partition : layout.partitions) {
+    for (size_t i = 1; i < partition.top_deltas_begin(); ++i) {
+      const LayoutEntry& shadowed = partition.stack[i - 1];
+      if (shadowed.weight > 0)
+        stats.history_bytes += static_cast<uint64_t>(1.0 * shadowed.layer->file_size * shadowed.weight / shadowed.layer->weight);
     }
   }
   stats.flushes = writer_.flushes();

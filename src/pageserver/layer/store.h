@@ -72,7 +72,7 @@ struct StoreStats {
   size_t level0_layers = 0;
   uint64_t layer_file_bytes = 0;
   uint64_t resident_bytes = 0;   // the part of layer_file_bytes that is on the local disk
-  uint64_t unstored_bytes = 0;   // the part of layer_file_bytes that is not known to be in the object store
+  uint64_t not_uploaded_bytes = 0;   // the part of layer_file_bytes that is not known to be in the object store
   uint64_t history_bytes = 0;    // the estimated part of layer_file_bytes below images, needed only for old LSNs
   uint64_t flushes = 0;          // delta layers written
   uint64_t flush_errors = 0;     // attempts that failed and are retried
@@ -118,16 +118,16 @@ class TimelineStore {
   // Stops a branch and returns an index with which it needs no ancestor. The layers of that index are durable. The
   // store may also be stopped after an error.
   // Errors: kUnavailable if an ancestor is not flushed up to the branch point.
-  Result<TimelineIndex> stop_as_root();
+  Result<TimelineIndex> stop_and_build_root_index();
   // Writes the index with `change` applied. The change must affect neither the layers nor the retention.
-  Status amend(const std::function<void(TimelineIndex&)>& change) { return state_->publish(change); }
+  Status update_index(const std::function<void(TimelineIndex&)>& change) { return state_->publish(change); }
 
   // --- properties ---
 
   const TimelineId& timeline_id() const { return timeline_id_; }
   Lsn start_lsn() const { return start_lsn_; }  // where the timeline's own WAL starts
   Lsn first_lsn() const { return first_lsn_; }  // where its own history starts; before start_lsn() if it was promoted
-  Lsn birth_lsn() const { return birth_lsn_; }  // its branch point, also after a promotion; 0 if it never was a branch
+  Lsn branch_point_lsn() const { return branch_point_lsn_; }  // its branch point, also after a promotion; 0 if it never was a branch
   std::shared_ptr<TimelineStore> ancestor() const { return ancestor_; }  // null for a root timeline
   Lsn ancestor_lsn() const { return ancestor_ ? start_lsn_ : Lsn(); }
   // Data up to this LSN survives a crash.
@@ -147,7 +147,7 @@ class TimelineStore {
   const StoreOptions options_;
   const std::unique_ptr<StoreState> state_;
   const TimelineId timeline_id_;
-  const Lsn start_lsn_, first_lsn_, birth_lsn_;
+  const Lsn start_lsn_, first_lsn_, branch_point_lsn_;
   const std::shared_ptr<TimelineStore> ancestor_;
   std::atomic<bool> stopping_{false};
 

@@ -112,17 +112,17 @@ void measure(const std::filesystem::path& dir) {
       must(created->writer().freeze(last, {}));
       must(created->writer().flush_and_wait());
     }
-    options.store.cache = std::make_shared<BlockCache>(512 << 20);
+    options.store.block_cache = std::make_shared<BlockCache>(512 << 20);
     double start = CpuClock::now();
     auto opened = *TimelineStore::open(dir / "layers", [](const TimelineId&) -> Result<std::shared_ptr<TimelineStore>> {
       return fail(ErrorCode::kNotFound, "");
     }, options.store);
     fmt::print("open with {} layers: {:.2f} ms (CPU), block cache {} bytes afterwards\n", opened->stats().delta_layers,
-               (CpuClock::now() - start) * 1e3, options.store.cache->stats().bytes);
+               (CpuClock::now() - start) * 1e3, options.store.block_cache->stats().bytes);
     for (const char* state : {"cold", "warm"}) {
       std::mt19937_64 random(6);
       const StoreStats before = opened->stats();
-      const uint64_t misses = options.store.cache->stats().misses;
+      const uint64_t misses = options.store.block_cache->stats().misses;
       start = CpuClock::now();
       const uint64_t reads = 3000;
       for (uint64_t i = 0; i < reads; ++i) (void)opened->reader().get_versions(block_key(random() % kKeys), last).value();
@@ -131,7 +131,7 @@ void measure(const std::filesystem::path& dir) {
       fmt::print("get_versions from files, {}: {:.1f} us (CPU); {:.1f} layers read, {:.1f} skipped by the filter, {:.1f} block loads each\n",
                  state, reading / reads * 1e6, static_cast<double>(after.layers_visited - before.layers_visited) / reads,
                  static_cast<double>(after.filter_skips - before.filter_skips) / reads,
-                 static_cast<double>(options.store.cache->stats().misses - misses) / reads);
+                 static_cast<double>(options.store.block_cache->stats().misses - misses) / reads);
     }
     std::vector<double> times;
     for (int i = 0; i < 21; ++i) {

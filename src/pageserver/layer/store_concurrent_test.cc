@@ -50,14 +50,14 @@ void check_chain(const TimelineStore& store, uint64_t newest, uint64_t at) {
 }
 
 TEST(StoreConcurrent, ReadersFollowWholeChainsWhileLayersMove) {
-  const TemporaryFolder folder;
+  const TemporaryDir dir;
   CreateOptions options;
   options.timeline_id.bytes[0] = 1;
   options.start_lsn = Lsn(kConcurrentStart);
   options.store.freeze_bytes = 400'000;
   options.store.max_frozen_layers = 2;
-  options.store.cache = std::make_shared<BlockCache>(1 << 20);
-  const std::shared_ptr<TimelineStore> store = *TimelineStore::create(folder.path() / "t", options);
+  options.store.block_cache = std::make_shared<BlockCache>(1 << 20);
+  const std::shared_ptr<TimelineStore> store = *TimelineStore::create(dir.path() / "t", options);
 
   std::atomic<uint64_t> written{0};
   std::atomic<bool> done{false};

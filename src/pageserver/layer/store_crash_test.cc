@@ -144,15 +144,15 @@ void check_after_crash(const std::filesystem::path& dir, const Announced& announ
   ASSERT_TRUE(is_ok(store->writer().write(next, {&put, 1})));
   ASSERT_TRUE(is_ok(store->writer().freeze(next, {})));
   ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
-  EXPECT_EQ(real_disk()->list_folder(dir / "main" / "layers")->size(), index.layout.layers().size() + 1);
+  EXPECT_EQ(real_disk()->list_dir(dir / "main" / "layers")->size(), index.layout.layers().size() + 1);
 }
 
-TEST(StoreCrash, APowerCutAtAnyDiskOperationLosesNothingAnnounced) {
+TEST(StoreCrash, APowerCutAtAnyDiskOperationLosesNoDurableData) {
   uint64_t operations = 0;
   {
-    const TemporaryFolder folder;
+    const TemporaryDir dir;
     const auto disk = std::make_shared<FaultDisk>(0);
-    const Announced announced = run_script(folder.path(), disk);
+    const Announced announced = run_script(dir.path(), disk);
     operations = disk->operations();
     ASSERT_TRUE(announced.branched);
     ASSERT_EQ(announced.disk_consistent_lsn, kCrashStart + 240);
@@ -161,12 +161,12 @@ TEST(StoreCrash, APowerCutAtAnyDiskOperationLosesNothingAnnounced) {
   for (uint64_t cut = 0; cut <= operations; ++cut) {
     for (uint64_t seed = 0; seed < 6; ++seed) {
       SCOPED_TRACE(::testing::Message() << "seed " << seed << ", power cut before disk operation " << cut);
-      const TemporaryFolder folder;
+      const TemporaryDir dir;
       const auto disk = std::make_shared<FaultDisk>(seed);
       disk->cut_before(cut);
-      const Announced announced = run_script(folder.path(), disk);
+      const Announced announced = run_script(dir.path(), disk);
       disk->crash();
-      check_after_crash(folder.path(), announced);
+      check_after_crash(dir.path(), announced);
       if (::testing::Test::HasFailure()) return;
     }
   }
@@ -175,24 +175,24 @@ TEST(StoreCrash, APowerCutAtAnyDiskOperationLosesNothingAnnounced) {
 // Goal: retrying a flush that failed at any operation damages no file that the index may already reference.
 // Method: like the previous test, with one transient failure during the flushes and a power loss a few operations
 // later.
-TEST(StoreCrash, APowerCutWhileAFailedFlushIsTriedAgainLosesNothingAnnounced) {
+TEST(StoreCrash, APowerCutDuringAFlushRetryLosesNoDurableData) {
   uint64_t operations = 0;
   {
-    const TemporaryFolder folder;
+    const TemporaryDir dir;
     const auto disk = std::make_shared<FaultDisk>(0);
-    ASSERT_TRUE(run_script(folder.path(), disk).branched);
+    ASSERT_TRUE(run_script(dir.path(), disk).branched);
     operations = disk->operations();
   }
   for (uint64_t failure = 0; failure < operations; ++failure) {
     for (uint64_t cut = failure + 1; cut < failure + 9; ++cut) {
       SCOPED_TRACE(::testing::Message() << "disk operation " << failure << " fails, power cut before " << cut);
-      const TemporaryFolder folder;
+      const TemporaryDir dir;
       const auto disk = std::make_shared<FaultDisk>(cut);
       disk->fail_once(failure);
       disk->cut_before(cut);
-      const Announced announced = run_script(folder.path(), disk);
+      const Announced announced = run_script(dir.path(), disk);
       disk->crash();
-      check_after_crash(folder.path(), announced);
+      check_after_crash(dir.path(), announced);
       if (::testing::Test::HasFailure()) return;
     }
   }

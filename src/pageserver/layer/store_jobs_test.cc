@@ -13,7 +13,7 @@
 #include "pageserver/layer/remote/fsck.h"
 #include "pageserver/layer/files/layer_bytes.h"
 #include "pageserver/layer/testing/toy_database.h"
-#include "pageserver/layer/compaction/pace.h"
+#include "pageserver/layer/compaction/rate_limiter.h"
 #include "pageserver/layer/tenant_store.h"
 #include "pageserver/layer/testing/test_support.h"
 
@@ -23,17 +23,17 @@ namespace {
 class StoreJobs : public ::testing::Test {
  protected:
   void SetUp() override {
-    options_.limits.column_bytes = 100'000;
-    options_.limits.gain_bytes = 1000;
+    options_.limits.partition_bytes = 100'000;
+    options_.limits.min_gain_bytes = 1000;
     options_.extent_bytes = 4096;
-    options_.cache = std::make_shared<BlockCache>(0);
+    options_.block_cache = std::make_shared<BlockCache>(0);
     options_.remote = std::make_shared<RemoteTenant>(objects_, TenantId());
-    std::filesystem::create_directory(folder_.path() / "timelines");
-    while (wal_.size() < 1200) wal_.push_back(model::next_record(wal_.back(), fate_));
+    std::filesystem::create_directory(dir_.path() / "timelines");
+    while (wal_.size() < 1200) wal_.push_back(model::next_record(wal_.back(), simulation_));
   }
   void start() {
-    tenant_ = std::make_unique<TenantStore>(folder_.path(), options_, "a");
-    ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::Take::kIfOurs)));
+    tenant_ = std::make_unique<TenantStore>(dir_.path(), options_, "a");
+    ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::AttachMode::kOnlyIfOwner)));
     store_ = *tenant_->create({TimelineId{{1}}, wal_[0].lsn});
     reader_ = std::make_unique<model::ToyReader>(*store_, model::Bug::kNone, [] { return true; });
     store_->set_interpreter(reader_.get());
@@ -41,7 +41,7 @@ class StoreJobs : public ::testing::Test {
   void restart() {
     tenant_.reset();
     options_.remote = std::make_shared<RemoteTenant>(objects_, TenantId());
-    tenant_ = std::make_unique<TenantStore>(folder_.path(), options_, "a");
+    tenant_ = std::make_unique<TenantStore>(dir_.path(), options_, "a");
     ASSERT_TRUE(is_ok(tenant_->load()));
     store_ = tenant_->members()[0].store;
   }
@@ -57,21 +57,21 @@ class StoreJobs : public ::testing::Test {
     const Result<model::Database> read = reader_->read_all(wal_[i].lsn);
     return read ? ::testing::AssertionResult(*read == wal_[i].after) : is_ok(read);
   }
-  static bool happens(const std::function<bool()>& condition) {
+  static bool eventually(const std::function<bool()>& condition) {
     for (int i = 0; i < 12'000 && !condition(); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(10));
     return condition();
   }
   std::shared_ptr<TimelineStore> branch(uint8_t id) {
-    auto made = *tenant_->create({TimelineId{{id}}, wal_[written_].lsn, store_, wal_[written_].lsn});
-    made->set_interpreter(&readers_.emplace_back(*made, model::Bug::kNone, [] { return true; }));
-    return made;
+    auto created = *tenant_->create({TimelineId{{id}}, wal_[written_].lsn, store_, wal_[written_].lsn});
+    created->set_interpreter(&readers_.emplace_back(*created, model::Bug::kNone, [] { return true; }));
+    return created;
   }
   size_t objects() const { return objects_->list(options_.remote->layer_prefix(store_->timeline_id()))->size(); }
 
-  const TemporaryFolder folder_;
+  const TemporaryDir dir_;
   const std::shared_ptr<MemoryStore> objects_ = std::make_shared<MemoryStore>();
   StoreOptions options_ = StoreOptions::defaults();
-  model::Fate fate_;
+  model::Simulation simulation_;
   std::vector<model::Record> wal_{{Lsn(1000)}};
   std::atomic<size_t> written_ = 0;
   std::shared_ptr<TimelineStore> store_;
@@ -80,28 +80,28 @@ class StoreJobs : public ::testing::Test {
   std::unique_ptr<TenantStore> tenant_;
 };
 
-TEST(Pace, WhatWasNotUsedCountsForASecond) {
+TEST(RateLimiter, UnusedAllowanceIsLimitedToOneSecond) {
   using std::chrono::seconds;
-  const Pace::Clock::time_point now(seconds(100));
-  Pace pace(1000);
-  EXPECT_EQ(pace.book(1000, now), now);
-  EXPECT_EQ(pace.book(3000, now), now + seconds(3));
-  EXPECT_EQ(pace.book(2000, now + seconds(60)), now + seconds(61));
+  const RateLimiter::Clock::time_point now(seconds(100));
+  RateLimiter rate_limiter(1000);
+  EXPECT_EQ(rate_limiter.reserve(1000, now), now);
+  EXPECT_EQ(rate_limiter.reserve(3000, now), now + seconds(3));
+  EXPECT_EQ(rate_limiter.reserve(2000, now + seconds(60)), now + seconds(61));
 }
 
-TEST_F(StoreJobs, AJobWaitsForItsBudgetAndFlushesReadsAndAStopDoNot) {
-  options_.job_pace = std::make_shared<Pace>(1);
+TEST_F(StoreJobs, TheRateLimitDelaysJobsButNotFlushesReadsOrStop) {
+  options_.job_rate_limiter = std::make_shared<RateLimiter>(1);
   start();
   for (size_t end = 100; end <= 500; end += 100) flush_upto(end);
-  ASSERT_TRUE(happens([&] { return options_.job_pace->book(0, {}) > Pace::Clock::now(); }));
+  ASSERT_TRUE(eventually([&] { return options_.job_rate_limiter->reserve(0, {}) > RateLimiter::Clock::now(); }));
   flush_upto(600);
   EXPECT_TRUE(reads(599));
   tenant_->stop();
   EXPECT_EQ(options_.counters->jobs, 0u);
 }
 
-TEST_F(StoreJobs, ReadsStayRightAndBoundedUnderADiskBudgetAndSpaceComesBack) {
-  options_.budget = std::make_shared<DiskBudget>(100'000);
+TEST_F(StoreJobs, ReadsStayCorrectAndBoundedUnderADiskBudgetAndSpaceIsReclaimed) {
+  options_.disk_budget = std::make_shared<DiskBudget>(100'000);
   start();
   {
     const std::jthread reader([&](std::stop_token stop) {
@@ -109,10 +109,10 @@ TEST_F(StoreJobs, ReadsStayRightAndBoundedUnderADiskBudgetAndSpaceComesBack) {
     });
     for (size_t end = 20; end <= wal_.size(); end += 20) write_upto(end);
     ASSERT_TRUE(
-        happens([&] { return store_->remote().remote_consistent_lsn() == wal_.back().lsn && options_.budget->used_bytes() <= 100'000; }));
+        eventually([&] { return store_->remote().remote_consistent_lsn() == wal_.back().lsn && options_.disk_budget->used_bytes() <= 100'000; }));
   }
   EXPECT_TRUE(reads(100));
-  EXPECT_GT(options_.budget->fetched_bytes(), 0u);
+  EXPECT_GT(options_.disk_budget->fetched_bytes(), 0u);
   for (size_t files = 19; files < options_.counters->reads_by_files.size(); ++files)
     EXPECT_EQ(options_.counters->reads_by_files[files], 0u);
 
@@ -122,14 +122,14 @@ TEST_F(StoreJobs, ReadsStayRightAndBoundedUnderADiskBudgetAndSpaceComesBack) {
     return sum;
   };
   const uint64_t before = weight();
-  ASSERT_TRUE(is_ok(store_->history().forget_before(wal_.back().lsn, 0)));
-  EXPECT_TRUE(happens([&] { return weight() < before / 3 && objects() == store_->index()->layout.layers().size(); }))
+  ASSERT_TRUE(is_ok(store_->history().advance_gc_cutoff(wal_.back().lsn, 0)));
+  EXPECT_TRUE(eventually([&] { return weight() < before / 3 && objects() == store_->index()->layout.layers().size(); }))
       << weight() << " of " << before;
   EXPECT_TRUE(reads(wal_.size() - 1));
   EXPECT_EQ(reader_->read_all(wal_[100].lsn).error().code, ErrorCode::kLsnTooOld);
 }
 
-TEST_F(StoreJobs, DamageIsMendedFromTheStoreAndFsckNamesThatOfTheStore) {
+TEST_F(StoreJobs, LocalDamageIsRepairedAndFsckReportsRemoteDamage) {
   options_.scheduler = nullptr;
   start();
   flush_upto(30);
@@ -137,7 +137,7 @@ TEST_F(StoreJobs, DamageIsMendedFromTheStoreAndFsckNamesThatOfTheStore) {
   EXPECT_TRUE(fsck(*options_.remote)->problems.empty());
   const std::string name = layer_name(store_->index()->layout.layers()[0]),
                     key = options_.remote->layer_prefix(store_->timeline_id()) + name;
-  const std::filesystem::path path = folder_.path() / "timelines" / to_string(store_->timeline_id()) / "layers" / name;
+  const std::filesystem::path path = dir_.path() / "timelines" / to_string(store_->timeline_id()) / "layers" / name;
   const Bytes good = *objects_->get(key);
   Bytes bad = good;
   bad[150] ^= std::byte{1};
@@ -166,7 +166,7 @@ TEST_F(StoreJobs, ALayerStaysInTheStoreWhileAReaderHasIt) {
   EXPECT_EQ(objects(), 1u);
 }
 
-TEST_F(StoreJobs, AnEmptyStoreInThePlaceOfOursGetsNothingButByOrder) {
+TEST_F(StoreJobs, AnUnexpectedlyEmptyObjectStoreGetsUploadsOnlyAfterAnExplicitAttach) {
   options_.scheduler = nullptr;
   start();
   ASSERT_TRUE(is_ok(tenant_->write_config(as_bytes("90 days"))));
@@ -176,21 +176,21 @@ TEST_F(StoreJobs, AnEmptyStoreInThePlaceOfOursGetsNothingButByOrder) {
   store_->remote().evict();
   EXPECT_GT(store_->stats().resident_bytes, 0u);
   restart();
-  EXPECT_FALSE(tenant_->attach(TenantStore::Take::kIfOurs));
+  EXPECT_FALSE(tenant_->attach(TenantStore::AttachMode::kOnlyIfOwner));
   EXPECT_TRUE(objects_->list("")->empty());
-  ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::Take::kFromAnybody)));
+  ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::AttachMode::kTakeOver)));
   EXPECT_TRUE(is_ok(store_->remote().upload()));
   EXPECT_EQ(as_text(*tenant_->read_config()), "90 days");
   store_->remote().evict();
   ASSERT_TRUE(is_ok(remove_objects(*objects_, "")));
   restart();
-  EXPECT_FALSE(tenant_->attach(TenantStore::Take::kFromAnybody)) << "the earlier one has the only copy";
+  EXPECT_FALSE(tenant_->attach(TenantStore::AttachMode::kTakeOver)) << "the earlier one has the only copy";
 }
 
-TEST_F(StoreJobs, ARestoredDiskDoesNotOutgrowTheStoreWhileThatIsAway) {
+TEST_F(StoreJobs, ARestoredIndexDoesNotOvertakeAnUnavailableObjectStore) {
   options_.scheduler = nullptr;
   start();
-  const std::filesystem::path index = folder_.path() / "timelines" / to_string(store_->timeline_id()) / "index";
+  const std::filesystem::path index = dir_.path() / "timelines" / to_string(store_->timeline_id()) / "index";
   const Bytes backup = *real_disk()->read_all(index);
   flush_upto(50);
   ASSERT_TRUE(is_ok(store_->remote().upload()));
@@ -199,7 +199,7 @@ TEST_F(StoreJobs, ARestoredDiskDoesNotOutgrowTheStoreWhileThatIsAway) {
   written_ = 0;
   for (size_t end = 2; end < 10; ++end) flush_upto(end);
   restart();
-  ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::Take::kIfOurs)));
+  ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::AttachMode::kOnlyIfOwner)));
   EXPECT_EQ(tenant_->members()[0].store->disk_consistent_lsn(), wal_[49].lsn);
 }
 
@@ -207,13 +207,13 @@ TEST_F(StoreJobs, ALateTombstoneOfTheEarlierOwnerDeletesNothing) {
   options_.scheduler = nullptr;
   start();
   restart();
-  ASSERT_TRUE(is_ok(TenantStore(folder_.path(), options_, "b").attach(TenantStore::Take::kFromAnybody)));
+  ASSERT_TRUE(is_ok(TenantStore(dir_.path(), options_, "b").attach(TenantStore::AttachMode::kTakeOver)));
   ASSERT_TRUE(is_ok(
       objects_->put(options_.remote->index_key(store_->timeline_id(), {1, RemoteObjects::kTombstone}), {}, PutMode::kIfAbsent)));
   EXPECT_FALSE(options_.remote->list()->at(store_->timeline_id()).is_deleted());
 }
 
-TEST_F(StoreJobs, ADiskThatIsFullOfWhatIsNotUploadedEmptiesItself) {
+TEST_F(StoreJobs, AFullDiskIsFreedByUploadingAndEvictingLayers) {
   const auto disk = std::make_shared<FaultDisk>(0);
   options_.disk = disk;
   options_.scheduler = nullptr;
@@ -221,12 +221,12 @@ TEST_F(StoreJobs, ADiskThatIsFullOfWhatIsNotUploadedEmptiesItself) {
   flush_upto(10);
   disk->set_full(true);
   restart();
-  ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::Take::kIfOurs)));
+  ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::AttachMode::kOnlyIfOwner)));
   EXPECT_FALSE(store_->remote().upload());
   EXPECT_EQ(store_->stats().resident_bytes, 0u);
 }
 
-TEST_F(StoreJobs, AJobThatFailsRestsAndIsTriedAgain) {
+TEST_F(StoreJobs, AFailedJobIsRetriedAfterABackoff) {
   const auto disk = std::make_shared<FaultDisk>(0);
   const auto now = std::make_shared<std::atomic<UnixSeconds>>(1000);
   options_.clock = [now] { return now->load(); };
@@ -235,28 +235,28 @@ TEST_F(StoreJobs, AJobThatFailsRestsAndIsTriedAgain) {
   start();
   disk->before_read([] { return fail(ErrorCode::kIo, "a bad cable"); });
   for (size_t end = 2; end < 20; ++end) write_upto(end);  // more than the limit of level 0, but ingest continues
-  ASSERT_TRUE(happens([&] { return store_->stats().level0_layers == 18; }));
+  ASSERT_TRUE(eventually([&] { return store_->stats().level0_layers == 18; }));
   EXPECT_EQ(options_.counters->job_errors, 1u);
   disk->before_read(nullptr);
   *now += 2;
-  EXPECT_TRUE(happens([&] { return store_->stats().level0_layers == 0; }));
+  EXPECT_TRUE(eventually([&] { return store_->stats().level0_layers == 0; }));
   *now = 500;  // the clock had been wrong from the start
-  ASSERT_TRUE(is_ok(store_->history().correct_samples()));
+  ASSERT_TRUE(is_ok(store_->history().clamp_future_samples()));
   EXPECT_EQ(store_->index()->samples.back().time, 500);
 }
 
 // Regression found by the model: the layers directory was created only at open, so a power loss during the first flush
 // could leave the index without it.
-TEST_F(StoreJobs, AnIndexFromTheStoreComesWithItsFolderOfLayers) {
+TEST_F(StoreJobs, ADownloadedIndexGetsALayersDirectory) {
   options_.scheduler = nullptr;
   start();
   for (int i = 0; i < 20; ++i) {
-    const auto machine = std::make_shared<model::Machine>(fate_);
+    const auto machine = std::make_shared<model::Machine>(simulation_);
     options_.disk = machine;
     options_.remote = std::make_shared<RemoteTenant>(objects_, TenantId());
-    ASSERT_TRUE(is_ok(machine->make_folders("timelines")));
-    ASSERT_TRUE(is_ok(TenantStore("", options_, "a").attach(TenantStore::Take::kIfOurs)));
-    machine->forget_unsynced();
+    ASSERT_TRUE(is_ok(machine->make_dirs("timelines")));
+    ASSERT_TRUE(is_ok(TenantStore("", options_, "a").attach(TenantStore::AttachMode::kOnlyIfOwner)));
+    machine->drop_unsynced();
     ASSERT_TRUE(machine->exists("timelines/" + to_string(store_->timeline_id()) + "/layers"));
   }
 }
@@ -267,18 +267,18 @@ TEST_F(StoreJobs, WithoutAnObjectStoreTheIndexThatIsOpenedIsDurable) {
   options_.scheduler = nullptr;
   options_.remote = nullptr;
   for (int i = 0; i < 20; ++i) {
-    const auto machine = std::make_shared<model::Machine>(fate_);
+    const auto machine = std::make_shared<model::Machine>(simulation_);
     options_.disk = machine;
-    ASSERT_TRUE(is_ok(machine->make_folders("t/layers")));
+    ASSERT_TRUE(is_ok(machine->make_dirs("t/layers")));
     ASSERT_TRUE(is_ok(machine->replace_file("t/next", encode_timeline_index({TimelineId{{1}}, Lsn(8), Lsn(16)}))));
     ASSERT_TRUE(is_ok(machine->rename("t/next", "t/index")));
     ASSERT_TRUE(is_ok(TimelineStore::open("t", nullptr, options_)));
-    machine->forget_unsynced();
+    machine->drop_unsynced();
     ASSERT_TRUE(machine->exists("t/index"));
   }
 }
 
-TEST_F(StoreJobs, WhatAnEarlierOwnerMayReadStaysAlsoOverARestart) {
+TEST_F(StoreJobs, LayersThatAnEarlierOwnerMayReadSurviveARestart) {
   options_.scheduler = nullptr;
   start();
   flush_upto(30);
@@ -287,16 +287,16 @@ TEST_F(StoreJobs, WhatAnEarlierOwnerMayReadStaysAlsoOverARestart) {
   ASSERT_TRUE(is_ok(RemoteTenant(objects_, TenantId()).claim({2, "b"})));
   const auto objects_after_a_start = [&] {
     restart();
-    EXPECT_TRUE(tenant_->attach(TenantStore::Take::kFromAnybody) && store_->remote().upload());
+    EXPECT_TRUE(tenant_->attach(TenantStore::AttachMode::kTakeOver) && store_->remote().upload());
     return objects();
   };
   const size_t with_replaced = objects_after_a_start();
   EXPECT_EQ(objects_after_a_start(), with_replaced);
-  options_.clock = [later = options_.clock() + kLeasePeriod] { return later; };
+  options_.clock = [later = options_.clock() + kHandoverPeriod] { return later; };
   EXPECT_EQ(objects_after_a_start(), with_replaced - 1);
 }
 
-TEST_F(StoreJobs, AnArchivedTimelineHasNoJobsAndWakesThoughLevel0IsFull) {
+TEST_F(StoreJobs, AnArchivedTimelineHasNoJobsAndFlushesThoughLevel0IsFull) {
   const auto scheduler = std::exchange(options_.scheduler, nullptr);
   start();
   for (size_t end = 2; end < 15; ++end) flush_upto(end);
@@ -306,7 +306,7 @@ TEST_F(StoreJobs, AnArchivedTimelineHasNoJobsAndWakesThoughLevel0IsFull) {
   restart();
   store_->set_interpreter(&readers_.emplace_back(*store_, model::Bug::kNone, [] { return true; }));
   write_upto(20);
-  EXPECT_TRUE(happens([&] { return store_->stats().level0_layers == 0; }));
+  EXPECT_TRUE(eventually([&] { return store_->stats().level0_layers == 0; }));
 }
 
 TEST_F(StoreJobs, APromotionLeavesABranchArchivedAndIsRefusedBesideASiblingThatCannotUpload) {
@@ -317,9 +317,9 @@ TEST_F(StoreJobs, APromotionLeavesABranchArchivedAndIsRefusedBesideASiblingThatC
   ASSERT_TRUE(is_ok(heir->remote().archive()));
   store_ = branch(3);
   flush_upto(20);
-  std::filesystem::remove_all(folder_.path() / "timelines" / to_string(store_->timeline_id()) / "layers");
+  std::filesystem::remove_all(dir_.path() / "timelines" / to_string(store_->timeline_id()) / "layers");
   EXPECT_EQ(tenant_->promote(heir->timeline_id(), [] {}).error().code, ErrorCode::kCorrupt);
-  EXPECT_TRUE(is_ok(tenant_->check_may_forget()));
+  EXPECT_TRUE(is_ok(tenant_->check_gc_allowed()));
   ASSERT_TRUE(tenant_->remove(store_->timeline_id()) && tenant_->finish_removals());
   ASSERT_TRUE(is_ok(tenant_->promote(heir->timeline_id(), [] {})));
   EXPECT_TRUE(tenant_->members().back().store->index()->is_archived());
@@ -327,7 +327,7 @@ TEST_F(StoreJobs, APromotionLeavesABranchArchivedAndIsRefusedBesideASiblingThatC
 
 // Regression found by the long storm test: a promotion attaches the tenant again while other timelines keep removing
 // layers that they no longer reference.
-TEST_F(StoreJobs, ALayerThatGoesBehindTheListingFailsNoAttach) {
+TEST_F(StoreJobs, ALayerRemovedAfterTheListingDoesNotFailTheAttach) {
   options_.scheduler = nullptr;
   start();
   flush_upto(6);
@@ -337,12 +337,12 @@ TEST_F(StoreJobs, ALayerThatGoesBehindTheListingFailsNoAttach) {
   objects_->before = [&](MemoryStore::Operation operation, std::string_view) -> Status {
     return operation == MemoryStore::Operation::kSize && ++asked == 1 ? fail(ErrorCode::kNotFound, "removed meanwhile") : Status();
   };
-  EXPECT_TRUE(is_ok(tenant_->attach(TenantStore::Take::kIfOurs)));
+  EXPECT_TRUE(is_ok(tenant_->attach(TenantStore::AttachMode::kOnlyIfOwner)));
   objects_->before = nullptr;
   EXPECT_GE(asked, 1);
 }
 
-TEST_F(StoreJobs, LongEachFlippedBitOfALayerIsMendedFromTheStoreOrAnErrorWithItsName) {
+TEST_F(StoreJobs, LongEachFlippedBitOfALayerIsRepairedOrReportedWithTheFileName) {
   options_.scheduler = nullptr;
   start();
   flush_upto(6);
@@ -353,7 +353,7 @@ TEST_F(StoreJobs, LongEachFlippedBitOfALayerIsMendedFromTheStoreOrAnErrorWithIts
   for (size_t bit = 0; bit < 8 * good.size(); bit += kSanitized ? 101 : 1) {
     Bytes bad = good;
     bad[bit / 8] ^= std::byte(1u << bit % 8);
-    ASSERT_TRUE(real_disk()->replace_file(folder_.path() / "timelines" / to_string(store_->timeline_id()) / "layers" / name, bad));
+    ASSERT_TRUE(real_disk()->replace_file(dir_.path() / "timelines" / to_string(store_->timeline_id()) / "layers" / name, bad));
     ASSERT_TRUE(objects_->put(key, bad, PutMode::kReplace));
     restart();
     reader_ = std::make_unique<model::ToyReader>(*store_, model::Bug::kNone, [] { return true; });
@@ -365,7 +365,7 @@ TEST_F(StoreJobs, LongEachFlippedBitOfALayerIsMendedFromTheStoreOrAnErrorWithIts
   std::printf("%zu bits\n", 8 * good.size());
 }
 
-TEST(Claim, IsAsTheDocumentSaysAndEveryFlippedBitIsSeen) {
+TEST(Claim, MatchesTheSpecificationAndDetectsEveryFlippedBit) {
   Bytes claim = encode_claim("5d2c/1", 0x1234);
   EXPECT_EQ(as_text(claim), "helium claim 1\nowner 5d2c/1\nnonce 0000000000001234\ncrc32c 51d42e32\n");
   EXPECT_EQ(*decode_claim(claim), "5d2c/1");

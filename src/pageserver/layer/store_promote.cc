@@ -1,4 +1,4 @@
-// TimelineStore::stop_as_root() builds one index from a branch's own layers and the parts of its ancestors' layers that it
+// TimelineStore::stop_and_build_root_index() builds one index from a branch's own layers and the parts of its ancestors' layers that it
 // sees.
 //
 // No layer is rewritten or read in full. The ancestors' files are linked or copied under new names, and their entries
@@ -10,119 +10,119 @@ namespace helium::layer {
 namespace {
 
 // The part of one ancestor that a branch sees.
-struct Heritage {
+struct AncestorView {
   std::shared_ptr<const LayerMap> map;
   Lsn upto_lsn;
   std::vector<Lsn> branch_points;
-  Layout layout = map->index.layout.seen_at(upto_lsn);
+  Layout layout = map->index.layout.visible_at(upto_lsn);
 };
 
 // Gives the branch the ancestor's layers under new ids, and adds them to `files` under those ids. New ids ensure that a
 // delayed removal of an earlier attempt's leftovers cannot delete them.
-Status take_layers(Heritage& from, const LayerHome& home, LayerMap::Files& files, const std::atomic<bool>& canceled) {
+Status adopt_layers(AncestorView& ancestor, const LayerContext& layer_context, LayerMap::Files& files, const std::atomic<bool>& canceled) {
   std::unordered_map<uint64_t, uint64_t> ids;
-  for (const LayerDesc& layer : from.layout.layers()) {
+  for (const LayerDesc& layer : ancestor.layout.layers()) {
     if (canceled) return fail(ErrorCode::kCanceled, "promotion was canceled because the timeline is stopping");
-    const uint64_t id = ids[layer.identity()] = new_layer_id(home.random());
-    const auto& file = files[id] = from.map->files.at(layer.identity());
-    HELIUM_TRY(file->bytes().share_with(home, layer_name(layer.range, id)));
+    const uint64_t id = ids[layer.identity()] = new_layer_id(layer_context.random());
+    const auto& file = files[id] = ancestor.map->files.at(layer.identity());
+    HELIUM_TRY(file->bytes().link_or_copy_to(layer_context, layer_name(layer.range, id)));
   }
   const auto rename = [&](std::vector<LayoutEntry>& stack) {
     for (LayoutEntry& entry : stack) {
       if (entry.layer) entry.layer->id = ids.at(entry.layer->identity());
     }
   };
-  rename(from.layout.level0);
-  for (Column& column : from.layout.columns) rename(column.stack);
+  rename(ancestor.layout.level0);
+  for (KeyPartition& partition : ancestor.layout.partitions) rename(partition.stack);
   return {};
 }
 
-Layout joint_layout(const LayerMap& own, const std::vector<Heritage>& ancestors, LayerMap::Files files) {
+Layout merged_layout(const LayerMap& own, const std::vector<AncestorView>& ancestors, LayerMap::Files files) {
   files.insert(own.files.begin(), own.files.end());
-  Layout joint = own.index.layout;
-  for (const Heritage& each : ancestors) {
-    joint.lay_over(each.layout, [&](const LayoutEntry& entry, const Key& key) {
-      return share_before(*files.at(entry.layer->identity()), entry.covers.keys, key);
+  Layout merged = own.index.layout;
+  for (const AncestorView& view : ancestors) {
+    merged.insert_ancestor_layout(view.layout, [&](const LayoutEntry& entry, const Key& key) {
+      return fraction_before(*files.at(entry.layer->identity()), entry.covers.keys, key);
     });
   }
-  return joint;
+  return merged;
 }
 
 // A lease that a reader of the branch took before the branch point is stored in an ancestor's index.
-std::vector<LsnAndTime> joint_leases(const std::vector<Heritage>& line) {
-  std::vector<LsnAndTime> joint = line.front().map->index.leases;
-  for (const Heritage& each : std::span(line).subspan(1)) {
-    for (const LsnAndTime& lease : each.map->index.leases) {
-      if (lease.lsn > each.upto_lsn) continue;
-      const auto known = std::ranges::find(joint, lease.lsn, &LsnAndTime::lsn);
-      if (known == joint.end()) joint.push_back(lease);
-      else known->time = std::max(known->time, lease.time);
+std::vector<LsnAndTime> merged_leases(const std::vector<AncestorView>& lineage) {
+  std::vector<LsnAndTime> merged = lineage.front().map->index.leases;
+  for (const AncestorView& view : std::span(lineage).subspan(1)) {
+    for (const LsnAndTime& lease : view.map->index.leases) {
+      if (lease.lsn > view.upto_lsn) continue;
+      const auto existing = std::ranges::find(merged, lease.lsn, &LsnAndTime::lsn);
+      if (existing == merged.end()) merged.push_back(lease);
+      else existing->time = std::max(existing->time, lease.time);
     }
   }
-  return joint;
+  return merged;
 }
 
 // The combined retention period extends back to the first gap. Before the gap, the leases and the branch points in the
 // branch's history stay retained.
-Retention joint_retention(const std::vector<Heritage>& line) {
-  Retention joint;
-  for (const Heritage& each : line) {
-    if (joint.cutoff_lsn.is_valid() || (each.map->index.ancestor && each.upto_lsn <= each.map->index.start_lsn)) continue;
-    joint.cutoff_lsn = std::min(each.map->index.retention.cutoff_lsn, each.upto_lsn);
+Retention merged_retention(const std::vector<AncestorView>& lineage) {
+  Retention merged;
+  for (const AncestorView& view : lineage) {
+    if (merged.cutoff_lsn.is_valid() || (view.map->index.ancestor && view.upto_lsn <= view.map->index.start_lsn)) continue;
+    merged.cutoff_lsn = std::min(view.map->index.retention.cutoff_lsn, view.upto_lsn);
   }
-  for (const LsnAndTime& lease : joint_leases(line)) joint.points.push_back({lease.lsn});
-  for (const Heritage& each : line) {
-    for (const Lsn lsn : each.branch_points) {
-      if (lsn <= each.upto_lsn) joint.points.push_back({lsn});
+  for (const LsnAndTime& lease : merged_leases(lineage)) merged.points.push_back({lease.lsn});
+  for (const AncestorView& view : lineage) {
+    for (const Lsn lsn : view.branch_points) {
+      if (lsn <= view.upto_lsn) merged.points.push_back({lsn});
     }
   }
-  std::erase_if(joint.points, [&](const RetainedPoint& point) { return point.lsn >= joint.cutoff_lsn; });
-  return joint;
+  std::erase_if(merged.points, [&](const RetainedPoint& point) { return point.lsn >= merged.cutoff_lsn; });
+  return merged;
 }
 
-std::vector<LsnAndTime> joint_samples(const std::vector<Heritage>& line, Lsn cutoff_lsn) {
-  std::vector<LsnAndTime> joint;
-  for (auto each = line.rbegin(); each != line.rend(); ++each) {
-    for (const LsnAndTime& sample : each->map->index.samples) {
-      if (cutoff_lsn <= sample.lsn && sample.lsn <= each->upto_lsn) add_sample(joint, sample);
+std::vector<LsnAndTime> merged_samples(const std::vector<AncestorView>& lineage, Lsn cutoff_lsn) {
+  std::vector<LsnAndTime> merged;
+  for (auto view = lineage.rbegin(); view != lineage.rend(); ++view) {
+    for (const LsnAndTime& sample : view->map->index.samples) {
+      if (cutoff_lsn <= sample.lsn && sample.lsn <= view->upto_lsn) add_sample(merged, sample);
     }
   }
-  return joint;
+  return merged;
 }
 
 }  // namespace
 
-Result<TimelineIndex> TimelineStore::stop_as_root() {
+Result<TimelineIndex> TimelineStore::stop_and_build_root_index() {
   CHECK(ancestor_ != nullptr);
-  std::vector<Heritage> line;  // the branch itself (added once it is stopped), then its ancestors
+  std::vector<AncestorView> lineage;  // the branch itself (added once it is stopped), then its ancestors
   Lsn upto_lsn = start_lsn_;
-  for (TimelineStore* above = ancestor_.get(); above != nullptr; above = above->ancestor_.get()) {
-    if (above->disk_consistent_lsn() < upto_lsn || compactor_.interpreter() == nullptr) {
+  for (TimelineStore* ancestor_store = ancestor_.get(); ancestor_store != nullptr; ancestor_store = ancestor_store->ancestor_.get()) {
+    if (ancestor_store->disk_consistent_lsn() < upto_lsn || compactor_.interpreter() == nullptr) {
       return fail(ErrorCode::kUnavailable,
-                  "ancestor timeline " + to_string(above->timeline_id_) + " has not reached the branch point yet",
+                  "ancestor timeline " + to_string(ancestor_store->timeline_id_) + " has not reached the branch point yet",
                   "Try again later.");
     }
-    line.push_back({above->state_->map(), upto_lsn, above->history_.branch_points()});
-    upto_lsn = std::min(upto_lsn, above->start_lsn_);
+    lineage.push_back({ancestor_store->state_->map(), upto_lsn, ancestor_store->history_.branch_points()});
+    upto_lsn = std::min(upto_lsn, ancestor_store->start_lsn_);
   }
   LayerMap::Files files;
-  for (Heritage& each : line) HELIUM_TRY(take_layers(each, *state_->home(), files, stopping_));
-  HELIUM_TRY(options_.disk->sync_folder(state_->home()->folder));
+  for (AncestorView& view : lineage) HELIUM_TRY(adopt_layers(view, *state_->layer_context(), files, stopping_));
+  HELIUM_TRY(options_.disk->sync_dir(state_->layer_context()->dir));
   // A dry run, so that data from the object store is fetched while flushes still run.
-  joint_layout(*state_->map(), line, files);
+  merged_layout(*state_->map(), lineage, files);
 
   stop();
   TimelineIndex root = *index();
-  root.layout = joint_layout(*state_->map(), line, files);
-  line.insert(line.begin(), {state_->map(), disk_consistent_lsn(), history_.branch_points()});
+  root.layout = merged_layout(*state_->map(), lineage, files);
+  lineage.insert(lineage.begin(), {state_->map(), disk_consistent_lsn(), history_.branch_points()});
   HELIUM_TRY(root.layout.check(root.disk_consistent_lsn));
   ++root.version.sequence;
   root.former_ancestor = std::exchange(root.ancestor, std::nullopt)->id;
-  root.inherited_lsn = line.back().map->index.first_lsn();
-  root.leases = joint_leases(line);
-  root.retention = joint_retention(line);
-  if (root.retention.cutoff_lsn.is_valid()) HELIUM_TRY(history_.complete(root.retention, root, *compactor_.interpreter()));
-  root.samples = joint_samples(line, root.retention.cutoff_lsn);
+  root.inherited_lsn = lineage.back().map->index.first_lsn();
+  root.leases = merged_leases(lineage);
+  root.retention = merged_retention(lineage);
+  if (root.retention.cutoff_lsn.is_valid()) HELIUM_TRY(history_.add_copy_sources(root.retention, root, *compactor_.interpreter()));
+  root.samples = merged_samples(lineage, root.retention.cutoff_lsn);
   return root;
 }
 

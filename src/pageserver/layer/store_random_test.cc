@@ -78,11 +78,11 @@ class World {
     while (blocks.size() < 5) {
       if (const Key& key = keys_[pick(keys_.size())]; key.is_block()) blocks.push_back({key, Lsn()});
     }
-    const std::vector<BlockHistory> histories = timeline.store->reader().get_many(blocks, at).value();
+    const std::vector<BlockHistory> histories = timeline.store->reader().get_blocks(blocks, at).value();
     for (size_t i = 0; i < blocks.size(); ++i) {
       const Bytes page = page_of(contents(histories.at(i).versions.value()));
       if (page != page_of(timeline.model->chain(blocks[i].key, at))) return to_string(blocks[i].key) + " at " + to_string(at);
-      timeline.store->reader().remember(histories[i], SharedBytes::copy_of(page));
+      timeline.store->reader().cache_page(histories[i], SharedBytes::copy_of(page));
     }
     return "";
   }
@@ -99,8 +99,8 @@ class World {
 
   StoreOptions options() {
     StoreOptions options = StoreOptions::defaults();
-    options.cache = cache_;
-    options.versions = versions_;
+    options.block_cache = cache_;
+    options.version_cache = versions_;
     options.max_frozen_layers = 3;
     return options;
   }
@@ -108,7 +108,7 @@ class World {
   void add_timeline(Timeline* ancestor, Lsn lsn) {
     auto timeline = std::make_unique<Timeline>();
     timeline->id.bytes[0] = static_cast<uint8_t>(timelines_.size() + 1);
-    timeline->dir = folder_.path() / std::to_string(timelines_.size());
+    timeline->dir = dir_.path() / std::to_string(timelines_.size());
     timeline->ancestor = ancestor;
     timeline->start_lsn = timeline->last_lsn = lsn;
     timeline->model = std::make_unique<Model>(ancestor ? ancestor->model.get() : nullptr, lsn);
@@ -214,14 +214,14 @@ class World {
   }
 
   std::mt19937_64 random_;
-  const TemporaryFolder folder_;
+  const TemporaryDir dir_;
   std::shared_ptr<BlockCache> cache_;
   const std::shared_ptr<VersionCache> versions_;
   std::vector<Key> keys_;
   std::vector<std::unique_ptr<Timeline>> timelines_;
 };
 
-TEST(StoreRandom, AnswersAsAMapDoes) {
+TEST(StoreRandom, ReadsMatchTheReferenceModel) {
   for (uint64_t seed = 1; seed <= 12; ++seed) {
     SCOPED_TRACE(::testing::Message() << "seed " << seed);
     World world(seed);

@@ -9,7 +9,7 @@
 
 #include "pageserver/layer/testing/fault_disk.h"
 #include "pageserver/layer/format/layer_header.h"
-#include "pageserver/layer/reach.h"
+#include "pageserver/layer/read_tier.h"
 #include "pageserver/layer/testing/test_support.h"
 #include "pageserver/layer/files/version_cache.h"
 
@@ -26,7 +26,7 @@ class StoreRead : public ::testing::Test {
   }
   std::shared_ptr<TimelineStore> create(std::shared_ptr<TimelineStore> ancestor, uint64_t lsn) {
     ++stores_;
-    return *TimelineStore::create(folder_.path() / std::to_string(stores_),
+    return *TimelineStore::create(dir_.path() / std::to_string(stores_),
                                   {TimelineId{{stores_}}, Lsn(lsn), std::move(ancestor), Lsn(lsn), {}, options_});
   }
   Status write(TimelineStore& store, uint64_t lsn, std::string_view value) const {
@@ -51,7 +51,7 @@ class StoreRead : public ::testing::Test {
     return blocks;
   }
 
-  const TemporaryFolder folder_;
+  const TemporaryDir dir_;
   const Key key_ = Key::rel_size(test_rel(1));
   const std::shared_ptr<FaultDisk> disk_ = std::make_shared<FaultDisk>(0);
   const TestInterpreter interpreter_{nullptr};
@@ -61,58 +61,58 @@ class StoreRead : public ::testing::Test {
   std::shared_ptr<TimelineStore> root_;
 };
 
-TEST_F(StoreRead, NeighboursComeByOneReadOfTheDisk) {
-  const auto histories = *root_->reader().get_many(write_pages(), Lsn(110));
+TEST_F(StoreRead, AdjacentBlocksNeedOneDiskRead) {
+  const auto histories = *root_->reader().get_blocks(write_pages(), Lsn(110));
   for (size_t i = 0; i < 30; ++i) EXPECT_EQ(histories.at(i).versions->at(0).bytes.view().back(), std::byte(i));
   EXPECT_EQ(disk_reads_, 4) << "header, filter, index, data";
 }
 
 TEST_F(StoreRead, OfAScanOnlyTheLastBlockStaysInTheCache) {
   auto blocks = write_pages();
-  for (BlockQuery& block : blocks) block.is_scanned = true;
-  const auto histories = *root_->reader().get_many(blocks, Lsn(110));
+  for (BlockQuery& block : blocks) block.is_sequential_scan = true;
+  const auto histories = *root_->reader().get_blocks(blocks, Lsn(110));
   for (size_t i = 0; i < 30; ++i) EXPECT_EQ(histories.at(i).versions->at(0).bytes.view().back(), std::byte(i));
-  ASSERT_TRUE(root_->reader().get_many({&blocks.back(), 1}, Lsn(110)));
+  ASSERT_TRUE(root_->reader().get_blocks({&blocks.back(), 1}, Lsn(110)));
   EXPECT_EQ(disk_reads_, 4);
-  ASSERT_TRUE(root_->reader().get_many({&blocks.front(), 1}, Lsn(110)));
+  ASSERT_TRUE(root_->reader().get_blocks({&blocks.front(), 1}, Lsn(110)));
   EXPECT_EQ(disk_reads_, 5);
 }
 
-TEST_F(StoreRead, DamageInAJoinedReadConcernsItsBlockOnly) {
+TEST_F(StoreRead, DamageInACoalescedReadAffectsOnlyItsBlock) {
   const auto blocks = write_pages();
-  std::fstream(std::filesystem::directory_iterator(folder_.path() / "1/layers")->path()).seekp(kLayerHeaderSize + 20) << "damage";
-  const auto histories = *root_->reader().get_many(blocks, Lsn(110));
+  std::fstream(std::filesystem::directory_iterator(dir_.path() / "1/layers")->path()).seekp(kLayerHeaderSize + 20) << "damage";
+  const auto histories = *root_->reader().get_blocks(blocks, Lsn(110));
   for (size_t i = 0; i < 30; ++i) EXPECT_EQ(histories.at(i).versions.has_value(), i >= 3) << i;
 }
 
-TEST_F(StoreRead, ALimitOfReachKeepsItFromTheDisk) {
+TEST_F(StoreRead, AReadTierLimitPreventsDiskReads) {
   const auto blocks = write_pages();
-  for (const Reach reach : {Reach::kMemory, Reach::kDisk, Reach::kMemory}) {
-    const bool is_too_far = disk_reads_ == 0 && reach == Reach::kMemory;
-    ReachLimit limit(reach);
-    EXPECT_NE(root_->reader().get_many(blocks, Lsn(110)).has_value(), is_too_far);
+  for (const ReadTier tier : {ReadTier::kMemory, ReadTier::kDisk, ReadTier::kMemory}) {
+    const bool is_too_far = disk_reads_ == 0 && tier == ReadTier::kMemory;
+    ReadTierLimit limit(tier);
+    EXPECT_NE(root_->reader().get_blocks(blocks, Lsn(110)).has_value(), is_too_far);
     EXPECT_EQ(limit.was_exceeded(), is_too_far);
     EXPECT_EQ(disk_reads_ == 0, is_too_far);
   }
 }
 
-TEST_F(StoreRead, ASecondReadAsksNoFileAndNoAncestor) {
+TEST_F(StoreRead, ASecondReadVisitsNoFileAndNoAncestor) {
   const auto blocks = write_pages();
   const auto leaf = create(create(root_, 110), 110);
-  const auto first = *leaf->reader().get_many(blocks, Lsn(110));
-  for (const BlockHistory& history : first) leaf->reader().remember(history, SharedBytes::copy_of(as_bytes("page")));
+  const auto first = *leaf->reader().get_blocks(blocks, Lsn(110));
+  for (const BlockHistory& history : first) leaf->reader().cache_page(history, SharedBytes::copy_of(as_bytes("page")));
   const Put record{blocks[0].key, ValueKind::kRecord, false, as_bytes("record")};
   ASSERT_TRUE(leaf->writer().write(Lsn(120), {&record, 1}));
-  const auto second = *leaf->reader().get_many(blocks, Lsn(120));
+  const auto second = *leaf->reader().get_blocks(blocks, Lsn(120));
   EXPECT_EQ(as_text(second[0].versions->at(0).bytes), "record");
   EXPECT_EQ(as_text(second[0].versions->at(1).bytes), "page");
   EXPECT_EQ(options_.counters->reads_by_files[1], 30u);
   EXPECT_EQ(options_.counters->reads_by_files[0], 30u);
   const BlockQuery above_floor{blocks[1].key, Lsn(110)};
-  EXPECT_TRUE(leaf->reader().get_many({&above_floor, 1}, Lsn(120))->at(0).versions->empty());
+  EXPECT_TRUE(leaf->reader().get_blocks({&above_floor, 1}, Lsn(120))->at(0).versions->empty());
 }
 
-TEST_F(StoreRead, AncestorsThatHadNothingAtTheBranchPointMakeNoReadDeep) {
+TEST_F(StoreRead, EmptyAncestorsDoNotCountTowardsDeepReads) {
   const auto blocks = write_pages();
   ASSERT_TRUE(write(*root_, 120, "the root's"));
   const auto between = create(create(root_, 120), 120);
@@ -125,7 +125,7 @@ TEST_F(StoreRead, AncestorsThatHadNothingAtTheBranchPointMakeNoReadDeep) {
   EXPECT_EQ(read(*leaf, 130), "in between");
   EXPECT_EQ(read(*leaf, 125), "the root's");
   EXPECT_EQ(read(*create(leaf, 125), 125), "the root's") << "a branch point in what its ancestor inherits";
-  for (int pass = 0; pass < 40; ++pass) ASSERT_EQ(leaf->reader().get_many(blocks, Lsn(140))->at(0).versions->size(), 1u);
+  for (int pass = 0; pass < 40; ++pass) ASSERT_EQ(leaf->reader().get_blocks(blocks, Lsn(140))->at(0).versions->size(), 1u);
   const TestInterpreter zeros([](const Key&, Lsn) { return Bytes(kPageBytes); });
   leaf->set_interpreter(&zeros);
   EXPECT_EQ(leaf->compactor().run_job({}), false) << "it needs no copy of the database";
@@ -137,7 +137,7 @@ TEST_F(StoreRead, ForksOfABranchThatOnlyReadShareItsImages) {
   for (uint64_t lsn = 110; lsn < 174; ++lsn) deep = create(deep, lsn);
   const TestInterpreter zeros([](const Key&, Lsn) { return Bytes(kPageBytes); });
   const auto earns_images = [&](TimelineStore& store) {
-    for (int pass = 0; pass < 40; ++pass) EXPECT_TRUE(store.reader().get_many(blocks, Lsn(173)));
+    for (int pass = 0; pass < 40; ++pass) EXPECT_TRUE(store.reader().get_blocks(blocks, Lsn(173)));
     store.set_interpreter(&zeros);
     int jobs = 0;
     while (store.compactor().run_job({}).value()) ++jobs;
@@ -157,7 +157,7 @@ TEST_F(StoreRead, AReadAheadOfTheWriterHidesNothing) {
   EXPECT_EQ(write(*root_, 110, "late").error().code, ErrorCode::kInvalid);
 }
 
-TEST_F(StoreRead, NothingIsRememberedOfAnAncestorBeforeTheBranchPoint) {
+TEST_F(StoreRead, NothingIsCachedUntilTheAncestorReachesTheBranchPoint) {
   const auto leaf = create(create(root_, 200), 200);
   ASSERT_TRUE(write(*root_, 110, "old"));
   flush(*root_, 110);
@@ -175,23 +175,23 @@ TEST_F(StoreRead, AnImageWithoutTheTombstoneNeitherRevivesAKeyNorErasesItsPast) 
   }
   EXPECT_EQ(root_->reader().get_latest(key_, Lsn(130)).value(), std::nullopt);
   EXPECT_EQ(read(*root_, 110), "alive");
-  ASSERT_TRUE(root_->history().forget_before(Lsn(130), 0));
+  ASSERT_TRUE(root_->history().advance_gc_cutoff(Lsn(130), 0));
   EXPECT_EQ(root_->reader().get_latest(key_, Lsn(110)).error().code, ErrorCode::kLsnTooOld);
 }
 
-TEST_F(StoreRead, AnImportIsSeenByWhoHasReadBefore) {
+TEST_F(StoreRead, AnImportInvalidatesCachedReads) {
   EXPECT_EQ(read(*root_, 100), "");
   const auto import = *root_->writer().begin_import();
   ASSERT_TRUE(import->add(key_, ValueKind::kData, as_bytes("imported")) && import->finish({}));
   EXPECT_EQ(read(*root_, 100), "imported");
 }
 
-TEST(ShardedLru, ItIsBoundedAndWhatPassesPushesNothingOut) {
+TEST(ShardedLru, IsBoundedAndLowPriorityItemsEvictNothing) {
   const auto key = [](uint32_t blkno) { return Key::rel_block(test_rel(1), blkno); };
-  for (const Use use : {Use::kNormal, Use::kInPassing}) {
+  for (const CachePriority use : {CachePriority::kNormal, CachePriority::kLowPriority}) {
     ShardedLru<Key, uint32_t> lru(1 << 20);
-    for (uint32_t i = 0; i < 5000; ++i) lru.insert(key(i), i, 1000, i < 100 ? Use::kNormal : use);
-    for (uint32_t i = 0; i < 100; ++i) EXPECT_EQ(lru.find(key(i)).has_value(), use == Use::kInPassing);
+    for (uint32_t i = 0; i < 5000; ++i) lru.insert(key(i), i, 1000, i < 100 ? CachePriority::kNormal : use);
+    for (uint32_t i = 0; i < 100; ++i) EXPECT_EQ(lru.find(key(i)).has_value(), use == CachePriority::kLowPriority);
     lru.insert(key(4999), 7, 1000);
     EXPECT_EQ(lru.find(key(4999)), 7u);
     EXPECT_LE(lru.stats().bytes, 1u << 20);

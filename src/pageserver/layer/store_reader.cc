@@ -14,13 +14,13 @@ bool finish_from_cache(VersionCache& cache, const CacheTicket& ticket, KeyRead& 
   if (!read.cached) return false;
   CachedVersion& cached = *read.cached;
   if (cached.version && cached.version->lsn <= read.after) return false;
-  const bool is_all = read.found.empty();
-  if (is_all && ticket.checked_lsn > cached.checked_lsn) {
+  const bool is_whole_result = read.found.empty();
+  if (is_whole_result && ticket.checked_lsn > cached.checked_lsn) {
     cached.checked_lsn = ticket.checked_lsn;
     cache.insert(ticket.store_id, read.key, cached);
   }
   if (cached.version) read.found.push_back(std::move(*cached.version));
-  return is_all;
+  return is_whole_result;
 }
 
 }  // namespace
@@ -37,19 +37,19 @@ StoreReader::StoreReader(const StoreState& state, const StoreOptions& options, c
 // Returns the nearest ancestor that has data at or before our branch point. A branch has its own versions only after
 // its start LSN. At its start LSN it may have images, which save reads from going to older ancestors.
 const StoreReader* StoreReader::find_source(const StoreReader* ancestor) const {
-  const auto has_something = [&](const StoreReader& store) {
+  const auto has_data = [&](const StoreReader& store) {
     if (!store.has_ancestor_ || store.start_lsn_ < start_lsn_) return true;
-    return std::ranges::any_of(store.state_.map()->index.layout.columns,
-                               [&](const Column& column) { return !entries_for(column.stack, start_lsn_).empty(); });
+    return std::ranges::any_of(store.state_.map()->index.layout.partitions,
+                               [&](const KeyPartition& partition) { return !entries_for(partition.stack, start_lsn_).empty(); });
   };
   const StoreReader* source = ancestor;
-  while (source != nullptr && !has_something(*source)) source = source->source_;
+  while (source != nullptr && !has_data(*source)) source = source->source_;
   return source;
 }
 
 // Uses the cache entries of the first store in the ancestry whose own history includes `at`, because that store decides
 // whether `at` is retained.
-Result<CacheTicket> StoreReader::read(std::span<KeyRead> keys, Lsn at, Until until, bool asks_cache, Caching caching) const {
+Result<CacheTicket> StoreReader::read(std::span<KeyRead> keys, Lsn at, Until until, bool use_version_cache, Caching caching) const {
   VectoredRead read(keys, until, caching);
   CacheTicket ticket;
   size_t ancestors = 0;
@@ -59,18 +59,18 @@ Result<CacheTicket> StoreReader::read(std::span<KeyRead> keys, Lsn at, Until unt
     const Lsn settled_before = store->state_.settled_lsn();  // loaded before the snapshot, so that the snapshot includes it
     const std::shared_ptr<const StoreSnapshot> snapshot = store->state_.snapshot();
     const Lsn settled_lsn = std::max(settled_before, snapshot->map->index.disk_consistent_lsn);
-    if (std::exchange(asks_cache, false)) {
+    if (std::exchange(use_version_cache, false)) {
       ticket = {cache_id, std::min(at, settled_lsn)};
       for (KeyRead& key : keys) {
-        key.cached = options_.versions->find(cache_id, key.key);
+        key.cached = options_.version_cache->find(cache_id, key.key);
         if (key.cached && at < key.cached->from_lsn) key.cached.reset();
       }
     } else if (settled_lsn < at) {
       ticket = {};  // this ancestor has not reached the branch point yet
     }
-    HELIUM_TRY(read.through(*snapshot, at));
+    HELIUM_TRY(read.search(*snapshot, at));
     at = std::min(at, store->start_lsn_);
-    if (!store->has_ancestor_ || !read.wants(at)) break;
+    if (!store->has_ancestor_ || !read.needs_versions_at(at)) break;
   }
   count_reads(keys, ancestors);
   return ticket;
@@ -83,69 +83,69 @@ void StoreReader::count_reads(std::span<const KeyRead> keys, size_t ancestors) c
     if (key.files_visited > 0) layers_visited_.fetch_add(key.files_visited, std::memory_order_relaxed);
     if (key.files_skipped > 0) filter_skips_.fetch_add(key.files_skipped, std::memory_order_relaxed);
   }
-  const uint64_t deep = keys.size() * (ancestors / options_.limits.deep_ancestors);
-  if (deep > 0 && (deep_reads_ += deep) % options_.limits.deep_reads < deep) on_deep_reads_();
+  const uint64_t new_deep_reads = keys.size() * (ancestors / options_.limits.deep_ancestors);
+  if (new_deep_reads > 0 && (deep_reads_ += new_deep_reads) % options_.limits.deep_reads < new_deep_reads) on_deep_reads_();
 }
 
-Result<std::vector<BlockHistory>> StoreReader::get_many(std::span<const BlockQuery> blocks, Lsn at) const {
+Result<std::vector<BlockHistory>> StoreReader::get_blocks(std::span<const BlockQuery> blocks, Lsn at) const {
   std::vector<KeyRead> keys;
   keys.reserve(blocks.size());
   for (const BlockQuery& block : blocks) {
     CHECK(block.key.is_block());
     keys.emplace_back(block.key, block.after).found.reserve(4);
   }
-  const Caching caching = std::ranges::all_of(blocks, &BlockQuery::is_scanned) ? Caching::kPassBy : Caching::kKeep;
-  const bool asks_cache = std::ranges::all_of(blocks, &BlockQuery::asks_cache);
-  HELIUM_ASSIGN(const CacheTicket ticket, read(keys, at, Until::kWillInit, asks_cache, caching));
+  const Caching caching = std::ranges::all_of(blocks, &BlockQuery::is_sequential_scan) ? Caching::kBypass : Caching::kInsert;
+  const bool use_version_cache = std::ranges::all_of(blocks, &BlockQuery::use_version_cache);
+  HELIUM_ASSIGN(const CacheTicket ticket, read(keys, at, Until::kWillInit, use_version_cache, caching));
   std::vector<BlockHistory> histories;
   histories.reserve(keys.size());
   for (KeyRead& key : keys) {
-    const bool is_cached = finish_from_cache(*options_.versions, ticket, key);
+    const bool is_cached = finish_from_cache(*options_.version_cache, ticket, key);
     const bool is_settled = !key.found.empty() && key.found.front().lsn <= ticket.checked_lsn;
     if (key.status) histories.push_back({key.key, std::move(key.found), !is_cached && is_settled ? ticket : CacheTicket()});
-    else histories.push_back({key.key, fail(std::move(key.status).error()), {}, key.is_put_off});
+    else histories.push_back({key.key, fail(std::move(key.status).error()), {}, key.is_deferred});
   }
   return histories;
 }
 
-void StoreReader::remember(const BlockHistory& history, SharedBytes page) const {
+void StoreReader::cache_page(const BlockHistory& history, SharedBytes page) const {
   if (!history.ticket) return;
   const Lsn lsn = history.versions->front().lsn;
-  options_.versions->insert(history.ticket.store_id, history.key,
+  options_.version_cache->insert(history.ticket.store_id, history.key,
                             {lsn, history.ticket.checked_lsn, Version{lsn, ValueKind::kImage, true, std::move(page)}});
 }
 
 Result<std::optional<Version>> StoreReader::get_latest(const Key& key, Lsn at) const {
-  KeyRead one(key, Lsn());
-  HELIUM_ASSIGN(const CacheTicket ticket, read({&one, 1}, at, Until::kFirst, !key.is_block() && !may_come_late(key)));
-  HELIUM_TRY(one.status);
-  const bool may_remember = !finish_from_cache(*options_.versions, ticket, one) && ticket;
-  if (one.found.empty()) {
+  KeyRead key_read(key, Lsn());
+  HELIUM_ASSIGN(const CacheTicket ticket, read({&key_read, 1}, at, Until::kFirst, !key.is_block() && !is_writable_after_settle(key)));
+  HELIUM_TRY(key_read.status);
+  const bool may_cache = !finish_from_cache(*options_.version_cache, ticket, key_read) && ticket;
+  if (key_read.found.empty()) {
     // Absence is cached for this LSN only. The key may have existed earlier, because an image keeps no tombstone.
-    if (may_remember) options_.versions->insert(ticket.store_id, key, {ticket.checked_lsn, ticket.checked_lsn, std::nullopt});
+    if (may_cache) options_.version_cache->insert(ticket.store_id, key, {ticket.checked_lsn, ticket.checked_lsn, std::nullopt});
     return std::nullopt;
   }
-  Version& newest = one.found.front();
-  if (may_remember && newest.lsn <= ticket.checked_lsn && newest.bytes.size() <= kPageBytes) {
+  Version& newest = key_read.found.front();
+  if (may_cache && newest.lsn <= ticket.checked_lsn && newest.bytes.size() <= kPageBytes) {
     newest.bytes = SharedBytes::copy_of(newest.bytes);
-    options_.versions->insert(ticket.store_id, key, {newest.lsn, ticket.checked_lsn, newest});
+    options_.version_cache->insert(ticket.store_id, key, {newest.lsn, ticket.checked_lsn, newest});
   }
   return std::move(newest);
 }
 
-Result<std::vector<Version>> StoreReader::read_stored(const VersionQuery& query) const {
-  KeyRead one(query.key, query.after);
-  HELIUM_TRY(read({&one, 1}, query.at, query.until, false));
-  HELIUM_TRY(one.status);
-  return std::move(one.found);
+Result<std::vector<Version>> StoreReader::read_uncached(const VersionQuery& query) const {
+  KeyRead key_read(query.key, query.after);
+  HELIUM_TRY(read({&key_read, 1}, query.at, query.until, false));
+  HELIUM_TRY(key_read.status);
+  return std::move(key_read.found);
 }
 
 Result<std::vector<Version>> StoreReader::get_versions(const Key& key, Lsn at) const {
-  return read_stored({key, at, Lsn(), Until::kWillInit});
+  return read_uncached({key, at, Lsn(), Until::kWillInit});
 }
 
 Result<std::vector<Version>> StoreReader::list_versions(const Key& key, Lsn after, Lsn at) const {
-  return read_stored({key, at, after, Until::kAll});
+  return read_uncached({key, at, after, Until::kAll});
 }
 
 }  // namespace helium::layer

@@ -21,13 +21,13 @@ namespace helium::layer {
 
 struct KeyRead;  // pageserver/layer/files/vectored_read.h
 
-// One block that get_many() should read.
+// One block that get_blocks() should read.
 struct BlockQuery {
   Key key;    // must satisfy is_block()
   Lsn after;  // versions at or before this LSN are ignored
-  bool asks_cache = true;  // if false for any block, the whole call bypasses the version cache
+  bool use_version_cache = true;  // if false for any block, the whole call bypasses the version cache
   // If this is true for all blocks of a call, the call evicts almost nothing from the block cache.
-  bool is_scanned = false;
+  bool is_sequential_scan = false;
 };
 
 // Permission to put the result of a read into the version cache. It converts to false if the result must not be cached
@@ -38,22 +38,22 @@ struct CacheTicket {
   explicit operator bool() const { return store_id != 0; }
 };
 
-// The result of get_many() for one block. The versions are ordered newest first.
+// The result of get_blocks() for one block. The versions are ordered newest first.
 struct BlockHistory {
   Key key;
   Result<std::vector<Version>> versions;
   CacheTicket ticket;
-  bool is_put_off = false;  // If true, `versions` holds an error, and the caller should read this block on its own.
+  bool is_deferred = false;  // If true, `versions` holds an error, and the caller should read this block on its own.
 };
 
 // The maximum number of versions of a block that is read together with other blocks. Pages that fail redo get no
 // images, so nothing else limits the number of their records.
-inline constexpr size_t kVersionsAmongOthersMax = 512;
+inline constexpr size_t kBatchedVersionsMax = 512;
 
 class StoreReader {
  public:
   // `ancestor` is null for a root timeline, and otherwise must outlive this reader. `on_deep_reads` is called each time
-  // deep_reads() passes a multiple of JobLimits::deep_reads.
+  // deep_reads() passes a multiple of CompactionLimits::deep_reads.
   StoreReader(const StoreState& state, const StoreOptions& options, const StoreReader* ancestor,
               std::function<void()> on_deep_reads);
 
@@ -65,12 +65,12 @@ class StoreReader {
   // Like get_versions(), but for many blocks, preferably in ascending order. It takes one snapshot of each timeline,
   // visits each file once, and combines disk reads. A page in the version cache is returned as one image instead of the
   // versions that it was built from.
-  // A retryable error (may_pass()) fails the whole call. Any other error affects only its block. If several blocks are
-  // read, a block with too many versions is deferred (BlockHistory::is_put_off).
-  Result<std::vector<BlockHistory>> get_many(std::span<const BlockQuery> blocks, Lsn at) const;
+  // A retryable error (is_retryable()) fails the whole call. Any other error affects only its block. If several blocks are
+  // read, a block with too many versions is deferred (BlockHistory::is_deferred).
+  Result<std::vector<BlockHistory>> get_blocks(std::span<const BlockQuery> blocks, Lsn at) const;
   // Puts the page that was reconstructed from `history` into the version cache. `page` must not keep a larger buffer
   // alive.
-  void remember(const BlockHistory& history, SharedBytes page) const;
+  void cache_page(const BlockHistory& history, SharedBytes page) const;
 
   // Returns only the newest version <= at, which may be a tombstone. Small values use the version cache.
   Result<std::optional<Version>> get_latest(const Key& key, Lsn at) const;
@@ -93,9 +93,9 @@ class StoreReader {
 
  private:
   const StoreReader* find_source(const StoreReader* ancestor) const;
-  Result<CacheTicket> read(std::span<KeyRead> keys, Lsn at, Until until, bool asks_cache,
-                           Caching caching = Caching::kKeep) const;
-  Result<std::vector<Version>> read_stored(const VersionQuery& query) const;
+  Result<CacheTicket> read(std::span<KeyRead> keys, Lsn at, Until until, bool use_version_cache,
+                           Caching caching = Caching::kInsert) const;
+  Result<std::vector<Version>> read_uncached(const VersionQuery& query) const;
   void count_reads(std::span<const KeyRead> keys, size_t ancestors) const;
 
   const StoreState& state_;

@@ -16,8 +16,8 @@ Result<TimelineIndex> read_index(Disk& disk, const std::filesystem::path& dir) {
 StoreState::StoreState(const std::filesystem::path& dir, const StoreOptions& options, const TimelineId& timeline)
     : index_path_(dir / "index"),
       clock_(options.clock),
-      home_(std::make_shared<LayerHome>(LayerHome{
-          options.disk, dir / "layers", options.cache, options.budget, options.remote ? options.remote->store() : nullptr,
+      layer_context_(std::make_shared<LayerContext>(LayerContext{
+          options.disk, dir / "layers", options.block_cache, options.disk_budget, options.remote ? options.remote->store() : nullptr,
           options.remote ? options.remote->layer_prefix(timeline) : "", options.extent_bytes, options.random})) {}
 
 Result<std::unique_ptr<StoreState>> StoreState::open(const std::filesystem::path& dir, const StoreOptions& options,
@@ -35,30 +35,30 @@ Result<std::unique_ptr<StoreState>> StoreState::open(const std::filesystem::path
 // older copy and may be restored. It is therefore removed only if all layers of the index are present and the index has
 // reached that layer's end LSN.
 Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
-  Disk& disk = *home_->disk;
-  if (!disk.exists(home_->folder)) HELIUM_TRY(disk.make_folders(home_->folder));
-  HELIUM_ASSIGN(const std::vector<Disk::Entry> entries, disk.list_folder(home_->folder));
+  Disk& disk = *layer_context_->disk;
+  if (!disk.exists(layer_context_->dir)) HELIUM_TRY(disk.make_dirs(layer_context_->dir));
+  HELIUM_ASSIGN(const std::vector<Disk::Entry> entries, disk.list_dir(layer_context_->dir));
   // Sorted, so that the model test is deterministic. The names of partial files differ between runs.
   std::map<std::string, uint64_t> sizes;
   for (const Disk::Entry& entry : entries) sizes[entry.name] = entry.size;
 
   LayerMap::Files files;
-  bool has_all = true;
+  bool has_all_layers = true;
   for (const LayerDesc& layer : index.layout.layers()) {
     const auto found = sizes.extract(layer_name(layer));
-    const auto& file = files[layer.identity()] = std::make_shared<const LayerFile>(home_, layer, !found.empty());
-    if ((found && found.mapped() == layer.file_size) || (home_->store && index.version.generation > 0)) continue;
-    has_all = false;
+    const auto& file = files[layer.identity()] = std::make_shared<const LayerFile>(layer_context_, layer, !found.empty());
+    if ((found && found.mapped() == layer.file_size) || (layer_context_->store && index.version.generation > 0)) continue;
+    has_all_layers = false;
     log::error(found ? "layer file has the wrong size, reads that need it will fail"
                      : "layer file is missing, reads that need it will fail",
                {{"path", file->bytes().path()}, {"expected", layer.file_size}});
   }
   for (const auto& [name, size] : sizes) {
-    const std::string path = home_->folder + "/" + name;
+    const std::string path = layer_context_->dir + "/" + name;
     const std::optional<LayerDesc> layer = parse_layer_name(name);
     if (name.ends_with(LayerBytes::kPartSuffix)) {
       (void)disk.remove_file(path);
-    } else if (layer && has_all && (layer->id != 0 || layer->range.last_lsn() > index.disk_consistent_lsn)) {
+    } else if (layer && has_all_layers && (layer->id != 0 || layer->range.last_lsn() > index.disk_consistent_lsn)) {
       leftovers_.push_back(*layer);
     } else {
       log::warn("ignoring a file that is not listed in the timeline index", {{"path", path}});
@@ -67,18 +67,18 @@ Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
   // A killed process may have renamed its index into place without syncing the directory. Sync it now, because the
   // previous index references files that are about to be removed, and because without an object store we report this
   // index as durable.
-  if (!leftovers_.empty() || !home_->store) HELIUM_TRY(disk.sync_folder(std::filesystem::path(index_path_).parent_path()));
-  birth_lsn_ = index.birth_lsn();
+  if (!leftovers_.empty() || !layer_context_->store) HELIUM_TRY(disk.sync_dir(std::filesystem::path(index_path_).parent_path()));
+  branch_point_lsn_ = index.branch_point_lsn();
   remove_leftovers(index.disk_consistent_lsn);
   return files;
 }
 
 void StoreState::remove_leftovers(Lsn upto) {
   std::erase_if(leftovers_, [&](const LayerDesc& layer) REQUIRES(publish_mutex_) {
-    if (layer.range.last_lsn() > upto && layer.range.lsns.start() > birth_lsn_) return false;
-    const std::string path = home_->folder + "/" + layer_name(layer);
+    if (layer.range.last_lsn() > upto && layer.range.lsns.start() > branch_point_lsn_) return false;
+    const std::string path = layer_context_->dir + "/" + layer_name(layer);
     log::info("removing a layer file that is not listed in the timeline index", {{"path", path}});
-    const Status removed = home_->disk->remove_file(path);
+    const Status removed = layer_context_->disk->remove_file(path);
     return removed || removed.error().code == ErrorCode::kNotFound;
   });
 }
@@ -89,11 +89,11 @@ std::shared_ptr<const StoreSnapshot> StoreState::snapshot() const {
 }
 
 void StoreState::change_snapshot(const std::function<void(StoreSnapshot&)>& change) {
-  std::shared_ptr<const StoreSnapshot> before;  // freed after the lock is released
+  std::shared_ptr<const StoreSnapshot> previous;  // freed after the lock is released
   const MutexLock lock(snapshot_mutex_);
   auto next = std::make_shared<StoreSnapshot>(*snapshot_);
   change(*next);
-  before = std::exchange(snapshot_, std::move(next));
+  previous = std::exchange(snapshot_, std::move(next));
 }
 
 void StoreState::freeze_open_layer() {
@@ -105,24 +105,24 @@ void StoreState::freeze_open_layer() {
 Status StoreState::publish(const std::function<void(TimelineIndex&)>& change, const MemLayer* flushed) {
   const MutexLock lock(publish_mutex_);
   if (is_closed_) return fail(ErrorCode::kCanceled, "the timeline is closed");
-  const std::shared_ptr<const LayerMap> before = map();
-  auto next = std::make_shared<LayerMap>(LayerMap{before->index, {}});
+  const std::shared_ptr<const LayerMap> previous = map();
+  auto next = std::make_shared<LayerMap>(LayerMap{previous->index, {}});
   TimelineIndex& index = next->index;
   change(index);
-  if (generation_ != 0 || !home_->store)
+  if (generation_ != 0 || !layer_context_->store)
     index.version = {std::max(generation_, index.version.generation), index.version.sequence + 1};
   add_sample(index.samples, {index.disk_consistent_lsn, clock_()});
   HELIUM_TRY(index.layout.check(index.disk_consistent_lsn));
-  HELIUM_TRY(home_->disk->replace_file(index_path_, encode_timeline_index(index)));
-  for (const LayerDesc& layer : std::exchange(in_doubt_, {})) leftovers_.push_back(layer);
+  HELIUM_TRY(layer_context_->disk->replace_file(index_path_, encode_timeline_index(index)));
+  for (const LayerDesc& layer : std::exchange(maybe_referenced_, {})) leftovers_.push_back(layer);
   remove_leftovers(index.disk_consistent_lsn);
 
   for (const LayerDesc& layer : index.layout.layers()) {
-    const auto known = before->files.find(layer.identity());
+    const auto existing = previous->files.find(layer.identity());
     next->files[layer.identity()] =
-        known != before->files.end() ? known->second : std::make_shared<const LayerFile>(home_, layer, true);
+        existing != previous->files.end() ? existing->second : std::make_shared<const LayerFile>(layer_context_, layer, true);
   }
-  for (const auto& [identity, file] : before->files) {
+  for (const auto& [identity, file] : previous->files) {
     if (!next->files.contains(identity)) file->bytes().retire();
   }
   change_snapshot([&](StoreSnapshot& snapshot) {
@@ -142,10 +142,10 @@ bool StoreState::may_be_on_disk(const Status& published) {
 
 void StoreState::remove_after_next_index(const std::vector<LayerDesc>& layers) {
   const MutexLock lock(publish_mutex_);
-  in_doubt_.insert(in_doubt_.end(), layers.begin(), layers.end());
+  maybe_referenced_.insert(maybe_referenced_.end(), layers.begin(), layers.end());
 }
 
-void StoreState::make_room_for_flush(Lsn upto) {
+void StoreState::remove_leftovers_before_flush(Lsn upto) {
   const MutexLock lock(publish_mutex_);
   remove_leftovers(upto);
 }

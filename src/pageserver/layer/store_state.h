@@ -23,7 +23,7 @@ struct StoreSnapshot {
 
 // Returns true for WAL positions, which may be written at a settled LSN just before a freeze. For that reason they are
 // never cached.
-inline bool may_come_late(const Key& key) { return key.kind() == KeyKind::kWalPosition; }
+inline bool is_writable_after_settle(const Key& key) { return key.kind() == KeyKind::kWalPosition; }
 
 // Reads and decodes <dir>/index. Errors: kNotFound, and those of the disk and of decode_timeline_index().
 Result<TimelineIndex> read_index(Disk& disk, const std::filesystem::path& dir);
@@ -34,7 +34,7 @@ class StoreState {
   static Result<std::unique_ptr<StoreState>> open(const std::filesystem::path& dir, const StoreOptions& options,
                                                   TimelineIndex index);
 
-  const std::shared_ptr<const LayerHome>& home() const { return home_; }
+  const std::shared_ptr<const LayerContext>& layer_context() const { return layer_context_; }
   std::shared_ptr<const StoreSnapshot> snapshot() const;  // pins its layers, so do not hold it for long
   std::shared_ptr<const LayerMap> map() const { return snapshot()->map; }
   void freeze_open_layer();  // makes the open layer the newest frozen one, and starts an empty open layer
@@ -55,7 +55,7 @@ class StoreState {
   Status publish(const std::function<void(TimelineIndex&)>& change, const MemLayer* flushed = nullptr);
   // Returns true if publish() may have written the index, in which case the new layers must be kept.
   static bool may_be_on_disk(const Status& published);
-  void make_room_for_flush(Lsn upto);  // removes leftover files of an earlier run that hold WAL up to `upto`
+  void remove_leftovers_before_flush(Lsn upto);  // removes leftover files of an earlier run that hold WAL up to `upto`
   // Removes the layers of a failed publish() once a later index, which does not list them, is durable.
   void remove_after_next_index(const std::vector<LayerDesc>& layers);
   // Call this once the local index has been compared with the one in the object store. With an object store, the index
@@ -74,16 +74,16 @@ class StoreState {
 
   const std::string index_path_;
   const std::function<UnixSeconds()> clock_;
-  const std::shared_ptr<const LayerHome> home_;
+  const std::shared_ptr<const LayerContext> layer_context_;
   std::atomic<uint64_t> cache_id_{BlockCache::new_file_id()};
   std::atomic<Lsn> settled_lsn_{Lsn()};
 
   Mutex publish_mutex_;
   // Files left by an earlier run.
   std::vector<LayerDesc> leftovers_ GUARDED_BY(publish_mutex_);
-  std::vector<LayerDesc> in_doubt_ GUARDED_BY(publish_mutex_);   // layers that an index whose write failed may reference
+  std::vector<LayerDesc> maybe_referenced_ GUARDED_BY(publish_mutex_);   // layers that an index whose write failed may reference
   // A leftover layer that starts at or before this LSN comes from a promotion, whatever its end LSN is.
-  Lsn birth_lsn_ GUARDED_BY(publish_mutex_);
+  Lsn branch_point_lsn_ GUARDED_BY(publish_mutex_);
   bool is_closed_ GUARDED_BY(publish_mutex_) = false;
   uint32_t generation_ GUARDED_BY(publish_mutex_) = 0;
 

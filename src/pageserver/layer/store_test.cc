@@ -52,8 +52,8 @@ std::string text_of(const Version& version) { return std::string(as_text(version
 // Method: a page with two records, an image and two more records is read at several LSNs, first from memory and then
 // from the file.
 TEST(Store, AKeyIsReadBackAsOfEveryLsnFromMemoryAndFromTheFile) {
-  const TemporaryFolder folder;
-  auto store = *TimelineStore::create(folder.path() / "t", root_options());
+  const TemporaryDir dir;
+  auto store = *TimelineStore::create(dir.path() / "t", root_options());
   const Key key = Key::rel_block(test_rel(16384), 7);
   const Bytes image(8192, std::byte{7});
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), record(key, as_bytes("a"), true))));
@@ -87,8 +87,8 @@ TEST(Store, AKeyIsReadBackAsOfEveryLsnFromMemoryAndFromTheFile) {
 }
 
 TEST(Store, ASecondPutAtOneLsnReplacesTheFirst) {
-  const TemporaryFolder folder;
-  auto store = *TimelineStore::create(folder.path() / "t", root_options());
+  const TemporaryDir dir;
+  auto store = *TimelineStore::create(dir.path() / "t", root_options());
   const Key key = Key::checkpoint();
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), data(key, as_bytes("first")))));
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), data(key, as_bytes("second")))));
@@ -97,9 +97,9 @@ TEST(Store, ASecondPutAtOneLsnReplacesTheFirst) {
   EXPECT_EQ(text_of(versions[0]), "second");
 }
 
-TEST(Store, WrongOrderAndHalfValuesAreRefused) {
-  const TemporaryFolder folder;
-  auto store = *TimelineStore::create(folder.path() / "t", root_options());
+TEST(Store, OutOfOrderWritesAndInvalidValuesAreRefused) {
+  const TemporaryDir dir;
+  auto store = *TimelineStore::create(dir.path() / "t", root_options());
   const Key key = Key::checkpoint();
   const auto code = [](const Status& status) { return status ? ErrorCode{} : status.error().code; };
   EXPECT_EQ(code(write_one(*store, Lsn(100), data(key, {}))), ErrorCode::kInvalid);  // start_lsn itself
@@ -110,14 +110,14 @@ TEST(Store, WrongOrderAndHalfValuesAreRefused) {
   EXPECT_EQ(code(write_one(*store, Lsn(120), data(key, {}))), ErrorCode::kInvalid);
   EXPECT_EQ(code(write_one(*store, Lsn(130), {key, ValueKind::kImage, false, {}})), ErrorCode::kInvalid);
   EXPECT_EQ(code(write_one(*store, Lsn(130), {key, static_cast<ValueKind>(9), true, {}})), ErrorCode::kInvalid);
-  EXPECT_EQ(TimelineStore::create(folder.path() / "t", root_options()).error().code, ErrorCode::kExists);
-  EXPECT_EQ(TimelineStore::open(folder.path() / "none", no_ancestor).error().code, ErrorCode::kNotFound);
-  EXPECT_EQ(TimelineStore::create(folder.path() / "u", branch_options(2, store, Lsn())).error().code, ErrorCode::kInvalid);
+  EXPECT_EQ(TimelineStore::create(dir.path() / "t", root_options()).error().code, ErrorCode::kExists);
+  EXPECT_EQ(TimelineStore::open(dir.path() / "none", no_ancestor).error().code, ErrorCode::kNotFound);
+  EXPECT_EQ(TimelineStore::create(dir.path() / "u", branch_options(2, store, Lsn())).error().code, ErrorCode::kInvalid);
 }
 
 TEST(Store, AValueOfSeveralKeysIsStoredOnce) {
-  const TemporaryFolder folder;
-  auto store = *TimelineStore::create(folder.path() / "t", root_options());
+  const TemporaryDir dir;
+  auto store = *TimelineStore::create(dir.path() / "t", root_options());
   std::mt19937_64 random(1);
   Bytes value(100'000);
   for (std::byte& byte : value) byte = static_cast<std::byte>(random());
@@ -140,11 +140,11 @@ TEST(Store, AValueOfSeveralKeysIsStoredOnce) {
   }
 }
 
-TEST(Store, AReopenedStoreStandsAtItsDiskConsistentLsn) {
-  const TemporaryFolder folder;
+TEST(Store, AReopenedStoreResumesAtItsDiskConsistentLsn) {
+  const TemporaryDir dir;
   const Key key = Key::checkpoint();
   {
-    auto store = *TimelineStore::create(folder.path() / "t", root_options());
+    auto store = *TimelineStore::create(dir.path() / "t", root_options());
     EXPECT_EQ(store->disk_consistent_lsn(), Lsn(100));
     EXPECT_EQ(store->metadata(), bytes_of("created"));
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), data(key, as_bytes("kept")))));
@@ -155,7 +155,7 @@ TEST(Store, AReopenedStoreStandsAtItsDiskConsistentLsn) {
     EXPECT_EQ(store->stats().delta_layers, 1u);
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(120), data(key, as_bytes("lost")))));
   }
-  auto store = *TimelineStore::open(folder.path() / "t", no_ancestor);
+  auto store = *TimelineStore::open(dir.path() / "t", no_ancestor);
   EXPECT_EQ(store->disk_consistent_lsn(), Lsn(118));
   EXPECT_EQ(store->metadata(), bytes_of("at 118"));
   EXPECT_EQ(text_of(**store->reader().get_latest(key, Lsn::max())), "kept");
@@ -163,22 +163,22 @@ TEST(Store, AReopenedStoreStandsAtItsDiskConsistentLsn) {
   EXPECT_FALSE(write_one(*store, Lsn(118), data(key, {})).has_value());
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(119), data(key, as_bytes("again")))));
   EXPECT_EQ(text_of(**store->reader().get_latest(key, Lsn::max())), "again");
-  EXPECT_EQ(read_index(*real_disk(), folder.path() / "t")->metadata, bytes_of("mine"));
+  EXPECT_EQ(read_index(*real_disk(), dir.path() / "t")->metadata, bytes_of("mine"));
 }
 
 TEST(Store, BranchesOfBranchesFallThroughAndTombstonesHide) {
-  const TemporaryFolder folder;
+  const TemporaryDir dir;
   const Key a = Key::rel_size(test_rel(1));
   const Key b = Key::rel_size(test_rel(2));
-  auto main = *TimelineStore::create(folder.path() / "main", root_options());
+  auto main = *TimelineStore::create(dir.path() / "main", root_options());
   ASSERT_TRUE(is_ok(write_one(*main, Lsn(110), data(a, as_bytes("a110")))));
   ASSERT_TRUE(is_ok(write_one(*main, Lsn(120), data(b, as_bytes("b120")))));
   ASSERT_TRUE(is_ok(write_one(*main, Lsn(140), data(a, as_bytes("a140")))));
-  auto child = *TimelineStore::create(folder.path() / "child", branch_options(2, main, Lsn(130)));
+  auto child = *TimelineStore::create(dir.path() / "child", branch_options(2, main, Lsn(130)));
   ASSERT_TRUE(is_ok(write_one(*child, Lsn(135), tombstone(b))));
-  auto grandchild = *TimelineStore::create(folder.path() / "grandchild", branch_options(3, child, Lsn(150)));
+  auto grandchild = *TimelineStore::create(dir.path() / "grandchild", branch_options(3, child, Lsn(150)));
   ASSERT_TRUE(is_ok(write_one(*grandchild, Lsn(160), data(b, as_bytes("b160")))));
-  auto early = *TimelineStore::create(folder.path() / "early", branch_options(4, child, Lsn(132)));
+  auto early = *TimelineStore::create(dir.path() / "early", branch_options(4, child, Lsn(132)));
 
   EXPECT_EQ(text_of(**child->reader().get_latest(a, Lsn::max())), "a110");
   EXPECT_EQ(text_of(**grandchild->reader().get_latest(a, Lsn::max())), "a110");
@@ -208,11 +208,11 @@ TEST(Store, BranchesOfBranchesFallThroughAndTombstonesHide) {
 // Goal: a flush creates an image for a key with a long chain of records, and readers see it. If redo fails, the records
 // are kept.
 TEST(Store, AnImageIsMadeOfALongChainWhileFlushing) {
-  const TemporaryFolder folder;
+  const TemporaryDir dir;
   CreateOptions options = root_options();
-  options.store.limits.chain_records = 10;
+  options.store.limits.max_chain_records = 10;
   options.store.scheduler = nullptr;
-  auto store = *TimelineStore::create(folder.path() / "t", options);
+  auto store = *TimelineStore::create(dir.path() / "t", options);
   const Key hot = Key::rel_block(test_rel(1), 0);
   const Key refused = Key::rel_block(test_rel(1), 1);
   const Key cool = Key::rel_block(test_rel(1), 2);
@@ -252,10 +252,10 @@ TEST(Store, AnImageIsMadeOfALongChainWhileFlushing) {
 }
 
 TEST(Store, AnImportIsOneImageLayerAndMissingKeysAreAbsent) {
-  const TemporaryFolder folder;
+  const TemporaryDir dir;
   const Key page = Key::rel_block(test_rel(1), 0);
   {
-    auto store = *TimelineStore::create(folder.path() / "t", root_options());
+    auto store = *TimelineStore::create(dir.path() / "t", root_options());
     auto import = *store->writer().begin_import();
     ASSERT_TRUE(is_ok(import->add(page, ValueKind::kImage, Bytes(8192, std::byte{5}))));
     ASSERT_TRUE(is_ok(import->add(Key::checkpoint(), ValueKind::kData, as_bytes("old"))));
@@ -267,7 +267,7 @@ TEST(Store, AnImportIsOneImageLayerAndMissingKeysAreAbsent) {
     ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(110), bytes_of("110"))));
     ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
   }
-  auto store = *TimelineStore::open(folder.path() / "t", no_ancestor);
+  auto store = *TimelineStore::open(dir.path() / "t", no_ancestor);
   EXPECT_EQ(store->stats().image_layers, 1u);
   const auto versions = *store->reader().get_versions(page, Lsn(110));
   ASSERT_EQ(versions.size(), 2u);
@@ -277,11 +277,11 @@ TEST(Store, AnImportIsOneImageLayerAndMissingKeysAreAbsent) {
   EXPECT_TRUE(store->reader().get_versions(Key::control_file(), Lsn(200))->empty());
 }
 
-TEST(Store, ALargeImportIsWrittenColumnByColumn) {
-  const TemporaryFolder folder;
+TEST(Store, ALargeImportIsWrittenOnePartitionAtATime) {
+  const TemporaryDir dir;
   CreateOptions options = root_options();
-  options.store.limits.column_bytes = 10 * kPageBytes;
-  auto store = *TimelineStore::create(folder.path() / "t", options);
+  options.store.limits.partition_bytes = 10 * kPageBytes;
+  auto store = *TimelineStore::create(dir.path() / "t", options);
   auto import = *store->writer().begin_import();
   const auto block = [](uint32_t number) { return Key::rel_block(test_rel(1), number); };
   for (uint32_t i = 0; i < 35; ++i)
@@ -297,12 +297,12 @@ TEST(Store, ALargeImportIsWrittenColumnByColumn) {
 // Goal: a full disk loses no data. The layer stays readable in memory, writes continue up to max_frozen_layers, and
 // freeze() then waits. Everything resumes once there is free space.
 TEST(Store, AFullDiskDelaysFlushesAndLosesNothing) {
-  const TemporaryFolder folder;
+  const TemporaryDir dir;
   const auto disk = std::make_shared<FaultDisk>(1);
   CreateOptions options = root_options();
   options.store.disk = disk;
   options.store.max_frozen_layers = 2;
-  auto store = *TimelineStore::create(folder.path() / "t", options);
+  auto store = *TimelineStore::create(dir.path() / "t", options);
   disk->set_full(true);
   const Key key = Key::checkpoint();
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), data(key, as_bytes("one")))));
@@ -333,12 +333,12 @@ TEST(Store, AFullDiskDelaysFlushesAndLosesNothing) {
 }
 
 TEST(Store, StopEndsAFreezeThatWaits) {
-  const TemporaryFolder folder;
+  const TemporaryDir dir;
   const auto disk = std::make_shared<FaultDisk>(1);
   CreateOptions options = root_options();
   options.store.disk = disk;
   options.store.max_frozen_layers = 1;
-  auto store = *TimelineStore::create(folder.path() / "t", options);
+  auto store = *TimelineStore::create(dir.path() / "t", options);
   disk->set_full(true);
   ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(110), {})));
   std::thread waiting([&] { EXPECT_EQ(store->writer().freeze(Lsn(120), {}).error().code, ErrorCode::kCanceled); });
@@ -347,12 +347,12 @@ TEST(Store, StopEndsAFreezeThatWaits) {
   waiting.join();
 }
 
-TEST(Store, ADamagedLayerHurtsOnlyTheReadsThatNeedIt) {
-  const TemporaryFolder folder;
+TEST(Store, ADamagedLayerFailsOnlyTheReadsThatNeedIt) {
+  const TemporaryDir dir;
   const Key damaged = Key::rel_block(test_rel(1), 0);
   const Key healthy = Key::rel_block(test_rel(2), 0);
   {
-    auto store = *TimelineStore::create(folder.path() / "t", root_options());
+    auto store = *TimelineStore::create(dir.path() / "t", root_options());
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), record(damaged, Bytes(9000, std::byte{1}), true))));
     ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(110), {})));
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(120), record(healthy, Bytes(9000, std::byte{2}), true))));
@@ -360,13 +360,13 @@ TEST(Store, ADamagedLayerHurtsOnlyTheReadsThatNeedIt) {
     ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
   }
   std::filesystem::path victim;
-  for (const auto& entry : std::filesystem::directory_iterator(folder.path() / "t" / "layers")) {
+  for (const auto& entry : std::filesystem::directory_iterator(dir.path() / "t" / "layers")) {
     if (entry.path().string().contains("65-000000000000006f")) victim = entry.path();
   }
   ASSERT_FALSE(victim.empty());
   std::fstream(victim, std::ios::in | std::ios::out | std::ios::binary).seekp(160) << "XXXX";
   {
-    auto store = *TimelineStore::open(folder.path() / "t", no_ancestor);
+    auto store = *TimelineStore::open(dir.path() / "t", no_ancestor);
     const auto read = store->reader().get_versions(damaged, Lsn(200));
     ASSERT_FALSE(read);
     EXPECT_EQ(read.error().code, ErrorCode::kCorrupt);
@@ -376,7 +376,7 @@ TEST(Store, ADamagedLayerHurtsOnlyTheReadsThatNeedIt) {
     EXPECT_TRUE(store->reader().get_versions(damaged, Lsn(109))->empty());
   }
   std::filesystem::remove(victim);
-  auto store = *TimelineStore::open(folder.path() / "t", no_ancestor);
+  auto store = *TimelineStore::open(dir.path() / "t", no_ancestor);
   EXPECT_EQ(store->reader().get_versions(damaged, Lsn(200)).error().code, ErrorCode::kCorrupt);
   EXPECT_EQ(store->reader().get_versions(healthy, Lsn(200))->size(), 1u);
 }
@@ -384,9 +384,9 @@ TEST(Store, ADamagedLayerHurtsOnlyTheReadsThatNeedIt) {
 // Goal: a delta layer has entries below and above an image layer. Reads return each version once, chains end at the
 // image, and keys that the image lacks are hidden.
 // Method: the layers and the index are written by hand.
-TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHides) {
-  const TemporaryFolder folder;
-  const auto dir = folder.path() / "t";
+TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHidesOlderKeys) {
+  const TemporaryDir directory;
+  const auto dir = directory.path() / "t";
   { auto store = *TimelineStore::create(dir, root_options(Lsn(5))); }
   const Key kept = Key::rel_block(test_rel(1), 0);
   const Key dropped = Key::rel_block(test_rel(1), 1);
@@ -399,7 +399,7 @@ TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHides) {
       ASSERT_TRUE(is_ok(writer->add(position, kind, will_init, as_bytes("value"))));
     }
     const LayerDesc layer{range, writer->finish()->file_size};
-    if (range.is_image()) return index.layout.insert({{range.kind, index.layout.columns.back().keys, range.lsns}, layer});
+    if (range.is_image()) return index.layout.insert({{range.kind, index.layout.partitions.back().keys, range.lsns}, layer});
     index.layout.insert({{range.kind, range.keys, LsnRange(range.lsns.start(), Lsn(31))}, layer});
     index.layout.insert({{range.kind, range.keys, LsnRange(Lsn(31), range.lsns.end())}, layer});
   };
@@ -434,17 +434,17 @@ TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHides) {
   EXPECT_EQ(scanned(Lsn(50)), 1u);
 }
 
-TEST(Store, OfWhatTheIndexDoesNotNameOnlyWhatACrashLeftIsRemoved) {
-  const TemporaryFolder folder;
+TEST(Store, OfUnlistedFilesOnlyCrashLeftoversAreRemoved) {
+  const TemporaryDir dir;
   const Key key = Key::checkpoint();
   {
-    auto store = *TimelineStore::create(folder.path() / "t", root_options());
+    auto store = *TimelineStore::create(dir.path() / "t", root_options());
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(120), data(key, as_bytes("x")))));
     ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(120), {})));
     ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
   }
   const auto stray = [&](LayerKind kind, Lsn start, Lsn end) {
-    const auto path = folder.path() / "t" / "layers" / layer_name(LayerRange{kind, KeyRange::all(), LsnRange(start, end)});
+    const auto path = dir.path() / "t" / "layers" / layer_name(LayerRange{kind, KeyRange::all(), LsnRange(start, end)});
     std::ofstream(path) << "half a layer";
     return path;
   };
@@ -452,9 +452,9 @@ TEST(Store, OfWhatTheIndexDoesNotNameOnlyWhatACrashLeftIsRemoved) {
   // The WAL of these layers will not be ingested again. They can exist if an administrator restored an older index or
   // copied the index of another timeline.
   const auto older = stray(LayerKind::kDelta, Lsn(112), Lsn(121)), image = stray(LayerKind::kImage, Lsn(120), Lsn(121)),
-             foreign = folder.path() / "t" / "layers" / "notes";
+             foreign = dir.path() / "t" / "layers" / "notes";
   std::ofstream(foreign) << "x";
-  auto store = *TimelineStore::open(folder.path() / "t", no_ancestor);
+  auto store = *TimelineStore::open(dir.path() / "t", no_ancestor);
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(125), data(key, as_bytes("y")))));
   ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(125), {})));
   ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
@@ -464,9 +464,9 @@ TEST(Store, OfWhatTheIndexDoesNotNameOnlyWhatACrashLeftIsRemoved) {
 }
 
 // An administrator who lost the index restores an older copy. The correct index may be found later.
-TEST(Store, AnOlderIndexRemovesNoLayerThatALaterOneNames) {
-  const TemporaryFolder folder;
-  const std::filesystem::path dir = folder.path() / "t", copy = folder.path() / "copy", last = folder.path() / "last";
+TEST(Store, AnOlderIndexRemovesNoLayerThatALaterOneLists) {
+  const TemporaryDir directory;
+  const std::filesystem::path dir = directory.path() / "t", copy = directory.path() / "copy", last = directory.path() / "last";
   const Key key = Key::checkpoint();
   {
     auto store = *TimelineStore::create(dir, root_options());

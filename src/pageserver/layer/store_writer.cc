@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include "common/base/threads/mutex.h"
-#include "pageserver/layer/compaction/version_sieve.h"
+#include "pageserver/layer/compaction/version_filter.h"
 
 namespace helium::layer {
 
@@ -29,7 +29,7 @@ StoreWriter::StoreWriter(StoreState& state, const StoreOptions& options, const s
       last_write_lsn_(state.map()->index.disk_consistent_lsn),
       open_layer_(state.snapshot()->open.get()),
       frozen_lsn_(state.map()->index.disk_consistent_lsn),
-      metadata_queued_(state.map()->index.metadata),
+      queued_metadata_(state.map()->index.metadata),
       flush_task_(options.scheduler ? &options.scheduler->flushes : nullptr, state.map()->index.timeline_id,
                   [this] { return flush_step(); }) {}
 
@@ -38,7 +38,7 @@ void StoreWriter::stop() {
     const MutexLock lock(queue_mutex_);
     queue_changed_.notify_all();
   }
-  flush_task_.end();
+  flush_task_.stop();
   const MutexLock lock(flush_mutex_);  // waits for a flush that a caller runs on its own thread
 }
 
@@ -49,7 +49,7 @@ Status StoreWriter::write(Lsn lsn, std::span<const Put> puts) {
     return fail(ErrorCode::kInvalid, fmt::format("could not write at LSN {}: the last write was at {} and the last freeze at {}",
                                                  to_string(lsn), to_string(last_write_lsn_), to_string(frozen_lsn_)));
   }
-  if (lsn <= state_.settled_lsn() && !std::ranges::all_of(puts, may_come_late, &Put::key))
+  if (lsn <= state_.settled_lsn() && !std::ranges::all_of(puts, is_writable_after_settle, &Put::key))
     return fail(ErrorCode::kInvalid, fmt::format("could not write at LSN {}: the writes at that LSN were already declared complete", to_string(lsn)));
   last_write_lsn_ = lsn;
   settle(Lsn(lsn.bytes() - 1));
@@ -57,20 +57,20 @@ Status StoreWriter::write(Lsn lsn, std::span<const Put> puts) {
   return {};
 }
 
-void StoreWriter::expect(std::span<const uint64_t> key_hashes) {
+void StoreWriter::prefetch(std::span<const uint64_t> key_hashes) {
   const MutexLock lock(write_mutex_);
-  open_layer_->expect(key_hashes);
+  open_layer_->prefetch(key_hashes);
 }
 
 uint64_t StoreWriter::open_bytes() const {
-  const std::shared_ptr<const StoreSnapshot> now = state_.snapshot();
-  return now->open->empty() ? 0 : now->open->memory();
+  const std::shared_ptr<const StoreSnapshot> snapshot = state_.snapshot();
+  return snapshot->open->empty() ? 0 : snapshot->open->memory();
 }
 
 uint64_t StoreWriter::memory_bytes() const {
-  const std::shared_ptr<const StoreSnapshot> now = state_.snapshot();
-  uint64_t bytes = now->open->empty() ? 0 : now->open->memory();
-  for (const auto& layer : now->frozen) bytes += layer->memory();
+  const std::shared_ptr<const StoreSnapshot> snapshot = state_.snapshot();
+  uint64_t bytes = snapshot->open->empty() ? 0 : snapshot->open->memory();
+  for (const auto& layer : snapshot->frozen) bytes += layer->memory();
   return bytes;
 }
 
@@ -93,7 +93,7 @@ Status StoreWriter::freeze(Lsn last_record_lsn, Bytes metadata) {
   }
   MutexLock lock(queue_mutex_);
   const std::shared_ptr<MemLayer> open = state_.snapshot()->open;
-  if (open->empty() && last_record_lsn == frozen_lsn_ && metadata == metadata_queued_) return {};
+  if (open->empty() && last_record_lsn == frozen_lsn_ && metadata == queued_metadata_) return {};
   queue_changed_.wait(lock, [this]() REQUIRES(queue_mutex_) {
     return queue_.size() < options_.max_frozen_layers || stopping_;
   });
@@ -109,7 +109,7 @@ Status StoreWriter::freeze(Lsn last_record_lsn, Bytes metadata) {
     open_layer_ = state_.snapshot()->open.get();
   }
   queue_.push_back(std::move(item));
-  metadata_queued_ = std::move(metadata);
+  queued_metadata_ = std::move(metadata);
   frozen_lsn_ = last_write_lsn_ = last_record_lsn;
   settle(last_record_lsn);
   flush_task_.wake();
@@ -118,26 +118,26 @@ Status StoreWriter::freeze(Lsn last_record_lsn, Bytes metadata) {
 
 Status StoreWriter::flush_and_wait() {
   MutexLock lock(queue_mutex_);
-  size_t left = queue_.size();
+  size_t remaining = queue_.size();
   lock.unlock();
-  for (; left > 0; --left) HELIUM_TRY(flush_oldest());
+  for (; remaining > 0; --remaining) HELIUM_TRY(flush_oldest());
   return {};
 }
 
 // Returns true if flushes must wait for compaction. This bounds the cost of reads when WAL arrives faster than jobs
 // run. Flushes do not wait while the level 0 job fails or the timeline is archived, nor for layers of the first
 // release, which kept its whole history in level 0.
-bool StoreWriter::waits_for_jobs() const {
+bool StoreWriter::is_stalled_by_compaction() const {
   const std::shared_ptr<const LayerMap> map = state_.map();
   const std::vector<LayoutEntry>& level0 = map->index.layout.level0;
   return level0.size() >= options_.limits.level0_files_max && level0.front().layer->id != 0 &&
-         compactor_.interpreter() != nullptr && !compactor_.level0_is_stuck() && !map->index.is_archived();
+         compactor_.interpreter() != nullptr && !compactor_.level0_job_failed() && !map->index.is_archived();
 }
 
 Result<NextStep> StoreWriter::flush_step() {
-  if (waits_for_jobs()) return NextStep::kLater;
+  if (is_stalled_by_compaction()) return NextStep::kLater;
   HELIUM_ASSIGN(const bool flushed, flush_oldest());
-  return flushed ? NextStep::kAtOnce : NextStep::kWhenWoken;
+  return flushed ? NextStep::kImmediately : NextStep::kWhenWoken;
 }
 
 Result<bool> StoreWriter::flush_oldest() {
@@ -147,10 +147,10 @@ Result<bool> StoreWriter::flush_oldest() {
   if (stopping_) return fail(ErrorCode::kCanceled, "could not flush a layer: the timeline is stopping");
   FlushItem& item = queue_.front();
   lock.unlock();
-  if (Status done = flush(item); !done) {
+  if (Status status = flush(item); !status) {
     ++flush_errors_;
-    if (done.error().code == ErrorCode::kNoSpace) options_.budget->give_back(options_.limits.job_bytes);
-    return fail(std::move(done).error());
+    if (status.error().code == ErrorCode::kNoSpace) options_.disk_budget->evict_bytes(options_.limits.job_bytes);
+    return fail(std::move(status).error());
   }
   item.layer.reset();
   lock.lock();
@@ -161,7 +161,7 @@ Result<bool> StoreWriter::flush_oldest() {
 
 Status StoreWriter::flush(FlushItem& item) {
   if (item.layer && !item.written) {
-    state_.make_room_for_flush(item.last_record_lsn);
+    state_.remove_leftovers_before_flush(item.last_record_lsn);
     HELIUM_ASSIGN(item.written, write_level0(item));
   }
   const auto change = [&](TimelineIndex& index) {
@@ -174,27 +174,27 @@ Status StoreWriter::flush(FlushItem& item) {
 
 Result<LayoutEntry> StoreWriter::write_level0(const FlushItem& item) {
   const LayerRange range{LayerKind::kDelta, {MemLayer::Iterator(*item.layer).key(), item.layer->last_key().next()}, item.lsns};
-  LayerOutput output(*state_.home(), range, kPackedFast, UINT64_MAX, stopping_);
-  const Retention everything;
-  VersionSieve sieve({everything, compactor_.interpreter(), options_.limits.chain_records, range.last_lsn()}, output);
+  LayerOutput output(*state_.layer_context(), range, kFastCompression, UINT64_MAX, stopping_);
+  const Retention retain_all;
+  VersionFilter filter({retain_all, compactor_.interpreter(), options_.limits.max_chain_records, range.last_lsn()}, output);
   output.begin(range);
   HELIUM_TRY(item.layer->for_each([&](const Key& key, const MemLayer::Entry& entry) {
-    return sieve.add(key, {entry.lsn, entry.kind, entry.will_init, {nullptr, entry.value()}},
+    return filter.add(key, {entry.lsn, entry.kind, entry.will_init, {nullptr, entry.value()}},
                      entry.shared ? reinterpret_cast<uintptr_t>(entry.data) : 0);
   }));
-  HELIUM_TRY(sieve.finish());
+  HELIUM_TRY(filter.finish());
   HELIUM_TRY(output.end());
   HELIUM_TRY(output.finish());
   output.keep();
   ++flushes_;
-  hot_images_ += sieve.images();
+  hot_images_ += filter.images();
   options_.counters->flushed_bytes += output.layers().front().file_size;
   return output.entries().front();
 }
 
 Status StoreWriter::set_metadata(Bytes metadata) {
   const MutexLock lock(write_mutex_);
-  metadata_queued_.reset();
+  queued_metadata_.reset();
   return state_.publish([&](TimelineIndex& index) { index.metadata = metadata; });
 }
 

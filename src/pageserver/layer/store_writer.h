@@ -40,7 +40,7 @@ class StoreWriter {
 
   // Hints that most of the keys with these hashes will be written next. It prefetches their memory, so that the cache
   // misses overlap, and changes nothing.
-  void expect(std::span<const uint64_t> key_hashes);
+  void prefetch(std::span<const uint64_t> key_hashes);
 
   // Declares that all versions up to `lsn` have been written, so that reads up to that LSN may be cached. From then on,
   // write() accepts only WAL position keys at that LSN. write() implicitly settles all earlier LSNs, and freeze()
@@ -95,7 +95,7 @@ class StoreWriter {
   void stop();
 
   Status check_importable() const;
-  bool waits_for_jobs() const;
+  bool is_stalled_by_compaction() const;
   Result<NextStep> flush_step();
   Result<bool> flush_oldest();  // returns false if the queue was empty
   Status flush(FlushItem& item) REQUIRES(flush_mutex_);
@@ -112,7 +112,7 @@ class StoreWriter {
   MemLayer* open_layer_ GUARDED_BY(write_mutex_);
   Lsn frozen_lsn_ GUARDED_BY(write_mutex_);  // everything up to here has been frozen
   // The metadata that the index will have once the queue has been flushed, if that is known.
-  std::optional<Bytes> metadata_queued_ GUARDED_BY(write_mutex_);
+  std::optional<Bytes> queued_metadata_ GUARDED_BY(write_mutex_);
 
   Mutex flush_mutex_;  // Serializes flushes. Its holder may use the first item of queue_ without queue_mutex_.
   mutable Mutex queue_mutex_;
@@ -120,7 +120,7 @@ class StoreWriter {
   std::list<FlushItem> queue_ GUARDED_BY(queue_mutex_);
 
   std::atomic<uint64_t> flushes_{0}, flush_errors_{0}, hot_images_{0};
-  Task flush_task_;
+  BackgroundTask flush_task_;
 };
 
 }  // namespace helium::layer

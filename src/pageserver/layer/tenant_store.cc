@@ -4,35 +4,35 @@
 #include "common/base/quantity.h"
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/store_state.h"
-#include "pageserver/layer/unfinished_folder.h"
+#include "pageserver/layer/partial_dir.h"
 
 namespace helium::layer {
 namespace {
 
-constexpr uint64_t kUploadWaitedFor = 512 << 20;  // the most bytes of an ancestor's upload that a creation waits for
+constexpr uint64_t kAwaitedUploadBytesMax = 512 << 20;  // the most bytes of an ancestor's upload that a creation waits for
 
 // Orders the timelines so that each comes after its ancestor, unless they form a cycle.
 std::vector<TimelineId> ancestors_first(std::map<TimelineId, std::optional<TimelineId>> ancestors) {
   std::vector<TimelineId> order;
   while (!ancestors.empty()) {
-    std::vector<TimelineId> upwards;
+    std::vector<TimelineId> lineage;
     for (auto next = ancestors.extract(ancestors.begin()); next; next = ancestors.extract(next.mapped().value_or(TimelineId()))) {
-      upwards.push_back(next.key());
+      lineage.push_back(next.key());
     }
-    order.insert(order.end(), upwards.rbegin(), upwards.rend());
+    order.insert(order.end(), lineage.rbegin(), lineage.rend());
   }
   return order;
 }
 
-Status keep_trying(const TenantStore::TryAgain& try_again, const std::function<Status()>& step) {
-  Status done = step();
-  while (!done && try_again && try_again(done.error())) done = step();
-  return done;
+Status retry_while_allowed(const TenantStore::ShouldRetry& should_retry, const std::function<Status()>& step) {
+  Status status = step();
+  while (!status && should_retry && should_retry(status.error())) status = step();
+  return status;
 }
 
 }  // namespace
 
-std::filesystem::path TenantStore::folder_of(const TimelineId& id, std::string_view suffix) const {
+std::filesystem::path TenantStore::dir_of(const TimelineId& id, std::string_view suffix) const {
   return dir_ / "timelines" / (to_string(id) += suffix);
 }
 
@@ -68,17 +68,17 @@ void TenantStore::stop() {
 
 Status TenantStore::load() {
   Disk& disk = *options_.disk;
-  HELIUM_ASSIGN(const std::vector<std::string> folders, disk.list_folders(dir_ / "timelines"));
+  HELIUM_ASSIGN(const std::vector<std::string> dirs, disk.list_dirs(dir_ / "timelines"));
   std::map<TimelineId, Result<TimelineIndex>> indexes;
   for (const auto& [id, error] : unreadable_) indexes.emplace(id, fail(error));
-  for (const std::string& name : folders) {
+  for (const std::string& name : dirs) {
     const auto id = parse_timeline_id(name.substr(0, name.find('.')));
     if (!id) continue;
     if (name == to_string(*id)) {
-      indexes.emplace(*id, read_index(disk, folder_of(*id)));
-    } else if (UnfinishedFolder::name_of(name) == to_string(*id)) {
-      UnfinishedFolder::remove(disk, dir_ / "timelines" / name);
-    } else if (name == folder_of(*id, kDeletedSuffix).filename()) {
+      indexes.emplace(*id, read_index(disk, dir_of(*id)));
+    } else if (PartialDir::final_name_of(name) == to_string(*id)) {
+      PartialDir::remove(disk, dir_ / "timelines" / name);
+    } else if (name == dir_of(*id, kDeletedSuffix).filename()) {
       const MutexLock lock(mutex_);
       removals_[*id];
     }
@@ -96,42 +96,42 @@ Status TenantStore::load() {
 }
 
 TenantStore::Member TenantStore::open(const TimelineId& id, const Result<TimelineIndex>& index) const {
-  Member member{.id = id, .hides_point = true};
+  Member member{.id = id, .may_hide_branch_point = true};
   if (!index) {
-    member.broken = index.error().code == ErrorCode::kNotFound ? missing_file(folder_of(id) / "index") : index.error().message;
+    member.broken_reason = index.error().code == ErrorCode::kNotFound ? missing_file_message(dir_of(id) / "index") : index.error().message;
     // so that no index from the object store replaces it
-    if (index.error().code == ErrorCode::kTooNew) member.loaded.generation = UINT32_MAX;
+    if (index.error().code == ErrorCode::kTooNew) member.loaded_version.generation = UINT32_MAX;
     return member;
   }
   if (index->timeline_id != id) {
-    member.broken = "'" + (folder_of(id) / "index").string() + "' belongs to another timeline, " + to_string(index->timeline_id);
+    member.broken_reason = "'" + (dir_of(id) / "index").string() + "' belongs to another timeline, " + to_string(index->timeline_id);
     return member;
   }
-  member.loaded = index->version;
+  member.loaded_version = index->version;
   member.former_ancestor = index->former_ancestor;
-  member.hides_point = index->ancestor.has_value();
+  member.may_hide_branch_point = index->ancestor.has_value();
   if (index->ancestor) member.ancestor_id = index->ancestor->id;
   const auto resolve = [&](const TimelineId& ancestor_id) -> Result<std::shared_ptr<TimelineStore>> {
     const std::optional<Member> ancestor = find(ancestor_id);
     // Otherwise open() holds the branch point next, or there is no ancestor to hold it.
-    member.hides_point = ancestor && !ancestor->store;
+    member.may_hide_branch_point = ancestor && !ancestor->store;
     if (ancestor && ancestor->store) return ancestor->store;
     return fail(ErrorCode::kNotFound, "ancestor timeline " + to_string(ancestor_id) + " is missing or broken");
   };
-  auto store = TimelineStore::open(folder_of(id), resolve, options_);
+  auto store = TimelineStore::open(dir_of(id), resolve, options_);
   if (store) member.store = std::move(*store);
-  else member.broken = store.error().message;
+  else member.broken_reason = store.error().message;
   return member;
 }
 
 Status TenantStore::reopen(const TimelineId& id, std::optional<Bytes> metadata) {
   if (const std::optional<Member> member = find(id); member && member->store) member->store->stop();
   const auto make_empty = [&]() -> Status {
-    HELIUM_ASSIGN(const TimelineIndex old, read_index(*options_.disk, folder_of(id)));
+    HELIUM_ASSIGN(const TimelineIndex old, read_index(*options_.disk, dir_of(id)));
     return put_local_index(old.emptied(*metadata));
   };
   Status emptied = metadata ? make_empty() : Status();
-  put(open(id, read_index(*options_.disk, folder_of(id))));
+  put(open(id, read_index(*options_.disk, dir_of(id))));
   is_attached_ = false;  // the new store must be compared with the object store again
   return emptied;
 }
@@ -139,10 +139,10 @@ Status TenantStore::reopen(const TimelineId& id, std::optional<Bytes> metadata) 
 // --- creating and deleting ---
 
 Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create, const std::function<Status(TimelineStore&)>& fill,
-                                                           const TryAgain& try_again) {
+                                                           const ShouldRetry& should_retry) {
   HELIUM_TRY(check_attached());
   HELIUM_TRY(check_no_promotion());
-  HELIUM_TRY(keep_trying(try_again, [&] { return prepare_store_for(create); }));
+  HELIUM_TRY(retry_while_allowed(should_retry, [&] { return upload_ancestors(create); }));
   const TimelineId id = create.timeline_id;
   {
     const MutexLock lock(mutex_);
@@ -155,24 +155,24 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
     if (!being_created_.insert(id).second) return fail(ErrorCode::kExists, "timeline " + to_string(id) + " is being created");
   }
   create.store = options_;
-  const auto create_here = [&]() -> Result<std::shared_ptr<TimelineStore>> {
-    UnfinishedFolder folder(*options_.disk, folder_of(id));
-    HELIUM_TRY(folder.clear());
+  const auto create_locally = [&]() -> Result<std::shared_ptr<TimelineStore>> {
+    PartialDir dir(*options_.disk, dir_of(id));
+    HELIUM_TRY(dir.clear());
     {
-      HELIUM_ASSIGN(const auto store, TimelineStore::create(folder.path(), create));
+      HELIUM_ASSIGN(const auto store, TimelineStore::create(dir.path(), create));
       if (fill) HELIUM_TRY(fill(*store));
     }
-    HELIUM_TRY(folder.publish());
-    HELIUM_ASSIGN(auto store, TimelineStore::open(folder_of(id), [&](const TimelineId&) { return create.ancestor; }, options_));
-    folder.keep();
+    HELIUM_TRY(dir.publish());
+    HELIUM_ASSIGN(auto store, TimelineStore::open(dir_of(id), [&](const TimelineId&) { return create.ancestor; }, options_));
+    dir.keep();
     if (options_.remote) store->remote().begin_uploads({}, 0);
     put({id, create.ancestor ? std::optional(create.ancestor->timeline_id()) : std::nullopt, store, "", store->index()->version});
     return store;
   };
-  Result<std::shared_ptr<TimelineStore>> store = create_here();
+  Result<std::shared_ptr<TimelineStore>> store = create_locally();
   if (!store) {
-    if (create.ancestor) create.ancestor->history().release(id);
-  } else if (Status stored = keep_trying(try_again, [&] { return (*store)->remote().upload(); }); !stored) {
+    if (create.ancestor) create.ancestor->history().release_branch_point(id);
+  } else if (Status stored = retry_while_allowed(should_retry, [&] { return (*store)->remote().upload(); }); !stored) {
     (*store)->stop();
     // The upload of its index may still complete. If this fails too, a timeline remains whose creation was never
     // acknowledged.
@@ -187,22 +187,22 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
 // Ensures that the object store has the ancestors of a new branch. The ancestor that holds the branch point needs an
 // index uploaded by this run, because a delayed index of an earlier run would not know the branch point. Older
 // ancestors only need to have some index there.
-Status TenantStore::prepare_store_for(const CreateOptions& create) {
+Status TenantStore::upload_ancestors(const CreateOptions& create) {
   if (!options_.remote) return {};
-  bool may_hold = true;
-  for (auto above = create.ancestor; above; above = above->ancestor()) {
-    const bool is_there = (may_hold ? above->remote().remote_consistent_lsn() : above->remote().uploaded_lsn()).is_valid();
-    may_hold = may_hold && create.ancestor_lsn < above->start_lsn();
-    if (is_there) continue;
-    if (const uint64_t bytes = above->stats().unstored_bytes; bytes > kUploadWaitedFor) {
-      return fail(ErrorCode::kUnavailable, "timeline " + to_string(above->timeline_id()) + " must first upload " +
+  bool may_hold_branch_point = true;
+  for (auto ancestor = create.ancestor; ancestor; ancestor = ancestor->ancestor()) {
+    const bool is_uploaded = (may_hold_branch_point ? ancestor->remote().remote_consistent_lsn() : ancestor->remote().uploaded_lsn()).is_valid();
+    may_hold_branch_point = may_hold_branch_point && create.ancestor_lsn < ancestor->start_lsn();
+    if (is_uploaded) continue;
+    if (const uint64_t bytes = ancestor->stats().not_uploaded_bytes; bytes > kAwaitedUploadBytesMax) {
+      return fail(ErrorCode::kUnavailable, "timeline " + to_string(ancestor->timeline_id()) + " must first upload " +
                                                format_size(bytes) + " to the object store",
                   "Try again later.");
     }
-    HELIUM_TRY(above->remote().upload());
+    HELIUM_TRY(ancestor->remote().upload());
   }
   // Fail now if the object store is unavailable, so that the timeline id is not used up.
-  return options_.remote->confirm();
+  return options_.remote->confirm_ownership();
 }
 
 Status TenantStore::remove(const TimelineId& id) {
@@ -212,17 +212,17 @@ Status TenantStore::remove(const TimelineId& id) {
   if (member && member->store) HELIUM_TRY(check_no_promotion(id));
   {
     const MutexLock lock(mutex_);
-    const bool has_remains = tombstones_.contains(id) || (without_index_.contains(id) && !being_created_.contains(id));
-    if (has_remains && !member) removals_[id];
+    const bool has_remote_objects = tombstones_.contains(id) || (without_index_.contains(id) && !being_created_.contains(id));
+    if (has_remote_objects && !member) removals_[id];
     if (!member) return removals_.contains(id) ? Status() : fail(ErrorCode::kNotFound, "timeline " + to_string(id) + " does not exist");
     for (const auto& [other_id, other] : members_) {
-      if (other_id == id || (other.ancestor_id != id && (other.ancestor_id || !other.hides_point || member->hides_point))) continue;
+      if (other_id == id || (other.ancestor_id != id && (other.ancestor_id || !other.may_hide_branch_point || member->may_hide_branch_point))) continue;
       return fail(ErrorCode::kExists, "timeline " + to_string(other_id) + (other.ancestor_id ? " is" : " is broken and may be") +
                                           " a branch of timeline " + to_string(id),
                   "Delete timeline " + to_string(other_id) + " first.");
     }
   }
-  if (options_.remote) HELIUM_TRY(options_.remote->confirm());
+  if (options_.remote) HELIUM_TRY(options_.remote->confirm_ownership());
   if (member->store) member->store->stop();
   Status marked = mark_deleted(id);
   if (find(id)) (void)reopen(id, std::nullopt);
@@ -232,15 +232,15 @@ Status TenantStore::remove(const TimelineId& id) {
 
 Status TenantStore::mark_deleted(const TimelineId& id) {
   Disk& disk = *options_.disk;
-  HELIUM_TRY(disk.exists(folder_of(id)) ? disk.rename(folder_of(id), folder_of(id, kDeletedSuffix))
-                                        : disk.make_folder(folder_of(id, kDeletedSuffix)));
+  HELIUM_TRY(disk.exists(dir_of(id)) ? disk.rename(dir_of(id), dir_of(id, kDeletedSuffix))
+                                        : disk.make_dir(dir_of(id, kDeletedSuffix)));
   {
     const MutexLock lock(mutex_);
     promotions_.erase(id);
     const auto member = members_.extract(id);
     removals_[id] = member ? member.mapped().ancestor_id : std::nullopt;
   }
-  return disk.sync_folder(dir_ / "timelines");
+  return disk.sync_dir(dir_ / "timelines");
 }
 
 std::map<TimelineId, std::optional<TimelineId>> TenantStore::pending_removals() const {
@@ -253,14 +253,14 @@ bool TenantStore::has_removals() const {
   return !removals_.empty();
 }
 
-Status TenantStore::finish_removals(const std::function<Status(const TimelineId&)>& also) {
+Status TenantStore::finish_removals(const std::function<Status(const TimelineId&)>& on_removal) {
   HELIUM_TRY(check_attached());
   for (const auto& [id, ancestor_id] : pending_removals()) {
-    HELIUM_TRY(options_.disk->sync_folder(dir_ / "timelines"));  // the rename may not have been synced yet
+    HELIUM_TRY(options_.disk->sync_dir(dir_ / "timelines"));  // the rename may not have been synced yet
     if (options_.remote) HELIUM_TRY(options_.remote->remove_timeline(id));
-    if (also) HELIUM_TRY(also(id));
-    HELIUM_TRY(options_.disk->remove_tree(folder_of(id, kDeletedSuffix)));
-    if (const auto ancestor = find(ancestor_id.value_or(TimelineId())); ancestor && ancestor->store) ancestor->store->history().release(id);
+    if (on_removal) HELIUM_TRY(on_removal(id));
+    HELIUM_TRY(options_.disk->remove_tree(dir_of(id, kDeletedSuffix)));
+    if (const auto ancestor = find(ancestor_id.value_or(TimelineId())); ancestor && ancestor->store) ancestor->store->history().release_branch_point(id);
     log::info("timeline deleted", {{"timeline", id}});
     const MutexLock lock(mutex_);
     removals_.erase(id);
@@ -269,7 +269,7 @@ Status TenantStore::finish_removals(const std::function<Status(const TimelineId&
   return {};
 }
 
-Status TenantStore::check_may_forget() const {
+Status TenantStore::check_gc_allowed() const {
   HELIUM_TRY(check_attached());
   HELIUM_TRY(check_no_promotion());
   const MutexLock lock(mutex_);
@@ -277,9 +277,9 @@ Status TenantStore::check_may_forget() const {
     return fail(ErrorCode::kUnavailable, "timeline " + to_string(removals_.begin()->first) + " is being deleted",
                 "Try again later.");
   for (const auto& [id, member] : members_) {
-    if (!member.hides_point) continue;
+    if (!member.may_hide_branch_point) continue;
     return fail(ErrorCode::kCorrupt,
-                "could not delete old history because timeline " + to_string(id) + " is broken: " + member.broken,
+                "could not delete old history because timeline " + to_string(id) + " is broken: " + member.broken_reason,
                 "Repair or delete that timeline.");
   }
   return {};
@@ -304,8 +304,8 @@ Result<Bytes> TenantStore::read_config() const {
 Status TenantStore::write_config(ByteView config) {
   HELIUM_TRY(check_attached());
   if (options_.remote) HELIUM_TRY(options_.remote->put_config(config));
-  const Status kept = options_.disk->replace_file(dir_ / "config", config);
-  return options_.remote ? Status() : kept;
+  const Status written = options_.disk->replace_file(dir_ / "config", config);
+  return options_.remote ? Status() : written;
 }
 
 }  // namespace helium::layer

@@ -1,7 +1,7 @@
 // TenantStore manages the tree of timeline stores of one tenant, on the local disk and in the object store.
 //
 //   <dir>/timelines/TIMELINE/          a timeline (store.h)
-//   <dir>/timelines/TIMELINE.partial/  a timeline that is being created (unfinished_folder.h)
+//   <dir>/timelines/TIMELINE.partial/  a timeline that is being created (partial_dir.h)
 //   <dir>/timelines/TIMELINE.deleted/  a deleted timeline that may still have objects in the object store
 //   <dir>/config                       the caller's opaque settings; used if the object store has none
 //   <dir>/shared_until                 Unix time, in decimal, until which an earlier owner may still read
@@ -26,7 +26,7 @@
 namespace helium::layer {
 
 // The time in seconds for which an earlier owner may keep reading the layers of its last index.
-inline constexpr UnixSeconds kLeasePeriod = 600;
+inline constexpr UnixSeconds kHandoverPeriod = 600;
 
 class TenantStore {
  public:
@@ -35,9 +35,9 @@ class TenantStore {
     TimelineId id;
     std::optional<TimelineId> ancestor_id;
     std::shared_ptr<TimelineStore> store;  // null if the timeline is broken
-    std::string broken;  // the reason why the timeline is broken, or empty
-    IndexVersion loaded;       // the version of the index that was loaded from the disk
-    bool hides_point = false;  // the timeline may have a branch point that is not being held
+    std::string broken_reason;  // the reason why the timeline is broken, or empty
+    IndexVersion loaded_version;       // the version of the index that was loaded from the disk
+    bool may_hide_branch_point = false;  // the timeline may have a branch point that is not being held
     TimelineId former_ancestor;  // set while the timeline is being promoted
   };
 
@@ -51,27 +51,27 @@ class TenantStore {
   std::vector<Member> members() const;  // ancestors first
 
   // Whether attach() may take the tenant over from another pageserver.
-  enum class Take { kIfOurs, kFromAnybody };
+  enum class AttachMode { kOnlyIfOwner, kTakeOver };
   // Claims the tenant in the object store. If that has newer indexes than the disk, all stores are stopped and loaded
   // again, even if the call then fails.
-  Status attach(Take take);
+  Status attach(AttachMode mode);
   Status check_attached() const;  // always succeeds without an object store
   bool was_deleted() const { return was_deleted_; }  // true if attach() found that the tenant was deleted
   const std::shared_ptr<RemoteTenant>& remote() const { return options_.remote; }
 
   // create() creates a timeline, which is durable when the call returns, also in the object store. `fill` may import
-  // data into it. After an error the timeline is deleted. `try_again` decides whether to retry each time the object
+  // data into it. After an error the timeline is deleted. `should_retry` decides whether to retry each time the object
   // store fails, and may sleep first.
   // Errors: kExists, and kInvalid if a timeline with this id was deleted.
-  using TryAgain = std::function<bool(const Error&)>;
+  using ShouldRetry = std::function<bool(const Error&)>;
   Result<std::shared_ptr<TimelineStore>> create(CreateOptions create, const std::function<Status(TimelineStore&)>& fill = {},
-                                                const TryAgain& try_again = {});
+                                                const ShouldRetry& should_retry = {});
   // Stops the timeline's store and makes the deletion durable on the local disk. May be repeated.
   // Errors: kNotFound, and kExists if the timeline has branches.
   Status remove(const TimelineId& id);
   // Completes all pending deletions, including those of earlier runs. For each timeline it writes the tombstone,
-  // removes the objects, calls `also`, removes the directory, and finally releases the branch point.
-  Status finish_removals(const std::function<Status(const TimelineId&)>& also = {});
+  // removes the objects, calls `on_removal`, removes the directory, and finally releases the branch point.
+  Status finish_removals(const std::function<Status(const TimelineId&)>& on_removal = {});
   bool has_removals() const;  // true if finish_removals() has work to do
   // promote() makes a branch independent by giving it the data that it sees in its ancestors. Siblings that branched
   // off at or before its branch point become its branches. The stores of all these timelines are replaced, even if the
@@ -81,45 +81,45 @@ class TenantStore {
   Status promote(const TimelineId& id, const OnReplaced& on_replaced);
   // Completes interrupted promotions, including those of earlier runs.
   Status finish_promotions(const OnReplaced& on_replaced);
-  // Fails while a promotion is unfinished, because no timeline may be created and no cutoff may advance then. If `of`
+  // Fails while a promotion is unfinished, because no timeline may be created and no cutoff may advance then. If `timeline_id`
   // is given, it fails only if that timeline is the promoted branch or its former ancestor, which must not be deleted.
-  Status check_no_promotion(std::optional<TimelineId> of = std::nullopt) const;
+  Status check_no_promotion(std::optional<TimelineId> timeline_id = std::nullopt) const;
   // Stops the timeline's store and opens it again. If `metadata` is given, the timeline is reset to the empty state
   // that create() produced. The caller must then reopen the timeline's branches too.
   Status reopen(const TimelineId& id, std::optional<Bytes> metadata);
   // Succeeds if all branch points are held, so that cutoffs may advance. Otherwise the error gives the reason.
-  Status check_may_forget() const;
+  Status check_gc_allowed() const;
 
   Result<Bytes> read_config() const;  // returns no bytes if there is no configuration
   Status write_config(ByteView config);
 
  private:
   using Listing = std::map<TimelineId, RemoteObjects>;
-  std::filesystem::path folder_of(const TimelineId& id, std::string_view suffix = "") const;
+  std::filesystem::path dir_of(const TimelineId& id, std::string_view suffix = "") const;
   Member open(const TimelineId& id, const Result<TimelineIndex>& index) const;
   std::optional<Member> find(const TimelineId& id) const;
   void put(Member member);
   std::map<TimelineId, std::optional<TimelineId>> pending_removals() const;  // returns a copy of removals_
-  Status prepare_store_for(const CreateOptions& create);
+  Status upload_ancestors(const CreateOptions& create);
   Status mark_deleted(const TimelineId& id);
   // tenant_store_promote.cc
   std::optional<TimelineId> first_unfinished_promotion() const;
-  Status upload_all_concerned(const Member& branch);
+  Status upload_affected_timelines(const Member& branch);
   Status finish_promotion(Member root, const OnReplaced& on_replaced);
-  Status reopen_trees(std::set<TimelineId> tops, const OnReplaced& on_replaced);
+  Status reopen_subtrees(std::set<TimelineId> roots, const OnReplaced& on_replaced);
   // tenant_store_attach.cc
-  Status claim(Take take);
-  Status begin_sharing(bool with_earlier_owner);
-  Status catch_up(const Listing& listing);
+  Status claim(AttachMode mode);
+  Status record_handover_period(bool with_earlier_owner);
+  Status download_newer_indexes(const Listing& listing);
   Status put_local_index(const TimelineIndex& index);
 
   const std::filesystem::path dir_;
   const StoreOptions options_;
   const std::string owner_;
   std::atomic<bool> is_attached_{false}, was_deleted_{false};
-  // Set while catch_up() is incomplete. The members may then be stopped, or differ from the disk.
+  // Set while download_newer_indexes() is incomplete. The members may then be stopped, or differ from the disk.
   bool was_interrupted_ = false;
-  UnixSeconds remove_from_ = 0;
+  UnixSeconds remove_not_before_ = 0;
   std::map<TimelineId, Error> unreadable_;  // newer indexes in the object store that could not be decoded
 
   mutable Mutex mutex_;  // never held during disk I/O

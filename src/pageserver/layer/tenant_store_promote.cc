@@ -19,11 +19,11 @@ namespace {
 
 using Member = TenantStore::Member;
 
-Status check_none_is_broken(const std::vector<Member>& members) {
+Status check_no_broken_timeline(const std::vector<Member>& members) {
   for (const Member& member : members) {
     if (member.store) continue;
     return fail(ErrorCode::kCorrupt,
-                "could not promote a branch because timeline " + to_string(member.id) + " is broken: " + member.broken,
+                "could not promote a branch because timeline " + to_string(member.id) + " is broken: " + member.broken_reason,
                 "Repair or delete that timeline.");
   }
   return {};
@@ -31,32 +31,32 @@ Status check_none_is_broken(const std::vector<Member>& members) {
 
 // Returns the timelines that become branches of `root`. They branched off the former ancestor no later than `root` did,
 // and `root` retains every LSN that they and their own branches read there.
-std::set<TimelineId> followers_of(const TimelineIndex& root, const TimelineId& former, const std::vector<Member>& members) {
-  std::set<TimelineId> followers;
+std::set<TimelineId> siblings_to_reparent(const TimelineIndex& root, const TimelineId& former, const std::vector<Member>& members) {
+  std::set<TimelineId> siblings;
   // for each timeline: the follower that it reads through, and the LSN
   std::map<TimelineId, std::pair<TimelineId, Lsn>> reads;
   for (const Member& member : members) {
     if (!member.ancestor_id) continue;
     const Lsn start_lsn = member.store->start_lsn();
-    if (const auto above = reads.find(*member.ancestor_id); above != reads.end()) {
-      reads[member.id] = {above->second.first, std::min(above->second.second, start_lsn)};
+    if (const auto ancestor = reads.find(*member.ancestor_id); ancestor != reads.end()) {
+      reads[member.id] = {ancestor->second.first, std::min(ancestor->second.second, start_lsn)};
     } else if (start_lsn <= root.start_lsn && (member.ancestor_id == former || member.ancestor_id == root.timeline_id)) {
       reads[member.id] = {member.id, start_lsn};
-      followers.insert(member.id);
+      siblings.insert(member.id);
     }
   }
   for (const auto& [id, read] : reads) {
-    if (!root.retention.retains(KeyRange::all(), read.second)) followers.erase(read.first);
+    if (!root.retention.retains(KeyRange::all(), read.second)) siblings.erase(read.first);
   }
-  return followers;
+  return siblings;
 }
 
-// Returns `tops` and all their descendants, ancestors first.
-std::vector<TimelineId> trees_of(std::set<TimelineId> tops, const std::vector<Member>& members) {
+// Returns `roots` and all their descendants, ancestors first.
+std::vector<TimelineId> subtrees_of(std::set<TimelineId> roots, const std::vector<Member>& members) {
   std::vector<TimelineId> all;
   for (const Member& member : members) {
-    if (member.ancestor_id && tops.contains(*member.ancestor_id)) tops.insert(member.id);
-    if (tops.contains(member.id)) all.push_back(member.id);
+    if (member.ancestor_id && roots.contains(*member.ancestor_id)) roots.insert(member.id);
+    if (roots.contains(member.id)) all.push_back(member.id);
   }
   return all;
 }
@@ -67,41 +67,41 @@ Status TenantStore::promote(const TimelineId& id, const OnReplaced& on_replaced)
   HELIUM_TRY(finish_promotions(on_replaced));
   const std::optional<Member> member = find(id);
   if (!member) return fail(ErrorCode::kNotFound, "timeline " + to_string(id) + " does not exist");
-  HELIUM_TRY(check_none_is_broken(members()));
+  HELIUM_TRY(check_no_broken_timeline(members()));
   if (!member->ancestor_id) return {};
-  HELIUM_TRY(check_may_forget());
-  HELIUM_TRY(upload_all_concerned(*member));
+  HELIUM_TRY(check_gc_allowed());
+  HELIUM_TRY(upload_affected_timelines(*member));
 
-  const Result<TimelineIndex> root = member->store->stop_as_root();
+  const Result<TimelineIndex> root = member->store->stop_and_build_root_index();
   const Status written = root ? put_local_index(*root) : fail(root.error());
   // This also runs after an error, so that the new store removes the unused links.
-  HELIUM_TRY(reopen_trees({id}, on_replaced));
+  HELIUM_TRY(reopen_subtrees({id}, on_replaced));
   return written ? finish_promotions(on_replaced) : written;
 }
 
 // Uploads all timelines that the promotion affects. This gives the branch an index version of this run, and makes a
 // timeline that cannot upload fail the promotion before it starts.
-Status TenantStore::upload_all_concerned(const Member& branch) {
-  for (auto above = branch.store->ancestor(); above; above = above->ancestor()) HELIUM_TRY(above->remote().upload());
-  for (const Member& each : members()) {
-    if (each.ancestor_id == branch.ancestor_id && each.store->start_lsn() <= branch.store->start_lsn())
-      HELIUM_TRY(each.store->remote().upload());
+Status TenantStore::upload_affected_timelines(const Member& branch) {
+  for (auto ancestor = branch.store->ancestor(); ancestor; ancestor = ancestor->ancestor()) HELIUM_TRY(ancestor->remote().upload());
+  for (const Member& member : members()) {
+    if (member.ancestor_id == branch.ancestor_id && member.store->start_lsn() <= branch.store->start_lsn())
+      HELIUM_TRY(member.store->remote().upload());
   }
   return {};
 }
 
-Status TenantStore::reopen_trees(std::set<TimelineId> tops, const OnReplaced& on_replaced) {
-  for (const TimelineId& id : trees_of(std::move(tops), members())) (void)reopen(id, std::nullopt);
+Status TenantStore::reopen_subtrees(std::set<TimelineId> roots, const OnReplaced& on_replaced) {
+  for (const TimelineId& id : subtrees_of(std::move(roots), members())) (void)reopen(id, std::nullopt);
   on_replaced();
-  const Status attached = attach(Take::kIfOurs);
+  const Status attached = attach(AttachMode::kOnlyIfOwner);
   on_replaced();  // attach() may have reloaded all stores
   return attached;
 }
 
-Status TenantStore::check_no_promotion(std::optional<TimelineId> of) const {
+Status TenantStore::check_no_promotion(std::optional<TimelineId> timeline_id) const {
   const MutexLock lock(mutex_);
   for (const TimelineId& id : promotions_) {
-    if (of && of != id && of != members_.at(id).former_ancestor) continue;
+    if (timeline_id && timeline_id != id && timeline_id != members_.at(id).former_ancestor) continue;
     return fail(ErrorCode::kUnavailable,
                 "timeline " + to_string(id) + " is being promoted",
                 "Try again later. To see what the promotion is waiting for, run it again.");
@@ -117,7 +117,7 @@ std::optional<TimelineId> TenantStore::first_unfinished_promotion() const {
 Status TenantStore::finish_promotions(const OnReplaced& on_replaced) {
   HELIUM_TRY(check_attached());
   while (const std::optional<TimelineId> id = first_unfinished_promotion()) {
-    HELIUM_TRY(check_none_is_broken(members()));
+    HELIUM_TRY(check_no_broken_timeline(members()));
     HELIUM_TRY(finish_promotion(*find(*id), on_replaced));
   }
   return {};
@@ -125,24 +125,24 @@ Status TenantStore::finish_promotions(const OnReplaced& on_replaced) {
 
 Status TenantStore::finish_promotion(Member root, const OnReplaced& on_replaced) {
   const TimelineId former_id = std::exchange(root.former_ancestor, {});
-  HELIUM_TRY(options_.disk->sync_folder(folder_of(root.id)));  // its index may not have been synced yet
+  HELIUM_TRY(options_.disk->sync_dir(dir_of(root.id)));  // its index may not have been synced yet
   HELIUM_TRY(root.store->remote().upload());
   std::set<TimelineId> moved;
-  for (const TimelineId& id : followers_of(*root.store->index(), former_id, members())) {
-    const Member follower = *find(id);
-    HELIUM_TRY(follower.store->amend([&](TimelineIndex& index) { index.ancestor->id = root.id; }));
-    HELIUM_TRY(follower.store->remote().upload());
-    if (follower.ancestor_id != root.id) moved.insert(id);
+  for (const TimelineId& id : siblings_to_reparent(*root.store->index(), former_id, members())) {
+    const Member sibling = *find(id);
+    HELIUM_TRY(sibling.store->update_index([&](TimelineIndex& index) { index.ancestor->id = root.id; }));
+    HELIUM_TRY(sibling.store->remote().upload());
+    if (sibling.ancestor_id != root.id) moved.insert(id);
   }
-  HELIUM_TRY(root.store->amend([](TimelineIndex& index) { index.former_ancestor = {}; }));
+  HELIUM_TRY(root.store->update_index([](TimelineIndex& index) { index.former_ancestor = {}; }));
   HELIUM_TRY(root.store->remote().upload());
   put(root);
   log::info("timeline promoted", {{"timeline", root.id}, {"siblings", moved.size()}});
 
   const std::optional<Member> former = find(former_id);
-  const Status reopened = reopen_trees(std::move(moved), on_replaced);
-  for (const TimelineId& id : trees_of({root.id}, members())) {
-    if (former) former->store->history().release(id);
+  const Status reopened = reopen_subtrees(std::move(moved), on_replaced);
+  for (const TimelineId& id : subtrees_of({root.id}, members())) {
+    if (former) former->store->history().release_branch_point(id);
   }
   return reopened;
 }

@@ -4,9 +4,9 @@
 
 #include "pageserver/format.h"
 #include "common/pg/files/auxiliary_file.h"
-#include "common/pg/cache_notes.h"
+#include "common/pg/cache_state_files.h"
 #include "common/pg/constants.h"
-#include "common/pg/files/data_folder.h"
+#include "common/pg/files/data_dir.h"
 #include "common/pg/files/origin_file.h"
 #include "common/redo/xact_record.h"
 
@@ -17,7 +17,7 @@ using layer::Key;
 using layer::KeyKind;
 using layer::KeyRange;
 using layer::Version;
-using pg::database_folder;
+using pg::database_dir;
 
 constexpr size_t kFilesTotalMax = size_t{48} << 20;  // The limit for a client that receives all files in one frame.
 
@@ -26,7 +26,7 @@ Bytes text_bytes(const std::string& text) {
   return Bytes(bytes.begin(), bytes.end());
 }
 
-struct Collector {
+struct BootstrapBuilder {
   const Timeline& timeline;
   Lsn lsn;
   uint32_t catalog_version;
@@ -40,15 +40,15 @@ struct Collector {
     const std::string version = std::to_string(timeline.pg_version()) + "\n";
     add_file("PG_VERSION", text_bytes(version));
     return timeline.store()->reader().scan_latest(KeyRange::all_of(KeyKind::kDbDir), lsn, [&](const Key& key, const Version& value) {
-      const std::string folder =
-          database_folder(key.spcnode(), key.dbnode(), timeline.pg_version(), catalog_version);
-      reply.folders.push_back(folder);
+      const std::string dir =
+          database_dir(key.spcnode(), key.dbnode(), timeline.pg_version(), catalog_version);
+      reply.dirs.push_back(dir);
       if (key.dbnode() == 0) {
         // A tablespace without a location is in place: it has a directory and no symbolic link.
         if (!value.bytes.view().empty())
           reply.files.push_back({fmt::format("pg_tblspc/{}", key.spcnode()), S_IFLNK | 0777, value.bytes.to_bytes()});
       } else if (is_whole_database(value.bytes.view())) {
-        add_file(folder + "/PG_VERSION", text_bytes(version));
+        add_file(dir + "/PG_VERSION", text_bytes(version));
       }
       return true;
     });
@@ -57,10 +57,10 @@ struct Collector {
   Status add_relation_maps() {
     return timeline.store()->reader().scan_latest(
         KeyRange::all_of(KeyKind::kRelmap), lsn, [&](const Key& key, const Version& version) {
-          const std::string folder =
+          const std::string dir =
               key.dbnode() == 0 ? "global"
-                                : database_folder(key.spcnode(), key.dbnode(), timeline.pg_version(), catalog_version);
-          add_file(folder + "/pg_filenode.map", version.bytes.to_bytes());
+                                : database_dir(key.spcnode(), key.dbnode(), timeline.pg_version(), catalog_version);
+          add_file(dir + "/pg_filenode.map", version.bytes.to_bytes());
           return true;
         });
   }
@@ -87,8 +87,8 @@ struct Collector {
     Bytes cursor;
     size_t total = 0;
     do {
-      HELIUM_ASSIGN(wire::BootstrapFilesReply some, build_bootstrap_files(timeline, lsn, cursor));
-      for (wire::BootstrapPiece& piece : some.pieces) {
+      HELIUM_ASSIGN(wire::BootstrapFilesReply batch, build_bootstrap_files(timeline, lsn, cursor));
+      for (wire::BootstrapPiece& piece : batch.pieces) {
         total += piece.content.size();
         if (piece.file_size != piece.content.size() || total > kFilesTotalMax)
           return fail(ErrorCode::kInvalid, "the timeline's two-phase and auxiliary files are too large for a "
@@ -96,14 +96,14 @@ struct Collector {
                       "Start the endpoint with the same Helium release as the pageserver.");
         reply.files.push_back({std::move(piece.path), piece.mode, std::move(piece.content)});
       }
-      cursor = std::move(some.next);
+      cursor = std::move(batch.next);
     } while (!cursor.empty());
     return {};
   }
 
   Status add_slru_segments() {
     HELIUM_ASSIGN(const auto segments, timeline.reader().list_slru(lsn));
-    for (const PageReader::SlruFork& fork : segments) reply.slru_segments.push_back({fork.segment, fork.npages});
+    for (const PageReader::SlruSegmentSize& fork : segments) reply.slru_segments.push_back({fork.segment, fork.npages});
     return {};
   }
 };
@@ -124,7 +124,7 @@ Result<std::optional<wire::BootstrapPiece>> auxiliary_piece(const Timeline& time
 }  // namespace
 
 Result<wire::BootstrapFilesReply> build_bootstrap_files(const Timeline& timeline, Lsn lsn, ByteView cursor,
-                                                        size_t enough_bytes) {
+                                                        size_t target_bytes) {
   HELIUM_TRY(timeline.start_point(lsn));
   KeyRange range{KeyRange::all_of(KeyKind::kTwophase).start, KeyRange::all_of(KeyKind::kAuxFile).end};
   static_assert(static_cast<int>(KeyKind::kTwophase) + 1 == static_cast<int>(KeyKind::kAuxFile));
@@ -137,7 +137,7 @@ Result<wire::BootstrapFilesReply> build_bootstrap_files(const Timeline& timeline
   size_t bytes = 0;
   Status status;
   HELIUM_TRY(timeline.store()->reader().scan_latest(range, lsn, [&](const Key& key, const Version& version) {
-    if (bytes >= enough_bytes && !reply.pieces.empty()) {
+    if (bytes >= target_bytes && !reply.pieces.empty()) {
       const ByteView next = key.view();
       reply.next.assign(next.begin(), next.end());
       return false;
@@ -148,12 +148,12 @@ Result<wire::BootstrapFilesReply> build_bootstrap_files(const Timeline& timeline
       piece = {"pg_twophase/" + redo::twophase_file_name(key.number(), timeline.pg_version()), 0600, 0, content.size(), {}};
       piece->content = std::move(content);
     } else {
-      auto kept = auxiliary_piece(timeline, version.bytes.view());
-      if (!kept) {
-        status = fail(std::move(kept).error());
+      auto decoded_piece = auxiliary_piece(timeline, version.bytes.view());
+      if (!decoded_piece) {
+        status = fail(std::move(decoded_piece).error());
         return false;
       }
-      piece = std::move(*kept);
+      piece = std::move(*decoded_piece);
     }
     if (!piece) return true;
     bytes += piece->content.size() + piece->path.size();
@@ -175,12 +175,12 @@ Result<wire::BootstrapReply> build_bootstrap(const Timeline& timeline, Lsn lsn, 
   reply.checkpoint = start.checkpoint;
   reply.control_file = control.encode();
   reply.is_branch = timeline.birth_lsn().is_valid();
-  Collector collector{timeline, lsn, control.catalog_version(), reply};
-  HELIUM_TRY(collector.add_databases());
-  HELIUM_TRY(collector.add_relation_maps());
-  HELIUM_TRY(collector.add_replication_origins());
-  if (all_files) HELIUM_TRY(collector.add_all_files());
-  HELIUM_TRY(collector.add_slru_segments());
+  BootstrapBuilder builder{timeline, lsn, control.catalog_version(), reply};
+  HELIUM_TRY(builder.add_databases());
+  HELIUM_TRY(builder.add_relation_maps());
+  HELIUM_TRY(builder.add_replication_origins());
+  if (all_files) HELIUM_TRY(builder.add_all_files());
+  HELIUM_TRY(builder.add_slru_segments());
   return reply;
 }
 

@@ -20,9 +20,9 @@ namespace helium::pageserver {
 Result<wire::BootstrapReply> build_bootstrap(const Timeline& timeline, Lsn lsn, bool all_files = true);
 
 // build_bootstrap_files() returns two-phase and auxiliary files, starting at `cursor`, until their size reaches
-// `enough_bytes`. It returns at least one file if any remain.
+// `target_bytes`. It returns at least one file if any remain.
 inline constexpr size_t kFilesReplyBytes = size_t{16} << 20;
 Result<wire::BootstrapFilesReply> build_bootstrap_files(const Timeline& timeline, Lsn lsn, ByteView cursor,
-                                                        size_t enough_bytes = kFilesReplyBytes);
+                                                        size_t target_bytes = kFilesReplyBytes);
 
 }  // namespace helium::pageserver

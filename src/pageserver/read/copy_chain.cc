@@ -22,11 +22,11 @@ RelSizeValue ForkCopier::copy(const PageReader::RelFork& source, const pg::RelTa
   const bool is_due = copies_ >= kCopiesBetweenShortening;
   size.copied_from =
       CopiedFrom{source.rel.spcnode, source.rel.dbnode, source_lsn_, size.nblocks, source_lsn_, is_due ? 1 : copies_};
-  if (!is_due || is_store_away_) return size;
+  if (!is_due || is_store_unavailable_) return size;
   const Result<CopiedFrom> shortened = shorten(source, target, *size.copied_from);
   if (shortened) size.copied_from = *shortened;
   // Otherwise every further fork would also wait for the object store.
-  else is_store_away_ = may_pass(shortened.error());
+  else is_store_unavailable_ = is_retryable(shortened.error());
   return size;
 }
 
@@ -38,16 +38,16 @@ Result<ForkCopier::CopiedFrom> ForkCopier::shorten(const PageReader::RelFork& so
     HELIUM_ASSIGN(const auto size, reader_.rel_size(fork, link.lsn));
     if (!size || !size->copied_from || size->copied_from->lsn >= link.lsn) break;
     const CopiedFrom& from = *size->copied_from;
-    std::set<uint32_t> more = changed;
-    HELIUM_ASSIGN(const bool fits, add_changed_blocks(fork, from, link.nblocks, link.lsn, more));
+    std::set<uint32_t> candidate = changed;
+    HELIUM_ASSIGN(const bool fits, add_changed_blocks(fork, from, link.nblocks, link.lsn, candidate));
     if (!fits) break;
-    changed = std::move(more);
+    changed = std::move(candidate);
     link = {from.spcnode, from.dbnode, from.lsn, std::min(link.nblocks, from.nblocks), source_lsn_, 1};
   }
 
   std::vector<std::pair<layer::Key, Bytes>> images;
   for (const uint32_t blkno : changed) {
-    HELIUM_ASSIGN(Bytes page, reader_.page_of_key(layer::Key::rel_block(source.rel, blkno), source_lsn_));
+    HELIUM_ASSIGN(Bytes page, reader_.reconstruct_page(layer::Key::rel_block(source.rel, blkno), source_lsn_));
     images.emplace_back(layer::Key::rel_block(target, blkno), std::move(page));
   }
   images_left_ -= images.size();

@@ -46,7 +46,7 @@ class ForkCopier {
   RecordWriter& out_;
   uint32_t copies_ = 1;  // The number of consecutive copies, including this one.
   size_t images_left_ = kImagesMax;
-  bool is_store_away_ = false;
+  bool is_store_unavailable_ = false;
 };
 
 }  // namespace helium::pageserver

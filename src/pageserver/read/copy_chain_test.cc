@@ -34,7 +34,7 @@ class CopyChain : public TestTimeline {
   }
   static void forget_all(Timeline& timeline) {
     ASSERT_TRUE(timeline.checkpoint().has_value());
-    ASSERT_TRUE(timeline.forget_before(timeline.last_record_lsn(), 0).has_value());
+    ASSERT_TRUE(timeline.advance_gc_cutoff(timeline.last_record_lsn(), 0).has_value());
     for (Result<bool> more = true; *more;)
       ASSERT_TRUE((more = timeline.store()->compactor().run_job({Lsn::max(), Lsn::max()})).has_value());
   }

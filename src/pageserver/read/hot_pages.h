@@ -1,7 +1,7 @@
 // HotPages counts the records of each page since its last full version, to bound the number that a read must replay.
 //
 // The layer store creates images when it flushes, but a busy page (a counter row, the newest clog page) can get a
-// hundred thousand records before that. Ingest therefore stores an image in place of every kChain-th record. A page on
+// hundred thousand records before that. Ingest therefore stores an image in place of every kMaxChainLength-th record. A page on
 // which redo fails keeps its records (rule 20).
 //
 // A page is identified by a tag, which is 24 bits of its key's hash, so that counting touches one CPU cache line. In
@@ -23,21 +23,21 @@ namespace helium::pageserver {
 
 class HotPages {
  public:
-  static constexpr uint32_t kChain = 128;
+  static constexpr uint32_t kMaxChainLength = 128;
 
   // Prefetches the entries of keys that will be counted soon, so that their cache misses overlap.
-  void expect(std::span<const uint64_t> key_hashes) const {
+  void prefetch(std::span<const uint64_t> key_hashes) const {
     for (const uint64_t hash : key_hashes) layer::touch(&sets_[tag_of(hash) & (sets_.size() - 1)]);
   }
 
-  // Counts the puts. Returns the keys whose record chain has reached kChain, and resets their counts.
-  std::vector<layer::Key> count(std::span<const layer::Put> puts) {
+  // Counts the puts. Returns the keys whose record chain has reached kMaxChainLength, and resets their counts.
+  std::vector<layer::Key> count_puts(std::span<const layer::Put> puts) {
     std::vector<layer::Key> due;
     for (const layer::Put& put : puts) {
       if (!put.key.is_block()) continue;
-      Page& page = find(tag_of(put.key.hash()));
-      page = page - chain_of(page) + (put.will_init ? 0 : (chain_of(page) + 1) % kChain);
-      if (chain_of(page) == 0 && !put.will_init) due.push_back(put.key);
+      Entry& page = find(tag_of(put.key.hash()));
+      page = page - chain_length(page) + (put.will_init ? 0 : (chain_length(page) + 1) % kMaxChainLength);
+      if (chain_length(page) == 0 && !put.will_init) due.push_back(put.key);
     }
     return due;
   }
@@ -45,25 +45,25 @@ class HotPages {
  private:
   static constexpr size_t kMaxSets = 16 * 1024;
   // The tag in the high bits and the chain length in the low 8 bits. A chain length of 0 marks a free slot.
-  using Page = uint32_t;
-  struct alignas(32) Set : std::array<Page, 8> {};  // The most recently used page comes first.
+  using Entry = uint32_t;
+  struct alignas(32) Set : std::array<Entry, 8> {};  // The most recently used page comes first.
 
   static uint32_t tag_of(uint64_t key_hash) { return std::max(static_cast<uint32_t>(key_hash >> 40), 1u); }
-  static uint32_t chain_of(Page page) { return page & 0xFF; }
+  static uint32_t chain_length(Entry page) { return page & 0xFF; }
   // Returns the entry for `tag`, moved to the front of its set. Its slot is unpredictable, so both loops are
   // branchless.
-  Page& find(uint32_t tag) {
+  Entry& find(uint32_t tag) {
     Set& set = sets_[tag & (sets_.size() - 1)];
     const Set before = set;
-    uint32_t place = 0;  // The slot number, starting at 1.
-    for (uint32_t i = 0; i < set.size(); ++i) place |= before[i] >> 8 == tag ? i + 1 : 0;
-    const Page found = place > 0 ? before[place - 1] : tag << 8;
-    if (place == 0) place = static_cast<uint32_t>(std::ranges::find(before, 0u, chain_of) - before.begin()) + 1;
-    if (place > set.size() && sets_.size() < kMaxSets) {
+    uint32_t slot = 0;  // The slot number, starting at 1.
+    for (uint32_t i = 0; i < set.size(); ++i) slot |= before[i] >> 8 == tag ? i + 1 : 0;
+    const Entry found = slot > 0 ? before[slot - 1] : tag << 8;
+    if (slot == 0) slot = static_cast<uint32_t>(std::ranges::find(before, 0u, chain_length) - before.begin()) + 1;
+    if (slot > set.size() && sets_.size() < kMaxSets) {
       grow();
       return find(tag);
     }
-    for (uint32_t i = 1; i < set.size(); ++i) set[i] = before[i - (i < place)];
+    for (uint32_t i = 1; i < set.size(); ++i) set[i] = before[i - (i < slot)];
     return set.front() = found;
   }
   void grow() {

@@ -37,9 +37,9 @@ class LruMap {
     entries_.erase(found->second);
     index_.erase(found);
   }
-  // Evicts the least recently used entries until at most `most` remain.
-  void trim(size_t most) {
-    while (entries_.size() > most) {
+  // Evicts the least recently used entries until at most `max_entries` remain.
+  void trim(size_t max_entries) {
+    while (entries_.size() > max_entries) {
       index_.erase(entries_.back().first);
       entries_.pop_back();
     }

@@ -26,7 +26,7 @@ Result<Lsn> first_lsn_beyond(Lsn low, Lsn high, const Predicate& is_beyond) {
 class TimeSearch {
  public:
   TimeSearch(const Timeline& timeline, Timestamp time)
-      : timeline_(timeline), store_(*timeline.store()), time_(time), now_(timeline.now()), first_(timeline.oldest_lsn()) {}
+      : timeline_(timeline), store_(*timeline.store()), time_(time), now_(timeline.now()), oldest_lsn_(timeline.oldest_lsn()) {}
 
   Result<Lsn> run() const {
     const Lsn end = timeline_.readable_lsn();
@@ -34,20 +34,20 @@ class TimeSearch {
       HELIUM_ASSIGN(const std::vector<TimedCommit> commits, commits_until(lsn, kCommitsPerStep));
       return count_later_commits(commits, time_) > kCommitsPerStep / 2;
     };
-    HELIUM_ASSIGN(const Lsn too_late, first_lsn_beyond(first_, end + 1, is_too_late));
+    HELIUM_ASSIGN(const Lsn too_late, first_lsn_beyond(oldest_lsn_, end + 1, is_too_late));
     HELIUM_ASSIGN(std::vector<TimedCommit> commits, commits_until(std::min(too_late, end), kCommitsAtBoundary));
     if (commits.empty()) return search_without_commits(end);
     HELIUM_TRY(check_against_checkpoint(commits.front()));
 
     // The last commit at or before the start of the retained history is the oldest one that a time can name.
     const size_t count = count_commits_until(commits, time_);
-    if (count < commits.size() && commits[count].end_lsn <= first_) {
-      const auto inside = std::ranges::upper_bound(commits, first_, {}, &TimedCommit::end_lsn);
-      return too_old(corrected_times(commits)[static_cast<size_t>(inside - commits.begin()) - 1]);
+    if (count < commits.size() && commits[count].end_lsn <= oldest_lsn_) {
+      const auto inside = std::ranges::upper_bound(commits, oldest_lsn_, {}, &TimedCommit::end_lsn);
+      return too_old_error(corrected_times(commits)[static_cast<size_t>(inside - commits.begin()) - 1]);
     }
     if (count == 0) return search_without_commits(Lsn(commits.front().end_lsn.bytes() - 1));
     const Lsn commit_lsn = commits[count - 1].end_lsn;
-    return commit_lsn >= first_ || is_inherited_and_retained(commit_lsn) ? Result<Lsn>(commit_lsn) : start_of_window();
+    return commit_lsn >= oldest_lsn_ || is_inherited_and_retained(commit_lsn) ? Result<Lsn>(commit_lsn) : oldest_retained_lsn();
   }
 
  private:
@@ -66,18 +66,18 @@ class TimeSearch {
 
   // Returns the last `limit` commits up to `lsn` in WAL order, or fewer if the retained history has no more.
   Result<std::vector<TimedCommit>> commits_until(Lsn lsn, size_t limit) const {
-    const auto is_gone = [](const auto& read) { return !read && read.error().code == ErrorCode::kLsnTooOld; };
+    const auto is_expired = [](const auto& read) { return !read && read.error().code == ErrorCode::kLsnTooOld; };
     std::vector<TimedCommit> commits;
     while (commits.size() < limit) {
       const Result<StoredPosition> found = position_at(lsn);
-      if (is_gone(found) && !commits.empty()) break;
+      if (is_expired(found) && !commits.empty()) break;
       if (!found) return fail(found.error());
       const Lsn commit_lsn = found->value.commit_lsn;
       if (!commit_lsn.is_valid()) break;
       // Only the commit's own position records its arrival time. The arrival of a later position is an upper bound.
-      const Result<StoredPosition> own = commit_lsn == found->lsn ? found : position_at(commit_lsn);
-      if (!own && !is_gone(own)) return fail(own.error());
-      commits.push_back({commit_lsn, from_pg_time(found->value.time), from_pg_time((own ? own : found)->value.arrival)});
+      const Result<StoredPosition> commit_position = commit_lsn == found->lsn ? found : position_at(commit_lsn);
+      if (!commit_position && !is_expired(commit_position)) return fail(commit_position.error());
+      commits.push_back({commit_lsn, from_pg_time(found->value.time), from_pg_time((commit_position ? commit_position : found)->value.arrival)});
       lsn = Lsn(commit_lsn.bytes() - 1);
     }
     std::ranges::reverse(commits);
@@ -93,32 +93,32 @@ class TimeSearch {
 
   // The oldest commit has no predecessor that could reveal a slow clock, so compare it with the last checkpoint.
   Status check_against_checkpoint(TimedCommit& commit) const {
-    if (commit.end_lsn < first_) return {};
+    if (commit.end_lsn < oldest_lsn_) return {};
     HELIUM_ASSIGN(const Timestamp checkpoint, checkpoint_time_at(commit.end_lsn));
     if (checkpoint > commit.time + kCommitReorderMax && checkpoint <= commit.arrival) commit.time = commit.arrival;
     return {};
   }
 
   bool is_inherited_and_retained(Lsn lsn) const {
-    if (!store_.ancestor() || first_ != store_.start_lsn()) return false;
+    if (!store_.ancestor() || oldest_lsn_ != store_.start_lsn()) return false;
     std::shared_ptr<layer::TimelineStore> owner = store_.ancestor();
     while (owner->ancestor() && lsn <= owner->start_lsn()) owner = owner->ancestor();
     return lsn >= owner->first_lsn() && owner->index()->retention.retains(layer::KeyRange::all(), lsn);
   }
 
   // Returns the oldest retained LSN in place of an expired commit, unless it may include WAL from after the time.
-  Result<Lsn> start_of_window() const {
-    HELIUM_ASSIGN(const StoredPosition position, position_at(first_));
+  Result<Lsn> oldest_retained_lsn() const {
+    HELIUM_ASSIGN(const StoredPosition position, position_at(oldest_lsn_));
     const Timestamp arrival = from_pg_time(position.value.arrival);
-    if (time_ < arrival && arrival <= now_) return too_old(arrival);
-    return first_;
+    if (time_ < arrival && arrival <= now_) return too_old_error(arrival);
+    return oldest_lsn_;
   }
 
-  std::unexpected<Error> too_old(Timestamp begins) const {
-    const bool is_branch_point = timeline_.ancestor() && first_ == timeline_.start_lsn();
+  std::unexpected<Error> too_old_error(Timestamp oldest_time) const {
+    const bool is_branch_point = timeline_.ancestor() && oldest_lsn_ == timeline_.start_lsn();
     return fail(ErrorCode::kLsnTooOld,
                 fmt::format("{} is older than the retained history of timeline {}, which begins at {} ({})",
-                            format_timestamp(time_), timeline_.id().timeline, format_timestamp(begins), first_),
+                            format_timestamp(time_), timeline_.id().timeline, format_timestamp(oldest_time), oldest_lsn_),
                 is_branch_point ? "To go further back, use the branch's ancestor. After a restore, that is the backup "
                                   "branch."
                                 : "");
@@ -154,39 +154,39 @@ class TimeSearch {
 
   // Searches up to `end`, where no position names a commit. A transaction ended wherever the highest time rises.
   Result<Lsn> search_without_commits(Lsn end) const {
-    HELIUM_ASSIGN(const auto at_first, highest_time_at(first_, first_));
-    HELIUM_ASSIGN(const Timestamp begins, at_first ? Result<Timestamp>(at_first->time) : checkpoint_time_at(first_));
-    if (time_ < begins) return too_old(begins);
+    HELIUM_ASSIGN(const auto time_at_oldest, highest_time_at(oldest_lsn_, oldest_lsn_));
+    HELIUM_ASSIGN(const Timestamp oldest_time, time_at_oldest ? Result<Timestamp>(time_at_oldest->time) : checkpoint_time_at(oldest_lsn_));
+    if (time_ < oldest_time) return too_old_error(oldest_time);
     const auto first_later_than = [&](Timestamp time, Lsn high) {
-      Lsn floor = first_;
-      return first_lsn_beyond(first_, high, [&](Lsn lsn) -> Result<bool> {
-        HELIUM_ASSIGN(const auto then, highest_time_at(lsn, floor));
-        if (then && then->time > time) return true;
+      Lsn floor = oldest_lsn_;
+      return first_lsn_beyond(oldest_lsn_, high, [&](Lsn lsn) -> Result<bool> {
+        HELIUM_ASSIGN(const auto highest, highest_time_at(lsn, floor));
+        if (highest && highest->time > time) return true;
         floor = lsn;
         return false;
       });
     };
     HELIUM_ASSIGN(const Lsn too_late, first_later_than(time_, end + 1));
-    Lsn in_time(too_late.bytes() - 1);
-    HELIUM_ASSIGN(const auto last, highest_time_at(in_time, first_));
-    if (!last || (at_first && last->time == at_first->time && !last->is_estimate)) return first_;
+    Lsn last_lsn_in_time(too_late.bytes() - 1);
+    HELIUM_ASSIGN(const auto last, highest_time_at(last_lsn_in_time, oldest_lsn_));
+    if (!last || (time_at_oldest && last->time == time_at_oldest->time && !last->is_estimate)) return oldest_lsn_;
     if (!last->is_estimate) {
-      HELIUM_ASSIGN(in_time, first_later_than(last->time - std::chrono::microseconds(1), in_time));
+      HELIUM_ASSIGN(last_lsn_in_time, first_later_than(last->time - std::chrono::microseconds(1), last_lsn_in_time));
     }
-    HELIUM_ASSIGN(const StoredPosition position, position_at(in_time));
-    return std::max(position.lsn, first_);
+    HELIUM_ASSIGN(const StoredPosition position, position_at(last_lsn_in_time));
+    return std::max(position.lsn, oldest_lsn_);
   }
 
   const Timeline& timeline_;
   const layer::TimelineStore& store_;
   const Timestamp time_, now_;
-  const Lsn first_;  // The start of the retained history.
+  const Lsn oldest_lsn_;  // The start of the retained history.
 };
 
 }  // namespace
 
 Result<Lsn> lsn_at_time(const Timeline& timeline, Timestamp time) {
-  if (!timeline.inherits_all()) return fail(timeline.waits_for_ancestor());
+  if (!timeline.has_inherited_data()) return fail(timeline.ancestor_lag_error());
   return TimeSearch(timeline, time).run();
 }
 

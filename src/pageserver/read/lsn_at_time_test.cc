@@ -45,7 +45,7 @@ class LsnAtTime : public TestTimeline {
   }
   void forget_all() {
     ASSERT_TRUE(timeline_->checkpoint().has_value());
-    ASSERT_TRUE(timeline_->forget_before(timeline_->last_record_lsn(), 0).has_value());
+    ASSERT_TRUE(timeline_->advance_gc_cutoff(timeline_->last_record_lsn(), 0).has_value());
     for (Result<bool> more = true; *more;)
       ASSERT_TRUE((more = timeline_->store()->compactor().run_job({Lsn::max(), Lsn::max()})).has_value());
   }
@@ -122,22 +122,22 @@ TEST_P(OneWrongClock, ChangesTheMeaningOfNoOtherCommitsTime) {
   constexpr int kCommits = 9;
   const bool is_late = GetParam();
   for (const int error : {kYear, 35, -35, -kYear}) {
-    for (int wrong = 0; wrong < kCommits; ++wrong) {
+    for (int problem = 0; problem < kCommits; ++problem) {
       TearDown();
       clock_ = is_late ? 1000 : 0;
       SetUp();
       std::vector<Lsn> ends;
-      for (int i = 0; i < kCommits; ++i) ends.push_back(commit_at(10 * (i + 1), i == wrong ? error : 0));
+      for (int i = 0; i < kCommits; ++i) ends.push_back(commit_at(10 * (i + 1), i == problem ? error : 0));
       for (int i = 0; i < kCommits; ++i) {
-        SCOPED_TRACE(testing::Message() << "commit " << wrong << " is off by " << error << ", after commit " << i);
+        SCOPED_TRACE(testing::Message() << "commit " << problem << " is off by " << error << ", after commit " << i);
         const Lsn found = lsn_at(10 * (i + 1) + 5);
         // Of the last two commits, ingested late and with plausible times, either may be the wrong one.
-        if (is_late && error == 35 && wrong == kCommits - 2 && i == kCommits - 1) continue;
+        if (is_late && error == 35 && problem == kCommits - 2 && i == kCommits - 1) continue;
         // If the wrong commit is next to the requested time, it may be impossible to determine on which side it
         // belongs.
         const bool is_known = !is_late && std::abs(error) > 60;
-        if (i == wrong && !is_known) EXPECT_TRUE(found == ends[i] || found == (i > 0 ? ends[i - 1] : kStart));
-        else if (i + 1 == wrong && !is_known) EXPECT_TRUE(found == ends[i] || found == ends[wrong]);
+        if (i == problem && !is_known) EXPECT_TRUE(found == ends[i] || found == (i > 0 ? ends[i - 1] : kStart));
+        else if (i + 1 == problem && !is_known) EXPECT_TRUE(found == ends[i] || found == ends[problem]);
         else EXPECT_EQ(found, ends[i]);
       }
     }

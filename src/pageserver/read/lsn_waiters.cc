@@ -33,8 +33,8 @@ void LsnWaiters::advance(Lsn reached) {
   for (Callback& callback : ready) callback({});
 }
 
-void LsnWaiters::expire(Clock::time_point now, const std::string& why) {
-  std::vector<std::pair<Lsn, Callback>> late;
+void LsnWaiters::expire(Clock::time_point now, const std::string& reason) {
+  std::vector<std::pair<Lsn, Callback>> expired;
   Lsn reached;
   {
     MutexLock lock(mutex_);
@@ -44,30 +44,30 @@ void LsnWaiters::expire(Clock::time_point now, const std::string& why) {
         ++it;
         continue;
       }
-      late.emplace_back(it->first, std::move(it->second.callback));
+      expired.emplace_back(it->first, std::move(it->second.callback));
       it = waiters_.erase(it);
     }
   }
-  for (auto& [lsn, callback] : late)
+  for (auto& [lsn, callback] : expired)
     callback(fail(ErrorCode::kTimeout, "timed out waiting for WAL up to " + to_string(lsn) + ": the ingested WAL ends at " + to_string(reached) +
-                                           (why.empty() ? "" : " (" + why + ")")));
+                                           (reason.empty() ? "" : " (" + reason + ")")));
 }
 
-Lsn LsnWaiters::wanted() const {
+Lsn LsnWaiters::max_awaited_lsn() const {
   MutexLock lock(mutex_);
   return waiters_.empty() ? Lsn() : waiters_.rbegin()->first;
 }
 
-void LsnWaiters::hurry() {
+void LsnWaiters::signal_demand() {
   MutexLock lock(mutex_);
-  is_hurried_ = true;
+  has_demand_ = true;
   demand_.notify_one();
 }
 
 bool LsnWaiters::wait_for_demand(Clock::time_point deadline) {
   MutexLock lock(mutex_);
-  demand_.wait_until(lock, deadline, [&]() REQUIRES(mutex_) { return closed_ || is_hurried_ || !waiters_.empty(); });
-  return std::exchange(is_hurried_, false) || !waiters_.empty();
+  demand_.wait_until(lock, deadline, [&]() REQUIRES(mutex_) { return closed_ || has_demand_ || !waiters_.empty(); });
+  return std::exchange(has_demand_, false) || !waiters_.empty();
 }
 
 void LsnWaiters::close() {

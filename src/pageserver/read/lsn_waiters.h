@@ -27,15 +27,15 @@ class LsnWaiters {
 
   void add(Lsn lsn, Clock::time_point deadline, Callback callback);
   void advance(Lsn reached);
-  // Fails the waiters whose deadline has passed. `why` explains why no WAL arrives, and is added to the timeout
+  // Fails the waiters whose deadline has passed. `reason` explains why no WAL arrives, and is added to the timeout
   // message.
-  void expire(Clock::time_point now, const std::string& why);
+  void expire(Clock::time_point now, const std::string& reason);
   void close();
   // Returns the highest awaited LSN, or an invalid LSN if there are no waiters.
-  Lsn wanted() const;
+  Lsn max_awaited_lsn() const;
   // Signals demand for the newest WAL without adding a waiter. The caller polls for the WAL.
-  void hurry();
-  // Blocks the WAL receiver until there is a waiter or hurry() was called, and then returns true. Returns false at the
+  void signal_demand();
+  // Blocks the WAL receiver until there is a waiter or signal_demand() was called, and then returns true. Returns false at the
   // deadline or after close().
   bool wait_for_demand(Clock::time_point deadline);
 
@@ -47,7 +47,7 @@ class LsnWaiters {
   mutable Mutex mutex_;
   Lsn reached_ GUARDED_BY(mutex_);
   bool closed_ GUARDED_BY(mutex_) = false;
-  bool is_hurried_ GUARDED_BY(mutex_) = false;
+  bool has_demand_ GUARDED_BY(mutex_) = false;
   CondVar demand_;
   std::multimap<Lsn, Waiter> waiters_ GUARDED_BY(mutex_);
 };

@@ -25,11 +25,11 @@ std::string compare_vm(ByteView image, ByteView ours) {
 
 // Returns true if the map page existed at `first`, or derives from such a page through database file copies up to
 // `now`.
-bool was_there(const PageReader& reader, redo::MapPage page, Lsn first, Lsn now) {
+bool existed_at(const PageReader& reader, redo::MapPage page, Lsn first, Lsn now) {
   constexpr int kMaxCopiesOfCopies = 100;
   for (int depth = 0; depth < kMaxCopiesOfCopies; ++depth) {
-    const auto then = reader.rel_size(page.rel, first);
-    if (then && *then && page.blkno < (*then)->nblocks) return true;
+    const auto highest = reader.rel_size(page.rel, first);
+    if (highest && *highest && page.blkno < (*highest)->nblocks) return true;
     const auto size = reader.rel_size(page.rel, now);
     if (!size || !*size || !(*size)->copied_from) return false;
     // A shortened chain no longer records through which databases the page came.
@@ -49,15 +49,15 @@ void Oracle::check(const PageReader& reader, const pg::DecodedRecord& record, Ls
     MutexLock lock(mutex_);
     if (!first_lsn_) first_lsn_ = Lsn(record_end_lsn.bytes() - 1);
     const Lsn first_lsn = *first_lsn_;
-    copied_maps_.note(record, reader.pg_version(), record_end_lsn,
-                      [&](const redo::MapPage& page) { return was_there(reader, page, first_lsn, record_end_lsn); });
+    copied_maps_.track_record(record, reader.pg_version(), record_end_lsn,
+                      [&](const redo::MapPage& page) { return existed_at(reader, page, first_lsn, record_end_lsn); });
   }
   for (const pg::BlockRef& ref : record.blocks) {
     if (ref.rel.forknum == pg::Fork::kFsm || !redo::redo_is_native(record.rmgr)) continue;
     const std::string type = pg::record_type_name(record.rmgr, record.info, reader.pg_version());
     const bool has_check_image = ref.image && !ref.image->apply;
     const Result<std::string> compared = has_check_image ? compare(reader, record, ref, record_end_lsn) : "";
-    if (!has_check_image || (!compared && may_pass(compared.error()))) {
+    if (!has_check_image || (!compared && is_retryable(compared.error()))) {
       MutexLock lock(mutex_);
       ++counts_[type].unchecked;
       continue;
@@ -68,26 +68,26 @@ void Oracle::check(const PageReader& reader, const pg::DecodedRecord& record, Ls
     Count& count = counts_[type];
     ++count.compared;
     if (!differs) continue;
-    if (!compared) ++count.refused;
+    if (!compared) ++count.failed;
     Difference difference{type, fmt::format("{} blk {}", ref.rel, ref.blkno), record_end_lsn,
                           compared ? *compared : compared.error().full_text()};
     if (++count.differences == 1) {
-      count.first_difference = fmt::format("{} at {}: {}", difference.what, record_end_lsn, difference.detail);
+      count.first_difference = fmt::format("{} at {}: {}", difference.location, record_end_lsn, difference.detail);
       log::error("redo differs from PostgreSQL", {{"record", type}, {"difference", count.first_difference}});
     }
-    if (differences_.size() < kDifferencesKept) differences_.push_back(std::move(difference));
+    if (differences_.size() < kMaxReportedDifferences) differences_.push_back(std::move(difference));
   }
 }
 
 Result<std::string> Oracle::compare(const PageReader& reader, const pg::DecodedRecord& record, const pg::BlockRef& ref,
                                     Lsn record_end_lsn) const {
-  HELIUM_ASSIGN(const layer::SharedBytes rebuilt, reader.get_rel_page(ref.rel, ref.blkno, record_end_lsn));
-  Bytes ours = rebuilt.to_bytes();
+  HELIUM_ASSIGN(const layer::SharedBytes reconstructed, reader.get_rel_page(ref.rel, ref.blkno, record_end_lsn));
+  Bytes ours = reconstructed.to_bytes();
   Bytes image(pg::kBlockSize);
   HELIUM_TRY(pg::restore_image(*ref.image, image));
   {
     MutexLock lock(mutex_);
-    copied_maps_.copy_unknown({ref.rel, ref.blkno}, ours, image);
+    copied_maps_.copy_unknown_bits({ref.rel, ref.blkno}, ours, image);
   }
   if (ref.rel.forknum == pg::Fork::kVm) return compare_vm(image, ours);
   for (Bytes* page : {&ours, &image})

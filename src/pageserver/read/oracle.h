@@ -31,18 +31,18 @@ class Metrics;
 
 class Oracle {
  public:
-  static constexpr size_t kDifferencesKept = 50;
+  static constexpr size_t kMaxReportedDifferences = 50;
 
   struct Count {
     uint64_t compared = 0;     // The number of pages compared.
     uint64_t differences = 0;  // Compared pages that differ, including the refused ones.
-    uint64_t refused = 0;      // Differences where redo or storage returned an error instead of a page.
+    uint64_t failed = 0;      // Differences where redo or storage returned an error instead of a page.
     uint64_t unchecked = 0;    // Pages that had no image, or only an image that redo applies.
     std::string first_difference;
   };
   struct Difference {
     std::string type;    // For example "HEAP/INSERT".
-    std::string what;    // For example "1663/5/16384 blk 7".
+    std::string location;    // For example "1663/5/16384 blk 7".
     Lsn record_end_lsn;
     std::string detail;  // For example "byte 8184: image 01, redo 00", or the error message.
   };
@@ -56,7 +56,7 @@ class Oracle {
 
   // Returns the counts by record type, such as "HEAP/INSERT".
   std::map<std::string, Count> counts() const;
-  // Returns the first kDifferencesKept differences.
+  // Returns the first kMaxReportedDifferences differences.
   std::vector<Difference> differences() const;
 
  private:

@@ -113,19 +113,19 @@ TEST_F(PageserverOracle, AWrongByteInTheImageIsNamed) {
   ASSERT_EQ(oracle_->differences().size(), 1u);
   const Oracle::Difference difference = oracle_->differences()[0];
   EXPECT_EQ(difference.type, "HEAP/INSERT+INIT");
-  EXPECT_EQ(difference.what, "1663/5/16384 blk 0");
+  EXPECT_EQ(difference.location, "1663/5/16384 blk 0");
   EXPECT_EQ(difference.record_end_lsn, timeline_->last_record_lsn());
   EXPECT_EQ(difference.detail, fmt::format("byte {}: image 44, redo 64", at));
   EXPECT_EQ(oracle_->counts().at(difference.type).differences, 1u);
-  EXPECT_EQ(oracle_->counts().at(difference.type).refused, 0u);
+  EXPECT_EQ(oracle_->counts().at(difference.type).failed, 0u);
 }
 
-TEST_F(PageserverOracle, APageThatRedoRefusesIsADifferenceThatSaysWhy) {
+TEST_F(PageserverOracle, ARedoFailureIsADifferenceWithItsError) {
   const Bytes page = right_page();
   check(RecordBuilder(pg::Rmgr::kHeap, kInsertInit, 700).checked_block(0, kRel, 0, true, tuple(), page).main(insert_at(300)));
   ASSERT_EQ(oracle_->differences().size(), 1u);
   EXPECT_NE(oracle_->differences()[0].detail.find("300"), std::string::npos) << oracle_->differences()[0].detail;
-  EXPECT_EQ(oracle_->counts().at("HEAP/INSERT+INIT").refused, 1u);
+  EXPECT_EQ(oracle_->counts().at("HEAP/INSERT+INIT").failed, 1u);
 }
 
 TEST_F(PageserverOracle, WithoutAnImageThereIsNothingToCompare) {
@@ -135,12 +135,12 @@ TEST_F(PageserverOracle, WithoutAnImageThereIsNothingToCompare) {
   EXPECT_EQ(counts.unchecked, 1u);
 }
 
-TEST_F(PageserverOracle, AMapsBitThatWeLackIsADifference) {
+TEST_F(PageserverOracle, AMissingVisibilityMapBitIsADifference) {
   make_map(map_);
   EXPECT_EQ(map_differences(), 0u);
   set_visible(map_, 3, {0, 3, 9});
   ASSERT_EQ(map_differences(), 1u) << "nobody copied this map, though it is a catalog's in a user's database";
-  EXPECT_EQ(oracle_->differences()[0].what, "1663/16400/1259_vm blk 0");
+  EXPECT_EQ(oracle_->differences()[0].location, "1663/16400/1259_vm blk 0");
   EXPECT_EQ(oracle_->differences()[0].detail, "visibility map byte 26: image 04, redo 00");
 }
 

@@ -19,10 +19,10 @@ Status PageCheck::run(PageFindings& findings) {
   HELIUM_ASSIGN(const auto forks, reader_.list_all_rels(at_));
   HELIUM_ASSIGN(const auto segments, reader_.list_slru(at_));
   for (const PageReader::RelFork& fork : forks)
-    if (fork.rel.forknum != pg::Fork::kFsm) all_ += fork.size.nblocks;
-  for (const PageReader::SlruFork& segment : segments) all_ += segment.npages;
+    if (fork.rel.forknum != pg::Fork::kFsm) total_ += fork.size.nblocks;
+  for (const PageReader::SlruSegmentSize& segment : segments) total_ += segment.npages;
   for (const PageReader::RelFork& fork : forks) HELIUM_TRY(check_fork(fork));
-  for (const PageReader::SlruFork& segment : segments) HELIUM_TRY(check_segment(segment));
+  for (const PageReader::SlruSegmentSize& segment : segments) HELIUM_TRY(check_segment(segment));
   return {};
 }
 
@@ -30,29 +30,29 @@ Status PageCheck::check_fork(const PageReader::RelFork& fork) {
   if (fork.rel.forknum == pg::Fork::kFsm) return {};
   ++findings_->forks;
   for (uint32_t blkno = 0; blkno < fork.size.nblocks; ++blkno) {
-    HELIUM_TRY(advance());
-    const auto page = reader_.stored_page(layer::Key::rel_block(fork.rel, blkno), at_);
-    if (!page && may_pass(page.error())) return fail(page.error());
-    const std::string wrong = page ? what_is_wrong(fork.rel, blkno, page->view()) : page.error().full_text();
+    HELIUM_TRY(report_progress());
+    const auto page = reader_.read_page_uncached(layer::Key::rel_block(fork.rel, blkno), at_);
+    if (!page && is_retryable(page.error())) return fail(page.error());
+    const std::string problem = page ? find_page_problem(fork.rel, blkno, page->view()) : page.error().full_text();
     ++findings_->pages[static_cast<size_t>(fork.rel.forknum)];
-    if (!wrong.empty()) differ(fmt::format("{} blk {}", fork.rel, blkno), wrong);
+    if (!problem.empty()) add_difference(fmt::format("{} blk {}", fork.rel, blkno), problem);
   }
   return {};
 }
 
-Status PageCheck::check_segment(const PageReader::SlruFork& segment) {
-  uint64_t& pages = findings_->slru_pages[std::string(pg::slru_folder(segment.segment.kind))];
+Status PageCheck::check_segment(const PageReader::SlruSegmentSize& segment) {
+  uint64_t& pages = findings_->slru_pages[std::string(pg::slru_dir(segment.segment.kind))];
   for (uint32_t number = 0; number < segment.npages; ++number) {
-    HELIUM_TRY(advance());
+    HELIUM_TRY(report_progress());
     ++pages;
-    const auto page = reader_.stored_page(layer::Key::slru_block(segment.segment, number), at_);
-    if (!page && may_pass(page.error())) return fail(page.error());
-    if (!page) differ(fmt::format("{} page {}", segment.segment, number), page.error().full_text());
+    const auto page = reader_.read_page_uncached(layer::Key::slru_block(segment.segment, number), at_);
+    if (!page && is_retryable(page.error())) return fail(page.error());
+    if (!page) add_difference(fmt::format("{} page {}", segment.segment, number), page.error().full_text());
   }
   return {};
 }
 
-std::string PageCheck::what_is_wrong(const pg::RelTag& rel, uint32_t blkno, ByteView page) {
+std::string PageCheck::find_page_problem(const pg::RelTag& rel, uint32_t blkno, ByteView page) {
   const bool marked = rel.forknum == pg::Fork::kMain && is_marked_all_visible(rel, blkno);
   if (pg::page_is_new(page)) {
     if (!pg::page_all_zero(page)) return "the page has an empty header but is not all zeros";
@@ -69,8 +69,8 @@ std::string PageCheck::what_is_wrong(const pg::RelTag& rel, uint32_t blkno, Byte
 bool PageCheck::is_marked_all_visible(const pg::RelTag& rel, uint32_t blkno) {
   const pg::RelTag map{rel.spcnode, rel.dbnode, rel.relnode, pg::Fork::kVm};
   const uint32_t map_blkno = blkno / kHeapPagesPerMapPage;
-  if (!map_known_ || map_rel_ != map || map_blkno_ != map_blkno) {
-    map_known_ = true;
+  if (!is_map_cached_ || map_rel_ != map || map_blkno_ != map_blkno) {
+    is_map_cached_ = true;
     map_rel_ = map;
     map_blkno_ = map_blkno;
     map_page_ = {};
@@ -86,14 +86,14 @@ bool PageCheck::is_marked_all_visible(const pg::RelTag& rel, uint32_t blkno) {
   return marked;
 }
 
-Status PageCheck::advance() {
-  if (done_++ % kProgressPages == 0 && !progress_(done_, all_)) return fail(ErrorCode::kCanceled, "the page check was canceled");
+Status PageCheck::report_progress() {
+  if (done_++ % kProgressPages == 0 && !progress_(done_, total_)) return fail(ErrorCode::kCanceled, "the page check was canceled");
   return {};
 }
 
-void PageCheck::differ(std::string what, std::string detail) {
-  if (++findings_->differences <= PageFindings::kDifferencesKept)
-    findings_->first_differences.push_back({std::move(what), std::move(detail)});
+void PageCheck::add_difference(std::string location, std::string detail) {
+  if (++findings_->differences <= PageFindings::kMaxReportedDifferences)
+    findings_->first_differences.push_back({std::move(location), std::move(detail)});
 }
 
 }  // namespace helium::pageserver

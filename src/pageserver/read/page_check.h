@@ -26,9 +26,9 @@
 namespace helium::pageserver {
 
 struct PageFindings {
-  static constexpr size_t kDifferencesKept = 50;
+  static constexpr size_t kMaxReportedDifferences = 50;
   struct Difference {
-    std::string what;  // For example "1663/5/16384 blk 7" or "pg_xact/0000 page 3".
+    std::string location;  // For example "1663/5/16384 blk 7" or "pg_xact/0000 page 3".
     std::string detail;
   };
   uint64_t forks = 0;
@@ -52,23 +52,23 @@ class PageCheck {
 
  private:
   Status check_fork(const PageReader::RelFork& fork);
-  Status check_segment(const PageReader::SlruFork& segment);
-  std::string what_is_wrong(const pg::RelTag& rel, uint32_t blkno, ByteView page);
+  Status check_segment(const PageReader::SlruSegmentSize& segment);
+  std::string find_page_problem(const pg::RelTag& rel, uint32_t blkno, ByteView page);
   bool is_marked_all_visible(const pg::RelTag& rel, uint32_t blkno);
-  Status advance();
-  void differ(std::string what, std::string detail);
+  Status report_progress();
+  void add_difference(std::string location, std::string detail);
 
   const PageReader& reader_;
   const Lsn at_;
   const Progress progress_;
   PageFindings* findings_ = nullptr;
   uint64_t done_ = 0;
-  uint64_t all_ = 0;
+  uint64_t total_ = 0;
   // The most recently read visibility map page. map_page_ is empty if that page does not exist.
   pg::RelTag map_rel_;
   uint32_t map_blkno_ = 0;
   layer::SharedBytes map_page_;
-  bool map_known_ = false;
+  bool is_map_cached_ = false;
 };
 
 }  // namespace helium::pageserver

@@ -38,7 +38,7 @@ TEST_F(PageChecks, GoodPagesAreCountedByFork) {
   map[pg::kPageHeaderSize] = std::byte{0x01};  // Block 0 is all-visible.
   put(kMap, 0, map);
   const PageFindings found = look();
-  EXPECT_EQ(found.differences, 0u) << found.first_differences[0].what << ": " << found.first_differences[0].detail;
+  EXPECT_EQ(found.differences, 0u) << found.first_differences[0].location << ": " << found.first_differences[0].detail;
   EXPECT_EQ(found.forks, 2u);
   EXPECT_EQ(found.pages[0], 3u);
   EXPECT_EQ(found.pages[static_cast<size_t>(pg::Fork::kVm)], 1u);
@@ -46,23 +46,23 @@ TEST_F(PageChecks, GoodPagesAreCountedByFork) {
   EXPECT_EQ(found.map_bits, 1u);
 }
 
-TEST_F(PageChecks, WhatTheVersionCacheHasDoesNotVouchForTheLayers) {
+TEST_F(PageChecks, TheCheckBypassesTheVersionCache) {
   put(kRel, 0, empty_page(0x4000));  // PostgreSQL has no such flag.
   const layer::BlockQuery block{layer::Key::rel_block(kRel, 0), Lsn()};
   const Lsn end = timeline_->last_record_lsn();
-  timeline_->store()->reader().remember(timeline_->store()->reader().get_many({&block, 1}, end)->front(), layer::SharedBytes::copy_of(empty_page()));
+  timeline_->store()->reader().cache_page(timeline_->store()->reader().get_blocks({&block, 1}, end)->front(), layer::SharedBytes::copy_of(empty_page()));
   ASSERT_EQ(timeline_->reader().get_rel_page(kRel, 0, end)->to_bytes(), empty_page());
   EXPECT_EQ(look().differences, 1u);
 }
 
-TEST_F(PageChecks, AMapThatSaysMoreThanItsPageIsADifference) {
+TEST_F(PageChecks, AnAllVisibleBitWithoutThePageFlagIsADifference) {
   for (uint32_t blkno = 0; blkno < 6; ++blkno) put(kRel, blkno, empty_page(blkno == 5 ? 0 : pg::kPdAllVisible));
   Bytes map = empty_page();
   map[pg::kPageHeaderSize + 1] = std::byte{0x05};  // Blocks 4 and 5 are all-visible.
   put(kMap, 0, map);
   const PageFindings found = look();
   ASSERT_EQ(found.differences, 1u);
-  EXPECT_EQ(found.first_differences[0].what, "1663/5/16384 blk 5");
+  EXPECT_EQ(found.first_differences[0].location, "1663/5/16384 blk 5");
   EXPECT_EQ(found.first_differences[0].detail, "the page is marked all-visible in the visibility map but lacks PD_ALL_VISIBLE");
 }
 
@@ -73,9 +73,9 @@ TEST_F(PageChecks, AnImpossibleHeaderAndAPageThatRedoRefusesAreDifferences) {
   ingest(RecordBuilder(pg::Rmgr::kHeap, 0x00, 700).block(0, kRel, 2, false).main(ByteView(insert).first(3)));
   const PageFindings found = look();
   ASSERT_EQ(found.differences, 2u);
-  EXPECT_EQ(found.first_differences[0].what, "1663/5/16384 blk 1");
+  EXPECT_EQ(found.first_differences[0].location, "1663/5/16384 blk 1");
   EXPECT_EQ(found.first_differences[0].detail, "the page header is invalid");
-  EXPECT_EQ(found.first_differences[1].what, "1663/5/16384 blk 2");
+  EXPECT_EQ(found.first_differences[1].location, "1663/5/16384 blk 2");
   EXPECT_NE(found.first_differences[1].detail.find("HEAP/INSERT"), std::string::npos) << found.first_differences[1].detail;
 }
 

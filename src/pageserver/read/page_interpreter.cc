@@ -9,18 +9,18 @@ Result<layer::LiveBlocks> PageInterpreter::live_blocks(Lsn at) const {
   HELIUM_ASSIGN(const auto segments, reader_.list_slru(at));
   HELIUM_ASSIGN(const auto forks, reader_.list_all_rels(at));
   layer::LiveBlocks live;
-  for (const PageReader::SlruFork& each : segments)
+  for (const PageReader::SlruSegmentSize& each : segments)
     live.add({Key::slru_block(each.segment, 0), Key::slru_block(each.segment, each.npages)});
   for (const PageReader::RelFork& fork : forks) live.add(KeyRange::rel_blocks(fork.rel, 0, fork.size.nblocks));
   return live;
 }
 
-Result<std::vector<layer::RetainedPoint>> PageInterpreter::points_read_from(const layer::RetainedPoint& point) const {
+Result<std::vector<layer::RetainedPoint>> PageInterpreter::copy_source_points(const layer::RetainedPoint& point) const {
   HELIUM_ASSIGN(const auto forks, reader_.list_all_rels(point.lsn));
   std::vector<layer::RetainedPoint> sources;
   for (const PageReader::RelFork& fork : forks) {
     const auto& from = fork.size.copied_from;
-    if (!from || !point.is_for_any_of(KeyRange::rel_blocks(fork.rel))) continue;
+    if (!from || !point.covers_any_of(KeyRange::rel_blocks(fork.rel))) continue;
     const layer::RetainedPoint source{from->lsn, KeyRange::rel_blocks(from->spcnode, from->dbnode)};
     if (sources.empty() || sources.back() != source) sources.push_back(source);
   }

@@ -14,9 +14,9 @@ class PageInterpreter final : public layer::Interpreter {
       : reader_(reader), inherits_all_(std::move(inherits_all)) {}
 
   bool is_ready() const override { return inherits_all_(); }
-  Result<Bytes> page(const layer::Key& key, Lsn at) const override { return reader_.page_of_key(key, at); }
+  Result<Bytes> page(const layer::Key& key, Lsn at) const override { return reader_.reconstruct_page(key, at); }
   Result<layer::LiveBlocks> live_blocks(Lsn at) const override;
-  Result<std::vector<layer::RetainedPoint>> points_read_from(const layer::RetainedPoint& point) const override;
+  Result<std::vector<layer::RetainedPoint>> copy_source_points(const layer::RetainedPoint& point) const override;
 
  private:
   const PageReader& reader_;

@@ -27,7 +27,7 @@ SharedBytes zero_page() {
   return page;
 }
 
-Result<SharedBytes> page_of(const Version& version) {
+Result<SharedBytes> page_from_version(const Version& version) {
   if (version.kind == ValueKind::kZeroPage) return zero_page();
   if (version.kind != ValueKind::kImage)
     return fail(ErrorCode::kCorrupt, fmt::format("unexpected value kind {} in the history of a page", to_string(version.kind)));
@@ -36,10 +36,10 @@ Result<SharedBytes> page_of(const Version& version) {
 }
 
 // Returns the base page, which is either the oldest version itself or the page to which that version applies.
-Result<SharedBytes> base_of(std::span<const Version> versions, const std::function<Result<SharedBytes>()>& below) {
-  if (!versions.empty() && versions.back().kind != ValueKind::kRecord) return page_of(versions.back());
+Result<SharedBytes> base_page(std::span<const Version> versions, const std::function<Result<SharedBytes>()>& read_base) {
+  if (!versions.empty() && versions.back().kind != ValueKind::kRecord) return page_from_version(versions.back());
   if (!versions.empty() && versions.back().will_init) return zero_page();
-  if (below) return below();
+  if (read_base) return read_base();
   return fail(ErrorCode::kCorrupt, versions.empty() ? "storage has no version of this block, although it is within "
                                                       "the size of its fork"
                                                     : fmt::format("the page's history begins at {} without a base image", versions.back().lsn));
@@ -73,97 +73,97 @@ Result<SharedBytes> PageReader::get_rel_page(const pg::RelTag& rel, const RelSiz
 }
 
 Status PageReader::get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, Lsn at,
-                                 const TakePage& take) const {
+                                 const PageConsumer& consume) const {
   const bool is_scan = blknos.size() >= kScanRequestBlocks && size.nblocks >= kScanForkBlocks;
-  return read_rel_pages(rel, size, blknos, {.at = at, .is_scan = is_scan}, take);
+  return read_rel_pages(rel, size, blknos, {.at = at, .is_scan = is_scan}, consume);
 }
 
 Result<SharedBytes> PageReader::get_slru_page(const pg::SlruSegment& segment, uint32_t page, Lsn at) const {
   return read_slru_page(segment, page, {at});
 }
 
-Result<Bytes> PageReader::page_of_key(const Key& key, Lsn at) const {
-  HELIUM_ASSIGN(const SharedBytes page, read_page(key, {.at = at, .remembers = false}));
+Result<Bytes> PageReader::reconstruct_page(const Key& key, Lsn at) const {
+  HELIUM_ASSIGN(const SharedBytes page, read_page(key, {.at = at, .fills_cache = false}));
   return page.to_bytes();
 }
 
-Result<SharedBytes> PageReader::stored_page(const Key& key, Lsn at) const {
-  return read_page(key, {.at = at, .asks_cache = false, .remembers = false});
+Result<SharedBytes> PageReader::read_page_uncached(const Key& key, Lsn at) const {
+  return read_page(key, {.at = at, .reads_cache = false, .fills_cache = false});
 }
 
-Result<SharedBytes> PageReader::read_page(const Key& key, const Reading& reading) const {
+Result<SharedBytes> PageReader::read_page(const Key& key, const ReadOptions& options) const {
   if (!key.is_block()) return fail(ErrorCode::kInvalid, to_string(key) + " is not the key of a page");
-  return key.kind() == layer::KeyKind::kSlruBlock ? read_slru_page(key.slru_segment(), key.blkno(), reading)
-                                                  : read_rel_page(key.rel(), key.blkno(), reading);
+  return key.kind() == layer::KeyKind::kSlruBlock ? read_slru_page(key.slru_segment(), key.blkno(), options)
+                                                  : read_rel_page(key.rel(), key.blkno(), options);
 }
 
-Result<SharedBytes> PageReader::read_rel_page(const pg::RelTag& rel, uint32_t blkno, const Reading& reading) const {
-  HELIUM_ASSIGN(const auto size, rel_size(rel, reading.at));
-  if (size) return read_rel_page(rel, *size, blkno, reading);
-  return fail(ErrorCode::kNotFound, fmt::format("relation {} does not exist at {}", rel, reading.at));
+Result<SharedBytes> PageReader::read_rel_page(const pg::RelTag& rel, uint32_t blkno, const ReadOptions& options) const {
+  HELIUM_ASSIGN(const auto size, rel_size(rel, options.at));
+  if (size) return read_rel_page(rel, *size, blkno, options);
+  return fail(ErrorCode::kNotFound, fmt::format("relation {} does not exist at {}", rel, options.at));
 }
 
 Result<SharedBytes> PageReader::read_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno,
-                                              const Reading& reading) const {
-  Result<SharedBytes> only;
-  HELIUM_TRY(read_rel_pages(rel, size, {&blkno, 1}, reading, [&](uint32_t, Result<SharedBytes> page) { only = std::move(page); }));
-  return only;
+                                              const ReadOptions& options) const {
+  Result<SharedBytes> result;
+  HELIUM_TRY(read_rel_pages(rel, size, {&blkno, 1}, options, [&](uint32_t, Result<SharedBytes> page) { result = std::move(page); }));
+  return result;
 }
 
 Status PageReader::read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos,
-                                  const Reading& reading, const TakePage& take) const {
-  std::vector<Floor> floors(blknos.size());
-  for (size_t i = 0; i < blknos.size() && size.copied_from; ++i) floors[i] = floor_of_copy(rel, *size.copied_from, blknos[i], reading);
-  if (size.has_zero_ranges) HELIUM_TRY(raise_to_zero_ranges(rel, blknos, reading.at, floors));
+                                  const ReadOptions& options, const PageConsumer& consume) const {
+  std::vector<HistoryFloor> floors(blknos.size());
+  for (size_t i = 0; i < blknos.size() && size.copied_from; ++i) floors[i] = floor_of_copy(rel, *size.copied_from, blknos[i], options);
+  if (size.has_zero_ranges) HELIUM_TRY(apply_zero_ranges(rel, blknos, options.at, floors));
   std::vector<layer::BlockQuery> queries;
   queries.reserve(blknos.size());
   for (size_t i = 0; i < blknos.size(); ++i) {
     if (blknos[i] >= size.nblocks) continue;
-    queries.push_back({Key::rel_block(rel, blknos[i]), floors[i].after_lsn, reading.asks_cache, reading.is_scan});
+    queries.push_back({Key::rel_block(rel, blknos[i]), floors[i].after_lsn, options.reads_cache, options.is_scan});
   }
-  HELIUM_ASSIGN(const std::vector<layer::BlockHistory> histories, store_->reader().get_many(queries, reading.at));
+  HELIUM_ASSIGN(const std::vector<layer::BlockHistory> histories, store_->reader().get_blocks(queries, options.at));
 
   for (size_t i = 0, next = 0; i < blknos.size(); ++i) {
     Result<SharedBytes> page;
     if (blknos[i] >= size.nblocks) {
       page = fail(ErrorCode::kNotFound, fmt::format("the fork has only {} blocks", size.nblocks));
-    } else if (histories[next].is_put_off) {
-      HELIUM_ASSIGN(const auto alone, store_->reader().get_many({&queries[next++], 1}, reading.at));
-      page = rebuild(alone.front(), floors[i], reading);
+    } else if (histories[next].is_deferred) {
+      HELIUM_ASSIGN(const auto single_history, store_->reader().get_blocks({&queries[next++], 1}, options.at));
+      page = reconstruct(single_history.front(), floors[i], options);
     } else {
-      page = rebuild(histories[next++], floors[i], reading);
+      page = reconstruct(histories[next++], floors[i], options);
     }
     if (!page)
-      page = fail(std::move(page).error().context(fmt::format("get page {} blk {} at {}", rel, blknos[i], reading.at)));
-    if (!page && may_pass(page.error())) return fail(std::move(page).error());
-    take(blknos[i], std::move(page));
+      page = fail(std::move(page).error().context(fmt::format("get page {} blk {} at {}", rel, blknos[i], options.at)));
+    if (!page && is_retryable(page.error())) return fail(std::move(page).error());
+    consume(blknos[i], std::move(page));
   }
   return {};
 }
 
-PageReader::Floor PageReader::floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno,
-                                            Reading reading) const {
+PageReader::HistoryFloor PageReader::floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno,
+                                            ReadOptions options) const {
   if (blkno >= from.nblocks) return {};
-  return {from.floor_lsn(), [=, this] { return read_source_page(rel, from, blkno, reading); }, true};
+  return {from.floor_lsn(), [=, this] { return read_source_page(rel, from, blkno, options); }, true};
 }
 
 Result<SharedBytes> PageReader::read_source_page(const pg::RelTag& rel, RelSizeValue::CopiedFrom from, uint32_t blkno,
-                                                 Reading reading) const {
+                                                 ReadOptions options) const {
   std::vector<layer::BlockHistory> histories;  // The histories of the copies that changed the block, newest first.
-  Floor floor;
+  HistoryFloor floor;
   while (true) {
     const pg::RelTag source{from.spcnode, from.dbnode, rel.relnode, rel.forknum};
-    if (from.lsn >= reading.at)
+    if (from.lsn >= options.at)
       return fail(ErrorCode::kCorrupt, fmt::format("a database copy read at {} has an invalid source: {} at {} is "
-                                                   "not older than the copy", reading.at, source, from.lsn));
-    reading.at = from.lsn;
-    HELIUM_ASSIGN(const auto size, rel_size(source, reading.at));
+                                                   "not older than the copy", options.at, source, from.lsn));
+    options.at = from.lsn;
+    HELIUM_ASSIGN(const auto size, rel_size(source, options.at));
     if (!size || blkno >= size->nblocks)
-      return fail(ErrorCode::kCorrupt, fmt::format("the block is missing in {} at {}, the source of a database copy", source, reading.at));
-    floor = size->copied_from ? floor_of_copy(source, *size->copied_from, blkno, reading) : Floor();
-    if (size->has_zero_ranges) HELIUM_TRY(raise_to_zero_ranges(source, {&blkno, 1}, reading.at, {&floor, 1}));
-    const layer::BlockQuery query{Key::rel_block(source, blkno), floor.after_lsn, reading.asks_cache, reading.is_scan};
-    HELIUM_ASSIGN(std::vector<layer::BlockHistory> found, store_->reader().get_many({&query, 1}, reading.at));
+      return fail(ErrorCode::kCorrupt, fmt::format("the block is missing in {} at {}, the source of a database copy", source, options.at));
+    floor = size->copied_from ? floor_of_copy(source, *size->copied_from, blkno, options) : HistoryFloor();
+    if (size->has_zero_ranges) HELIUM_TRY(apply_zero_ranges(source, {&blkno, 1}, options.at, {&floor, 1}));
+    const layer::BlockQuery query{Key::rel_block(source, blkno), floor.after_lsn, options.reads_cache, options.is_scan};
+    HELIUM_ASSIGN(std::vector<layer::BlockHistory> found, store_->reader().get_blocks({&query, 1}, options.at));
     const Result<std::vector<Version>>& versions = found.front().versions;
     if (!versions) return fail(versions.error());
     const bool is_last = !floor.is_copy || (!versions->empty() && versions->back().will_init);
@@ -173,14 +173,14 @@ Result<SharedBytes> PageReader::read_source_page(const pg::RelTag& rel, RelSizeV
   }
   SharedBytes page;
   for (auto history = histories.rbegin(); history != histories.rend(); ++history) {
-    HELIUM_ASSIGN(page, rebuild(*history, floor, reading));
+    HELIUM_ASSIGN(page, reconstruct(*history, floor, options));
     floor.base = [page]() -> Result<SharedBytes> { return page; };
   }
   return page;
 }
 
-Status PageReader::raise_to_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at,
-                                        std::span<Floor> floors) const {
+Status PageReader::apply_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at,
+                                        std::span<HistoryFloor> floors) const {
   Status decoded;
   HELIUM_TRY(store_->reader().scan_latest(KeyRange::rel_zero_ranges(rel), at, [&](const Key& key, const Version& version) {
     auto range = decode_zero_range(version.bytes);
@@ -197,34 +197,34 @@ Status PageReader::raise_to_zero_ranges(const pg::RelTag& rel, std::span<const u
   return decoded;
 }
 
-Result<SharedBytes> PageReader::read_slru_page(const pg::SlruSegment& segment, uint32_t page, const Reading& reading) const {
-  HELIUM_ASSIGN(const auto npages, slru_size(segment, reading.at));
+Result<SharedBytes> PageReader::read_slru_page(const pg::SlruSegment& segment, uint32_t page, const ReadOptions& options) const {
+  HELIUM_ASSIGN(const auto npages, slru_size(segment, options.at));
   const auto context = [&](Error error) {
-    return fail(std::move(error).context(fmt::format("get page {} page {} at {}", segment, page, reading.at)));
+    return fail(std::move(error).context(fmt::format("get page {} page {} at {}", segment, page, options.at)));
   };
   if (!npages) return context({ErrorCode::kNotFound, "the segment does not exist"});
   if (page >= *npages) return context({ErrorCode::kNotFound, fmt::format("the segment has only {} pages", *npages)});
-  const layer::BlockQuery query{Key::slru_block(segment, page), Lsn(), reading.asks_cache};
-  HELIUM_ASSIGN(const auto histories, store_->reader().get_many({&query, 1}, reading.at));
-  auto rebuilt = rebuild(histories.front(), Floor{}, reading);
-  if (!rebuilt) return context(std::move(rebuilt).error());
-  return rebuilt;
+  const layer::BlockQuery query{Key::slru_block(segment, page), Lsn(), options.reads_cache};
+  HELIUM_ASSIGN(const auto histories, store_->reader().get_blocks({&query, 1}, options.at));
+  auto reconstructed = reconstruct(histories.front(), HistoryFloor{}, options);
+  if (!reconstructed) return context(std::move(reconstructed).error());
+  return reconstructed;
 }
 
-Result<SharedBytes> PageReader::rebuild(const layer::BlockHistory& history, const Floor& floor, const Reading& reading) const {
+Result<SharedBytes> PageReader::reconstruct(const layer::BlockHistory& history, const HistoryFloor& floor, const ReadOptions& options) const {
   if (!history.versions) return fail(history.versions.error());
   std::span<const Version> records = *history.versions;
-  HELIUM_ASSIGN(SharedBytes base, base_of(records, floor.base));
+  HELIUM_ASSIGN(SharedBytes base, base_page(records, floor.base));
   if (!records.empty() && records.back().kind != ValueKind::kRecord) records = records.first(records.size() - 1);
-  if (metrics_ && reading.remembers) metrics_->count_replayed(records.size());
-  const bool remembers = reading.remembers && !reading.is_scan && history.ticket;
-  if (records.empty() && !remembers) return base;
+  if (metrics_ && options.fills_cache) metrics_->count_replayed(records.size());
+  const bool fills_cache = options.fills_cache && !options.is_scan && history.ticket;
+  if (records.empty() && !fills_cache) return base;
 
   const auto page = std::make_shared<Bytes>(base.to_bytes());
   HELIUM_TRY(replay(history.key, records, *page));
-  SharedBytes rebuilt(page, *page);
-  if (remembers) store_->reader().remember(history, rebuilt);
-  return rebuilt;
+  SharedBytes reconstructed(page, *page);
+  if (fills_cache) store_->reader().cache_page(history, reconstructed);
+  return reconstructed;
 }
 
 // Applies `records`, which are ordered newest first, to `page`.
@@ -233,10 +233,10 @@ Status PageReader::replay(const Key& key, std::span<const Version> records, Muta
   for (auto version = records.rbegin(); version != records.rend(); ++version) {
     if (auto decoded = pg::decode_record(version->bytes, pg_version_, record); !decoded)
       return fail(std::move(decoded).error().context(fmt::format("record that ends at {}", version->lsn)));
-    Status done = key.kind() == layer::KeyKind::kRelBlock ? redo_rel(record, version->lsn, key.rel(), key.blkno(), page)
+    Status status = key.kind() == layer::KeyKind::kRelBlock ? redo_rel(record, version->lsn, key.rel(), key.blkno(), page)
                                                           : redo_slru(record, version->lsn, key.slru_segment(), key.blkno(), page);
-    if (!done)
-      return fail(std::move(done).error().context(
+    if (!status)
+      return fail(std::move(status).error().context(
           fmt::format("redo {} that ends at {}", pg::record_type_name(record.rmgr, record.info, pg_version_), version->lsn)));
   }
   return {};
@@ -321,8 +321,8 @@ Result<std::vector<PageReader::RelFork>> PageReader::list_rels(const KeyRange& s
   return rels;
 }
 
-Result<std::vector<PageReader::SlruFork>> PageReader::list_slru(pg::SlruKind kind, Lsn at) const {
-  std::vector<SlruFork> segments;
+Result<std::vector<PageReader::SlruSegmentSize>> PageReader::list_slru(pg::SlruKind kind, Lsn at) const {
+  std::vector<SlruSegmentSize> segments;
   Status decoded;
   HELIUM_TRY(store_->reader().scan_latest(KeyRange::slru_sizes(kind), at, [&](const Key& key, const Version& version) {
     auto size = decode_slru_size(version.bytes);
@@ -337,8 +337,8 @@ Result<std::vector<PageReader::SlruFork>> PageReader::list_slru(pg::SlruKind kin
   return segments;
 }
 
-Result<std::vector<PageReader::SlruFork>> PageReader::list_slru(Lsn at) const {
-  std::vector<SlruFork> all;
+Result<std::vector<PageReader::SlruSegmentSize>> PageReader::list_slru(Lsn at) const {
+  std::vector<SlruSegmentSize> all;
   for (int kind = 0; kind < pg::kSlruKindCount; ++kind) {
     HELIUM_ASSIGN(const auto segments, list_slru(static_cast<pg::SlruKind>(kind), at));
     all.insert(all.end(), segments.begin(), segments.end());

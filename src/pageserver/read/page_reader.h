@@ -32,7 +32,7 @@
 namespace helium::pageserver {
 
 class Metrics;
-using layer::may_pass;
+using layer::is_retryable;
 
 class PageReader {
  public:
@@ -49,17 +49,17 @@ class PageReader {
                                           Lsn at) const;
   Result<layer::SharedBytes> get_slru_page(const pg::SlruSegment& segment, uint32_t page, Lsn at) const;
 
-  // get_rel_pages() reads several pages with one vectored read. It passes each page to `take` as soon as it is
-  // reconstructed, in the order of `blknos`. A retryable error (may_pass()), or an error that concerns the whole fork,
-  // fails the call. Any other error is passed to `take` for its page.
-  using TakePage = std::function<void(uint32_t blkno, Result<layer::SharedBytes> page)>;
+  // get_rel_pages() reads several pages with one vectored read. It passes each page to `consume` as soon as it is
+  // reconstructed, in the order of `blknos`. A retryable error (is_retryable()), or an error that concerns the whole fork,
+  // fails the call. Any other error is passed to `consume` for its page.
+  using PageConsumer = std::function<void(uint32_t blkno, Result<layer::SharedBytes> page)>;
   Status get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, Lsn at,
-                       const TakePage& take) const;
+                       const PageConsumer& consume) const;
 
   // Returns the page of a rel_block or slru_block key, for creating images. It adds nothing to the version cache.
-  Result<Bytes> page_of_key(const layer::Key& key, Lsn at) const;
+  Result<Bytes> reconstruct_page(const layer::Key& key, Lsn at) const;
   // Reads a page from the layers and bypasses the version cache. Verification uses it.
-  Result<layer::SharedBytes> stored_page(const layer::Key& key, Lsn at) const;
+  Result<layer::SharedBytes> read_page_uncached(const layer::Key& key, Lsn at) const;
 
   struct RelFork {
     pg::RelTag rel;
@@ -69,12 +69,12 @@ class PageReader {
   Result<std::vector<RelFork>> list_rels(uint32_t spcnode, uint32_t dbnode, Lsn at) const;
   // Lists the forks of all databases and tablespaces.
   Result<std::vector<RelFork>> list_all_rels(Lsn at) const;
-  struct SlruFork {
+  struct SlruSegmentSize {
     pg::SlruSegment segment;
     uint32_t npages = 0;
   };
-  Result<std::vector<SlruFork>> list_slru(Lsn at) const;
-  Result<std::vector<SlruFork>> list_slru(pg::SlruKind kind, Lsn at) const;
+  Result<std::vector<SlruSegmentSize>> list_slru(Lsn at) const;
+  Result<std::vector<SlruSegmentSize>> list_slru(pg::SlruKind kind, Lsn at) const;
 
   Result<pg::ControlFile> control_file(Lsn at) const;
 
@@ -82,31 +82,31 @@ class PageReader {
   int pg_version() const { return pg_version_; }
 
  private:
-  struct Reading {
+  struct ReadOptions {
     Lsn at;
-    bool asks_cache = true;
-    bool remembers = true;
+    bool reads_cache = true;
+    bool fills_cache = true;
     bool is_scan = false;  // A scan's pages are not cached, because they would evict pages that are read repeatedly.
   };
   // The lower bound of a page's history, and the page to start from if no version above it is a base.
-  struct Floor {
+  struct HistoryFloor {
     Lsn after_lsn;                                     // Versions up to this LSN are ignored.
     std::function<Result<layer::SharedBytes>()> base;  // Returns the base page. Empty if there is none.
     bool is_copy = false;                              // True if `base` reads the source of a copied fork.
   };
 
-  Result<layer::SharedBytes> read_page(const layer::Key& key, const Reading& reading) const;
-  Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, uint32_t blkno, const Reading& reading) const;
-  Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno, const Reading& reading) const;
-  Status read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, const Reading& reading,
-                        const TakePage& take) const;
-  Result<layer::SharedBytes> read_slru_page(const pg::SlruSegment& segment, uint32_t page, const Reading& reading) const;
-  Floor floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno, Reading reading) const;
+  Result<layer::SharedBytes> read_page(const layer::Key& key, const ReadOptions& options) const;
+  Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, uint32_t blkno, const ReadOptions& options) const;
+  Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno, const ReadOptions& options) const;
+  Status read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, const ReadOptions& options,
+                        const PageConsumer& consume) const;
+  Result<layer::SharedBytes> read_slru_page(const pg::SlruSegment& segment, uint32_t page, const ReadOptions& options) const;
+  HistoryFloor floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno, ReadOptions options) const;
   // Reads a block of the fork that `rel` was copied from. It follows a chain of copies of any length, without recursion.
   Result<layer::SharedBytes> read_source_page(const pg::RelTag& rel, RelSizeValue::CopiedFrom from, uint32_t blkno,
-                                              Reading reading) const;
-  Status raise_to_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at, std::span<Floor> floors) const;
-  Result<layer::SharedBytes> rebuild(const layer::BlockHistory& history, const Floor& floor, const Reading& reading) const;
+                                              ReadOptions options) const;
+  Status apply_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at, std::span<HistoryFloor> floors) const;
+  Result<layer::SharedBytes> reconstruct(const layer::BlockHistory& history, const HistoryFloor& floor, const ReadOptions& options) const;
   Status replay(const layer::Key& key, std::span<const layer::Version> records, MutableByteView page) const;
   Status redo_rel(const pg::DecodedRecord& record, Lsn lsn, const pg::RelTag& rel, uint32_t blkno,
                   MutableByteView page) const;

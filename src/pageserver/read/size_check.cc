@@ -19,11 +19,11 @@ Result<bool> is_zeroed_at(const layer::TimelineStore& store, const Key& key, Lsn
   return version && version->lsn == lsn && version->kind == ValueKind::kZeroPage;
 }
 
-// Describes what is wrong with a size that went from `had` to `has` in a record that touches blocks up to `last`.
+// Describes what is wrong with a size that went from `size_before` to `size_after` in a record that touches blocks up to `last`.
 // Returns an empty string if the size is valid.
-std::string judge_size(uint32_t had, uint32_t has, uint32_t last, const char* unit) {
-  if (has < std::max(had, last + 1))
-    return fmt::format("the size was {} {} before a record that touches number {}, and is only {} after it", had, unit, last, has);
+std::string find_size_problem(uint32_t size_before, uint32_t size_after, uint32_t last, const char* unit) {
+  if (size_after < std::max(size_before, last + 1))
+    return fmt::format("the size was {} {} before a record that touches number {}, and is only {} after it", size_before, unit, last, size_after);
   return "";
 }
 
@@ -38,32 +38,32 @@ Result<bool> has_zero_range_over(const PageReader& reader, const pg::RelTag& rel
 
 Status check_fork(const PageReader& reader, const pg::RelTag& rel, uint32_t last, Lsn before, Lsn end,
                   std::vector<SizeFinding>& findings) {
-  HELIUM_ASSIGN(const auto now, reader.rel_size(rel, end));
+  HELIUM_ASSIGN(const auto current, reader.rel_size(rel, end));
   HELIUM_ASSIGN(const auto earlier, reader.rel_size(rel, before));
-  const uint32_t had = earlier ? earlier->nblocks : 0;
-  std::string wrong = judge_size(had, now ? now->nblocks : 0, last, "blocks");
-  if (wrong.empty() && had > 0) {
-    HELIUM_ASSIGN(bool zeroed, is_zeroed_at(reader.store(), Key::rel_block(rel, had - 1), end));
-    if (!zeroed && now->has_zero_ranges) {
-      HELIUM_ASSIGN(zeroed, has_zero_range_over(reader, rel, had - 1, end));
+  const uint32_t size_before = earlier ? earlier->nblocks : 0;
+  std::string problem = find_size_problem(size_before, current ? current->nblocks : 0, last, "blocks");
+  if (problem.empty() && size_before > 0) {
+    HELIUM_ASSIGN(bool zeroed, is_zeroed_at(reader.store(), Key::rel_block(rel, size_before - 1), end));
+    if (!zeroed && current->has_zero_ranges) {
+      HELIUM_ASSIGN(zeroed, has_zero_range_over(reader, rel, size_before - 1, end));
     }
-    if (zeroed) wrong = fmt::format("block {} existed before the record, and is zeroed after it", had - 1);
+    if (zeroed) problem = fmt::format("block {} existed before the record, and is zeroed after it", size_before - 1);
   }
-  if (!wrong.empty()) findings.push_back({to_string(rel), std::move(wrong)});
+  if (!problem.empty()) findings.push_back({to_string(rel), std::move(problem)});
   return {};
 }
 
 Status check_slru_segment(const PageReader& reader, const pg::SlruSegment& segment, uint32_t last, Lsn before, Lsn end,
                           std::vector<SizeFinding>& findings) {
-  HELIUM_ASSIGN(const auto now, reader.slru_size(segment, end));
+  HELIUM_ASSIGN(const auto current, reader.slru_size(segment, end));
   HELIUM_ASSIGN(const auto earlier, reader.slru_size(segment, before));
-  const uint32_t had = earlier.value_or(0);
-  std::string wrong = judge_size(had, now.value_or(0), last, "pages");
-  if (wrong.empty() && had > 0 && had - 1 != last) {  // A record may zero the page that it references.
-    HELIUM_ASSIGN(const bool zeroed, is_zeroed_at(reader.store(), Key::slru_block(segment, had - 1), end));
-    if (zeroed) wrong = fmt::format("page {} existed before the record, and is zeroed after it", had - 1);
+  const uint32_t size_before = earlier.value_or(0);
+  std::string problem = find_size_problem(size_before, current.value_or(0), last, "pages");
+  if (problem.empty() && size_before > 0 && size_before - 1 != last) {  // A record may zero the page that it references.
+    HELIUM_ASSIGN(const bool zeroed, is_zeroed_at(reader.store(), Key::slru_block(segment, size_before - 1), end));
+    if (zeroed) problem = fmt::format("page {} existed before the record, and is zeroed after it", size_before - 1);
   }
-  if (!wrong.empty()) findings.push_back({to_string(segment), std::move(wrong)});
+  if (!problem.empty()) findings.push_back({to_string(segment), std::move(problem)});
   return {};
 }
 
@@ -72,8 +72,8 @@ Status check_slru_segment(const PageReader& reader, const pg::SlruSegment& segme
 Result<std::vector<SizeFinding>> check_sizes(const PageReader& reader, const pg::DecodedRecord& record, Lsn before, Lsn end) {
   std::vector<SizeFinding> findings;
   // These records may shrink forks and never extend them.
-  for (const pg::Rmgr shortens : {pg::Rmgr::kSmgr, pg::Rmgr::kDbase, pg::Rmgr::kTblspc})
-    if (record.rmgr == static_cast<uint8_t>(shortens)) return findings;
+  for (const pg::Rmgr shrinking_rmgr : {pg::Rmgr::kSmgr, pg::Rmgr::kDbase, pg::Rmgr::kTblspc})
+    if (record.rmgr == static_cast<uint8_t>(shrinking_rmgr)) return findings;
 
   std::map<pg::RelTag, uint32_t> forks;
   for (const pg::BlockRef& ref : record.blocks) {

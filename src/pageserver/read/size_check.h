@@ -18,7 +18,7 @@
 namespace helium::pageserver {
 
 struct SizeFinding {
-  std::string what;    // For example "1663/5/16384" or "pg_xact/0000".
+  std::string location;    // For example "1663/5/16384" or "pg_xact/0000".
   std::string detail;  // For example "block 811 existed before the record, and is zeroed after it".
 };
 

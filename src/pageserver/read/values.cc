@@ -9,13 +9,13 @@ namespace {
 
 constexpr uint8_t kHasZeroRanges = 1;
 constexpr uint8_t kIsCopy = 2;
-constexpr uint8_t kIsReshaped = 4;
+constexpr uint8_t kHasCreatedOrTruncatedLsn = 4;
 constexpr uint8_t kCountsCopies = 8;
 constexpr Timestamp kPostgresEpoch = std::chrono::sys_days(std::chrono::year(2000) / 1 / 1);
 constexpr uint16_t kMetadataVersion = 1;
 
-std::unexpected<Error> malformed(std::string_view what) {
-  return fail(ErrorCode::kCorrupt, "decode " + std::string(what) + ": malformed value");
+std::unexpected<Error> malformed(std::string_view value_name) {
+  return fail(ErrorCode::kCorrupt, "decode " + std::string(value_name) + ": malformed value");
 }
 
 void put(ByteWriter& out, const IngestState& state, int pg_version) {
@@ -51,14 +51,14 @@ Bytes encode(const RelSizeValue& value) {
   ByteWriter out;
   out.u32(value.nblocks);
   out.u8((value.has_zero_ranges ? kHasZeroRanges : 0) | (value.copied_from ? kIsCopy : 0) |
-         (value.reshaped_lsn.is_valid() ? kIsReshaped : 0) | (counts_copies ? kCountsCopies : 0));
+         (value.created_or_truncated_lsn.is_valid() ? kHasCreatedOrTruncatedLsn : 0) | (counts_copies ? kCountsCopies : 0));
   if (value.copied_from) {
     out.u32(value.copied_from->spcnode);
     out.u32(value.copied_from->dbnode);
     out.lsn(value.copied_from->lsn);
     out.u32(value.copied_from->nblocks);
   }
-  if (value.reshaped_lsn.is_valid()) out.lsn(value.reshaped_lsn);
+  if (value.created_or_truncated_lsn.is_valid()) out.lsn(value.created_or_truncated_lsn);
   if (counts_copies) {
     out.lsn(value.copied_from->copied_lsn);
     out.u32(value.copied_from->copies);
@@ -86,14 +86,14 @@ Result<RelSizeValue> decode_rel_size(ByteView bytes) {
     from.nblocks = in.u32();
     value.copied_from = from;
   }
-  if (flags & kIsReshaped) value.reshaped_lsn = in.lsn();
-  int known = kHasZeroRanges | kIsCopy | (value.reshaped_lsn.is_valid() ? kIsReshaped : 0);
+  if (flags & kHasCreatedOrTruncatedLsn) value.created_or_truncated_lsn = in.lsn();
+  int known_flags = kHasZeroRanges | kIsCopy | (value.created_or_truncated_lsn.is_valid() ? kHasCreatedOrTruncatedLsn : 0);
   if (value.copied_from && (flags & kCountsCopies)) {
     value.copied_from->copied_lsn = in.lsn();
     value.copied_from->copies = in.u32();
-    if (value.copied_from->copied_lsn.is_valid()) known |= kCountsCopies;
+    if (value.copied_from->copied_lsn.is_valid()) known_flags |= kCountsCopies;
   }
-  if (!in.done() || (flags & ~known) != 0) return malformed("relation size");
+  if (!in.done() || (flags & ~known_flags) != 0) return malformed("relation size");
   return value;
 }
 

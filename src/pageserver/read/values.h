@@ -41,7 +41,7 @@ struct RelSizeValue {
   bool has_zero_ranges = false;  // If true, readers must also check the fork's rel_zero_range keys.
   std::optional<CopiedFrom> copied_from;
   // The end of the last record that created the fork or, for a main fork, truncated it. Invalid if unknown.
-  Lsn reshaped_lsn{};
+  Lsn created_or_truncated_lsn{};
   friend bool operator==(const RelSizeValue&, const RelSizeValue&) = default;
 };
 Bytes encode(const RelSizeValue& value);

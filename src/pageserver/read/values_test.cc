@@ -20,13 +20,13 @@ void expect_round_trip(const T& value, Decode decode) {
   for (size_t size = 0; size < bytes.size(); ++size) EXPECT_FALSE(decode(ByteView(bytes).first(size)).has_value());
 }
 
-TEST(Values, RelationSizesSurviveTheTrip) {
+TEST(Values, RelationSizesRoundTrip) {
   expect_round_trip(RelSizeValue{7, false, std::nullopt}, decode_rel_size);
   expect_round_trip(RelSizeValue{7, false, std::nullopt, Lsn(0x2000)}, decode_rel_size);
   expect_round_trip(RelSizeValue{7, true, RelSizeValue::CopiedFrom{1663, 1, Lsn(0x1000), 5}}, decode_rel_size);
 }
 
-TEST(Values, WalPositionsSurviveTheTrip) {
+TEST(Values, WalPositionsRoundTrip) {
   expect_round_trip(WalPosition{Lsn(0x16B5A50), 733, 1, 0, -5}, decode_wal_position);
 }
 
@@ -41,7 +41,7 @@ TEST(Values, TheGoldenPositionAndCopyAreRead) {
   expect_round_trip(copy, decode_rel_size);
 }
 
-TEST(Values, ReplicationOriginsSurviveTheTrip) {
+TEST(Values, ReplicationOriginsRoundTrip) {
   expect_round_trip(ReplOriginValue{Lsn(0x16B5A50), Lsn(0x2000028)}, decode_repl_origin);
   EXPECT_EQ(*decode_aux_file(encode(AuxFileValue{Lsn(0x16B5A50), "pg_replslot/s/state", Bytes(9, std::byte{7})})),
             (AuxFileValue{Lsn(0x16B5A50), "pg_replslot/s/state", Bytes(9, std::byte{7})}));
@@ -50,12 +50,12 @@ TEST(Values, ReplicationOriginsSurviveTheTrip) {
   EXPECT_FALSE(decode_aux_file(encode(AuxFileValue{Lsn(1), "pg_stat/pgstat.stat", Bytes(9), 22, 30})));
 }
 
-TEST(Values, FoldersOfDatabasesSayWhatTheyAre) {
+TEST(Values, DatabaseDirectoriesEncodeTheirKind) {
   EXPECT_TRUE(is_whole_database(encode(DbDirValue::kWholeDatabase)));
   EXPECT_FALSE(is_whole_database(encode(DbDirValue::kRelationsOnly)));
 }
 
-TEST(Values, MetadataSurvivesTheTrip) {
+TEST(Values, MetadataRoundTrips) {
   TimelineMetadata metadata;
   metadata.pg_version = 15;
   metadata.system_identifier = 0x1122334455667788;
@@ -69,7 +69,7 @@ TEST(Values, MetadataSurvivesTheTrip) {
   expect_round_trip(metadata, decode_timeline_metadata);
 }
 
-TEST(Values, MetadataOfALaterVersionIsNamed) {
+TEST(Values, MetadataOfALaterVersionIsReported) {
   TimelineMetadata metadata;
   metadata.pg_version = 15;
   Bytes bytes = encode(metadata);

@@ -15,20 +15,20 @@ namespace {
 
 using walclient::WalFeed;
 
-constexpr std::chrono::seconds kConnectPatience{3};
-constexpr std::chrono::seconds kSilence{10};  // Keepalives arrive every second.
-constexpr std::chrono::milliseconds kLook{500};
+constexpr std::chrono::seconds kConnectTimeout{3};
+constexpr std::chrono::seconds kReceiveTimeout{10};  // Keepalives arrive every second.
+constexpr std::chrono::milliseconds kPollInterval{500};
 
 // Returns the oldest LSN that can be verified. A promoted branch has history before its start, but no WAL for it.
-Lsn first_verifiable(const Timeline& timeline) { return std::max(timeline.start_lsn(), timeline.oldest_lsn()); }
+Lsn first_verifiable_lsn(const Timeline& timeline) { return std::max(timeline.start_lsn(), timeline.oldest_lsn()); }
 
-// Returns a record end at or before `wanted`.
-Result<Lsn> record_end_before(const Timeline& timeline, Lsn wanted) {
-  if (wanted < timeline.start_lsn())
-    return fail(ErrorCode::kLsnTooOld, fmt::format("LSN {} is before the timeline's start at {}", wanted, timeline.start_lsn()),
+// Returns a record end at or before `lsn`.
+Result<Lsn> record_end_before(const Timeline& timeline, Lsn lsn) {
+  if (lsn < timeline.start_lsn())
+    return fail(ErrorCode::kLsnTooOld, fmt::format("LSN {} is before the timeline's start at {}", lsn, timeline.start_lsn()),
                 timeline.ancestor() ? "Verify its ancestor instead." : "");
-  HELIUM_ASSIGN(const auto position, timeline.store()->reader().get_latest(layer::Key::wal_position(), wanted));
-  return std::max(position ? position->lsn : Lsn(), first_verifiable(timeline));
+  HELIUM_ASSIGN(const auto position, timeline.store()->reader().get_latest(layer::Key::wal_position(), lsn));
+  return std::max(position ? position->lsn : Lsn(), first_verifiable_lsn(timeline));
 }
 
 }  // namespace
@@ -44,7 +44,7 @@ Verification::Verification(std::shared_ptr<Timeline> timeline, std::vector<HostP
   state_.request = request_;
   state_.from_lsn = from_lsn_;
   state_.to_lsn = to_lsn_;
-  if (auto thread = start_thread([this, kept = timeline_->keep_history()] { run(); })) {
+  if (auto thread = start_thread([this, history_pin = timeline_->pin_history()] { run(); })) {
     thread_ = std::move(*thread);
   } else {
     state_.phase = VerifyState::Phase::kFailed;
@@ -74,13 +74,13 @@ bool Verification::is_running() const {
 
 void Verification::run() {
   log::info("verification started", {{"timeline", to_string(timeline_->id())}, {"from", from_lsn_}, {"to", to_lsn_}});
-  Status done;
-  if (request_.records) done = check_records();
-  if (done && request_.pages) done = check_pages();
+  Status status;
+  if (request_.records) status = check_records();
+  if (status && request_.pages) status = check_pages();
   MutexLock lock(mutex_);
   using Phase = VerifyState::Phase;
-  state_.phase = done ? Phase::kDone : done.error().code == ErrorCode::kCanceled ? Phase::kCanceled : Phase::kFailed;
-  if (!done) state_.error = done.error().full_text();
+  state_.phase = status ? Phase::kDone : status.error().code == ErrorCode::kCanceled ? Phase::kCanceled : Phase::kFailed;
+  if (!status) state_.error = status.error().full_text();
   log::info("verification ended", {{"timeline", to_string(timeline_->id())}, {"error", state_.error}});
 }
 
@@ -88,36 +88,36 @@ Status Verification::check_records() {
   Lsn at = from_lsn_;
   {
     MutexLock lock(mutex_);
-    state_.all = to_lsn_ - from_lsn_;
+    state_.total = to_lsn_ - from_lsn_;
   }
   if (at >= to_lsn_) return {};
-  Status read = fail(ErrorCode::kUnavailable, "no safekeeper with this timeline's WAL is known",
+  Status status = fail(ErrorCode::kUnavailable, "no safekeeper with this timeline's WAL is known",
                      "Check that the safekeepers are running.");
   // Each attempt resumes where the previous one ended. A source is retried as long as it makes progress.
   for (size_t i = 0; i < sources_.size() && at < to_lsn_;) {
     const Lsn before = at;
-    read = read_from(sources_[i], at);
-    if (!read && (read.error().code == ErrorCode::kCanceled || read.error().code == ErrorCode::kCorrupt)) break;
+    status = read_from(sources_[i], at);
+    if (!status && (status.error().code == ErrorCode::kCanceled || status.error().code == ErrorCode::kCorrupt)) break;
     if (at == before) ++i;
   }
   if (at >= to_lsn_) return {};
-  return fail(std::move(read).error().context(fmt::format("read WAL starting at {}", at)));
+  return fail(std::move(status).error().context(fmt::format("read WAL starting at {}", at)));
 }
 
 // Checks the records that `source` streams, and advances `at` to the end of each one.
 Status Verification::read_from(const HostPort& source, Lsn& at) {
-  HELIUM_ASSIGN(const std::unique_ptr<WalFeed> feed, WalFeed::connect(source, timeline_->id(), at, kConnectPatience));
+  HELIUM_ASSIGN(const std::unique_ptr<WalFeed> feed, WalFeed::connect(source, timeline_->id(), at, kConnectTimeout));
   pg::WalStreamDecoder decoder(at);
   TermHistory history;
   auto last_event = Clock::now();
   auto last_feedback = last_event;
   while (at < to_lsn_) {
     if (canceled()) return fail(ErrorCode::kCanceled, "the verification was canceled");
-    auto event = feed->next(kLook);
+    auto event = feed->next(kPollInterval);
     const auto now = Clock::now();
     if (!event) {
       if (event.error().code != ErrorCode::kTimeout) return fail(std::move(event).error());
-      if (now - last_event > kSilence) return fail(ErrorCode::kTimeout, to_string(source) + " stopped responding");
+      if (now - last_event > kReceiveTimeout) return fail(ErrorCode::kTimeout, to_string(source) + " stopped responding");
       continue;
     }
     last_event = now;
@@ -142,7 +142,7 @@ Status Verification::read_from(const HostPort& source, Lsn& at) {
         state_.done = std::min(at, to_lsn_) - from_lsn_;
       }
     }
-    if (now - last_feedback > kLook) {
+    if (now - last_feedback > kPollInterval) {
       last_feedback = now;
       HELIUM_TRY(feed->feedback(at, std::min(at, timeline_->store()->remote().remote_consistent_lsn())));
     }
@@ -155,9 +155,9 @@ Status Verification::check_sizes_of(const pg::DecodedRecord& record, Lsn before,
   if (findings.empty()) return {};
   MutexLock lock(mutex_);
   for (SizeFinding& finding : findings)
-    if (++state_.size_differences <= Oracle::kDifferencesKept)
+    if (++state_.size_differences <= Oracle::kMaxReportedDifferences)
       state_.first_size_differences.push_back({pg::record_type_name(record.rmgr, record.info, timeline_->pg_version()),
-                                               std::move(finding.what), end, std::move(finding.detail)});
+                                               std::move(finding.location), end, std::move(finding.detail)});
   return {};
 }
 
@@ -165,13 +165,13 @@ Status Verification::check_pages() {
   {
     MutexLock lock(mutex_);
     state_.phase = VerifyState::Phase::kPages;
-    state_.done = state_.all = 0;
+    state_.done = state_.total = 0;
   }
   PageFindings findings;
-  PageCheck check(timeline_->reader(), to_lsn_, [this](uint64_t done, uint64_t all) {
+  PageCheck check(timeline_->reader(), to_lsn_, [this](uint64_t done, uint64_t total) {
     MutexLock lock(mutex_);
     state_.done = done;
-    state_.all = all;
+    state_.total = total;
     return !canceled();
   });
   const Status done = check.run(findings);
@@ -182,19 +182,19 @@ Status Verification::check_pages() {
 
 Status Verifications::start(const TenantTimelineId& id, const VerifyRequest& request) {
   HELIUM_ASSIGN(const TimelineEntry entry, tenants_.find_entry(id));
-  if (!entry.timeline) return fail(ErrorCode::kInvalid, "the timeline is broken: " + entry.broken);
-  if (!entry.timeline->inherits_all()) return fail(entry.timeline->waits_for_ancestor());
-  const auto until_it_runs = entry.timeline->keep_history();
+  if (!entry.timeline) return fail(ErrorCode::kInvalid, "the timeline is broken: " + entry.broken_reason);
+  if (!entry.timeline->has_inherited_data()) return fail(entry.timeline->ancestor_lag_error());
+  const auto history_pin = entry.timeline->pin_history();
   const Lsn end = entry.timeline->readable_lsn();
   const Lsn to = pg::as_record_end(request.to_lsn.value_or(end));
   if (to > end) return fail(ErrorCode::kLsnInFuture, fmt::format("LSN {} is beyond the end of the timeline at {}", to, end));
-  HELIUM_ASSIGN(const Lsn from, record_end_before(*entry.timeline, request.from_lsn.value_or(first_verifiable(*entry.timeline))));
+  HELIUM_ASSIGN(const Lsn from, record_end_before(*entry.timeline, request.from_lsn.value_or(first_verifiable_lsn(*entry.timeline))));
   if (from > to) return fail(ErrorCode::kInvalid, fmt::format("the LSN range from {} to {} is empty", from, to));
 
-  std::shared_ptr<Verification> last;  // Declared first, so that it is destroyed after the lock is released.
+  std::shared_ptr<Verification> previous;  // Declared first, so that it is destroyed after the lock is released.
   MutexLock lock(mutex_);
-  last = verifications_[id];
-  if (last && last->is_running())
+  previous = verifications_[id];
+  if (previous && previous->is_running())
     return fail(ErrorCode::kExists, "a verification of this timeline is already running",
                 "Wait until it ends, or cancel it with a DELETE request.");
   verifications_[id] =
@@ -221,12 +221,12 @@ Status Verifications::cancel(const TenantTimelineId& id) {
 }
 
 void Verifications::stop() {
-  std::map<TenantTimelineId, std::shared_ptr<Verification>> all;
+  std::map<TenantTimelineId, std::shared_ptr<Verification>> verifications;
   {
     MutexLock lock(mutex_);
-    all.swap(verifications_);
+    verifications.swap(verifications_);
   }
-  for (const auto& [id, verification] : all) verification->cancel();
+  for (const auto& [id, verification] : verifications) verification->cancel();
 }
 
 }  // namespace helium::pageserver

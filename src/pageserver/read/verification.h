@@ -44,13 +44,13 @@ struct VerifyState {
   std::string error;
   VerifyRequest request;
   Lsn from_lsn, to_lsn;
-  uint64_t done = 0, all = 0;  // The progress of the current phase, in bytes of WAL or in pages.
+  uint64_t done = 0, total = 0;  // The progress of the current phase, in bytes of WAL or in pages.
   uint64_t records_read = 0;
   uint64_t wal_bytes_read = 0;
   std::map<std::string, Oracle::Count> records;
   std::vector<Oracle::Difference> record_differences;
   uint64_t size_differences = 0;
-  std::vector<Oracle::Difference> first_size_differences;  // At most Oracle::kDifferencesKept entries.
+  std::vector<Oracle::Difference> first_size_differences;  // At most Oracle::kMaxReportedDifferences entries.
   PageFindings pages;  // Filled in when the pages phase ends.
 };
 

@@ -6,12 +6,12 @@
 namespace helium::pageserver {
 namespace {
 
-json describe(const TimelineEntry& entry) {
+json to_api_json(const TimelineEntry& entry) {
   json info = {{"tenant_id", to_string(entry.id.tenant)}, {"timeline_id", to_string(entry.id.timeline)}};
   if (entry.ancestor_id) info["ancestor_timeline_id"] = to_string(*entry.ancestor_id);
   if (!entry.timeline) {
     info["state"] = "Broken";
-    info["reason"] = entry.broken;
+    info["reason"] = entry.broken_reason;
     return info;
   }
   const Timeline& timeline = *entry.timeline;
@@ -47,20 +47,20 @@ json describe(const TimelineEntry& entry) {
   return info;
 }
 
-json describe(const Tenant& tenant) {
+json to_api_json(const Tenant& tenant) {
   json info = {{"id", to_string(tenant.id())}, {"state", "Active"}, {"generation", tenant.generation()}};
   if (const Status active = tenant.check_active(); !active) {
     info["state"] = tenant.is_broken() ? "Broken" : active.error().code == ErrorCode::kFenced ? "Stale" : "Attaching";
-    info["reason"] = tenant.is_broken() ? tenant.why_broken() : active.error().full_text();
-    if (const std::string why = tenant.attach_error(); info["state"] == "Attaching" && !why.empty())
-      info["reason"] = active.error().message + " (" + why + ")";
+    info["reason"] = tenant.is_broken() ? tenant.broken_reason() : active.error().full_text();
+    if (const std::string reason = tenant.attach_error(); info["state"] == "Attaching" && !reason.empty())
+      info["reason"] = active.error().message + " (" + reason + ")";
   }
   return info;
 }
 
 Result<json> create_tenant(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const json body, parse_body(request));
-  HELIUM_ASSIGN(const std::string text, text_field(body, "new_tenant_id"));
+  HELIUM_ASSIGN(const std::string text, string_field(body, "new_tenant_id"));
   HELIUM_ASSIGN(const TenantId id, parse_tenant_id(text));
   HELIUM_TRY(tenants.create_tenant(id));
   return json(to_string(id));
@@ -70,7 +70,7 @@ Result<json> list_timelines(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(request.params.at("tenant_id")));
   HELIUM_ASSIGN(const auto entries, tenants.list_timelines(tenant));
   json list = json::array();
-  for (const TimelineEntry& entry : entries) list.push_back(describe(entry));
+  for (const TimelineEntry& entry : entries) list.push_back(to_api_json(entry));
   return list;
 }
 
@@ -86,64 +86,64 @@ Result<std::vector<HostPort>> parse_safekeepers(const json& list) {
 }
 
 Result<NewTimeline> parse_new_timeline(const json& body) {
-  NewTimeline wanted;
-  HELIUM_ASSIGN(const std::string id, text_field(body, "new_timeline_id"));
-  HELIUM_ASSIGN(wanted.id, parse_timeline_id(id));
-  const auto given = [&](const char* name) { return body.contains(name) && !body[name].is_null(); };
-  if (given("pg_version")) {
+  NewTimeline parsed;
+  HELIUM_ASSIGN(const std::string id, string_field(body, "new_timeline_id"));
+  HELIUM_ASSIGN(parsed.id, parse_timeline_id(id));
+  const auto has_field = [&](const char* name) { return body.contains(name) && !body[name].is_null(); };
+  if (has_field("pg_version")) {
     if (!body["pg_version"].is_number_integer())
       return fail(ErrorCode::kInvalid, "pg_version must be an integer, for example 15");
-    wanted.pg_version = body["pg_version"].get<int>();
-    HELIUM_TRY(check_pg_version(*wanted.pg_version));
+    parsed.pg_version = body["pg_version"].get<int>();
+    HELIUM_TRY(check_pg_version(*parsed.pg_version));
   }
-  if (given("data_checksums")) {
+  if (has_field("data_checksums")) {
     if (!body["data_checksums"].is_boolean()) return fail(ErrorCode::kInvalid, "data_checksums must be true or false");
-    wanted.data_checksums = body["data_checksums"].get<bool>();
+    parsed.data_checksums = body["data_checksums"].get<bool>();
   }
-  if (given("ancestor_timeline_id")) {
-    HELIUM_ASSIGN(const std::string ancestor, text_field(body, "ancestor_timeline_id"));
-    HELIUM_ASSIGN(wanted.ancestor_id, parse_timeline_id(ancestor));
+  if (has_field("ancestor_timeline_id")) {
+    HELIUM_ASSIGN(const std::string ancestor, string_field(body, "ancestor_timeline_id"));
+    HELIUM_ASSIGN(parsed.ancestor_id, parse_timeline_id(ancestor));
   }
-  if (given("ancestor_start_lsn")) {
-    HELIUM_ASSIGN(const std::string lsn, text_field(body, "ancestor_start_lsn"));
-    HELIUM_ASSIGN(wanted.ancestor_start_lsn, parse_lsn(lsn));
+  if (has_field("ancestor_start_lsn")) {
+    HELIUM_ASSIGN(const std::string lsn, string_field(body, "ancestor_start_lsn"));
+    HELIUM_ASSIGN(parsed.ancestor_start_lsn, parse_lsn(lsn));
   }
-  if (given("exact")) {
+  if (has_field("exact")) {
     if (!body["exact"].is_boolean()) return fail(ErrorCode::kInvalid, "exact must be true or false");
-    wanted.exact = body["exact"].get<bool>();
+    parsed.exact = body["exact"].get<bool>();
   }
-  if (given("safekeepers")) {
-    HELIUM_ASSIGN(wanted.safekeepers, parse_safekeepers(body["safekeepers"]));
+  if (has_field("safekeepers")) {
+    HELIUM_ASSIGN(parsed.safekeepers, parse_safekeepers(body["safekeepers"]));
   }
-  return wanted;
+  return parsed;
 }
 
 Result<json> create_timeline(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(request.params.at("tenant_id")));
   HELIUM_ASSIGN(const json body, parse_body(request));
-  HELIUM_ASSIGN(const NewTimeline wanted, parse_new_timeline(body));
-  HELIUM_TRY(tenants.create_timeline(tenant, wanted));
-  HELIUM_ASSIGN(const auto entry, tenants.find_entry({tenant, wanted.id}));
-  return describe(entry);
+  HELIUM_ASSIGN(const NewTimeline parsed, parse_new_timeline(body));
+  HELIUM_TRY(tenants.create_timeline(tenant, parsed));
+  HELIUM_ASSIGN(const auto entry, tenants.find_entry({tenant, parsed.id}));
+  return to_api_json(entry);
 }
 
 Result<json> show_timeline(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
   HELIUM_ASSIGN(const auto entry, tenants.find_entry(id));
-  return describe(entry);
+  return to_api_json(entry);
 }
 
 Result<json> checkpoint(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
   HELIUM_ASSIGN(const auto timeline, tenants.find(id));
   HELIUM_TRY(timeline->checkpoint());
   return json{{"disk_consistent_lsn", to_string(timeline->disk_consistent_lsn())}};
 }
 
 Result<json> catch_up(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
   HELIUM_ASSIGN(const json body, parse_body(request));
-  HELIUM_ASSIGN(const std::string text, text_field(body, "upto_lsn"));
+  HELIUM_ASSIGN(const std::string text, string_field(body, "upto_lsn"));
   HELIUM_ASSIGN(const Lsn upto, parse_lsn(text));
   HELIUM_ASSIGN(const auto safekeepers, parse_safekeepers(body.value("safekeepers", json())));
   for (const HostPort& safekeeper : safekeepers) tenants.hint_source(id, safekeeper, upto);
@@ -151,7 +151,7 @@ Result<json> catch_up(Tenants& tenants, const http::Request& request) {
 }
 
 Result<json> rebuild(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
   std::vector<HostPort> safekeepers;
   if (!request.body.empty()) {
     HELIUM_ASSIGN(const json body, parse_body(request));
@@ -167,39 +167,39 @@ Result<json> rebuild(Tenants& tenants, const http::Request& request) {
 }
 
 // Returns the counts for each record type, and their totals.
-json describe(const std::map<std::string, Oracle::Count>& counts) {
+json to_api_json(const std::map<std::string, Oracle::Count>& counts) {
   json types = json::object();
   Oracle::Count sum;
   for (const auto& [type, count] : counts) {
     sum.compared += count.compared;
     sum.differences += count.differences;
-    sum.refused += count.refused;
+    sum.failed += count.failed;
     sum.unchecked += count.unchecked;
     types[type] = {{"compared", count.compared},
                    {"differences", count.differences},
-                   {"refused", count.refused},
+                   {"refused", count.failed},
                    {"unchecked", count.unchecked}};
     if (count.differences > 0) types[type]["first_difference"] = count.first_difference;
   }
   return {{"compared", sum.compared},
           {"differences", sum.differences},
-          {"refused", sum.refused},
+          {"refused", sum.failed},
           {"unchecked", sum.unchecked},
           {"records", types}};
 }
 
-Result<json> oracle(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+Result<json> show_redo_check(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
   HELIUM_ASSIGN(const auto timeline, tenants.find(id));
   if (!timeline->oracle())
     return fail(ErrorCode::kInvalid, "this pageserver does not check redo during ingest",
                 "Start it with --check-redo, or check the stored WAL with 'helium verify'.");
-  json answer = describe(timeline->oracle()->counts());
-  answer["last_record_lsn"] = to_string(timeline->last_record_lsn());
-  return answer;
+  json response = to_api_json(timeline->oracle()->counts());
+  response["last_record_lsn"] = to_string(timeline->last_record_lsn());
+  return response;
 }
 
-const char* name_of(VerifyState::Phase phase) {
+const char* phase_name(VerifyState::Phase phase) {
   switch (phase) {
     case VerifyState::Phase::kRecords: return "records";
     case VerifyState::Phase::kPages: return "pages";
@@ -210,86 +210,86 @@ const char* name_of(VerifyState::Phase phase) {
   return "";
 }
 
-json describe(const VerifyState& state) {
-  json answer = {{"state", name_of(state.phase)},
+json to_api_json(const VerifyState& state) {
+  json response = {{"state", phase_name(state.phase)},
                  {"from_lsn", to_string(state.from_lsn)},
                  {"to_lsn", to_string(state.to_lsn)},
                  {"done", state.done},
-                 {"all", state.all}};
-  if (!state.error.empty()) answer["error"] = state.error;
-  json first = json::array();
+                 {"all", state.total}};
+  if (!state.error.empty()) response["error"] = state.error;
+  json first_differences = json::array();
   uint64_t differences = 0;
   if (state.request.records) {
-    json records = describe(state.records);
+    json records = to_api_json(state.records);
     differences += records["differences"].get<uint64_t>();
     records["records_read"] = state.records_read;
     records["wal_bytes_read"] = state.wal_bytes_read;
-    answer["records"] = std::move(records);
-    answer["sizes"] = {{"differences", state.size_differences}};
+    response["records"] = std::move(records);
+    response["sizes"] = {{"differences", state.size_differences}};
     differences += state.size_differences;
-    for (const auto& some : {state.first_size_differences, state.record_differences})
-      for (const Oracle::Difference& difference : some)
-        first.push_back({{"what", difference.what},
+    for (const auto& difference_list : {state.first_size_differences, state.record_differences})
+      for (const Oracle::Difference& difference : difference_list)
+        first_differences.push_back({{"what", difference.location},
                          {"lsn", to_string(difference.record_end_lsn)},
                          {"record", difference.type},
                          {"detail", difference.detail}});
   }
   if (state.request.pages) {
-    const PageFindings& found = state.pages;
+    const PageFindings& findings = state.pages;
     constexpr const char* kForks[] = {"main", "fsm", "vm", "init"};
     json forks = json::object(), slru = json::object();
-    for (size_t fork = 0; fork < found.pages.size(); ++fork)
-      if (fork != static_cast<size_t>(pg::Fork::kFsm)) forks[kForks[fork]] = found.pages[fork];
-    for (const auto& [folder, pages] : found.slru_pages) slru[folder] = pages;
-    differences += found.differences;
-    answer["pages"] = {{"forks", found.forks},           {"by_fork", forks},       {"zero", found.zero_pages},
-                       {"slru", slru},                   {"map_bits", found.map_bits},
-                       {"differences", found.differences}};
-    for (const PageFindings::Difference& difference : found.first_differences)
-      first.push_back({{"what", difference.what}, {"lsn", to_string(state.to_lsn)}, {"detail", difference.detail}});
+    for (size_t fork = 0; fork < findings.pages.size(); ++fork)
+      if (fork != static_cast<size_t>(pg::Fork::kFsm)) forks[kForks[fork]] = findings.pages[fork];
+    for (const auto& [dir, pages] : findings.slru_pages) slru[dir] = pages;
+    differences += findings.differences;
+    response["pages"] = {{"forks", findings.forks},           {"by_fork", forks},       {"zero", findings.zero_pages},
+                       {"slru", slru},                   {"map_bits", findings.map_bits},
+                       {"differences", findings.differences}};
+    for (const PageFindings::Difference& difference : findings.first_differences)
+      first_differences.push_back({{"what", difference.location}, {"lsn", to_string(state.to_lsn)}, {"detail", difference.detail}});
   }
-  answer["differences"] = differences;
-  answer["first_differences"] = first;
-  return answer;
+  response["differences"] = differences;
+  response["first_differences"] = first_differences;
+  return response;
 }
 
 Result<VerifyRequest> parse_verify_request(const http::Request& request) {
-  VerifyRequest wanted;
-  if (request.body.empty()) return wanted;
+  VerifyRequest parsed;
+  if (request.body.empty()) return parsed;
   HELIUM_ASSIGN(const json body, parse_body(request));
   for (const auto& [name, value] : body.items()) {
     if (name == "from_lsn" || name == "to_lsn") {
-      HELIUM_ASSIGN(const std::string text, text_field(body, name.c_str()));
-      HELIUM_ASSIGN((name == "from_lsn" ? wanted.from_lsn : wanted.to_lsn), parse_lsn(text));
+      HELIUM_ASSIGN(const std::string text, string_field(body, name.c_str()));
+      HELIUM_ASSIGN((name == "from_lsn" ? parsed.from_lsn : parsed.to_lsn), parse_lsn(text));
     } else if (name == "records" || name == "pages") {
       if (!value.is_boolean()) return fail(ErrorCode::kInvalid, name + " must be true or false");
-      (name == "records" ? wanted.records : wanted.pages) = value.get<bool>();
+      (name == "records" ? parsed.records : parsed.pages) = value.get<bool>();
     } else if (name == "safekeepers") {
-      HELIUM_ASSIGN(wanted.safekeepers, parse_safekeepers(value));
+      HELIUM_ASSIGN(parsed.safekeepers, parse_safekeepers(value));
     } else {
       return fail(ErrorCode::kInvalid, fmt::format("unknown field '{}': expected from_lsn, to_lsn, records, pages "
                                                    "or safekeepers", name));
     }
   }
-  return wanted;
+  return parsed;
 }
 
 Result<json> start_verification(Verifications& verifications, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
-  HELIUM_ASSIGN(const VerifyRequest wanted, parse_verify_request(request));
-  HELIUM_TRY(verifications.start(id, wanted));
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
+  HELIUM_ASSIGN(const VerifyRequest parsed, parse_verify_request(request));
+  HELIUM_TRY(verifications.start(id, parsed));
   HELIUM_ASSIGN(const VerifyState state, verifications.state(id));
-  return describe(state);
+  return to_api_json(state);
 }
 
 Result<json> show_verification(Verifications& verifications, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
   HELIUM_ASSIGN(const VerifyState state, verifications.state(id));
-  return describe(state);
+  return to_api_json(state);
 }
 
 Result<json> cancel_verification(Verifications& verifications, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
   HELIUM_TRY(verifications.cancel(id));
   return json::object();
 }
@@ -302,34 +302,34 @@ void add_routes(http::Server& server, Tenants& tenants, Verifications& verificat
   });
   server.route("GET", "/v1/tenant", [&tenants](const http::Request&) {
     json list = json::array();
-    for (const auto& tenant : tenants.tenants()) list.push_back(describe(*tenant));
-    return answer(200, list);
+    for (const auto& tenant : tenants.tenants()) list.push_back(to_api_json(*tenant));
+    return json_response(200, list);
   });
   server.route("POST", "/v1/tenant",
-               [&tenants](const http::Request& request) { return answer(create_tenant(tenants, request), 201); });
+               [&tenants](const http::Request& request) { return json_response(create_tenant(tenants, request), 201); });
   server.route("GET", "/v1/tenant/:tenant_id/timeline",
-               [&tenants](const http::Request& request) { return answer(list_timelines(tenants, request)); });
+               [&tenants](const http::Request& request) { return json_response(list_timelines(tenants, request)); });
   server.route("POST", "/v1/tenant/:tenant_id/timeline",
-               [&tenants](const http::Request& request) { return answer(create_timeline(tenants, request), 201); });
+               [&tenants](const http::Request& request) { return json_response(create_timeline(tenants, request), 201); });
   server.route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id",
-               [&tenants](const http::Request& request) { return answer(show_timeline(tenants, request)); });
+               [&tenants](const http::Request& request) { return json_response(show_timeline(tenants, request)); });
   server.route("PUT", "/v1/tenant/:tenant_id/timeline/:timeline_id/checkpoint",
-               [&tenants](const http::Request& request) { return answer(checkpoint(tenants, request)); });
+               [&tenants](const http::Request& request) { return json_response(checkpoint(tenants, request)); });
   server.route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id/oracle",
-               [&tenants](const http::Request& request) { return answer(oracle(tenants, request)); });
+               [&tenants](const http::Request& request) { return json_response(show_redo_check(tenants, request)); });
   server.route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/rebuild",
-               [&tenants](const http::Request& request) { return answer(rebuild(tenants, request), 202); });
+               [&tenants](const http::Request& request) { return json_response(rebuild(tenants, request), 202); });
   server.route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/catch_up",
-               [&tenants](const http::Request& request) { return answer(catch_up(tenants, request), 202); });
+               [&tenants](const http::Request& request) { return json_response(catch_up(tenants, request), 202); });
   add_engine_routes(server, tenants);
-  constexpr const char* kVerify = "/v1/tenant/:tenant_id/timeline/:timeline_id/verify";
-  server.route("POST", kVerify, [&verifications](const http::Request& request) {
-    return answer(start_verification(verifications, request), 202);
+  constexpr const char* kVerifyPath = "/v1/tenant/:tenant_id/timeline/:timeline_id/verify";
+  server.route("POST", kVerifyPath, [&verifications](const http::Request& request) {
+    return json_response(start_verification(verifications, request), 202);
   });
-  server.route("GET", kVerify,
-               [&verifications](const http::Request& request) { return answer(show_verification(verifications, request)); });
-  server.route("DELETE", kVerify, [&verifications](const http::Request& request) {
-    return answer(cancel_verification(verifications, request), 202);
+  server.route("GET", kVerifyPath,
+               [&verifications](const http::Request& request) { return json_response(show_verification(verifications, request)); });
+  server.route("DELETE", kVerifyPath, [&verifications](const http::Request& request) {
+    return json_response(cancel_verification(verifications, request), 202);
   });
 }
 

@@ -7,39 +7,39 @@
 namespace helium::pageserver {
 namespace {
 
-Result<std::shared_ptr<Tenant>> tenant_of(Tenants& tenants, const http::Request& request) {
+Result<std::shared_ptr<Tenant>> find_request_tenant(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const TenantId id, parse_tenant_id(request.params.at("tenant_id")));
   return tenants.tenant(id);
 }
 
-Result<std::shared_ptr<Timeline>> timeline_of(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+Result<std::shared_ptr<Timeline>> find_request_timeline(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
   return tenants.find(id);
 }
 
-template <Status (Tenants::*kAct)(const TenantId&)>
-Result<json> act_on_tenant(Tenants& tenants, const http::Request& request) {
+template <Status (Tenants::*kOperation)(const TenantId&)>
+Result<json> run_tenants_operation(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const TenantId id, parse_tenant_id(request.params.at("tenant_id")));
-  HELIUM_TRY((tenants.*kAct)(id));
+  HELIUM_TRY((tenants.*kOperation)(id));
   return json::object();
 }
 
-template <auto kAct>
-Result<json> act_in_tenant(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const auto tenant, tenant_of(tenants, request));
-  HELIUM_TRY(((*tenant).*kAct)());
+template <auto kOperation>
+Result<json> run_tenant_operation(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto tenant, find_request_tenant(tenants, request));
+  HELIUM_TRY(((*tenant).*kOperation)());
   return json::object();
 }
 
-template <bool kChanges>
+template <bool kIsUpdate>
 Result<json> tenant_config(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const auto tenant, tenant_of(tenants, request));
-  HELIUM_ASSIGN(const TenantConfig config, kChanges ? tenant->change_config(request.body) : tenant->config());
+  HELIUM_ASSIGN(const auto tenant, find_request_tenant(tenants, request));
+  HELIUM_ASSIGN(const TenantConfig config, kIsUpdate ? tenant->change_config(request.body) : tenant->config());
   return json::parse(encode(config));
 }
 
 Result<json> delete_timeline(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
   const auto tenant = tenants.tenant(id.tenant);
   // A 404 response would mean that the timeline is already deleted.
   if (!tenant) return fail(ErrorCode::kUnavailable, tenant.error().message, tenant.error().hint);
@@ -49,7 +49,7 @@ Result<json> delete_timeline(Tenants& tenants, const http::Request& request) {
 
 // Promotes a timeline. The response lists all of its branches, so that a repeated request gets the same response.
 Result<json> promote(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
   HELIUM_ASSIGN(const auto tenant, tenants.tenant(id.tenant));
   HELIUM_TRY(tenant->promote(id.timeline));
   json branches = json::array();
@@ -59,7 +59,7 @@ Result<json> promote(Tenants& tenants, const http::Request& request) {
 }
 
 Result<json> lsn_by_timestamp(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));
   if (!request.query.contains("timestamp")) return fail(ErrorCode::kInvalid, "the query parameter 'timestamp' is missing",
                                                         "Add it, for example ?timestamp=2026-11-22T06:00:00Z.");
   HELIUM_ASSIGN(const Timestamp time, parse_timestamp(request.query.at("timestamp")));
@@ -67,10 +67,10 @@ Result<json> lsn_by_timestamp(Tenants& tenants, const http::Request& request) {
   return json{{"lsn", to_string(lsn)}};
 }
 
-// Returns a position at or before `asked` at which a compute can also start later. A record end that is known only in
+// Returns a position at or before `requested_lsn` at which a compute can also start later. A record end that is known only in
 // memory does not qualify.
-Result<Lsn> lasting_position(Timeline& timeline, Lsn asked) {
-  HELIUM_ASSIGN(const Timeline::BranchPoint point, timeline.branch_point(asked, Timeline::Rounding::kDown));
+Result<Lsn> durable_position(Timeline& timeline, Lsn requested_lsn) {
+  HELIUM_ASSIGN(const Timeline::BranchPoint point, timeline.branch_point(requested_lsn, Timeline::Rounding::kDown));
   HELIUM_ASSIGN(const auto stored, timeline.store()->reader().get_latest(layer::Key::wal_position(), point.lsn));
   return stored && point.lsn != timeline.start_lsn() ? stored->lsn : point.lsn;
 }
@@ -86,44 +86,44 @@ Status lease_durably(const std::function<Status()>& store_lease) {
 }
 
 Result<json> lease(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));
   HELIUM_ASSIGN(const json body, parse_body(request));
-  HELIUM_ASSIGN(const std::string text, text_field(body, "lsn"));
-  HELIUM_ASSIGN(Lsn asked, parse_lsn(text));
+  HELIUM_ASSIGN(const std::string text, string_field(body, "lsn"));
+  HELIUM_ASSIGN(Lsn requested_lsn, parse_lsn(text));
   const bool is_standby = body.contains("standby");
   // The lease holder must be able to distinguish "not ingested yet" from "no longer retained". After a crash, ingest
   // can lag behind an LSN that was already leased.
-  if (const Lsn end = timeline->readable_lsn(); pg::as_record_end(asked) > end) {
-    if (!is_standby || !timeline->inherits_all())
+  if (const Lsn end = timeline->readable_lsn(); pg::as_record_end(requested_lsn) > end) {
+    if (!is_standby || !timeline->has_inherited_data())
       return fail(ErrorCode::kUnavailable, "the pageserver has ingested WAL only up to " + to_string(end) + ", not up to " + text);
-    asked = end;
+    requested_lsn = end;
   }
   // The GC cutoff stops at a standby's lease, so that lease is always rounded to a record end, even in a renewal.
   const bool is_exact = body.contains("renewal") && !is_standby;
-  HELIUM_ASSIGN(const Lsn lsn, is_exact ? Result<Lsn>(asked) : lasting_position(*timeline, asked));
+  HELIUM_ASSIGN(const Lsn lsn, is_exact ? Result<Lsn>(requested_lsn) : durable_position(*timeline, requested_lsn));
   // If the branch was created inside a transaction, the preceding position belongs to an ancestor.
-  std::shared_ptr<layer::TimelineStore> holder = timeline->store();
-  while (lsn < holder->start_lsn() && holder->ancestor()) holder = holder->ancestor();
-  const layer::UnixSeconds until = tenants.options().store.clock() + layer::kLeasePeriod;
+  std::shared_ptr<layer::TimelineStore> owning_store = timeline->store();
+  while (lsn < owning_store->start_lsn() && owning_store->ancestor()) owning_store = owning_store->ancestor();
+  const layer::UnixSeconds until = tenants.options().store.clock() + layer::kHandoverPeriod;
   if (is_standby) {
-    HELIUM_ASSIGN(const std::string name, text_field(body, "standby"));
+    HELIUM_ASSIGN(const std::string name, string_field(body, "standby"));
     HELIUM_ASSIGN(const bool needs_upload, timeline->lease_to_standby(name, {lsn, until}));
     // A standby must also run while the object store is down. If this upload fails, it is retried in the background.
     if (needs_upload) (void)lease_durably([&] { return timeline->store()->remote().upload(); });
   } else {
-    HELIUM_TRY(lease_durably([&] { return holder->history().lease({lsn, until}); }));
+    HELIUM_TRY(lease_durably([&] { return owning_store->history().lease({lsn, until}); }));
   }
-  json answer{{"lsn", to_string(lsn)}, {"valid_until", format_timestamp(Timestamp(std::chrono::seconds(until)))}};
-  if (!is_standby) return answer;
-  answer["last_record_lsn"] = to_string(timeline->last_record_lsn());
+  json response{{"lsn", to_string(lsn)}, {"valid_until", format_timestamp(Timestamp(std::chrono::seconds(until)))}};
+  if (!is_standby) return response;
+  response["last_record_lsn"] = to_string(timeline->last_record_lsn());
   for (const TermSwitch& each : timeline->term_history())  // read after that position, so that it covers it
-    answer["term_history"].push_back({{"term", each.term}, {"lsn", to_string(each.lsn)}});
-  return answer;
+    response["term_history"].push_back({{"term", each.term}, {"lsn", to_string(each.lsn)}});
+  return response;
 }
 
 Result<json> timeline_size(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
-  if (!timeline->inherits_all()) return fail(timeline->waits_for_ancestor());
+  HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));
+  if (!timeline->has_inherited_data()) return fail(timeline->ancestor_lag_error());
   const Lsn oldest = timeline->oldest_lsn(), end = timeline->readable_lsn();
   HELIUM_ASSIGN(const auto forks, timeline->reader().list_all_rels(end));
   uint64_t blocks = 0;
@@ -137,41 +137,41 @@ Result<json> timeline_size(Tenants& tenants, const http::Request& request) {
 
 // Reports how much WAL is retained, and why. This is separate from the size route, which must not wait for the object
 // store.
-Result<json> kept_wal(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
-  if (!timeline->inherits_all()) return fail(timeline->waits_for_ancestor());
-  WalNeed need{timeline->start_lsn(), "no object store"};
-  WalFolder::Content content{.bytes = timeline->last_record_lsn() - timeline->start_lsn()};
+Result<json> show_retained_wal(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));
+  if (!timeline->has_inherited_data()) return fail(timeline->ancestor_lag_error());
+  WalRequirement need{timeline->start_lsn(), "no object store"};
+  WalDir::Content content{.bytes = timeline->last_record_lsn() - timeline->start_lsn()};
   if (const auto& store = tenants.options().object_store) {
-    HELIUM_ASSIGN(content, WalFolder(*store, timeline->id()).list());
-    HELIUM_ASSIGN(need, oldest_wal_need(*timeline));
+    HELIUM_ASSIGN(content, WalDir(*store, timeline->id()).list());
+    HELIUM_ASSIGN(need, oldest_required_wal(*timeline));
   }
-  return json{{"wal_bytes", content.bytes}, {"wal_needed_from_lsn", to_string(need.from_lsn)}, {"wal_held_by", need.by}};
+  return json{{"wal_bytes", content.bytes}, {"wal_needed_from_lsn", to_string(need.from_lsn)}, {"wal_held_by", need.needed_by}};
 }
 
 // Advances the GC cutoff by the system clock instead of HistoryClock. An explicit request confirms that clock.
 Result<json> collect_garbage(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const auto tenant, tenant_of(tenants, request));
-  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
-  HELIUM_TRY(timeline->store()->history().correct_samples());
-  HELIUM_TRY(tenant->forget_history(tenants.options().store.clock(), timeline->id().timeline));
+  HELIUM_ASSIGN(const auto tenant, find_request_tenant(tenants, request));
+  HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));
+  HELIUM_TRY(timeline->store()->history().clamp_future_samples());
+  HELIUM_TRY(tenant->expire_history(tenants.options().store.clock(), timeline->id().timeline));
   return json{{"oldest_lsn", to_string(timeline->oldest_lsn())}};
 }
 
 // Runs compaction jobs for about a second, because the request occupies one of the API's few threads. The client
 // repeats the request until it is done, and can show progress in between.
 Result<json> compact(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
-  layer::JobOrder order;
+  HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));
+  layer::CompactionRequest compaction_request;
   for (const auto& [name, text] : request.query) {
     if (name != "upto_lsn" && name != "images_upto_lsn")
       return fail(ErrorCode::kInvalid, "unknown query parameter: expected upto_lsn or images_upto_lsn");
-    HELIUM_ASSIGN((name == "upto_lsn" ? order.compact_upto_lsn : order.image_upto_lsn), parse_lsn(text));
+    HELIUM_ASSIGN((name == "upto_lsn" ? compaction_request.compact_upto_lsn : compaction_request.image_upto_lsn), parse_lsn(text));
   }
-  order.compact_upto_lsn = std::max(order.compact_upto_lsn, order.image_upto_lsn);
+  compaction_request.compact_upto_lsn = std::max(compaction_request.compact_upto_lsn, compaction_request.image_upto_lsn);
   bool more = true;
   for (const auto until = Clock::now() + std::chrono::seconds(1); more && Clock::now() < until;) {
-    HELIUM_ASSIGN(more, timeline->store()->compactor().run_job(order));
+    HELIUM_ASSIGN(more, timeline->store()->compactor().run_job(compaction_request));
   }
   if (!more) HELIUM_TRY(timeline->store()->remote().upload());
   return json{{"done", !more}, {"physical_bytes", timeline->store()->stats().layer_file_bytes}};
@@ -193,13 +193,13 @@ Status archive(Timeline& timeline) {
 
 Status unarchive(Timeline& timeline) { return timeline.store()->remote().unarchive(); }
 
-template <Status (*kMove)(Timeline&)>
+template <Status (*kOperation)(Timeline&)>
 Result<json> move_layers(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));
   if (!tenants.options().object_store)
     return fail(ErrorCode::kInvalid, "cannot move layers without an object store: the pageserver's disk has the "
                                      "only copy");
-  HELIUM_TRY(kMove(*timeline));
+  HELIUM_TRY(kOperation(*timeline));
   return json{{"resident_bytes", timeline->store()->stats().resident_bytes}};
 }
 
@@ -209,21 +209,21 @@ void add_engine_routes(http::Server& server, Tenants& tenants) {
   const auto route = [&](std::string_view method, const char* path, Result<json> (*handle)(Tenants&, const http::Request&),
                          auth::Action action = auth::Action::kManage) {
     server.route(method, std::string("/v1/tenant/:tenant_id") + path,
-                 [&tenants, handle](const http::Request& request) { return answer(handle(tenants, request)); }, action);
+                 [&tenants, handle](const http::Request& request) { return json_response(handle(tenants, request)); }, action);
   };
-  route("DELETE", "", act_on_tenant<&Tenants::delete_tenant>);
-  route("POST", "/attach", act_on_tenant<&Tenants::attach_tenant>);
-  route("POST", "/detach", act_on_tenant<&Tenants::detach_tenant>);
-  route("POST", "/forget", act_on_tenant<&Tenants::forget_tenant>);
-  route("PUT", "/upload", act_in_tenant<&Tenant::upload>);
-  route("GET", "/upload", act_in_tenant<&Tenant::check_all_in_store>);
+  route("DELETE", "", run_tenants_operation<&Tenants::delete_tenant>);
+  route("POST", "/attach", run_tenants_operation<&Tenants::attach_tenant>);
+  route("POST", "/detach", run_tenants_operation<&Tenants::detach_tenant>);
+  route("POST", "/forget", run_tenants_operation<&Tenants::forget_tenant>);
+  route("PUT", "/upload", run_tenant_operation<&Tenant::upload>);
+  route("GET", "/upload", run_tenant_operation<&Tenant::check_all_in_store>);
   route("GET", "/config", tenant_config<false>);
   route("PUT", "/config", tenant_config<true>);
   route("DELETE", "/timeline/:timeline_id", delete_timeline);
   route("GET", "/timeline/:timeline_id/get_lsn_by_timestamp", lsn_by_timestamp);
   route("POST", "/timeline/:timeline_id/lsn_lease", lease, auth::Action::kLease);
   route("GET", "/timeline/:timeline_id/size", timeline_size);
-  route("GET", "/timeline/:timeline_id/wal", kept_wal);
+  route("GET", "/timeline/:timeline_id/wal", show_retained_wal);
   route("PUT", "/timeline/:timeline_id/gc", collect_garbage);
   route("PUT", "/timeline/:timeline_id/compact", compact);
   route("PUT", "/timeline/:timeline_id/evict", move_layers<evict>);

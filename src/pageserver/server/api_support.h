@@ -13,12 +13,12 @@ namespace helium::pageserver {
 
 using nlohmann::json;
 
-inline http::Response answer(int status, const json& body) {
+inline http::Response json_response(int status, const json& body) {
   return {status, body.dump(-1, ' ', false, json::error_handler_t::replace), "application/json"};
 }
 
-inline http::Response answer(Result<json> body, int status = 200) {
-  if (body) return answer(status, *body);
+inline http::Response json_response(Result<json> body, int status = 200) {
+  if (body) return json_response(status, *body);
   // The tenant is unavailable on this pageserver until it is attached again.
   if (body.error().code == ErrorCode::kFenced) body.error().code = ErrorCode::kUnavailable;
   return http::error_response(body.error());
@@ -26,11 +26,11 @@ inline http::Response answer(Result<json> body, int status = 200) {
 
 inline Result<json> parse_body(const http::Request& request) { return wire::parse_json_object(request.body); }
 
-inline Result<std::string> text_field(const json& body, const char* name) {
+inline Result<std::string> string_field(const json& body, const char* name) {
   return wire::json_field<std::string>(body, name);
 }
 
-inline Result<TenantTimelineId> ids_of(const http::Request& request) {
+inline Result<TenantTimelineId> parse_path_ids(const http::Request& request) {
   TenantTimelineId id;
   HELIUM_ASSIGN(id.tenant, parse_tenant_id(request.params.at("tenant_id")));
   HELIUM_ASSIGN(id.timeline, parse_timeline_id(request.params.at("timeline_id")));

@@ -39,14 +39,14 @@ bool OutputQueue::push(Bytes frame) {
 
 bool OutputQueue::push_copy(ByteView frames) {
   const MutexLock lock(mutex_);
-  if (frames_.empty() && !closed_ && !finishing_) frames = frames.subspan(send_now(socket_, {frames}).value_or(0));
+  if (frames_.empty() && !closed_ && !finishing_) frames = frames.subspan(send_nonblocking(socket_, {frames}).value_or(0));
   return !frames.empty() && push_locked(Bytes(frames.begin(), frames.end()));
 }
 
 bool OutputQueue::push_locked(Bytes frame) {
   if (closed_ || finishing_) return false;
   const auto now = Clock::now();
-  if (frames_.empty()) last_taken_ = now;
+  if (frames_.empty()) last_progress_ = now;
   queued_ += frame.size();
   frames_.push_back(std::move(frame));
   // If earlier frames are still queued, this one has to wait anyway.
@@ -58,7 +58,7 @@ bool OutputQueue::push_locked(Bytes frame) {
 bool OutputQueue::send_more(Clock::time_point now) {
   const MutexLock lock(mutex_);
   send_locked(now);
-  if (!frames_.empty() && now - last_taken_ > patience_) {
+  if (!frames_.empty() && now - last_progress_ > timeout_) {
     log::info("disconnected a page service client that reads no responses", {{"bytes", queued_}});
     close_locked();
   }
@@ -68,15 +68,15 @@ bool OutputQueue::send_more(Clock::time_point now) {
 
 void OutputQueue::send_locked(Clock::time_point now) {
   while (!frames_.empty()) {
-    const ByteView rest = ByteView(frames_.front()).subspan(sent_of_first_);
-    const Result<size_t> sent = send_now(socket_, {rest});
+    const ByteView unsent = ByteView(frames_.front()).subspan(first_frame_offset_);
+    const Result<size_t> sent = send_nonblocking(socket_, {unsent});
     if (!sent) return close_locked();
-    if (*sent > 0) last_taken_ = now;
+    if (*sent > 0) last_progress_ = now;
     queued_ -= *sent;
-    sent_of_first_ += *sent;
-    if (*sent < rest.size()) break;
+    first_frame_offset_ += *sent;
+    if (*sent < unsent.size()) break;
     frames_.pop_front();
-    sent_of_first_ = 0;
+    first_frame_offset_ = 0;
   }
   changed_.notify_all();
 }
@@ -98,7 +98,7 @@ void OutputQueue::finish() {
 
 void OutputQueue::drain() {
   MutexLock lock(mutex_);
-  changed_.wait_for(lock, 2 * patience_, [this]() REQUIRES(mutex_) { return closed_ || frames_.empty(); });
+  changed_.wait_for(lock, 2 * timeout_, [this]() REQUIRES(mutex_) { return closed_ || frames_.empty(); });
   close_locked();
 }
 
@@ -115,8 +115,8 @@ bool OutputQueue::closed() const {
 // --- OutputSender ---
 
 Status OutputSender::start() {
-  wake_ = Fd(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
-  if (!wake_) return fail_errno("create an eventfd", errno);
+  wakeup_fd_ = Fd(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
+  if (!wakeup_fd_) return fail_errno("create an eventfd", errno);
   HELIUM_ASSIGN(thread_, start_thread([this] { run(); }));
   return {};
 }
@@ -127,7 +127,7 @@ void OutputSender::stop() {
     stopping_ = true;
   }
   if (!thread_.joinable()) return;
-  ::eventfd_write(wake_.get(), 1);
+  ::eventfd_write(wakeup_fd_.get(), 1);
   thread_.join();
   mutex_.assume_held();  // The thread has ended, and watch() adds nothing once stopping_ is set.
   watched_.clear();
@@ -139,7 +139,7 @@ void OutputSender::watch(std::shared_ptr<OutputQueue> queue) {
     if (stopping_) return;
     watched_.insert(std::move(queue));
   }
-  ::eventfd_write(wake_.get(), 1);
+  ::eventfd_write(wakeup_fd_.get(), 1);
 }
 
 void OutputSender::run() {
@@ -151,12 +151,12 @@ void OutputSender::run() {
       if (stopping_) return;
       queues.assign(watched_.begin(), watched_.end());
     }
-    polled.assign(1, pollfd{wake_.get(), POLLIN, 0});
+    polled.assign(1, pollfd{wakeup_fd_.get(), POLLIN, 0});
     for (const auto& queue : queues) polled.push_back({queue->socket().get(), POLLOUT, 0});
     // The timeout is needed to detect peers that have stopped reading.
     ::poll(polled.data(), polled.size(), queues.empty() ? -1 : 1000);
     eventfd_t ignored;
-    ::eventfd_read(wake_.get(), &ignored);
+    ::eventfd_read(wakeup_fd_.get(), &ignored);
     const auto now = Clock::now();
     for (const auto& queue : queues) {
       const MutexLock lock(mutex_);  // After a concurrent push(), watch() may add the queue again right away.

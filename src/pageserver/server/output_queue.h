@@ -1,7 +1,7 @@
 // OutputQueue buffers the outgoing data of one connection, so that only the OutputSender thread ever waits for sockets.
 //
 // push() sends what the socket accepts immediately and queues the remainder, which the OutputSender sends when the
-// socket becomes writable. A peer that reads nothing for kPatience is disconnected. To bound the queue, the thread that
+// socket becomes writable. A peer that reads nothing for kTimeout is disconnected. To bound the queue, the thread that
 // accepts a request first calls reserve(), which blocks until the largest possible response fits. Only reserve() and
 // drain() block. Thread safe.
 
@@ -24,10 +24,10 @@ namespace helium::pageserver {
 class OutputQueue {
  public:
   static constexpr size_t kMaxBytes = 16 << 20;
-  static constexpr std::chrono::seconds kPatience{10};
+  static constexpr std::chrono::seconds kTimeout{10};
 
-  explicit OutputQueue(Fd socket, Clock::duration patience = kPatience)
-      : socket_(std::move(socket)), patience_(patience) {}
+  explicit OutputQueue(Fd socket, Clock::duration timeout = kTimeout)
+      : socket_(std::move(socket)), timeout_(timeout) {}
 
   const Fd& socket() const { return socket_; }
 
@@ -58,15 +58,15 @@ class OutputQueue {
   void close_locked() REQUIRES(mutex_);
 
   const Fd socket_;
-  const Clock::duration patience_;
+  const Clock::duration timeout_;
   mutable Mutex mutex_;
   CondVar changed_;
   std::deque<Bytes> frames_ GUARDED_BY(mutex_);
-  size_t sent_of_first_ GUARDED_BY(mutex_) = 0;
+  size_t first_frame_offset_ GUARDED_BY(mutex_) = 0;
   size_t queued_ GUARDED_BY(mutex_) = 0;    // In bytes.
   size_t reserved_ GUARDED_BY(mutex_) = 0;  // In bytes.
   // When the socket last accepted data, or when the queue stopped being empty.
-  Clock::time_point last_taken_ GUARDED_BY(mutex_){};
+  Clock::time_point last_progress_ GUARDED_BY(mutex_){};
   bool watched_ GUARDED_BY(mutex_) = false;  // True while the OutputSender is responsible for this queue.
   bool finishing_ GUARDED_BY(mutex_) = false;
   bool closed_ GUARDED_BY(mutex_) = false;
@@ -84,7 +84,7 @@ class OutputSender {
  private:
   void run();
 
-  Fd wake_;  // An eventfd that wakes the thread.
+  Fd wakeup_fd_;  // An eventfd that wakes the thread.
   Mutex mutex_;
   std::set<std::shared_ptr<OutputQueue>> watched_ GUARDED_BY(mutex_);
   bool stopping_ GUARDED_BY(mutex_) = false;

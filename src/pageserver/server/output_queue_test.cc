@@ -20,12 +20,12 @@ class Output : public testing::Test {
     make(std::chrono::minutes(10));
     ASSERT_TRUE(sender_.start().has_value());
   }
-  void make(Clock::duration patience) {
+  void make(Clock::duration timeout) {
     int pair[2];
     ASSERT_EQ(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair), 0);
     const int small = 16384;
     setsockopt(pair[0], SOL_SOCKET, SO_SNDBUF, &small, sizeof(small));
-    queue_ = std::make_shared<OutputQueue>(Fd(pair[0]), patience);
+    queue_ = std::make_shared<OutputQueue>(Fd(pair[0]), timeout);
     peer_ = Fd(pair[1]);
     set_recv_timeout(peer_, std::chrono::seconds(60));
   }
@@ -52,7 +52,7 @@ TEST_F(Output, APushNeverWaitsAndAllArrivesInOrder) {
   EXPECT_TRUE(gets(10, 77));
 }
 
-TEST_F(Output, RoomIsReservedBeforeARequestIsTaken) {
+TEST_F(Output, SpaceIsReservedBeforeARequestIsAccepted) {
   ASSERT_TRUE(queue_->reserve(OutputQueue::kMaxBytes)) << "as much as there is, when nothing else is";
   std::atomic<bool> reserved = false;
   std::thread second([&] { reserved = queue_->reserve(1'000'000); });
@@ -65,7 +65,7 @@ TEST_F(Output, RoomIsReservedBeforeARequestIsTaken) {
   EXPECT_TRUE(reserved);
 }
 
-TEST_F(Output, WhoTakesNothingIsCutOffAndWaitersGoOn) {
+TEST_F(Output, APeerThatReadsNothingIsDisconnectedAndWaitersResume) {
   make(std::chrono::milliseconds(100));
   push(OutputQueue::kMaxBytes, 1);
   EXPECT_FALSE(queue_->reserve(OutputQueue::kMaxBytes)) << "ends when the connection does";
@@ -74,7 +74,7 @@ TEST_F(Output, WhoTakesNothingIsCutOffAndWaitersGoOn) {
   EXPECT_FALSE(recv_exact(peer_, bytes)) << "not all of it";
 }
 
-TEST_F(Output, WhatWasQueuedStillGoesAfterTheEnd) {
+TEST_F(Output, QueuedDataIsStillSentAfterFinish) {
   push(1'000'000, 5);
   queue_->finish();
   push(10, 6);

@@ -15,7 +15,7 @@ Bytes encode_error_reply(uint64_t request_id, Error error) {
   return encode(wire::ErrorReply{request_id, with_hint_in_message(std::move(error))});
 }
 
-Result<Bytes> answer_rel_info(const Timeline& timeline, const wire::RelInfoRequest& request, Lsn lsn) {
+Result<Bytes> handle_rel_info(const Timeline& timeline, const wire::RelInfoRequest& request, Lsn lsn) {
   wire::RelInfoReply reply;
   reply.request_id = request.request_id;
   for (int fork = 0; fork < pg::kForkCount; ++fork) {
@@ -26,7 +26,7 @@ Result<Bytes> answer_rel_info(const Timeline& timeline, const wire::RelInfoReque
   return encode(reply);
 }
 
-Result<Bytes> answer_list_rels(const Timeline& timeline, const wire::ListRelsRequest& request, Lsn lsn) {
+Result<Bytes> handle_list_rels(const Timeline& timeline, const wire::ListRelsRequest& request, Lsn lsn) {
   wire::ListRelsReply reply;
   reply.request_id = request.request_id;
   HELIUM_ASSIGN(const auto rels, timeline.reader().list_rels(request.spcnode, request.dbnode, lsn));
@@ -34,14 +34,14 @@ Result<Bytes> answer_list_rels(const Timeline& timeline, const wire::ListRelsReq
   return encode(reply);
 }
 
-Result<PagesAnswer> answer_get_pages(const Timeline& timeline, const wire::GetPagesRequest& request, Lsn lsn) {
+Result<GetPagesResult> handle_get_pages(const Timeline& timeline, const wire::GetPagesRequest& request, Lsn lsn) {
   const PageReader& reader = timeline.reader();
   wire::GetPagesReplyWriter reply(request.request_id, request.blknos.size());
-  PagesAnswer answer;
+  GetPagesResult response;
   bool with_checksums = false;
   const auto add = [&](uint32_t blkno, Result<layer::SharedBytes> page) {
     if (!page) {
-      ++(page.error().code == ErrorCode::kRedo ? answer.redo_refused : answer.failed);
+      ++(page.error().code == ErrorCode::kRedo ? response.redo_failed : response.failed);
       return reply.add(with_hint_in_message(page.error()));
     }
     const MutableByteView copy = reply.add(page->view());
@@ -56,29 +56,29 @@ Result<PagesAnswer> answer_get_pages(const Timeline& timeline, const wire::GetPa
     for (const uint32_t blkno : request.blknos) {
       Result<layer::SharedBytes> page = reader.get_slru_page(std::get<pg::SlruSegment>(request.owner), blkno, lsn);
       // The client retries the whole request.
-      if (!page && may_pass(page.error())) return fail(std::move(page).error());
+      if (!page && is_retryable(page.error())) return fail(std::move(page).error());
       add(blkno, std::move(page));
     }
   }
-  answer.frame = reply.finish();
-  return answer;
+  response.frame = reply.finish();
+  return response;
 }
 
-Result<Bytes> answer_list_slru(const Timeline& timeline, const wire::ListSlruRequest& request, Lsn lsn) {
+Result<Bytes> handle_list_slru(const Timeline& timeline, const wire::ListSlruRequest& request, Lsn lsn) {
   wire::ListSlruReply reply;
   reply.request_id = request.request_id;
   HELIUM_ASSIGN(const auto segments, timeline.reader().list_slru(lsn));
-  for (const PageReader::SlruFork& fork : segments) reply.segments.push_back({fork.segment, fork.npages});
+  for (const PageReader::SlruSegmentSize& fork : segments) reply.segments.push_back({fork.segment, fork.npages});
   return encode(reply);
 }
 
-Result<Bytes> answer_bootstrap_files(const Timeline& timeline, const wire::BootstrapFilesRequest& request) {
+Result<Bytes> handle_bootstrap_files(const Timeline& timeline, const wire::BootstrapFilesRequest& request) {
   HELIUM_ASSIGN(wire::BootstrapFilesReply reply, build_bootstrap_files(timeline, request.lsn, request.cursor));
   reply.request_id = request.request_id;
   return encode(reply);
 }
 
-Result<Bytes> answer_bootstrap(const Timeline& timeline, const wire::BootstrapRequest& request, bool all_files) {
+Result<Bytes> handle_bootstrap(const Timeline& timeline, const wire::BootstrapRequest& request, bool all_files) {
   HELIUM_ASSIGN(wire::BootstrapReply reply, build_bootstrap(timeline, request.lsn, all_files));
   reply.request_id = request.request_id;
   return encode(reply);

@@ -16,18 +16,18 @@ Error with_hint_in_message(Error error);
 // Returns the encoded ErrorReply. A `request_id` of 0 means that the error concerns the whole connection.
 Bytes encode_error_reply(uint64_t request_id, Error error);
 
-Result<Bytes> answer_rel_info(const Timeline& timeline, const wire::RelInfoRequest& request, Lsn lsn);
-Result<Bytes> answer_list_rels(const Timeline& timeline, const wire::ListRelsRequest& request, Lsn lsn);
-struct PagesAnswer {
+Result<Bytes> handle_rel_info(const Timeline& timeline, const wire::RelInfoRequest& request, Lsn lsn);
+Result<Bytes> handle_list_rels(const Timeline& timeline, const wire::ListRelsRequest& request, Lsn lsn);
+struct GetPagesResult {
   Bytes frame;
-  uint32_t redo_refused = 0;  // The number of pages on which redo failed.
+  uint32_t redo_failed = 0;  // The number of pages on which redo failed.
   uint32_t failed = 0;        // The number of pages that failed for other reasons.
 };
 // An error that concerns only one page is encoded in the response, in place of that page.
-Result<PagesAnswer> answer_get_pages(const Timeline& timeline, const wire::GetPagesRequest& request, Lsn lsn);
-Result<Bytes> answer_list_slru(const Timeline& timeline, const wire::ListSlruRequest& request, Lsn lsn);
+Result<GetPagesResult> handle_get_pages(const Timeline& timeline, const wire::GetPagesRequest& request, Lsn lsn);
+Result<Bytes> handle_list_slru(const Timeline& timeline, const wire::ListSlruRequest& request, Lsn lsn);
 // Set `all_files` for clients of protocol version 1, which do not request two-phase and auxiliary files separately.
-Result<Bytes> answer_bootstrap(const Timeline& timeline, const wire::BootstrapRequest& request, bool all_files);
-Result<Bytes> answer_bootstrap_files(const Timeline& timeline, const wire::BootstrapFilesRequest& request);
+Result<Bytes> handle_bootstrap(const Timeline& timeline, const wire::BootstrapRequest& request, bool all_files);
+Result<Bytes> handle_bootstrap_files(const Timeline& timeline, const wire::BootstrapFilesRequest& request);
 
 }  // namespace helium::pageserver

@@ -2,7 +2,7 @@
 //
 // Each connection has a thread that reads requests. That thread serves small requests that need only memory, and sends
 // the responses to requests that arrived together with one system call. Other requests go to a thread pool
-// (fair_lane.h). One pool serves pages and sizes, and one serves lists and bootstraps. Each has a second pool for
+// (tenant_thread_pool.h). One pool serves pages and sizes, and one serves lists and bootstraps. Each has a second pool for
 // requests that turn out to need the object store. A request that waits for WAL occupies no thread. Responses may
 // therefore be out of order.
 //
@@ -26,8 +26,8 @@
 
 #include "common/base/threads/mutex.h"
 #include "common/io/net.h"
-#include "pageserver/layer/reach.h"
-#include "pageserver/server/fair_lane.h"
+#include "pageserver/layer/read_tier.h"
+#include "pageserver/server/tenant_thread_pool.h"
 #include "pageserver/metrics.h"
 #include "pageserver/server/output_queue.h"
 #include "pageserver/tenant/tenants.h"
@@ -39,11 +39,11 @@ class PageServiceServer {
  public:
   static constexpr int kMaxInFlight = 256;
   static constexpr size_t kMaxConnections = 1000;
-  static constexpr std::chrono::seconds kLongestWait{60};
+  static constexpr std::chrono::seconds kWalWaitTimeout{60};
 
   // `timeout` applies to clients that stop reading responses.
   PageServiceServer(Tenants& tenants, std::shared_ptr<Metrics> metrics,
-                    Clock::duration patience = OutputQueue::kPatience);
+                    Clock::duration timeout = OutputQueue::kTimeout);
   ~PageServiceServer();  // Calls stop().
 
   Status start(const HostPort& address);
@@ -57,32 +57,32 @@ class PageServiceServer {
 
   void accept_loop();
   void serve(const std::shared_ptr<Connection>& connection);
-  Status greet(const std::shared_ptr<Connection>& connection);
+  Status handshake(const std::shared_ptr<Connection>& connection);
   void send(const std::shared_ptr<Connection>& connection, Bytes frame);
   void on_request(const std::shared_ptr<Connection>& connection, wire::ClientMessage message);
-  void send_gathered(const std::shared_ptr<Connection>& connection);
-  void hand_over(const std::shared_ptr<Connection>& connection, Request request);
-  void submit(FairLane& lane, const std::shared_ptr<Job>& job, layer::Reach reach);
+  void flush_pending_output(const std::shared_ptr<Connection>& connection);
+  void dispatch_to_pool(const std::shared_ptr<Connection>& connection, Request request);
+  void submit(TenantThreadPool& pool, const std::shared_ptr<Job>& job, layer::ReadTier tier);
   // Returns the frames of the response or error. Returns nothing if the request needs a slower storage tier than
-  // `reach`.
-  std::optional<Bytes> answer(const Connection& connection, const Request& request, layer::Reach reach);
+  // `tier`.
+  std::optional<Bytes> build_response(const Connection& connection, const Request& request, layer::ReadTier tier);
   // Tries to serve a request from memory on the connection's thread. Returns nothing if that is not possible, or if too
   // many connections of the tenant are already doing so.
-  std::optional<Bytes> answer_at_once(const Connection& connection, const Request& request);
-  Result<Bytes> read(const Connection& connection, const wire::ClientMessage& message, Lsn oldest_lsn, const layer::ReachLimit& limit,
-                     bool& lacks_pages);
+  std::optional<Bytes> try_serve_inline(const Connection& connection, const Request& request);
+  Result<Bytes> execute_request(const Connection& connection, const wire::ClientMessage& message, Lsn oldest_lsn, const layer::ReadTierLimit& limit,
+                     bool& has_failed_pages);
   // Closes the connections of superseded terms and of closed timelines, and joins the threads of finished connections.
   void sweep_loop();
-  void end_unwanted();
+  void close_obsolete_connections();
 
   Tenants& tenants_;
   const std::shared_ptr<Metrics> metrics_;
-  const Clock::duration patience_;
+  const Clock::duration timeout_;
   // At least 4, because reads also wait for the disk.
   const size_t reads_per_tenant_ = std::max(4u, std::thread::hardware_concurrency());
-  FairLane reads_{2 * reads_per_tenant_, reads_per_tenant_}, lists_{4, 2}, fetches_{64, 8}, list_fetches_{8, 2};
-  // The number of connections in answer_at_once(), indexed by one byte of the tenant id.
-  std::array<std::atomic<size_t>, 256> answering_at_once_{};
+  TenantThreadPool read_pool_{2 * reads_per_tenant_, reads_per_tenant_}, list_pool_{4, 2}, remote_read_pool_{64, 8}, remote_list_pool_{8, 2};
+  // The number of connections in try_serve_inline(), indexed by one byte of the tenant id.
+  std::array<std::atomic<size_t>, 256> inline_requests_{};
   OutputSender sender_;
   Fd listener_;
   std::thread acceptor_;

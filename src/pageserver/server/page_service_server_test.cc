@@ -17,7 +17,7 @@
 #include "common/io/durable_file.h"
 #include "pageserver/layer/files/block_cache.h"
 #include "pageserver/layer/testing/fault_disk.h"
-#include "pageserver/testing/feeding_safekeeper.h"
+#include "pageserver/testing/fake_safekeeper.h"
 #include "pageserver/metrics.h"
 #include "pageserver/server/page_service_server.h"
 #include "pageserver/testing/test_timeline.h"
@@ -41,7 +41,7 @@ class Client {
     send(wire::encode(hello));
   }
   void send(const Bytes& frame) { EXPECT_TRUE(send_all(socket_, frame).has_value()); }
-  bool gets_an_answer() {  // Waits for a response without consuming it.
+  bool gets_a_response() {  // Waits for a response without consuming it.
     char first;
     return ::recv(socket_.get(), &first, 1, MSG_PEEK) == 1;
   }
@@ -83,17 +83,17 @@ class PageService : public TestTimeline {
     at_ = ingest(commit(1001));
     ASSERT_TRUE(timeline_->checkpoint().has_value());
     timeline_.reset();
-    const fs::path tenant = folder_ / "ps" / "tenants" / to_string(id_.tenant);
+    const fs::path tenant = dir_ / "ps" / "tenants" / to_string(id_.tenant);
     fs::create_directories(tenant / "timelines");
     std::ofstream(tenant / "tenant") << "helium tenant 1\n";
-    fs::rename(folder_ / "root", tenant / "timelines" / to_string(id_.timeline));
+    fs::rename(dir_ / "root", tenant / "timelines" / to_string(id_.timeline));
     // Left by a simulated crash.
     fs::create_directories(tenant / "timelines" / (to_string(random_id<TimelineId>()) + ".partial"));
     open();
   }
   void open() {
     TenantsOptions options;
-    options.data_dir = folder_ / "ps";
+    options.data_dir = dir_ / "ps";
     options.timeline = TestTimeline::options();
     options.store = store_options_;
     options.object_store = objects_;
@@ -151,11 +151,11 @@ TEST_F(PageService, GivesSizesPagesAndABootstrap) {
   EXPECT_EQ(info.nblocks[0], 2u);
   EXPECT_EQ(info.nblocks[2], std::nullopt);
   client.send(encode(pages(2, Lsn::max(), at_, {1, 0, 7})));
-  const auto got = client.expect<wire::GetPagesReply>();
-  ASSERT_EQ(got.pages.size(), 3u);
-  EXPECT_EQ(static_cast<int>(got.pages[0].page.back()), 2);
-  EXPECT_EQ(static_cast<int>(got.pages[1].page.back()), 1);
-  EXPECT_EQ(got.pages[2].error->code, ErrorCode::kNotFound);
+  const auto received = client.expect<wire::GetPagesReply>();
+  ASSERT_EQ(received.pages.size(), 3u);
+  EXPECT_EQ(static_cast<int>(received.pages[0].page.back()), 2);
+  EXPECT_EQ(static_cast<int>(received.pages[1].page.back()), 1);
+  EXPECT_EQ(received.pages[2].error->code, ErrorCode::kNotFound);
   client.send(encode(wire::BootstrapRequest{3, at_, ""}));
   const auto bootstrap = client.expect<wire::BootstrapReply>();
   EXPECT_EQ(bootstrap.checkpoint.next_full_xid, 1002u);
@@ -192,7 +192,7 @@ TEST_F(PageService, AClientThatReadsNothingHoldsNobodyUp) {
   deaf.expect<wire::HelloAck>();
   const std::vector<uint32_t> blocks(32, 0);  // The responses total 64 MB, more than the socket buffers hold.
   for (uint64_t request = 1; request <= 256; ++request) deaf.send(encode(pages(request, Lsn::max(), Lsn(), blocks)));
-  ASSERT_TRUE(deaf.gets_an_answer());
+  ASSERT_TRUE(deaf.gets_a_response());
   Client other(server_->port(), id_, 0);
   other.expect<wire::HelloAck>();
   for (uint64_t request = 1; request <= 20; ++request) {
@@ -205,23 +205,23 @@ TEST_F(PageService, AClientThatReadsNothingHoldsNobodyUp) {
   next.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
   EXPECT_EQ(next.expect<wire::GetPagesReply>().request_id, 1u);
   // When the client finally reads, it gets the responses to the accepted requests and then the fencing error.
-  size_t answers = 0;
+  size_t responses = 0;
   std::optional<ErrorCode> last;
   while (auto message = deaf.receive()) {
-    if (std::holds_alternative<wire::GetPagesReply>(*message)) ++answers;
+    if (std::holds_alternative<wire::GetPagesReply>(*message)) ++responses;
     if (const auto* error = std::get_if<wire::ErrorReply>(&*message)) last = error->error.code;
   }
-  EXPECT_GT(answers, 0u);
+  EXPECT_GT(responses, 0u);
   EXPECT_EQ(last, ErrorCode::kFenced);
 }
 
 TEST_F(PageService, WithoutAThreadAConnectionIsRefusedAndOthersGoOn) {
   Client client(server_->port(), id_, 0);
   client.expect<wire::HelloAck>();
-  no_threads_left = true;
+  simulate_thread_limit = true;
   Client refused(server_->port(), id_, 0);
   EXPECT_FALSE(refused.receive().has_value());
-  no_threads_left = false;
+  simulate_thread_limit = false;
   client.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
   EXPECT_EQ(client.expect<wire::GetPagesReply>().request_id, 1u);
   Client later(server_->port(), id_, 0);
@@ -245,7 +245,7 @@ TEST_F(PageService, WithoutADescriptorConnectionsWait) {
   where.sin_port = htons(server_->port());
   where.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
   const int connected = connect(waiting.get(), reinterpret_cast<const sockaddr*>(&where), sizeof(where));
-  std::this_thread::sleep_for(3 * AcceptBackoff::kPause);
+  std::this_thread::sleep_for(3 * AcceptBackoff::kRetryDelay);
   client.send(encode(pages(2, Lsn::max(), Lsn(), {0})));
   EXPECT_EQ(client.expect<wire::GetPagesReply>().request_id, 2u) << "who is connected is served";
   setrlimit(RLIMIT_NOFILE, &before);
@@ -253,8 +253,8 @@ TEST_F(PageService, WithoutADescriptorConnectionsWait) {
   const Bytes hello = wire::encode(wire::Hello{id_, 0, false});
   ASSERT_TRUE(send_all(waiting, hello).has_value());
   set_recv_timeout(waiting, std::chrono::seconds(10));
-  std::array<std::byte, 8> answer;
-  EXPECT_TRUE(recv_exact(waiting, answer).has_value()) << "then it is its turn";
+  std::array<std::byte, 8> response;
+  EXPECT_TRUE(recv_exact(waiting, response).has_value()) << "then it is its turn";
 }
 
 size_t threads_of_this_process() {
@@ -288,7 +288,7 @@ TEST_F(PageService, ReadsAtItsOwnPositionNeverSeeALaterPage) {
 TEST_F(PageService, ACutoffThatOvertakesARequestFailsNoPrimary) {
   const Lsn later = ingest(commit(1500));
   ASSERT_TRUE(timeline_->checkpoint().has_value());
-  ASSERT_TRUE(timeline_->store()->history().forget_before(later, 0).has_value());
+  ASSERT_TRUE(timeline_->store()->history().advance_gc_cutoff(later, 0).has_value());
   Client primary(server_->port(), id_, 3), tool(server_->port(), id_, 0);
   for (Client* client : {&primary, &tool}) {
     client->expect<wire::HelloAck>();
@@ -298,7 +298,7 @@ TEST_F(PageService, ACutoffThatOvertakesARequestFailsNoPrimary) {
   EXPECT_EQ(tool.expect<wire::ErrorReply>().error.code, ErrorCode::kLsnTooOld);
 }
 
-TEST_F(PageService, ASupersededComputeIsToldAtOnceAndGetsNothingMore) {
+TEST_F(PageService, ASupersededComputeIsNotifiedImmediatelyAndDisconnected) {
   Client old_compute(server_->port(), id_, 3);
   old_compute.expect<wire::HelloAck>();
   Client tool(server_->port(), id_, 0);
@@ -351,7 +351,7 @@ TEST_F(PageService, APrimaryGetsNoPagesOnceWalOfAnotherHistoryIsIngested) {
   EXPECT_EQ(Client(server_->port(), hello).expect<wire::ErrorReply>().error.code, ErrorCode::kExists);
 }
 
-TEST_F(PageService, AnAbsurdTermIsRefusedAndEndsNobody) {
+TEST_F(PageService, AnImplausibleTermIsRefusedAndFencesNobody) {
   Client compute(server_->port(), id_, 3);
   compute.expect<wire::HelloAck>();
   for (const uint64_t term : {UINT64_MAX, uint64_t{1} << 62, uint64_t{1} << 50}) {
@@ -371,9 +371,9 @@ TEST_F(PageService, AClaimedTermEndsWithItsConnection) {
   }
   for (int i = 0;; ++i) {  // Retry until the server notices the closed connection.
     Client next(server_->port(), id_, 2);
-    const auto answer = next.receive();
-    ASSERT_TRUE(answer.has_value()) << answer.error().message;
-    if (std::holds_alternative<wire::HelloAck>(*answer)) break;
+    const auto response = next.receive();
+    ASSERT_TRUE(response.has_value()) << response.error().message;
+    if (std::holds_alternative<wire::HelloAck>(*response)) break;
     ASSERT_LT(i, 600) << "the real successor stays fenced";
     std::this_thread::sleep_for(std::chrono::milliseconds(100));
   }
@@ -383,13 +383,13 @@ class ColdPageService : public PageService {
  protected:
   void SetUp() override {
     store_options_.disk = disk_;
-    store_options_.cache = std::make_shared<layer::BlockCache>(0);
+    store_options_.block_cache = std::make_shared<layer::BlockCache>(0);
     PageService::SetUp();
   }
   const std::shared_ptr<layer::FaultDisk> disk_ = std::make_shared<layer::FaultDisk>(0);
 };
 
-TEST_F(ColdPageService, WhoIsSupersededDuringAReadDoesNotGetThePage) {
+TEST_F(ColdPageService, AComputeSupersededDuringAReadDoesNotGetThePage) {
   Client compute(server_->port(), id_, 3);
   compute.expect<wire::HelloAck>();
   const auto announced = std::make_shared<std::atomic<bool>>(false);
@@ -408,11 +408,11 @@ TEST_F(PageService, RequestsMayComeTogetherAndInPieces) {
   client.expect<wire::HelloAck>();
   ByteWriter all;
   for (uint32_t id = 1; id <= 200; ++id) all.raw(encode(pages(id, Lsn::max(), Lsn(), {id % 2})));
-  std::set<uint64_t> answered;
+  std::set<uint64_t> result;
   const auto take_upto = [&](size_t count) {
-    while (answered.size() < count) {
+    while (result.size() < count) {
       const auto reply = client.expect<wire::GetPagesReply>();
-      ASSERT_TRUE(answered.insert(reply.request_id).second);
+      ASSERT_TRUE(result.insert(reply.request_id).second);
       ASSERT_EQ(reply.pages.at(0).page.back(), std::byte(1 + reply.request_id % 2));
     }
   };
@@ -436,8 +436,8 @@ class SlowPageService : public ColdPageService {
     ColdPageService::SetUp();
     const TenantsOptions options = tenants_->options();
     close();
-    ASSERT_TRUE(Tenant::make_folder(options, other_.tenant).has_value());
-    create_test_root(Tenant::folder(options, other_.tenant) / "timelines" / to_string(other_.timeline), other_.timeline, store_options_);
+    ASSERT_TRUE(Tenant::make_dir(options, other_.tenant).has_value());
+    create_test_root(Tenant::dir(options, other_.tenant) / "timelines" / to_string(other_.timeline), other_.timeline, store_options_);
     open();
   }
   void TearDown() override {
@@ -482,7 +482,7 @@ TEST_F(SlowPageService, ListsHoldUpNeitherPagesNorTheListsOfOthers) {
   std::vector<Client> listers;
   for (int i = 0; i < 10; ++i)
     listers.emplace_back(connect(id_)).send(encode(wire::ListRelsRequest{1, 1663, 5, {Lsn::max(), Lsn()}}));
-  ASSERT_TRUE(comes_true([&] { return hanging_ >= 2; }));
+  ASSERT_TRUE(eventually([&] { return hanging_ >= 2; }));
   Client client = connect(id_);
   disk_hangs_ = false;  // This affects only new reads.
   client.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
@@ -490,10 +490,10 @@ TEST_F(SlowPageService, ListsHoldUpNeitherPagesNorTheListsOfOthers) {
   expect_the_other_is_served();
 }
 
-TEST_F(SlowPageService, AnObjectStoreThatHangsHoldsUpOnlyWhoNeedsIt) {
+TEST_F(SlowPageService, AHangingObjectStoreDelaysOnlyRequestsThatNeedIt) {
   const auto evict = [&](const TenantTimelineId& id) {
     const auto store = (*tenants_->find(id))->store();
-    ASSERT_TRUE(comes_true([&] { return store->remote().upload().has_value(); }));
+    ASSERT_TRUE(eventually([&] { return store->remote().upload().has_value(); }));
     store->remote().evict();
     ASSERT_EQ(store->stats().resident_bytes, 0u);
   };
@@ -505,7 +505,7 @@ TEST_F(SlowPageService, AnObjectStoreThatHangsHoldsUpOnlyWhoNeedsIt) {
   store_hangs_ = true;
   Client client = connect(id_);
   for (uint64_t id = 1; id <= 200; ++id) client.send(encode(pages(id, Lsn::max(), Lsn(), {1})));
-  ASSERT_TRUE(comes_true([&] { return hanging_ > 0; }));
+  ASSERT_TRUE(eventually([&] { return hanging_ > 0; }));
   client.send(encode(pages(201, Lsn::max(), Lsn(), {2})));
   EXPECT_EQ(client.expect<wire::GetPagesReply>().request_id, 201u);
   expect_the_other_is_served();
@@ -523,12 +523,12 @@ TEST_F(PageService, AConnectionWhoseTimelineWasClosedIsEnded) {
   EXPECT_FALSE(client.receive().has_value());
 }
 
-TEST_F(PageService, WhatIsNotTheProtocolIsRefused) {
+TEST_F(PageService, ProtocolViolationsAreRefused) {
   const Fd http = std::move(*tcp_connect({"127.0.0.1", server_->port()}, std::chrono::seconds(5)));
   ASSERT_TRUE(send_all(http, as_bytes("GET / HTTP/1.1\r\n\r\n")).has_value());
   set_recv_timeout(http, std::chrono::seconds(10));
-  std::array<std::byte, 4096> answer;
-  EXPECT_TRUE(recv_some(http, answer).has_value()) << "says what is wrong";
+  std::array<std::byte, 4096> response;
+  EXPECT_TRUE(recv_some(http, response).has_value()) << "says what is wrong";
   Client unknown(server_->port(), {id_.tenant, random_id<TimelineId>()}, 0);
   EXPECT_EQ(unknown.expect<wire::ErrorReply>().error.code, ErrorCode::kNotFound);
   Client client(server_->port(), id_, 0);
@@ -562,7 +562,7 @@ TEST_F(PageService, ADamagedTimelineIsBrokenAndSoAreItsBranchesAndNoOther) {
   ASSERT_TRUE(tenants_->find({id_.tenant, branch}).has_value());
   EXPECT_EQ(tenants_->list_timelines(id_.tenant)->size(), 2u) << "and nothing of the crashed creation";
   close();
-  const fs::path index = folder_ / "ps" / "tenants" / to_string(id_.tenant) / "timelines" / to_string(id_.timeline) / "index";
+  const fs::path index = dir_ / "ps" / "tenants" / to_string(id_.tenant) / "timelines" / to_string(id_.timeline) / "index";
   Bytes bytes = *read_file(index);
   bytes[bytes.size() / 2] ^= std::byte{1};
   ASSERT_TRUE(write_durable(index, bytes).has_value());

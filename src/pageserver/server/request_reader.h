@@ -39,8 +39,8 @@ class RequestReader {
   Status receive_more() {
     if (!unread_.empty()) std::memmove(buffer_.data(), unread_.data(), unread_.size());
     unread_ = ByteView(buffer_).first(unread_.size());
-    HELIUM_ASSIGN(const size_t got, recv_some(socket_, MutableByteView(buffer_).subspan(unread_.size())));
-    unread_ = ByteView(buffer_).first(unread_.size() + got);
+    HELIUM_ASSIGN(const size_t received, recv_some(socket_, MutableByteView(buffer_).subspan(unread_.size())));
+    unread_ = ByteView(buffer_).first(unread_.size() + received);
     return {};
   }
 

@@ -17,17 +17,17 @@ constexpr int kSteps = 400;
 constexpr uint64_t kSeedOfAChildAheadOfItsParent = 23;
 
 struct BranchRun {
-  std::string wrong;
+  std::string mismatch;
   uint64_t waits = 0;
 };
 
-BranchRun run_branch_schedule(uint64_t seed, BranchModel::Plant plant = BranchModel::Plant::kNone) {
-  BranchModel model(seed, plant);
+BranchRun run_branch_schedule(uint64_t seed, BranchModel::InjectedBug bug = BranchModel::InjectedBug::kNone) {
+  BranchModel model(seed, bug);
   for (int i = 0; i < kSteps; ++i)
-    if (auto wrong = model.step(); !wrong.empty()) return {"step " + std::to_string(i) + ": " + wrong, model.waits()};
-  auto wrong = model.settle();
-  if (wrong.empty()) wrong = model.verify_sizes();
-  return {wrong.empty() ? wrong : "at the end: " + wrong, model.waits()};
+    if (auto mismatch = model.step(); !mismatch.empty()) return {"step " + std::to_string(i) + ": " + mismatch, model.waits()};
+  auto mismatch = model.ingest_all_and_check();
+  if (mismatch.empty()) mismatch = model.verify_sizes();
+  return {mismatch.empty() ? mismatch : "at the end: " + mismatch, model.waits()};
 }
 
 uint64_t number_from_environment(const char* name, uint64_t otherwise) {
@@ -35,50 +35,50 @@ uint64_t number_from_environment(const char* name, uint64_t otherwise) {
   return text != nullptr ? std::strtoull(text, nullptr, 10) : otherwise;
 }
 
-TEST(BranchModel, BranchesHaveWhatTheirWalSaysWhateverDies) {
+TEST(BranchModel, BranchesMatchTheirWalAcrossCrashes) {
   const uint64_t first = number_from_environment("HELIUM_BRANCH_SEED", 1);
   const uint64_t count = number_from_environment("HELIUM_BRANCH_COUNT", first > 1 ? 1 : kBranchSchedules);
   uint64_t waits = 0;
   for (uint64_t seed = first; seed < first + count; ++seed) {
     const BranchRun run = run_branch_schedule(seed);
-    ASSERT_EQ(run.wrong, "") << "HELIUM_BRANCH_SEED=" << seed;
+    ASSERT_EQ(run.mismatch, "") << "HELIUM_BRANCH_SEED=" << seed;
     waits += run.waits;
   }
   EXPECT_TRUE(waits > 0 || count < 10) << "no branch ever had to wait for its ancestor";
 }
 
 TEST(BranchModel, AChildAheadOfItsParentIsFound) {
-  EXPECT_NE(run_branch_schedule(kSeedOfAChildAheadOfItsParent, BranchModel::Plant::kChildBeforeParent).wrong, "");
-  EXPECT_EQ(run_branch_schedule(kSeedOfAChildAheadOfItsParent).wrong, "");
+  EXPECT_NE(run_branch_schedule(kSeedOfAChildAheadOfItsParent, BranchModel::InjectedBug::kChildBeforeParent).mismatch, "");
+  EXPECT_EQ(run_branch_schedule(kSeedOfAChildAheadOfItsParent).mismatch, "");
 }
 
 TEST(BranchModel, BugsInTheVersionCacheAreFound) {
   for (const layer::CacheBug bug : layer::kCacheBugs) {
-    std::string wrong;
-    for (uint64_t seed = 1; seed <= 10 && wrong.empty(); ++seed) {
-      BranchModel model(seed, BranchModel::Plant::kNone, bug);
-      for (int i = 0; i < kSteps && wrong.empty(); ++i) wrong = model.step();
-      if (wrong.empty()) wrong = model.settle();
+    std::string mismatch;
+    for (uint64_t seed = 1; seed <= 10 && mismatch.empty(); ++seed) {
+      BranchModel model(seed, BranchModel::InjectedBug::kNone, bug);
+      for (int i = 0; i < kSteps && mismatch.empty(); ++i) mismatch = model.step();
+      if (mismatch.empty()) mismatch = model.ingest_all_and_check();
     }
-    EXPECT_NE(wrong, "") << static_cast<int>(bug);
+    EXPECT_NE(mismatch, "") << static_cast<int>(bug);
   }
 }
 
 // Prints the seeds that detect the injected bug. Run it manually.
 TEST(BranchModel, DISABLED_SchedulesThatFindAChildAheadOfItsParent) {
   for (uint64_t seed = 1; seed <= number_from_environment("HELIUM_BRANCH_COUNT", 100); ++seed)
-    if (const auto run = run_branch_schedule(seed, BranchModel::Plant::kChildBeforeParent); !run.wrong.empty())
-      std::printf("%llu: %s\n", static_cast<unsigned long long>(seed), run.wrong.c_str());
+    if (const auto run = run_branch_schedule(seed, BranchModel::InjectedBug::kChildBeforeParent); !run.mismatch.empty())
+      std::printf("%llu: %s\n", static_cast<unsigned long long>(seed), run.mismatch.c_str());
 }
 
 // The size checks of `helium verify` find the damage that this bug caused, and a rebuild from WAL repairs it.
-TEST(BranchModel, WhatAChildAheadOfItsParentLeftIsFoundByVerifyAndMendedByARebuild) {
-  BranchModel model(kSeedOfAChildAheadOfItsParent, BranchModel::Plant::kChildBeforeParent);
+TEST(BranchModel, DamageFromAChildAheadOfItsParentIsFoundByVerifyAndFixedByARebuild) {
+  BranchModel model(kSeedOfAChildAheadOfItsParent, BranchModel::InjectedBug::kChildBeforeParent);
   for (int i = 0; i < kSteps; ++i) (void)model.step();
-  ASSERT_NE(model.settle(), "") << "this seed leaves no damage";
+  ASSERT_NE(model.ingest_all_and_check(), "") << "this seed leaves no damage";
   EXPECT_NE(model.verify_sizes(), "");
   ASSERT_EQ(model.rebuild(), "");
-  EXPECT_EQ(model.settle(), "");
+  EXPECT_EQ(model.ingest_all_and_check(), "");
   EXPECT_EQ(model.verify_sizes(), "");
 }
 
@@ -87,7 +87,7 @@ TEST(BranchModel, JobsAndCutoffsChangeNothingThatIsRetained) {
     BranchModel model(seed);
     for (int step = 1; step <= 200; ++step)
       ASSERT_EQ(step % 10 == 0 ? model.compact() : model.step(), "") << "seed " << seed << ", step " << step;
-    ASSERT_EQ(model.settle(), "") << "seed " << seed;
+    ASSERT_EQ(model.ingest_all_and_check(), "") << "seed " << seed;
   }
 }
 

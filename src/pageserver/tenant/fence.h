@@ -17,15 +17,15 @@ class Fence {
   uint64_t latest_term() const { return latest_term_.load(std::memory_order_acquire); }
 
   // Records a term that appeared in a term history.
-  void saw_in_history(uint64_t term) {
-    change([&]() REQUIRES(mutex_) { history_term_ = std::max(history_term_, term); });
+  void observe_history_term(uint64_t term) {
+    update([&]() REQUIRES(mutex_) { history_term_ = std::max(history_term_, term); });
   }
   // Registers a primary's term until remove_primary() is called. Call it once per connection.
   void add_primary(uint64_t term) {
-    change([&]() REQUIRES(mutex_) { primaries_.insert(term); });
+    update([&]() REQUIRES(mutex_) { primaries_.insert(term); });
   }
   void remove_primary(uint64_t term) {
-    change([&]() REQUIRES(mutex_) { primaries_.extract(term); });
+    update([&]() REQUIRES(mutex_) { primaries_.extract(term); });
   }
   bool has_primary() const {
     const MutexLock lock(mutex_);
@@ -33,7 +33,7 @@ class Fence {
   }
 
  private:
-  void change(const auto& work) {
+  void update(const auto& work) {
     const MutexLock lock(mutex_);
     work();
     latest_term_.store(std::max(history_term_, primaries_.empty() ? 0 : *primaries_.rbegin()), std::memory_order_release);

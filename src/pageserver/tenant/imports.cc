@@ -10,18 +10,18 @@
 namespace helium::pageserver {
 namespace {
 
-constexpr int kImportsAtOnce = 4;  // Each import holds the pages of one key partition in memory.
+constexpr int kMaxConcurrentImports = 4;  // Each import holds the pages of one key partition in memory.
 
 Error unknown_import(const TenantTimelineId& id) {
   return {ErrorCode::kNotFound, fmt::format("no import of timeline {} was started since the pageserver started", id.timeline)};
 }
 
 json describe_import(const Imports::State& state) {
-  json answer = {{"state", !state.outcome ? "running" : *state.outcome ? "done" : "failed"},
+  json response = {{"state", !state.outcome ? "running" : *state.outcome ? "done" : "failed"},
                  {"done_bytes", state.done_bytes},
-                 {"all_bytes", state.all_bytes}};
-  if (state.outcome && !*state.outcome) answer["error"] = state.outcome->error().full_text();
-  return answer;
+                 {"all_bytes", state.total_bytes}};
+  if (state.outcome && !*state.outcome) response["error"] = state.outcome->error().full_text();
+  return response;
 }
 
 }  // namespace
@@ -43,8 +43,8 @@ Status Imports::start(const TenantTimelineId& id) {
   const MutexLock lock(mutex_);
   if (is_stopped_) return fail(ErrorCode::kUnavailable, "the pageserver is stopping");
   if (imports_.contains(id)) return fail(ErrorCode::kExists, fmt::format("an import of timeline {} was already started", id.timeline));
-  if (std::ranges::count_if(imports_, [](const auto& each) { return !each.second->has_ended; }) >= kImportsAtOnce)
-    return fail(ErrorCode::kUnavailable, fmt::format("too many imports: {} are already running", kImportsAtOnce),
+  if (std::ranges::count_if(imports_, [](const auto& each) { return !each.second->has_ended; }) >= kMaxConcurrentImports)
+    return fail(ErrorCode::kUnavailable, fmt::format("too many imports: {} are already running", kMaxConcurrentImports),
                 "Try again later.");
   auto added = std::make_shared<Import>();
   NewTimeline request;
@@ -67,7 +67,7 @@ Result<Imports::State> Imports::state(const TenantTimelineId& id) const {
   State state;
   if (found.has_ended) state.outcome.emplace(found.outcome);
   state.done_bytes = found.progress.done_bytes;
-  state.all_bytes = found.progress.all_bytes;
+  state.total_bytes = found.progress.total_bytes;
   return state;
 }
 
@@ -89,8 +89,8 @@ void Imports::stop() {
 void add_import_routes(http::Server& server, Imports& imports) {
   const auto route = [&](std::string_view method, int status, std::function<Result<json>(const TenantTimelineId&)> handle) {
     server.route(method, "/v1/tenant/:tenant_id/timeline/:timeline_id/import", [status, handle](const http::Request& request) {
-      const Result<TenantTimelineId> id = ids_of(request);
-      return id ? answer(handle(*id), status) : http::error_response(id.error());
+      const Result<TenantTimelineId> id = parse_path_ids(request);
+      return id ? json_response(handle(*id), status) : http::error_response(id.error());
     });
   };
   route("POST", 202, [&imports](const TenantTimelineId& id) -> Result<json> {

@@ -22,7 +22,7 @@ namespace helium::pageserver {
 class Imports {
  public:
   struct State {
-    uint64_t done_bytes = 0, all_bytes = 0;
+    uint64_t done_bytes = 0, total_bytes = 0;
     std::optional<Status> outcome;  // Empty while the import is running.
   };
 

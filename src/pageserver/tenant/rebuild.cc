@@ -21,7 +21,7 @@ Bytes metadata_at_start(const Timeline& timeline) {
 
 // Fails if WAL of these timelines has expired from the object store. A safekeeper may still have such WAL on its disk,
 // but not for long.
-Status check_wal_stays(ObjectStore* store, const std::vector<TimelineEntry>& entries) {
+Status check_wal_not_expired(ObjectStore* store, const std::vector<TimelineEntry>& entries) {
   for (const TimelineEntry& entry : entries)
     if (store != nullptr && has_own_wal(*entry.timeline)) HELIUM_TRY(check_nothing_expired(*store, *entry.timeline));
   return {};
@@ -37,7 +37,7 @@ Result<std::vector<TimelineEntry>> Tenant::subtree(const TimelineId& root) const
   HELIUM_ASSIGN(entries[0], find_entry(root));
   for (size_t i = 0; i < entries.size(); ++i) {
     if (!entries[i].timeline)
-      return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is broken: {}", entries[i].id.timeline, entries[i].broken));
+      return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is broken: {}", entries[i].id.timeline, entries[i].broken_reason));
     for (const TimelineEntry& entry : all)
       if (entry.ancestor_id == entries[i].id.timeline) entries.push_back(entry);
   }
@@ -50,15 +50,15 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
   if (!checked.front().ancestor_id)
     return fail(ErrorCode::kInvalid, fmt::format("cannot rebuild timeline {}: it is not a branch, so it has no "
                                                  "ancestor to start from", id));
-  std::vector<std::shared_ptr<void>> kept;
-  for (const TimelineEntry& entry : checked) kept.push_back(entry.timeline->keep_history());
-  HELIUM_TRY(check_wal_stays(options_.object_store.get(), checked));
+  std::vector<std::shared_ptr<void>> history_pins;
+  for (const TimelineEntry& entry : checked) history_pins.push_back(entry.timeline->pin_history());
+  HELIUM_TRY(check_wal_not_expired(options_.object_store.get(), checked));
   for (const TimelineEntry& entry : checked)
     if (has_own_wal(*entry.timeline)) HELIUM_TRY(check_stored_wal(entry.wal_sources(safekeepers), *entry.timeline, canceled));
 
-  HELIUM_ASSIGN(const auto alone, lock_tree());
+  HELIUM_ASSIGN(const auto exclusive_lock, lock_tree());
   HELIUM_ASSIGN(const std::vector<TimelineEntry> entries, subtree(id));
-  HELIUM_TRY(check_wal_stays(options_.object_store.get(), entries));
+  HELIUM_TRY(check_wal_not_expired(options_.object_store.get(), entries));
   // WAL that was ingested after the check came from a safekeeper, which still has it.
   for (const TimelineEntry& entry : entries)
     if (std::ranges::count(checked, entry.timeline, &TimelineEntry::timeline) == 0 || entry.timeline->fence().has_primary())
@@ -67,23 +67,23 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
                   "Nothing was changed. Stop its endpoints and try again.");
   for (const TimelineEntry& entry : entries) entry.timeline->close();
   // After a disk error, the remaining timelines are reopened unchanged.
-  Status done;
+  Status status;
   std::vector<TimelineId> ids;
   for (const TimelineEntry& entry : entries) {
-    Status emptied = stores_.reopen(entry.id.timeline, done ? std::optional(metadata_at_start(*entry.timeline)) : std::nullopt);
-    if (!emptied) done = fail(std::move(emptied).error().context("rebuild timeline " + to_string(entry.id.timeline)));
-    if (done)
+    Status reopened = stores_.reopen(entry.id.timeline, status ? std::optional(metadata_at_start(*entry.timeline)) : std::nullopt);
+    if (!reopened) status = fail(std::move(reopened).error().context("rebuild timeline " + to_string(entry.id.timeline)));
+    if (status)
       log::info("timeline was reset to ingest its WAL again",
                 {{"timeline", to_string(entry.id)}, {"before", entry.timeline->last_record_lsn()}});
     ids.push_back(entry.id.timeline);
   }
-  (void)stores_.attach(Take::kIfOurs);  // If this fails, the next catch_up() attaches them.
-  follow_stores();
+  (void)stores_.attach(AttachMode::kOnlyIfOwner);  // If this fails, the next catch_up() attaches them.
+  sync_timelines_with_stores();
   for (const TimelineEntry& entry : entries)  // Fetch the WAL even if the broker sends no updates.
     if (has_own_wal(*entry.timeline))
       for (const HostPort& source : entry.wal_sources(safekeepers))
         hint_source(entry.id.timeline, source, entry.timeline->last_record_lsn());
-  if (!done) return fail(std::move(done).error());
+  if (!status) return fail(std::move(status).error());
   return ids;
 }
 

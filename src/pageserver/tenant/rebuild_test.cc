@@ -12,7 +12,7 @@
 #include "common/http/client.h"
 #include "pageserver/layer/testing/fault_disk.h"
 #include "pageserver/server/api.h"
-#include "pageserver/testing/feeding_safekeeper.h"
+#include "pageserver/testing/fake_safekeeper.h"
 #include "pageserver/format.h"
 #include "pageserver/metrics.h"
 #include "pageserver/tenant/tenants.h"
@@ -32,12 +32,12 @@ class Rebuild : public TestTimeline {
     branch_lsn_ = ingest(commit(1001));
     ASSERT_TRUE(timeline_->checkpoint().has_value());
     timeline_.reset();
-    const std::filesystem::path tenant = folder_ / "ps" / "tenants" / to_string(root_id_.tenant);
+    const std::filesystem::path tenant = dir_ / "ps" / "tenants" / to_string(root_id_.tenant);
     std::filesystem::create_directories(tenant / "timelines");
     std::ofstream(tenant / "tenant") << "helium tenant 1\n";
-    std::filesystem::rename(folder_ / "root", tenant / "timelines" / to_string(root_id_.timeline));
+    std::filesystem::rename(dir_ / "root", tenant / "timelines" / to_string(root_id_.timeline));
     TenantsOptions options;
-    options.data_dir = folder_ / "ps";
+    options.data_dir = dir_ / "ps";
     options.timeline = TestTimeline::options();
     options.store.disk = disk_;
     auto tenants = Tenants::open(options);
@@ -48,7 +48,7 @@ class Rebuild : public TestTimeline {
     wal_.add(commit(1002));
     middle_ = wal_.add(smgr_create({1663, 5, 20000, pg::Fork::kMain}));  // No WAL position is stored here by default.
     end_ = wal_.add(commit(1003));
-    safekeeper_.has(branch_lsn_, wal_.bytes);
+    safekeeper_.set_wal(branch_lsn_, wal_.bytes);
     const auto made = tenants_->create_timeline(root_id_.tenant, {.id = kid_.timeline, .ancestor_id = root_id_.timeline});
     ASSERT_TRUE(made.has_value()) << made.error().message;
     ASSERT_EQ((*made)->start_lsn(), branch_lsn_);
@@ -69,7 +69,7 @@ class Rebuild : public TestTimeline {
   }
   void feed_kid() { tenants_->hint_source(kid_, safekeeper_.address(), end_); }
   bool kid_is_whole() const {
-    return comes_true([&] {
+    return eventually([&] {
       const auto kid = tenants_->find(kid_);
       return kid && (*kid)->last_record_lsn() == end_;
     });
@@ -79,7 +79,7 @@ class Rebuild : public TestTimeline {
   const TenantTimelineId kid_{root_id_.tenant, random_id<TimelineId>()};
   const TenantTimelineId leaf_{root_id_.tenant, random_id<TimelineId>()};
   const std::shared_ptr<layer::FaultDisk> disk_ = std::make_shared<layer::FaultDisk>(0);
-  FeedingSafekeeper safekeeper_;
+  FakeSafekeeper safekeeper_;
   HandMadeWal wal_;  // The WAL of 'kid'.
   Lsn branch_lsn_, middle_, end_;
   std::unique_ptr<Tenants> tenants_;
@@ -89,23 +89,23 @@ TEST_F(Rebuild, AllTheWalIsReadBeforeAnythingIsDropped) {
   feed_kid();
   ASSERT_TRUE(kid_is_whole());
   const auto before = *tenants_->find(kid_);
-  const auto refused = [&](const std::string& why) {
+  const auto refused = [&](const std::string& reason) {
     const auto rebuilt = rebuild();
     ASSERT_FALSE(rebuilt.has_value());
     EXPECT_EQ(rebuilt.error().code, ErrorCode::kLsnTooOld) << rebuilt.error().message;
-    EXPECT_NE(rebuilt.error().message.find(why), std::string::npos) << rebuilt.error().message;
+    EXPECT_NE(rebuilt.error().message.find(reason), std::string::npos) << rebuilt.error().message;
     EXPECT_EQ(*tenants_->find(kid_), before);
   };
-  safekeeper_.has(branch_lsn_, {});  // The safekeeper knows the branch but has none of its WAL.
+  safekeeper_.set_wal(branch_lsn_, {});  // The safekeeper knows the branch but has none of its WAL.
   refused(fmt::format("its committed WAL ends at {}", to_string(branch_lsn_)));
-  safekeeper_.has(branch_lsn_, ByteView(wal_.bytes).first(middle_ - branch_lsn_));
+  safekeeper_.set_wal(branch_lsn_, ByteView(wal_.bytes).first(middle_ - branch_lsn_));
   refused(fmt::format("its committed WAL ends at {}", to_string(middle_)));
   Bytes damaged = wal_.bytes;
   damaged[middle_ - branch_lsn_ - 9] ^= std::byte{1};
-  safekeeper_.has(branch_lsn_, damaged);
+  safekeeper_.set_wal(branch_lsn_, damaged);
   refused("has an incorrect checksum");
 
-  safekeeper_.has(branch_lsn_, wal_.bytes);
+  safekeeper_.set_wal(branch_lsn_, wal_.bytes);
   const auto rebuilt = rebuild();
   ASSERT_TRUE(rebuilt.has_value()) << rebuilt.error().message;
   EXPECT_TRUE(kid_is_whole());
@@ -116,7 +116,7 @@ TEST_F(Rebuild, AllTheWalIsReadBeforeAnythingIsDropped) {
   EXPECT_EQ(rebuild().error().code, ErrorCode::kCanceled);
 }
 
-TEST_F(Rebuild, ABranchAtAPositionThatIsNotKeptByItselfStartsAgain) {
+TEST_F(Rebuild, ABranchAtAnUnstoredPositionCanBeRebuilt) {
   make_leaf();
   feed_kid();
   ASSERT_TRUE(kid_is_whole());
@@ -137,15 +137,15 @@ TEST_F(Rebuild, ABranchThatAComputeWritesToMeanwhileStays) {
   feed_kid();
   ASSERT_TRUE(kid_is_whole());
   const auto kid = *tenants_->find(kid_);
-  safekeeper_.be_silent(true);
-  const int asked = safekeeper_.asked();
+  safekeeper_.set_silent(true);
+  const int stream_requests = safekeeper_.stream_requests();
   auto rebuilding = std::async(std::launch::async, [&] { return rebuild(); });
-  ASSERT_TRUE(comes_true([&] { return safekeeper_.asked() > asked; }));
+  ASSERT_TRUE(eventually([&] { return safekeeper_.stream_requests() > stream_requests; }));
   kid->fence().add_primary(3);
   const Lsn end = wal_.add(commit(1004));
   const Status written = kid->ingest({end_, end, wal_.last_record()});
   ASSERT_TRUE(written.has_value()) << written.error().message;
-  safekeeper_.be_silent(false);
+  safekeeper_.set_silent(false);
   const auto rebuilt = rebuilding.get();
   ASSERT_FALSE(rebuilt.has_value());
   EXPECT_EQ(rebuilt.error().code, ErrorCode::kUnavailable) << rebuilt.error().message;
@@ -184,7 +184,7 @@ TEST_F(Rebuild, AFullDiskLeavesWhatIsThere) {
 }
 
 // Rebuild requests whose clients have disconnected must not block the management API.
-TEST_F(Rebuild, OrdersThatNobodyWaitsForLeaveTheApiOpen) {
+TEST_F(Rebuild, AbandonedRequestsDoNotBlockTheApi) {
   feed_kid();
   ASSERT_TRUE(kid_is_whole());
   const auto metrics = std::make_shared<Metrics>();
@@ -193,12 +193,12 @@ TEST_F(Rebuild, OrdersThatNobodyWaitsForLeaveTheApiOpen) {
   add_routes(api, *tenants_, verifications, 1);
   ASSERT_TRUE(api.start({"127.0.0.1", 0}).has_value());
   const HostPort address{"127.0.0.1", api.port()};
-  safekeeper_.be_silent(true);
+  safekeeper_.set_silent(true);
   const std::string path = fmt::format("/v1/tenant/{}/timeline/{}/rebuild", kid_.tenant, kid_.timeline);
   for (int i = 0; i < 5; ++i) (void)http::request(address, "POST", path, "{}", 300ms);
   const auto status = http::expect_ok(http::request(address, "GET", "/v1/status", "", 10s));
   EXPECT_TRUE(status.has_value()) << status.error().message;
-  safekeeper_.be_silent(false);
+  safekeeper_.set_silent(false);
 }
 
 }  // namespace

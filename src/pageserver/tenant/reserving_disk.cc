@@ -49,12 +49,12 @@ class ReservingDisk : public Disk {
   }
   Status rename(const Path& from, const Path& to) override { return disk_->rename(from, to); }
   Status remove_file(const Path& path) override { return disk_->remove_file(path); }
-  Status make_folder(const Path& path) override { return disk_->make_folder(path); }
-  Status sync_folder(const Path& path) override { return disk_->sync_folder(path); }
-  bool read_from_memory(const Path& path, uint64_t offset, MutableByteView to) override {
-    return disk_->read_from_memory(path, offset, to);
+  Status make_dir(const Path& path) override { return disk_->make_dir(path); }
+  Status sync_dir(const Path& path) override { return disk_->sync_dir(path); }
+  bool read_if_cached(const Path& path, uint64_t offset, MutableByteView to) override {
+    return disk_->read_if_cached(path, offset, to);
   }
-  void let_go_of_memory(const Path& path) override { disk_->let_go_of_memory(path); }
+  void drop_from_page_cache(const Path& path) override { disk_->drop_from_page_cache(path); }
 
  private:
   const std::shared_ptr<Disk> disk_;

@@ -4,7 +4,7 @@
 
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
-#include "pageserver/layer/unfinished_folder.h"
+#include "pageserver/layer/partial_dir.h"
 #include "pageserver/tenant/attach_stamp.h"
 #include "pageserver/format.h"
 #include "pageserver/wal/offloaded_wal.h"
@@ -29,134 +29,134 @@ void close_entry(const TimelineEntry& entry) {
 
 }  // namespace
 
-std::vector<HostPort> TimelineEntry::wal_sources(const std::vector<HostPort>& named) const {
+std::vector<HostPort> TimelineEntry::wal_sources(const std::vector<HostPort>& extra) const {
   std::vector<HostPort> sources = receiver->known_sources();
-  for (const HostPort& safekeeper : named)
+  for (const HostPort& safekeeper : extra)
     if (std::ranges::find(sources, safekeeper) == sources.end()) sources.push_back(safekeeper);
   return sources;
 }
 
-std::filesystem::path Tenant::folder(const TenantsOptions& options, const TenantId& id) {
+std::filesystem::path Tenant::dir(const TenantsOptions& options, const TenantId& id) {
   return options.data_dir / "tenants" / to_string(id);
 }
 
-Status Tenant::make_folder(const TenantsOptions& options, const TenantId& id) {
+Status Tenant::make_dir(const TenantsOptions& options, const TenantId& id) {
   Disk& disk = *options.store.disk;
-  layer::UnfinishedFolder made(disk, folder(options, id));
-  HELIUM_TRY(made.clear());
-  HELIUM_TRY(disk.make_folders(made.path() / "timelines"));
-  HELIUM_TRY(disk.replace_file(made.path() / "tenant", as_bytes(kTenantMarker)));
-  HELIUM_TRY(made.publish());
-  made.keep();
+  layer::PartialDir new_dir(disk, dir(options, id));
+  HELIUM_TRY(new_dir.clear());
+  HELIUM_TRY(disk.make_dirs(new_dir.path() / "timelines"));
+  HELIUM_TRY(disk.replace_file(new_dir.path() / "tenant", as_bytes(kTenantMarker)));
+  HELIUM_TRY(new_dir.publish());
+  new_dir.keep();
   return {};
 }
 
 // --- Lifecycle ---
 
-Tenant::Tenant(const TenantId& id, const TenantsOptions& options, Take take, std::function<void(const TimelineEntry&)> on_added)
+Tenant::Tenant(const TenantId& id, const TenantsOptions& options, AttachMode attach_mode, std::function<void(const TimelineEntry&)> on_added)
     : id_(id),
       options_(options),
       on_added_(std::move(on_added)),
-      take_(take),
+      attach_mode_(attach_mode),
       loaded_at_(options.store.clock()),
-      stores_(folder(options, id), store_options_of(options, id), options.owner) {
+      stores_(dir(options, id), store_options_of(options, id), options.owner) {
   const Status loaded = load();
   if (loaded) return;
-  broken_ = loaded.error().full_text();
-  log::error("could not load tenant", {{"tenant", id}, {"error", broken_}});
+  broken_reason_ = loaded.error().full_text();
+  log::error("could not load tenant", {{"tenant", id}, {"error", broken_reason_}});
   for (const std::string& name :
-       options.store.disk->list_folders(folder(options, id) / "timelines").value_or(std::vector<std::string>()))
+       options.store.disk->list_dirs(dir(options, id) / "timelines").value_or(std::vector<std::string>()))
     if (const auto timeline = parse_timeline_id(name))
-      timelines_[*timeline] = {.id = {id, *timeline}, .broken = "its tenant is broken: " + broken_};
+      timelines_[*timeline] = {.id = {id, *timeline}, .broken_reason = "its tenant is broken: " + broken_reason_};
 }
 
 Status Tenant::load() {
-  const std::filesystem::path marker = folder(options_, id_) / "tenant";
-  for (const std::filesystem::path& needed : {marker, folder(options_, id_) / "timelines"})
-    if (!options_.store.disk->exists(needed)) return fail(ErrorCode::kCorrupt, layer::missing_file(needed));
+  const std::filesystem::path marker = dir(options_, id_) / "tenant";
+  for (const std::filesystem::path& needed : {marker, dir(options_, id_) / "timelines"})
+    if (!options_.store.disk->exists(needed)) return fail(ErrorCode::kCorrupt, layer::missing_file_message(needed));
   HELIUM_ASSIGN(const Bytes content, options_.store.disk->read_all(marker));
   if (as_text(content) != kTenantMarker)
     return fail(ErrorCode::kCorrupt, "'" + marker.string() + "' is damaged, or was written by a later version of Helium");
   HELIUM_TRY(stores_.load());
-  follow_stores();
+  sync_timelines_with_stores();
   return {};
 }
 
 TimelineEntry Tenant::open_entry(const layer::TenantStore::Member& member, std::shared_ptr<Timeline> ancestor) const {
-  TimelineEntry entry{.id = {id_, member.id}, .ancestor_id = member.ancestor_id, .broken = member.broken};
+  TimelineEntry entry{.id = {id_, member.id}, .ancestor_id = member.ancestor_id, .broken_reason = member.broken_reason};
   if (!member.store) return entry;
   if (member.ancestor_id && !ancestor) {
-    entry.broken = "its ancestor " + to_string(*member.ancestor_id) + " is not loaded";
+    entry.broken_reason = "its ancestor " + to_string(*member.ancestor_id) + " is not loaded";
   } else if (auto timeline = Timeline::attach(entry.id, member.store, std::move(ancestor), options_.timeline)) {
     entry.timeline = std::move(*timeline);
     entry.receiver = std::make_shared<WalReceiver>(entry.timeline);
     if (const auto end = offloaded_wal_ends_.find(member.id); end != offloaded_wal_ends_.end())
       entry.timeline->note_committed(end->second);
   } else {
-    entry.broken = timeline.error().full_text();
+    entry.broken_reason = timeline.error().full_text();
   }
   return entry;
 }
 
 // All timelines are opened before any of them ingests WAL. Each branch makes its ancestor store a WAL position at the
 // branch point, and ingest passes that point only once.
-void Tenant::follow_stores() {
-  std::map<TimelineId, TimelineEntry> gone, now;
+void Tenant::sync_timelines_with_stores() {
+  std::map<TimelineId, TimelineEntry> removed, current;
   {
     const MutexLock lock(mutex_);
-    gone = timelines_;
+    removed = timelines_;
   }
   std::vector<TimelineEntry> added;
   for (const layer::TenantStore::Member& member : stores_.members()) {
-    const TimelineEntry& before = gone[member.id];
+    const TimelineEntry& before = removed[member.id];
     if (before.timeline && before.timeline->store() == member.store) {
-      now.insert(gone.extract(member.id));
+      current.insert(removed.extract(member.id));
       continue;
     }
-    const auto ancestor = now.find(member.ancestor_id.value_or(TimelineId()));
-    const TimelineEntry& entry = now[member.id] = open_entry(member, ancestor == now.end() ? nullptr : ancestor->second.timeline);
+    const auto ancestor = current.find(member.ancestor_id.value_or(TimelineId()));
+    const TimelineEntry& entry = current[member.id] = open_entry(member, ancestor == current.end() ? nullptr : ancestor->second.timeline);
     if (entry.timeline) added.push_back(entry);
-    else if (entry.broken != before.broken)
-      log::error("could not load timeline", {{"timeline", to_string(entry.id)}, {"error", entry.broken}});
+    else if (entry.broken_reason != before.broken_reason)
+      log::error("could not load timeline", {{"timeline", to_string(entry.id)}, {"error", entry.broken_reason}});
   }
   if (!added.empty()) loaded_at_ = options_.store.clock();
   {
     const MutexLock lock(mutex_);
-    timelines_.swap(now);
+    timelines_.swap(current);
   }
-  for (const auto& [id, entry] : gone) close_entry(entry);
+  for (const auto& [id, entry] : removed) close_entry(entry);
   for (const TimelineEntry& entry : added) on_added_(entry);
 }
 
 Status Tenant::check_active() const {
-  if (!broken_.empty()) return fail(ErrorCode::kCorrupt, fmt::format("tenant {} is broken: {}", id_, broken_));
+  if (!broken_reason_.empty()) return fail(ErrorCode::kCorrupt, fmt::format("tenant {} is broken: {}", id_, broken_reason_));
   HELIUM_TRY(stores_.check_attached());
   if (is_closed_) return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is being closed on this pageserver", id_));
   return {};
 }
 
-Status Tenant::catch_up() {
+Status Tenant::run_pending_work() {
   Status active = check_active();
-  const bool has_nothing_left =
+  const bool has_no_pending_work =
       config() && !stores_.has_removals() && stores_.check_no_promotion() && is_compared_with_store();
-  if (active ? has_nothing_left : active.error().code != ErrorCode::kUnavailable) return active;
-  HELIUM_ASSIGN(const auto alone, lock_tree());
+  if (active ? has_no_pending_work : active.error().code != ErrorCode::kUnavailable) return active;
+  HELIUM_ASSIGN(const auto exclusive_lock, lock_tree());
   if (is_closed_) return check_active();
   active = stores_.check_attached();
   if (!active) {
-    active = stores_.attach(take_);
+    active = stores_.attach(attach_mode_);
     loaded_at_ = options_.store.clock();
-    follow_stores();
+    sync_timelines_with_stores();
     const MutexLock lock(mutex_);
     attach_error_ = active ? "" : active.error().full_text();
   }
-  if (active && !is_compared_with_store()) note_offloaded_wal();
+  if (active && !is_compared_with_store()) load_offloaded_wal_ends();
   first_attach_ended_ = true;
   HELIUM_TRY(active);
   HELIUM_TRY(finish_deletions());
   const Status configured = load_config();
   if (stores_.check_no_promotion()) return configured;
-  const Status promoted = stores_.finish_promotions([this] { follow_stores(); });
+  const Status promoted = stores_.finish_promotions([this] { sync_timelines_with_stores(); });
   return configured ? promoted : configured;
 }
 
@@ -164,7 +164,7 @@ Status Tenant::check_primary_may_start() const {
   const bool has_tried = first_attach_ended_;  // read first, because a successful attach sets it last
   if (is_compared_with_store()) return {};
   const bool is_late = Clock::now() - constructed_at_ > kFirstAttachTimeout;
-  const std::filesystem::path directory = folder(options_, id_);
+  const std::filesystem::path directory = dir(options_, id_);
   if ((has_tried || is_late) && !has_foreign_attach_stamp(directory)) return {};
   // A pageserver that has lost the tenant to another one lets the primary wait for that one.
   if (!has_tried || !is_late || stores_.remote()->is_lost())
@@ -182,21 +182,21 @@ std::string Tenant::attach_error() const {
   return attach_error_;
 }
 
-void Tenant::note_offloaded_wal() {
+void Tenant::load_offloaded_wal_ends() {
   Result<std::map<TimelineId, Lsn>> ends = list_offloaded_wal_ends(*options_.object_store, id_);
   if (!ends) return log::info("could not list the WAL in the object store", {{"tenant", id_}, {"error", ends.error()}});
   offloaded_wal_ends_ = std::move(*ends);
   for (const auto& [id, end_lsn] : offloaded_wal_ends_)
     if (const auto timeline = find(id)) (*timeline)->note_committed(end_lsn);
   has_listed_wal_ = true;
-  write_attach_stamp(folder(options_, id_));
+  write_attach_stamp(dir(options_, id_));
 }
 
 Status Tenant::load_config() {
   const Result<Bytes> stored = stores_.read_config();
   if (!stored && stored.error().code != ErrorCode::kCorrupt) return fail(stored.error());
   const MutexLock lock(mutex_);
-  config_ = stored ? changed_config({}, as_text(*stored)) : fail(stored.error());
+  config_ = stored ? apply_config_changes({}, as_text(*stored)) : fail(stored.error());
   if (!config_)
     config_ = fail(ErrorCode::kCorrupt, "no history expires until the tenant's settings are set again: " + config_.error().message);
   return config_ ? Status() : fail(config_.error());
@@ -204,16 +204,16 @@ Status Tenant::load_config() {
 
 // Checks that the object store has a timeline and its local layers. A timeline from the first release may exist only on
 // this disk. A pageserver uploads what the store lacks when it attaches the tenant.
-Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& there) const {
-  const auto only_here = [&](std::string_view what) {
+Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& remote_objects) const {
+  const auto local_only_error = [&](std::string_view what) {
     return fail(ErrorCode::kExists, fmt::format("{} {} is only on this pageserver's disk", what, id),
                 "Attach the tenant to this pageserver so that it uploads the data (if it is already attached, "
                 "restart the pageserver), or delete the timeline.");
   };
-  if (there.indexes.empty()) return only_here("timeline");
-  if (there.is_deleted()) return {};
-  const std::filesystem::path layers = folder(options_, id_) / "timelines" / to_string(id) / "layers";
-  const Result<layer::TimelineIndex> index = stores_.remote()->get_index(id, there.newest());
+  if (remote_objects.indexes.empty()) return local_only_error("timeline");
+  if (remote_objects.is_deleted()) return {};
+  const std::filesystem::path layers = dir(options_, id_) / "timelines" / to_string(id) / "layers";
+  const Result<layer::TimelineIndex> index = stores_.remote()->get_index(id, remote_objects.newest());
   if (!index) {
     const ErrorCode code = index.error().code;
     const bool is_broken = code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kTooNew;
@@ -222,9 +222,9 @@ Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& 
   }
   for (const layer::LayerDesc& desc : index->layout.layers()) {
     const std::string name = layer_name(desc);
-    const auto object = there.layers.find(name);
-    const bool is_stored = object != there.layers.end() && object->second == desc.file_size;
-    if (!is_stored && options_.store.disk->exists(layers / name)) return only_here("layer " + name + " of timeline");
+    const auto object = remote_objects.layers.find(name);
+    const bool is_stored = object != remote_objects.layers.end() && object->second == desc.file_size;
+    if (!is_stored && options_.store.disk->exists(layers / name)) return local_only_error("layer " + name + " of timeline");
   }
   return {};
 }
@@ -233,8 +233,8 @@ Status Tenant::check_all_in_store() const {
   if (!stores_.remote()) return fail(ErrorCode::kExists, "there is no object store, so the pageserver's disk has the "
                                                       "only copy of the tenant");
   const std::vector<TimelineEntry> entries = timelines();
-  HELIUM_ASSIGN(auto there, stores_.remote()->list());
-  for (const TimelineEntry& entry : entries) HELIUM_TRY(check_in_store(entry.id.timeline, there[entry.id.timeline]));
+  HELIUM_ASSIGN(auto remote_objects, stores_.remote()->list());
+  for (const TimelineEntry& entry : entries) HELIUM_TRY(check_in_store(entry.id.timeline, remote_objects[entry.id.timeline]));
   return {};
 }
 
@@ -249,35 +249,35 @@ Status Tenant::upload() {
   return {};
 }
 
-Status Tenant::give_up(std::string_view successor) {
-  HELIUM_ASSIGN(const auto alone, lock_tree());
+Status Tenant::release_ownership(std::string_view successor) {
+  HELIUM_ASSIGN(const auto exclusive_lock, lock_tree());
   const std::shared_ptr<layer::RemoteTenant>& remote = stores_.remote();
-  const bool goes_on = successor != layer::Claim::kDeleted;
-  if (goes_on && !remote)
+  const bool keeps_data = successor != layer::Claim::kDeleted;
+  if (keeps_data && !remote)
     return fail(ErrorCode::kInvalid, "cannot detach the tenant without an object store: the pageserver's disk has "
                                      "the only copy");
-  Status ours = remote ? check_active() : Status();
-  if (ours && remote) ours = remote->confirm();
-  if (!ours && (!goes_on || ours.error().code != ErrorCode::kFenced)) return ours;
-  if (goes_on && ours) {
+  Status ownership = remote ? check_active() : Status();
+  if (ownership && remote) ownership = remote->confirm_ownership();
+  if (!ownership && (!keeps_data || ownership.error().code != ErrorCode::kFenced)) return ownership;
+  if (keeps_data && ownership) {
     HELIUM_TRY(finish_deletions());
     HELIUM_TRY(upload());
   }
-  if (goes_on) HELIUM_TRY(check_all_in_store());
+  if (keeps_data) HELIUM_TRY(check_all_in_store());
   close();
-  if (!ours || !remote) return {};
+  if (!ownership || !remote) return {};
   return layer::RemoteTenant(remote->store(), id_).claim({remote->generation() + 1, std::string(successor)});
 }
 
 void Tenant::stop() {
-  const auto alone = cancel_imports_and_lock_tree();
+  const auto exclusive_lock = cancel_imports_and_lock_tree();
   for (const TimelineEntry& entry : timelines()) {
     if (!entry.timeline || entry.timeline->is_closed()) continue;
-    entry.timeline->stop_waiting();  // Ingest may be waiting for free space on a full disk.
+    entry.timeline->cancel_waiters();  // Ingest may be waiting for free space on a full disk.
     entry.receiver->stop();
     // Data that is not flushed can be ingested again from the WAL.
-    if (auto done = entry.timeline->checkpoint(); !done)
-      log::info("could not flush timeline while stopping its tenant", {{"timeline", to_string(entry.id)}, {"error", done.error()}});
+    if (auto status = entry.timeline->checkpoint(); !status)
+      log::info("could not flush timeline while stopping its tenant", {{"timeline", to_string(entry.id)}, {"error", status.error()}});
   }
   close();
 }
@@ -288,8 +288,8 @@ void Tenant::stop_if_lost_for(layer::UnixSeconds seconds) {
 }
 
 void Tenant::stop_if_lost() {
-  const Status ours = stores_.remote() ? stores_.remote()->confirm() : Status();
-  if (!ours && ours.error().code == ErrorCode::kFenced) stop();
+  const Status ownership = stores_.remote() ? stores_.remote()->confirm_ownership() : Status();
+  if (!ownership && ownership.error().code == ErrorCode::kFenced) stop();
 }
 
 void Tenant::close() {
@@ -303,7 +303,7 @@ void Tenant::close() {
 Result<TimelineEntry> Tenant::find_entry(const TimelineId& id) const {
   const MutexLock lock(mutex_);
   if (const auto found = timelines_.find(id); found != timelines_.end()) return found->second;
-  if (!broken_.empty()) HELIUM_TRY(check_active());
+  if (!broken_reason_.empty()) HELIUM_TRY(check_active());
   // The settings are read last, so without them the attach is not finished.
   if (!config_ && config_.error().code == ErrorCode::kUnavailable)
     return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is not attached yet", id_));
@@ -312,7 +312,7 @@ Result<TimelineEntry> Tenant::find_entry(const TimelineId& id) const {
 
 Result<std::shared_ptr<Timeline>> Tenant::find(const TimelineId& id) const {
   HELIUM_ASSIGN(const TimelineEntry entry, find_entry(id));
-  if (!entry.timeline) return fail(ErrorCode::kCorrupt, fmt::format("timeline {} is broken: {}", id, entry.broken));
+  if (!entry.timeline) return fail(ErrorCode::kCorrupt, fmt::format("timeline {} is broken: {}", id, entry.broken_reason));
   if (entry.timeline->is_closed())
     return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is closed on this pageserver", id));
   return entry.timeline;
@@ -331,7 +331,7 @@ std::vector<TimelineEntry> Tenant::timelines() const {
 void Tenant::hint_source(const TimelineId& id, const HostPort& safekeeper, Lsn upto) const {
   for (auto entry = find_entry(id); entry && entry->timeline; entry = find_entry(*entry->ancestor_id)) {
     entry->receiver->on_hint(safekeeper, upto);
-    if (entry->timeline->inherits_all()) return;
+    if (entry->timeline->has_inherited_data()) return;
     upto = entry->timeline->ancestor_lsn();
   }
 }
@@ -340,32 +340,32 @@ void Tenant::hint_source(const TimelineId& id, const HostPort& safekeeper, Lsn u
 
 Status Tenant::promote(const TimelineId& id) {
   HELIUM_TRY(check_active());
-  HELIUM_ASSIGN(const auto alone, lock_tree());
+  HELIUM_ASSIGN(const auto exclusive_lock, lock_tree());
   HELIUM_TRY(check_active());
   HELIUM_ASSIGN(const std::shared_ptr<Timeline> timeline, find(id));
-  if (!timeline->inherits_all()) return fail(timeline->waits_for_ancestor());
+  if (!timeline->has_inherited_data()) return fail(timeline->ancestor_lag_error());
   for (Timeline* each = timeline.get(); each != nullptr; each = each->ancestor().get()) HELIUM_TRY(each->checkpoint());
   is_promoting_ = true;
-  const Status promoted = stores_.promote(id, [this] { follow_stores(); });
+  const Status promoted = stores_.promote(id, [this] { sync_timelines_with_stores(); });
   is_promoting_ = false;
   return promoted;
 }
 
 Status Tenant::delete_timeline(const TimelineId& id) {
   HELIUM_TRY(check_active());
-  HELIUM_ASSIGN(const auto alone, lock_tree());
+  HELIUM_ASSIGN(const auto exclusive_lock, lock_tree());
   HELIUM_TRY(check_active());
   if (const auto timeline = find(id); timeline && (*timeline)->fence().has_primary())
     return fail(ErrorCode::kExists, fmt::format("cannot delete timeline {} while a compute uses it", id),
                 "Stop its endpoint first.");
   const Status removed = stores_.remove(id);
-  follow_stores();
+  sync_timelines_with_stores();
   return removed ? finish_deletions() : removed;
 }
 
 Status Tenant::finish_deletions() {
   return stores_.finish_removals([&](const TimelineId& timeline) {
-    wal_expiry_.forget(timeline);
+    wal_expiry_.invalidate(timeline);
     return options_.object_store ? layer::remove_objects(*options_.object_store, wal_prefix(id_) + to_string(timeline) + "/")
                                  : Status();
   });
@@ -380,40 +380,40 @@ Result<TenantConfig> Tenant::config() const {
 
 Result<TenantConfig> Tenant::change_config(std::string_view json_text) {
   HELIUM_TRY(check_active());
-  HELIUM_ASSIGN(const auto alone, lock_tree());
+  HELIUM_ASSIGN(const auto exclusive_lock, lock_tree());
   HELIUM_TRY(check_active());
   const Result<TenantConfig> before = config();
   if (!before && before.error().code != ErrorCode::kCorrupt) return before;
-  HELIUM_ASSIGN(const TenantConfig after, changed_config(before.value_or(TenantConfig()), json_text));
+  HELIUM_ASSIGN(const TenantConfig after, apply_config_changes(before.value_or(TenantConfig()), json_text));
   HELIUM_TRY(stores_.write_config(as_bytes(encode(after))));
   const MutexLock lock(mutex_);
   return config_ = after;
 }
 
-Status Tenant::forget_history(layer::UnixSeconds now, std::optional<TimelineId> only) {
+Status Tenant::expire_history(layer::UnixSeconds now, std::optional<TimelineId> only_timeline) {
   HELIUM_TRY(check_active());
   std::vector<TimelineEntry> entries;
   {
     const std::shared_lock lock(tree_mutex_);
-    HELIUM_TRY(stores_.check_may_forget());
-    if (!only) entries = timelines();
-    if (only) {
-      HELIUM_ASSIGN(entries.emplace_back(), find_entry(*only));
+    HELIUM_TRY(stores_.check_gc_allowed());
+    if (!only_timeline) entries = timelines();
+    if (only_timeline) {
+      HELIUM_ASSIGN(entries.emplace_back(), find_entry(*only_timeline));
     }
   }
   // No lease expires shortly after loading, because holders could not renew it while the tenant was unavailable.
-  const layer::UnixSeconds leases_now = options_.store.clock() - loaded_at_ < layer::kLeasePeriod ? 0 : now;
-  Status first;
+  const layer::UnixSeconds leases_now = options_.store.clock() - loaded_at_ < layer::kHandoverPeriod ? 0 : now;
+  Status first_error;
   for (const TimelineEntry& entry : entries) {
     if (!entry.timeline) continue;
-    HELIUM_ASSIGN(const TenantConfig wanted, config());
-    const Lsn cutoff_lsn = window_start(wanted, entry.timeline->store()->index()->samples, now);
-    if (only) wal_expiry_.forget(*only);
-    Status done = entry.timeline->forget_before(cutoff_lsn, leases_now);
-    if (done) done = expire_wal(*entry.timeline);
-    if (first) first = std::move(done);
+    HELIUM_ASSIGN(const TenantConfig settings, config());
+    const Lsn cutoff_lsn = retention_start_lsn(settings, entry.timeline->store()->index()->samples, now);
+    if (only_timeline) wal_expiry_.invalidate(*only_timeline);
+    Status status = entry.timeline->advance_gc_cutoff(cutoff_lsn, leases_now);
+    if (status) status = expire_wal(*entry.timeline);
+    if (first_error) first_error = std::move(status);
   }
-  return first;
+  return first_error;
 }
 
 Status Tenant::expire_wal(const Timeline& timeline) {

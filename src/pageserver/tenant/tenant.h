@@ -23,7 +23,7 @@
 #include "pageserver/tenant/timeline.h"
 #include "pageserver/wal/wal_expiry.h"
 #include "pageserver/wal/wal_receiver.h"
-#include "common/object_store/wal_folder.h"
+#include "common/object_store/wal_dir.h"
 
 namespace helium::pageserver {
 
@@ -45,10 +45,10 @@ struct TimelineEntry {
   std::shared_ptr<Timeline> timeline;  // Null if the timeline is broken.
   std::shared_ptr<WalReceiver> receiver;
   std::optional<TimelineId> ancestor_id;
-  std::string broken;
+  std::string broken_reason;
 
-  // Returns the safekeepers that may have the timeline's WAL: those known from the broker, plus `named`.
-  std::vector<HostPort> wal_sources(const std::vector<HostPort>& named) const;
+  // Returns the safekeepers that may have the timeline's WAL: those known from the broker, plus `extra`.
+  std::vector<HostPort> wal_sources(const std::vector<HostPort>& extra) const;
 };
 
 struct ImageProgress;
@@ -70,29 +70,29 @@ struct NewTimeline {
 
 class Tenant {
  public:
-  using Take = layer::TenantStore::Take;
+  using AttachMode = layer::TenantStore::AttachMode;
   // Returns <datadir>/tenants/<id>.
-  static std::filesystem::path folder(const TenantsOptions& options, const TenantId& id);
+  static std::filesystem::path dir(const TenantsOptions& options, const TenantId& id);
   // Creates the directory of an empty tenant, atomically and durably.
-  static Status make_folder(const TenantsOptions& options, const TenantId& id);
+  static Status make_dir(const TenantsOptions& options, const TenantId& id);
 
   // Loads the tenant from the local disk. `on_added` is called for each timeline once it can be found. `options` must
   // outlive the tenant.
-  Tenant(const TenantId& id, const TenantsOptions& options, Take take, std::function<void(const TimelineEntry&)> on_added);
+  Tenant(const TenantId& id, const TenantsOptions& options, AttachMode attach_mode, std::function<void(const TimelineEntry&)> on_added);
   ~Tenant() { close(); }
 
   const TenantId& id() const { return id_; }
   // Returns the generation of this pageserver's claim on the tenant, or 0 without an object store.
   uint32_t generation() const { return stores_.remote() ? stores_.remote()->generation() : 0; }
-  bool is_broken() const { return !broken_.empty(); }
-  const std::string& why_broken() const { return broken_; }
+  bool is_broken() const { return !broken_reason_.empty(); }
+  const std::string& broken_reason() const { return broken_reason_; }
   bool is_closed() const { return is_closed_; }
   bool was_deleted() const { return stores_.was_deleted(); }
   // Checks that the tenant is fully operational. Returns kCorrupt if it is broken, kUnavailable if it is not attached
   // yet, and kFenced if another pageserver owns it.
   Status check_active() const;
   // Does any pending work: attaches the tenant, reads its settings, and completes deletions and promotions.
-  Status catch_up();
+  Status run_pending_work();
   // Checks that a primary may start. Returns kUnavailable while the first attach is running, because the object store
   // may be newer than the local disk. If the object store fails or hangs, the start is allowed after a few seconds.
   // However, after a reboot or a copy of the directory (attach_stamp.h), this returns kExists until an attach succeeds.
@@ -101,7 +101,7 @@ class Tenant {
   // Uploads all data, closes the tenant, and writes a claim that names `successor` as the owner (layer::Claim). If
   // another pageserver already owns the tenant, this only runs check_all_in_store() and closes it. If `successor` is
   // Claim::kDeleted, nothing is uploaded, and a tenant that another pageserver owns causes kFenced.
-  Status give_up(std::string_view successor);
+  Status release_ownership(std::string_view successor);
   // Flushes and uploads all timelines, so that the next owner has little WAL to ingest.
   Status upload();
   // Returns kExists if the object store lacks a timeline, or has lost a layer that is on the local disk.
@@ -154,8 +154,8 @@ class Tenant {
   // Changes and saves the settings that the JSON object names. Returns all settings.
   Result<TenantConfig> change_config(std::string_view json_text);
   // Advances the GC cutoffs to the start of the retention period at `now`, and expires old WAL. Processes all timelines,
-  // or just `only`. Continues after an error and returns the first one.
-  Status forget_history(layer::UnixSeconds now, std::optional<TimelineId> only = std::nullopt);
+  // or just `only_timeline`. Continues after an error and returns the first one.
+  Status expire_history(layer::UnixSeconds now, std::optional<TimelineId> only_timeline = std::nullopt);
 
  private:
   using TreeLock = std::unique_lock<std::shared_mutex>;
@@ -166,13 +166,13 @@ class Tenant {
   Status load();
   Status load_config();
   bool is_compared_with_store() const { return !stores_.remote() || has_listed_wal_; }
-  void note_offloaded_wal();  // Fills offloaded_wal_ends_. Requires an exclusive lock on tree_mutex_.
+  void load_offloaded_wal_ends();  // Fills offloaded_wal_ends_. Requires an exclusive lock on tree_mutex_.
   void close();
   TimelineEntry open_entry(const layer::TenantStore::Member& member, std::shared_ptr<Timeline> ancestor) const;
-  void follow_stores();  // Updates timelines_ to match stores_. Requires an exclusive lock on tree_mutex_.
+  void sync_timelines_with_stores();  // Updates timelines_ to match stores_. Requires an exclusive lock on tree_mutex_.
   Status finish_deletions();
   Status expire_wal(const Timeline& timeline);
-  Status check_in_store(const TimelineId& id, const layer::RemoteObjects& there) const;
+  Status check_in_store(const TimelineId& id, const layer::RemoteObjects& remote_objects) const;
   Result<std::shared_ptr<layer::TimelineStore>> create_root(const NewTimeline& request);
   Result<std::shared_ptr<layer::TimelineStore>> create_branch(const NewTimeline& request, const TimelineEntry& ancestor);
   Result<std::vector<TimelineEntry>> subtree(const TimelineId& root) const;
@@ -180,11 +180,11 @@ class Tenant {
   const TenantId id_;
   const TenantsOptions& options_;
   const std::function<void(const TimelineEntry&)> on_added_;
-  const Take take_;
+  const AttachMode attach_mode_;
   // When the tenant was last loaded or attached, or its timelines were reopened.
   std::atomic<layer::UnixSeconds> loaded_at_;
   std::atomic<layer::UnixSeconds> lost_at_{0};
-  std::string broken_;  // Constant after construction.
+  std::string broken_reason_;  // Constant after construction.
   std::atomic<bool> is_closed_{false}, is_promoting_{false};
   std::atomic<bool> first_attach_ended_{false}, has_listed_wal_{false};
   const Clock::time_point constructed_at_ = Clock::now();

@@ -8,7 +8,7 @@ std::string encode(const TenantConfig& config) {
   return nlohmann::json{{"pitr_interval_seconds", config.pitr_interval_seconds}, {"pitr_max_bytes", config.pitr_max_bytes}}.dump();
 }
 
-Result<TenantConfig> changed_config(TenantConfig config, std::string_view json_text) {
+Result<TenantConfig> apply_config_changes(TenantConfig config, std::string_view json_text) {
   if (json_text.empty()) return config;
   const auto changes = nlohmann::json::parse(std::string(json_text), nullptr, false);
   if (!changes.is_object()) return fail(ErrorCode::kInvalid, "the tenant's settings must be a JSON object");
@@ -25,13 +25,13 @@ Result<TenantConfig> changed_config(TenantConfig config, std::string_view json_t
   return config;
 }
 
-Lsn window_start(const TenantConfig& config, const std::vector<layer::LsnAndTime>& samples, layer::UnixSeconds now) {
-  constexpr layer::UnixSeconds kShortestBySize = 3600;
+Lsn retention_start_lsn(const TenantConfig& config, const std::vector<layer::LsnAndTime>& samples, layer::UnixSeconds now) {
+  constexpr layer::UnixSeconds kMinRetentionSeconds = 3600;
   Lsn start;
   for (const layer::LsnAndTime& sample : samples) {
     const layer::UnixSeconds age = now - sample.time;
-    const bool is_too_far = config.pitr_max_bytes > 0 && samples.back().lsn >= sample.lsn + config.pitr_max_bytes;
-    if (age >= static_cast<layer::UnixSeconds>(config.pitr_interval_seconds) || (is_too_far && age >= kShortestBySize))
+    const bool exceeds_size_limit = config.pitr_max_bytes > 0 && samples.back().lsn >= sample.lsn + config.pitr_max_bytes;
+    if (age >= static_cast<layer::UnixSeconds>(config.pitr_interval_seconds) || (exceeds_size_limit && age >= kMinRetentionSeconds))
       start = sample.lsn;
   }
   return start;

@@ -22,9 +22,9 @@ struct TenantConfig {
 std::string encode(const TenantConfig& config);
 // Returns `config` with the fields in `json_text` changed. An empty text changes nothing. Returns kInvalid for bad
 // input.
-Result<TenantConfig> changed_config(TenantConfig config, std::string_view json_text);
+Result<TenantConfig> apply_config_changes(TenantConfig config, std::string_view json_text);
 
 // Returns the LSN at which the retained history starts, which is one of the samples or 0.
-Lsn window_start(const TenantConfig& config, const std::vector<layer::LsnAndTime>& samples, layer::UnixSeconds now);
+Lsn retention_start_lsn(const TenantConfig& config, const std::vector<layer::LsnAndTime>& samples, layer::UnixSeconds now);
 
 }  // namespace helium::pageserver

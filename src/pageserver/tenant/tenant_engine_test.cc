@@ -7,7 +7,7 @@
 
 #include "common/base/crc32c.h"
 #include "pageserver/layer/format/timeline_index.h"
-#include "pageserver/testing/feeding_safekeeper.h"
+#include "pageserver/testing/fake_safekeeper.h"
 #include "pageserver/tenant/history_clock.h"
 #include "pageserver/tenant/tenants.h"
 #include "pageserver/testing/test_timeline.h"
@@ -21,7 +21,7 @@ class Window : public TestTimeline {
  protected:
   void forget_all() {
     ASSERT_TRUE(timeline_->checkpoint().has_value());
-    ASSERT_TRUE(timeline_->store()->history().forget_before(timeline_->last_record_lsn(), 0).has_value());
+    ASSERT_TRUE(timeline_->store()->history().advance_gc_cutoff(timeline_->last_record_lsn(), 0).has_value());
     for (Result<bool> more = true; *more;) ASSERT_TRUE((more = timeline_->store()->compactor().run_job({Lsn::max(), Lsn::max()})).has_value());
   }
 };
@@ -55,9 +55,9 @@ TEST_F(Window, AStandbysLeaseOutlivesARestartAndThenExpires) {
   EXPECT_FALSE(timeline_->lease_to_standby("reports", {leased, 601}).value());
   EXPECT_EQ(timeline_->store()->index()->version, saved) << "a renewal a second later writes no index";
   restart();
-  ASSERT_TRUE(timeline_->forget_before(end, 600).has_value());
+  ASSERT_TRUE(timeline_->advance_gc_cutoff(end, 600).has_value());
   EXPECT_EQ(timeline_->oldest_lsn(), leased);
-  ASSERT_TRUE(timeline_->forget_before(end, 601).has_value());
+  ASSERT_TRUE(timeline_->advance_gc_cutoff(end, 601).has_value());
   EXPECT_EQ(timeline_->oldest_lsn(), end);
   EXPECT_TRUE(timeline_->store()->index()->standby_leases.empty());
 }
@@ -74,36 +74,36 @@ TEST_F(Window, ABranchOfABranchThatIsRoundedDownIntoTheRootKeepsItsPages) {
 }
 
 TEST_F(Window, StaysWhileItIsVerified) {
-  auto kept = timeline_->keep_history();
-  EXPECT_EQ(timeline_->forget_before(Lsn::max(), 0).error().code, ErrorCode::kUnavailable);
-  kept.reset();
-  EXPECT_TRUE(timeline_->forget_before(Lsn::max(), 0).has_value());
+  auto history_pin = timeline_->pin_history();
+  EXPECT_EQ(timeline_->advance_gc_cutoff(Lsn::max(), 0).error().code, ErrorCode::kUnavailable);
+  history_pin.reset();
+  EXPECT_TRUE(timeline_->advance_gc_cutoff(Lsn::max(), 0).has_value());
 }
 
-TEST_F(Window, ATimelineGoesOnAfterARest) {
+TEST_F(Window, IngestResumesAfterItsStateWasReleased) {
   const Lsn before = ingest(full_page(kRel, 0, 1));
-  timeline_->rest();
+  timeline_->release_ingest_state();
   EXPECT_EQ(*timeline_->start_ingest(), before);
   EXPECT_EQ(fill_of(kRel, 0, ingest(full_page(kRel, 1, 2))), 1);
 }
 
-TEST_F(Window, ASizeShortensItButNotBelowAnHour) {
+TEST_F(Window, ASizeLimitShortensRetentionButNotBelowAnHour) {
   const std::vector<layer::LsnAndTime> samples{{Lsn(100), 0}, {Lsn(200), 5000}, {Lsn(300), 9000}, {Lsn(400), 10'000}};
-  EXPECT_EQ(window_start({}, samples, 10'000), Lsn());
-  EXPECT_EQ(window_start({5001, 0}, samples, 10'000), Lsn(100));
-  EXPECT_EQ(window_start({0, 0}, samples, 10'000), Lsn(400));
-  EXPECT_EQ(window_start({.pitr_max_bytes = 201}, samples, 10'000), Lsn(100));
-  EXPECT_EQ(window_start({.pitr_max_bytes = 1}, samples, 10'000), Lsn(200));
+  EXPECT_EQ(retention_start_lsn({}, samples, 10'000), Lsn());
+  EXPECT_EQ(retention_start_lsn({5001, 0}, samples, 10'000), Lsn(100));
+  EXPECT_EQ(retention_start_lsn({0, 0}, samples, 10'000), Lsn(400));
+  EXPECT_EQ(retention_start_lsn({.pitr_max_bytes = 201}, samples, 10'000), Lsn(100));
+  EXPECT_EQ(retention_start_lsn({.pitr_max_bytes = 1}, samples, 10'000), Lsn(200));
 }
 
 TEST_F(Window, AClockThatJumpsAheadCostsADayAtMost) {
   constexpr layer::UnixSeconds kNow = 1'800'000'000, kWrong = kNow + 1'000'000'000;
   const Clock::time_point start;
-  HistoryClock running(*real_disk(), folder_ / "clock");
+  HistoryClock running(*real_disk(), dir_ / "clock");
   EXPECT_EQ(running.read(kNow, start), kNow);
   EXPECT_EQ(running.read(kWrong, start + std::chrono::seconds(60)), kNow + 120);
-  for (int life = 0; life < 3; ++life) EXPECT_EQ(HistoryClock(*real_disk(), folder_ / "clock").read(kWrong, start), kNow + 86'400);
-  EXPECT_EQ(HistoryClock(*real_disk(), folder_ / "clock").read(kNow + 500, start), kNow + 500);
+  for (int life = 0; life < 3; ++life) EXPECT_EQ(HistoryClock(*real_disk(), dir_ / "clock").read(kWrong, start), kNow + 86'400);
+  EXPECT_EQ(HistoryClock(*real_disk(), dir_ / "clock").read(kNow + 500, start), kNow + 500);
 }
 
 // Pageserver "a" starts with a timeline that was created without an object store, as in the first release.
@@ -118,19 +118,19 @@ class Owners : public TestTimeline {
       if (is_away_) return fail(ErrorCode::kUnavailable, "away");
       return key.starts_with("wal/") && on_wal_ ? on_wal_(operation) : Status();
     };
-    options_.data_dir = folder_ / "a";
+    options_.data_dir = dir_ / "a";
     options_.object_store = objects_;
     options_.timeline = options();
-    ASSERT_TRUE(Tenant::make_folder(options_, tenant_).has_value());
-    std::filesystem::rename(folder_ / "root", Tenant::folder(options_, tenant_) / "timelines" / to_string(root_id_.timeline));
+    ASSERT_TRUE(Tenant::make_dir(options_, tenant_).has_value());
+    std::filesystem::rename(dir_ / "root", Tenant::dir(options_, tenant_) / "timelines" / to_string(root_id_.timeline));
   }
   std::unique_ptr<Tenants> start(const std::string& name) {
     options_.owner = name;
-    options_.data_dir = folder_ / name;
+    options_.data_dir = dir_ / name;
     return *Tenants::open(options_);
   }
   void use(Tenants& tenants) {
-    ASSERT_TRUE(comes_true([&] { return tenants.find(root_id_) && (is_away_ || (*tenants.tenant(tenant_))->config()); }));
+    ASSERT_TRUE(eventually([&] { return tenants.find(root_id_) && (is_away_ || (*tenants.tenant(tenant_))->config()); }));
     timeline_ = *tenants.find(root_id_);
     ASSERT_TRUE(timeline_->start_ingest().has_value());
   }
@@ -148,7 +148,7 @@ class Owners : public TestTimeline {
   Lsn first_;
 };
 
-TEST_F(Owners, TheEarlierOnePublishesAndDeletesNothingAndReadsOn) {
+TEST_F(Owners, AFormerOwnerStillReadsButNeitherPublishesNorDeletes) {
   const auto a = start("a"), b = start("b");
   use(*a);
   const NewTimeline branch = a_branch();
@@ -206,32 +206,32 @@ class ExpiringWal : public Owners {
   }
   Status collect(Tenants& tenants) {
     HELIUM_TRY(timeline_->checkpoint());
-    return (*tenants.tenant(tenant_))->forget_history(options_.store.clock());
+    return (*tenants.tenant(tenant_))->expire_history(options_.store.clock());
   }
   Segments after_gc() {
     EXPECT_TRUE(collect(*a_).has_value());
     return wal_.list()->segments;
   }
 
-  const WalFolder wal_{*objects_, root_id_};
+  const WalDir wal_{*objects_, root_id_};
   std::unique_ptr<Tenants> a_;
 };
 
-TEST_F(ExpiringWal, ASlotThatIsBeingMadeHoldsItAsLongAsItsComputeLives) {
+TEST_F(ExpiringWal, ASlotBeingCreatedRetainsWalWhileItsComputeRuns) {
   save_slot("coming", 1, false);
   save_slot("made", 2, true);
   EXPECT_EQ(after_gc(), (Segments{1, 2, 3}));
   ASSERT_TRUE(timeline_->announce_history({{7, first_}, {8, timeline_->last_record_lsn()}}).has_value());
   ingest(commit(1002));
   EXPECT_EQ(after_gc(), (Segments{2, 3}));
-  EXPECT_EQ(oldest_wal_need(*timeline_)->by, "slot made");
+  EXPECT_EQ(oldest_required_wal(*timeline_)->needed_by, "slot made");
   save_slot("made", 4, true);
   EXPECT_EQ(after_gc(), (Segments{3}));
   EXPECT_EQ(*wal_.horizon(), (WalHorizon{pg::wal_segment_start(3), 7}));
   EXPECT_EQ(objects_->list(wal_.prefix())->size(), 2u) << "one horizon";
 }
 
-TEST_F(ExpiringWal, ALogCanBeginInWhatStaysAndThenTheStoreIsLeftAlone) {
+TEST_F(ExpiringWal, ALogCanBeginInTheRetainedWalAndLaterRunsSkipTheStore) {
   offload(3, false);
   on_wal_ = [](auto operation) { return operation == MemoryStore::Operation::kRemove ? fail(ErrorCode::kIo, "no") : Status(); };
   EXPECT_FALSE(collect(*a_).has_value());
@@ -255,7 +255,7 @@ TEST_F(ExpiringWal, AnOwnerThatIsFencedAtTheLastMomentLeavesItToTheNext) {
   EXPECT_EQ(wal_.list()->segments, (Segments{3}));
 }
 
-TEST_F(Owners, AStoreThatIsAwayStopsNoReadsAndNoWal) {
+TEST_F(Owners, AnUnavailableStoreStopsNeitherReadsNorIngest) {
   is_away_ = true;
   auto a = start("a");
   use(*a);
@@ -263,9 +263,9 @@ TEST_F(Owners, AStoreThatIsAwayStopsNoReadsAndNoWal) {
   EXPECT_EQ(publish().error().code, ErrorCode::kUnavailable);
   EXPECT_EQ(a->create_timeline(tenant_, a_branch()).error().code, ErrorCode::kUnavailable);
   is_away_ = false;
-  ASSERT_TRUE(comes_true([&] { return timeline_->store()->remote().remote_consistent_lsn() == later; }));
+  ASSERT_TRUE(eventually([&] { return timeline_->store()->remote().remote_consistent_lsn() == later; }));
   a.reset();
-  std::filesystem::remove_all(folder_ / "a");
+  std::filesystem::remove_all(dir_ / "a");
   is_away_ = true;
   a = start("a");
   EXPECT_EQ(a->find(root_id_).error().code, ErrorCode::kUnavailable) << "computes wait";
@@ -274,7 +274,7 @@ TEST_F(Owners, AStoreThatIsAwayStopsNoReadsAndNoWal) {
   EXPECT_EQ(fill_of(kRel, 0, later), 8);
 }
 
-TEST_F(Owners, AnIndexThatCannotBeReadStopsAllForgetting) {
+TEST_F(Owners, AnUnreadableIndexStopsAllHistoryExpiry) {
   auto a = start("a");
   use(*a);
   const NewTimeline branch = a_branch();
@@ -284,20 +284,20 @@ TEST_F(Owners, AnIndexThatCannotBeReadStopsAllForgetting) {
   ASSERT_TRUE(objects_->put(key, Bytes(200), PutMode::kReplace).has_value());
   ASSERT_TRUE(a->attach_tenant(tenant_).has_value());
   const auto tenant = *a->tenant(tenant_);
-  EXPECT_TRUE(tenant->forget_history(INT32_MAX).error().message.contains(key));
+  EXPECT_TRUE(tenant->expire_history(INT32_MAX).error().message.contains(key));
   EXPECT_EQ(tenant->delete_timeline(root_id_.timeline).error().code, ErrorCode::kExists);
   ASSERT_TRUE(tenant->delete_timeline(branch.id).has_value());
-  EXPECT_TRUE(tenant->forget_history(INT32_MAX).has_value());
+  EXPECT_TRUE(tenant->expire_history(INT32_MAX).has_value());
 }
 
-TEST_F(Owners, MemoryAndHistoryAreGivenUpByThemselves) {
+TEST_F(Owners, MaintenanceReleasesMemoryAndExpiresHistory) {
   options_.memory_bytes = 1;
   options_.gc_period = {};
   const auto a = start("a");
   use(*a);
   ASSERT_TRUE((*a->tenant(tenant_))->change_config(R"({"pitr_interval_seconds": 0})").has_value());
   const Lsn later = ingest(full_page(kRel, 0, 8));
-  EXPECT_TRUE(comes_true([&] { return timeline_->oldest_lsn() == later; }));
+  EXPECT_TRUE(eventually([&] { return timeline_->oldest_lsn() == later; }));
 }
 
 }  // namespace

@@ -2,13 +2,13 @@
 
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
-#include "pageserver/layer/unfinished_folder.h"
-#include "pageserver/tenant/caretaker.h"
+#include "pageserver/layer/partial_dir.h"
+#include "pageserver/tenant/maintenance.h"
 #include "pageserver/format.h"
 
 namespace helium::pageserver {
 namespace {
-constexpr size_t kMaxNewsKept = 100'000;
+constexpr size_t kMaxSavedBrokerUpdates = 100'000;
 }
 
 using layer::Claim;
@@ -18,7 +18,7 @@ Tenants::Tenants(TenantsOptions options) : options_(std::move(options)), has_dis
 Result<std::unique_ptr<Tenants>> Tenants::open(TenantsOptions options) {
   std::unique_ptr<Tenants> tenants(new Tenants(std::move(options)));
   HELIUM_TRY(tenants->load());
-  tenants->caretaker_ = std::make_unique<Caretaker>(*tenants);
+  tenants->maintenance_ = std::make_unique<Maintenance>(*tenants);
   if (tenants->options_.broker) {
     tenants->broker_ = std::make_unique<broker::BrokerClient>(*tenants->options_.broker);
     tenants->broker_->subscribe(std::nullopt,
@@ -31,7 +31,7 @@ Tenants::~Tenants() { stop(); }
 
 void Tenants::stop() {
   broker_.reset();  // No broker updates arrive after this.
-  caretaker_.reset();
+  maintenance_.reset();
   for (const auto& tenant : tenants()) tenant->stop();
 }
 
@@ -39,15 +39,15 @@ Status Tenants::load() {
   lifecycle_mutex_.assume_held();  // Only open() calls this, before any other thread can use the object.
   Disk& disk = *options_.store.disk;
   const std::filesystem::path root = options_.data_dir / "tenants";
-  HELIUM_TRY(disk.make_folders(root));
-  HELIUM_ASSIGN(const std::vector<std::string> folders, disk.list_folders(root));
-  for (const std::string& name : folders) {
+  HELIUM_TRY(disk.make_dirs(root));
+  HELIUM_ASSIGN(const std::vector<std::string> dirs, disk.list_dirs(root));
+  for (const std::string& name : dirs) {
     const auto id = parse_tenant_id(name.substr(0, name.find('.')));
     if (!id) continue;
     if (name == to_string(*id))
       HELIUM_TRY(add(*id));
-    else if (layer::UnfinishedFolder::name_of(name) == to_string(*id) || name == (to_string(*id) += layer::kDeletedSuffix))
-      layer::UnfinishedFolder::remove(disk, root / name);
+    else if (layer::PartialDir::final_name_of(name) == to_string(*id) || name == (to_string(*id) += layer::kDeletedSuffix))
+      layer::PartialDir::remove(disk, root / name);
   }
   return {};
 }
@@ -55,11 +55,11 @@ Status Tenants::load() {
 // --- Adding and removing tenants ---
 
 // Loads a new instance of the tenant from its directory, which is created if it is missing.
-Result<std::shared_ptr<Tenant>> Tenants::add(const TenantId& id, Tenant::Take take) {
+Result<std::shared_ptr<Tenant>> Tenants::add(const TenantId& id, Tenant::AttachMode attach_mode) {
   const auto before = tenant(id);
   if (before) (*before)->stop();
-  if (!options_.store.disk->exists(Tenant::folder(options_, id))) HELIUM_TRY(Tenant::make_folder(options_, id));
-  auto added = std::make_shared<Tenant>(id, options_, take, [this](const TimelineEntry& entry) { tell_news(entry); });
+  if (!options_.store.disk->exists(Tenant::dir(options_, id))) HELIUM_TRY(Tenant::make_dir(options_, id));
+  auto added = std::make_shared<Tenant>(id, options_, attach_mode, [this](const TimelineEntry& entry) { replay_broker_updates(entry); });
   const MutexLock lock(mutex_);
   return tenants_[id] = std::move(added);
 }
@@ -69,65 +69,65 @@ Status Tenants::remove(const TenantId& id) {
   if (!before) return {};
   (*before)->stop();
   Disk& disk = *options_.store.disk;
-  const std::filesystem::path folder = Tenant::folder(options_, id), gone = folder.string() += layer::kDeletedSuffix;
-  HELIUM_TRY(disk.remove_tree(gone));
-  HELIUM_TRY(disk.rename(folder, gone));
+  const std::filesystem::path dir = Tenant::dir(options_, id), deleted_dir = dir.string() += layer::kDeletedSuffix;
+  HELIUM_TRY(disk.remove_tree(deleted_dir));
+  HELIUM_TRY(disk.rename(dir, deleted_dir));
   {
     const MutexLock lock(mutex_);
     tenants_.erase(id);
   }
-  HELIUM_TRY(disk.sync_folder(folder.parent_path()));
+  HELIUM_TRY(disk.sync_dir(dir.parent_path()));
   log::info("tenant was removed from this pageserver", {{"tenant", id}});
-  return disk.remove_tree(gone);
+  return disk.remove_tree(deleted_dir);
 }
 
-Result<Claim> Tenants::claim_of(const TenantId& id) const {
+Result<Claim> Tenants::read_newest_claim(const TenantId& id) const {
   return options_.object_store ? layer::RemoteTenant(options_.object_store, id).newest_claim() : Claim();
 }
 
 Status Tenants::create_tenant(const TenantId& id) {
   if (!id.is_valid()) return fail(ErrorCode::kInvalid, "the tenant id must not be zero");
-  const MutexLock alone(lifecycle_mutex_);
+  const MutexLock exclusive_lock(lifecycle_mutex_);
   if (tenant(id)) return fail(ErrorCode::kExists, fmt::format("tenant {} already exists", id));
-  HELIUM_ASSIGN(const Claim claim, claim_of(id));
+  HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
   if (claim.generation > 0)
     return fail(ErrorCode::kInvalid,
                 fmt::format("tenant {} already exists in the object store (owner: {})", id, claim.owner),
                 "Choose another tenant id.");
   HELIUM_ASSIGN(const auto added, add(id));
-  return added->catch_up();
+  return added->run_pending_work();
 }
 
 Status Tenants::attach_tenant(const TenantId& id) {
-  const MutexLock alone(lifecycle_mutex_);
-  HELIUM_ASSIGN(const Claim claim, claim_of(id));
+  const MutexLock exclusive_lock(lifecycle_mutex_);
+  HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
   const auto known = tenant(id);
   if (claim.owner == Claim::kDeleted || (claim.generation == 0 && !known))
     return fail(ErrorCode::kNotFound, fmt::format("the object store has no tenant {}", id));
   if (known && (*known)->check_active() && (*known)->generation() == claim.generation) return {};
-  HELIUM_ASSIGN(const auto added, add(id, Tenant::Take::kFromAnybody));
-  return added->catch_up();
+  HELIUM_ASSIGN(const auto added, add(id, Tenant::AttachMode::kTakeOver));
+  return added->run_pending_work();
 }
 
 // After a failure, the claim may or may not have been written. Loading the tenant again finds out.
-Status Tenants::give_up(Tenant& tenant, std::string_view successor) {
-  Status done = tenant.give_up(successor);
-  if (!done && tenant.is_closed()) (void)add(tenant.id());
-  return done;
+Status Tenants::release_ownership(Tenant& tenant, std::string_view successor) {
+  Status status = tenant.release_ownership(successor);
+  if (!status && tenant.is_closed()) (void)add(tenant.id());
+  return status;
 }
 
 Status Tenants::detach_tenant(const TenantId& id) {
-  const MutexLock alone(lifecycle_mutex_);
+  const MutexLock exclusive_lock(lifecycle_mutex_);
   HELIUM_ASSIGN(const auto known, tenant(id));
-  HELIUM_TRY(give_up(*known, Claim::kNobody));
+  HELIUM_TRY(release_ownership(*known, Claim::kNobody));
   return remove(id);
 }
 
 Status Tenants::forget_tenant(const TenantId& id) {
-  const MutexLock alone(lifecycle_mutex_);
+  const MutexLock exclusive_lock(lifecycle_mutex_);
   const auto known = tenant(id);
   if (!known) return {};
-  HELIUM_ASSIGN(const Claim claim, claim_of(id));
+  HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
   if (claim.generation == 0) return fail(ErrorCode::kUnavailable, fmt::format("the object store has no claim for tenant {}", id));
   if (claim.owner == options_.owner)
     return fail(ErrorCode::kExists, fmt::format("no other pageserver has taken over tenant {}", id),
@@ -137,14 +137,14 @@ Status Tenants::forget_tenant(const TenantId& id) {
 }
 
 Status Tenants::delete_tenant(const TenantId& id) {
-  const MutexLock alone(lifecycle_mutex_);
-  HELIUM_ASSIGN(const Claim claim, claim_of(id));
+  const MutexLock exclusive_lock(lifecycle_mutex_);
+  HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
   if (claim.owner != Claim::kDeleted) {
     if (claim.generation > 0 && !tenant(id))
       return fail(ErrorCode::kExists, fmt::format("tenant {} is not attached to this pageserver", id),
                   "Attach it first with 'helium tenant attach'.");
     HELIUM_ASSIGN(const auto known, tenant(id));
-    HELIUM_TRY(give_up(*known, Claim::kDeleted));
+    HELIUM_TRY(release_ownership(*known, Claim::kDeleted));
   }
   if (options_.object_store) {
     HELIUM_TRY(layer::RemoteTenant(options_.object_store, id).remove_all());
@@ -156,18 +156,18 @@ Status Tenants::delete_tenant(const TenantId& id) {
 Status Tenants::discover() {
   if (has_discovered_) return {};
   HELIUM_ASSIGN(const std::set<TenantId> ids, layer::RemoteTenant::list_tenants(*options_.object_store));
-  const auto add_if_ours = [&](const TenantId& id) -> Status {
-    const MutexLock alone(lifecycle_mutex_);
+  const auto add_if_owned = [&](const TenantId& id) -> Status {
+    const MutexLock exclusive_lock(lifecycle_mutex_);
     if (tenant(id)) return {};
-    HELIUM_ASSIGN(const Claim claim, claim_of(id));
+    HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
     if (claim.owner == options_.owner) HELIUM_TRY(add(id));
     return {};
   };
-  Status first;
+  Status first_error;
   for (const TenantId& id : ids)
-    if (Status done = add_if_ours(id); first) first = std::move(done);
-  has_discovered_ = first.has_value();
-  return first;
+    if (Status status = add_if_owned(id); first_error) first_error = std::move(status);
+  has_discovered_ = first_error.has_value();
+  return first_error;
 }
 
 // --- Lookup ---
@@ -218,8 +218,8 @@ Result<std::vector<TimelineEntry>> Tenants::list_timelines(const TenantId& id) c
 }
 
 Result<std::vector<TimelineId>> Tenants::rebuild(const TenantTimelineId& id, const std::vector<HostPort>& safekeepers) {
-  const MutexLock only_one(rebuild_mutex_, std::try_to_lock);
-  if (!only_one.owns_lock())
+  const MutexLock rebuild_lock(rebuild_mutex_, std::try_to_lock);
+  if (!rebuild_lock.owns_lock())
     return fail(ErrorCode::kExists,
                 "another rebuild is still running",
                 "A rebuild continues even if its client has disconnected. Try again when it has ended.");
@@ -239,16 +239,16 @@ void Tenants::on_progress(const broker::TimelineProgress& progress) {
   {
     const MutexLock lock(mutex_);
     const auto key = std::make_pair(progress.id, progress.safekeeper_id);
-    if (news_.size() < kMaxNewsKept || news_.contains(key)) news_[key] = {*address, progress.commit_lsn, progress.remote_consistent_lsn};
+    if (broker_updates_.size() < kMaxSavedBrokerUpdates || broker_updates_.contains(key)) broker_updates_[key] = {*address, progress.commit_lsn, progress.remote_consistent_lsn};
   }
   if (const auto entry = find_entry(progress.id); entry && entry->receiver)
     entry->receiver->on_progress(*address, progress.commit_lsn, progress.remote_consistent_lsn);
 }
 
-void Tenants::tell_news(const TimelineEntry& entry) const {
+void Tenants::replay_broker_updates(const TimelineEntry& entry) const {
   const MutexLock lock(mutex_);
-  for (auto news = news_.lower_bound({entry.id, 0}); news != news_.end() && news->first.first == entry.id; ++news)
-    entry.receiver->on_progress(news->second.safekeeper, news->second.commit_lsn, news->second.remote_consistent_lsn);
+  for (auto update = broker_updates_.lower_bound({entry.id, 0}); update != broker_updates_.end() && update->first.first == entry.id; ++update)
+    entry.receiver->on_progress(update->second.safekeeper, update->second.commit_lsn, update->second.remote_consistent_lsn);
 }
 
 }  // namespace helium::pageserver

@@ -3,7 +3,7 @@
 // Caretaker does their periodic maintenance.
 //
 // A broken tenant does not affect the others, and none of its files are removed. Startup removes only the leftovers of
-// an unfinished creation or removal, which have a special name (pageserver/layer/unfinished_folder.h).
+// an unfinished creation or removal, which have a special name (pageserver/layer/partial_dir.h).
 //
 // Errors are kExists, kNotFound, kInvalid and those of Tenant. Thread safe.
 
@@ -15,7 +15,7 @@
 
 namespace helium::pageserver {
 
-class Caretaker;
+class Maintenance;
 
 class Tenants {
  public:
@@ -62,13 +62,13 @@ class Tenants {
  private:
   explicit Tenants(TenantsOptions options);
   Status load();
-  Result<std::shared_ptr<Tenant>> add(const TenantId& id, Tenant::Take take = Tenant::Take::kIfOurs) REQUIRES(lifecycle_mutex_);
-  Status give_up(Tenant& tenant, std::string_view successor) REQUIRES(lifecycle_mutex_);
+  Result<std::shared_ptr<Tenant>> add(const TenantId& id, Tenant::AttachMode attach_mode = Tenant::AttachMode::kOnlyIfOwner) REQUIRES(lifecycle_mutex_);
+  Status release_ownership(Tenant& tenant, std::string_view successor) REQUIRES(lifecycle_mutex_);
   Status remove(const TenantId& id) REQUIRES(lifecycle_mutex_);
-  Result<layer::Claim> claim_of(const TenantId& id) const;
+  Result<layer::Claim> read_newest_claim(const TenantId& id) const;
 
   void on_progress(const broker::TimelineProgress& progress);
-  void tell_news(const TimelineEntry& entry) const;
+  void replay_broker_updates(const TimelineEntry& entry) const;
 
   const TenantsOptions options_;
   Mutex lifecycle_mutex_;  // Serializes adding and removing tenants. Locked before mutex_.
@@ -76,15 +76,15 @@ class Tenants {
 
   mutable Mutex mutex_;
   std::map<TenantId, std::shared_ptr<Tenant>> tenants_ GUARDED_BY(mutex_);
-  struct News {
+  struct BrokerUpdate {
     HostPort safekeeper;
     Lsn commit_lsn, remote_consistent_lsn;
   };
   // The latest broker update by timeline and safekeeper id, saved for timelines that are added later.
-  std::map<std::pair<TenantTimelineId, uint64_t>, News> news_ GUARDED_BY(mutex_);
+  std::map<std::pair<TenantTimelineId, uint64_t>, BrokerUpdate> broker_updates_ GUARDED_BY(mutex_);
 
   std::unique_ptr<broker::BrokerClient> broker_;
-  std::unique_ptr<Caretaker> caretaker_;
+  std::unique_ptr<Maintenance> maintenance_;
   std::atomic<bool> rebuilds_canceled_{false};
   Mutex rebuild_mutex_;  // Serializes rebuilds.
 };

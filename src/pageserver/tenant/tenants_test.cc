@@ -27,7 +27,7 @@ class Loading : public TestTimeline {
     timeline_.reset();
     fs::create_directories(tenant() / "timelines");
     std::ofstream(tenant() / "tenant") << "helium tenant 1\n";
-    fs::rename(folder_ / "root", timeline());
+    fs::rename(dir_ / "root", timeline());
     open();
     ASSERT_TRUE(tenants_->create_tenant(other_).has_value());
   }
@@ -38,13 +38,13 @@ class Loading : public TestTimeline {
   void open() {
     tenants_.reset();
     TenantsOptions options;
-    options.data_dir = folder_ / "ps";
+    options.data_dir = dir_ / "ps";
     options.timeline = TestTimeline::options();
     auto tenants = Tenants::open(options);
     ASSERT_TRUE(tenants.has_value()) << tenants.error().message;
     tenants_ = std::move(*tenants);
   }
-  fs::path root() const { return folder_ / "ps" / "tenants"; }
+  fs::path root() const { return dir_ / "ps" / "tenants"; }
   fs::path tenant() const { return root() / to_string(root_id_.tenant); }
   fs::path timeline() const { return tenant() / "timelines" / to_string(root_id_.timeline); }
   std::set<std::string> all_files() const {
@@ -54,13 +54,13 @@ class Loading : public TestTimeline {
   }
   std::string tenant_error(const TenantId& id) const {
     const auto tenant = tenants_->tenant(id);
-    return tenant ? (*tenant)->why_broken() : "not there";
+    return tenant ? (*tenant)->broken_reason() : "not there";
   }
   // Moves a file away and restarts. Expects that nothing else is removed, and that the timeline is broken because of
   // that file.
   void expect_missing(const fs::path& file) {
     tenants_.reset();
-    const fs::path away = folder_ / "away";
+    const fs::path away = dir_ / "away";
     fs::rename(file, away);
     const std::set<std::string> before = all_files();
     open();
@@ -99,7 +99,7 @@ TEST_F(Loading, AMissingTenantFileIsNamedAndAllTimelinesStay) {
   EXPECT_EQ(tenant_error(root_id_.tenant), "");
 }
 
-TEST_F(Loading, AMissingFolderOfTimelinesIsNamed) {
+TEST_F(Loading, AMissingTimelinesDirectoryIsReported) {
   expect_missing(tenant() / "timelines");
 }
 
@@ -121,28 +121,28 @@ TEST_F(Loading, OnlyWhatACreationDidNotFinishIsRemoved) {
   fs::create_directories(half_tenant / "timelines");
   const fs::path foreign[] = {root() / "notes", root() / "mine.partial", tenant() / "timelines" / "old.partial",
                               tenant() / "timelines" / "copy-of-index"};
-  for (const fs::path& folder : foreign) {
-    fs::create_directories(folder);
-    std::ofstream(folder / "file") << "x";
+  for (const fs::path& dir : foreign) {
+    fs::create_directories(dir);
+    std::ofstream(dir / "file") << "x";
   }
   open();
   EXPECT_FALSE(fs::exists(half_timeline));
   EXPECT_FALSE(fs::exists(half_tenant));
-  for (const fs::path& folder : foreign) EXPECT_TRUE(fs::exists(folder / "file")) << folder;
+  for (const fs::path& dir : foreign) EXPECT_TRUE(fs::exists(dir / "file")) << dir;
   EXPECT_TRUE(tenants_->find(root_id_).has_value());
 }
 
 TEST_F(Loading, ACreationThatFailsLeavesNothingAndTouchesNothing) {
   const TimelineId branch = random_id<TimelineId>();
-  const fs::path folder = tenant() / "timelines" / to_string(branch);
-  fs::create_directories(folder);  // The directory appears while the pageserver is running.
-  std::ofstream(folder / "file") << "x";
+  const fs::path dir = tenant() / "timelines" / to_string(branch);
+  fs::create_directories(dir);  // The directory appears while the pageserver is running.
+  std::ofstream(dir / "file") << "x";
   EXPECT_FALSE(tenants_->create_timeline(root_id_.tenant, {.id = branch, .ancestor_id = root_id_.timeline}).has_value());
-  EXPECT_TRUE(fs::exists(folder / "file"));
-  EXPECT_FALSE(fs::exists(folder.string() + ".partial"));
-  fs::remove_all(folder);
+  EXPECT_TRUE(fs::exists(dir / "file"));
+  EXPECT_FALSE(fs::exists(dir.string() + ".partial"));
+  fs::remove_all(dir);
   ASSERT_TRUE(tenants_->create_timeline(root_id_.tenant, {.id = branch, .ancestor_id = root_id_.timeline}).has_value());
-  EXPECT_FALSE(fs::exists(folder.string() + ".partial"));
+  EXPECT_FALSE(fs::exists(dir.string() + ".partial"));
   open();
   EXPECT_TRUE(tenants_->find({root_id_.tenant, branch}).has_value());
 }

@@ -17,9 +17,9 @@ using layer::Key;
 using layer::Version;
 
 namespace {
-constexpr std::chrono::milliseconds kRoomPoll{10};  // The polling interval while the disk is too slow or full.
+constexpr std::chrono::milliseconds kFlushPollInterval{10};  // The polling interval while the disk is too slow or full.
 constexpr size_t kBatchRecords = 64, kBatchBytes = 256 << 10;
-constexpr layer::UnixSeconds kStandbyLeaseSavedEvery = 60;
+constexpr layer::UnixSeconds kStandbyLeaseSaveInterval = 60;
 }
 
 Result<std::shared_ptr<Timeline>> Timeline::attach(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> store,
@@ -31,7 +31,7 @@ Result<std::shared_ptr<Timeline>> Timeline::attach(TenantTimelineId id, std::sha
   timeline->store_->set_interpreter(&timeline->interpreter_);
   // Request the position even if the branch has an ingest state. A rebuild may drop that state, and a lagging ancestor
   // passes the branch point only once.
-  if (timeline->ancestor_) timeline->ancestor_->want_position(timeline->store_->ancestor_lsn());
+  if (timeline->ancestor_) timeline->ancestor_->request_position(timeline->store_->ancestor_lsn());
   if (timeline->ancestor_) timeline->ancestor_->note_committed(timeline->store_->ancestor_lsn());
   return timeline;
 }
@@ -49,20 +49,20 @@ Timeline::Timeline(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> st
       last_record_lsn_((metadata_.state ? metadata_.state->last_record_lsn : store_->start_lsn()).bytes()) {
   standby_leases_ = store_->index()->standby_leases;
   if (!metadata_.state) return;
-  newest_ = StartPoint{metadata_.state->last_record_lsn, metadata_.state->last_record_start, metadata_.state->checkpoint};
+  last_start_point_ = StartPoint{metadata_.state->last_record_lsn, metadata_.state->last_record_start, metadata_.state->checkpoint};
   history_ = metadata_.state->history;
-  if (!history_.empty()) fence_.saw_in_history(history_.back().term);
+  if (!history_.empty()) fence_.observe_history_term(history_.back().term);
 }
 
 Timeline::~Timeline() { close(); }
 
-void Timeline::stop_waiting() {
+void Timeline::cancel_waiters() {
   closing_ = true;
   waiters_.close();
 }
 
 void Timeline::close() {
-  stop_waiting();
+  cancel_waiters();
   store_->stop();
 }
 
@@ -86,23 +86,23 @@ Result<bool> Timeline::data_checksums() const {
 
 // Each level must query its ancestor only once, or a lagging chain would take 2^depth steps.
 Lsn Timeline::readable_lsn() const {
-  if (ancestor_ && !inherits_all_.load(std::memory_order_acquire)) {
-    if (const Lsn had = ancestor_->readable_lsn(); had < ancestor_lsn()) return had;
-    inherits_all_.store(true, std::memory_order_release);
+  if (ancestor_ && !has_inherited_data_.load(std::memory_order_acquire)) {
+    if (const Lsn ancestor_readable_lsn = ancestor_->readable_lsn(); ancestor_readable_lsn < ancestor_lsn()) return ancestor_readable_lsn;
+    has_inherited_data_.store(true, std::memory_order_release);
   }
   return last_record_lsn();
 }
 
-bool Timeline::inherits_all() const {
-  if (!ancestor_ || inherits_all_.load(std::memory_order_acquire)) return true;
+bool Timeline::has_inherited_data() const {
+  if (!ancestor_ || has_inherited_data_.load(std::memory_order_acquire)) return true;
   if (ancestor_->readable_lsn() < ancestor_lsn()) return false;
-  inherits_all_.store(true, std::memory_order_release);
+  has_inherited_data_.store(true, std::memory_order_release);
   return true;
 }
 
 void Timeline::when_readable(Lsn lsn, Clock::time_point deadline, LsnWaiters::Callback callback) {
   lsn = normalized(lsn);
-  if (inherits_all()) {
+  if (has_inherited_data()) {
     waiters_.add(lsn, deadline, std::move(callback));
     return;
   }
@@ -115,13 +115,13 @@ void Timeline::when_readable(Lsn lsn, Clock::time_point deadline, LsnWaiters::Ca
                            });
 }
 
-Error Timeline::waits_for_ancestor() const {
-  const std::string trouble = ancestor_->ingest_error();
+Error Timeline::ancestor_lag_error() const {
+  const std::string error = ancestor_->ingest_error();
   return {ErrorCode::kUnavailable,
           fmt::format("timeline {} waits for its ancestor {} to ingest WAL up to the branch point {}; the ancestor "
                       "is at {}{}",
                       id_.timeline, ancestor_->id().timeline, ancestor_lsn(), ancestor_->readable_lsn(),
-                      trouble.empty() ? "" : " (" + trouble + ")")};
+                      error.empty() ? "" : " (" + error + ")")};
 }
 
 // --- WAL positions ---
@@ -147,7 +147,7 @@ Result<Timeline::StartPoint> Timeline::start_point(Lsn lsn) const {
   std::optional<WalPosition> position;
   {
     MutexLock lock(progress_mutex_);
-    if (newest_ && newest_->lsn == lsn) return *newest_;
+    if (last_start_point_ && last_start_point_->lsn == lsn) return *last_start_point_;
     position = recent_.find(lsn);
   }
   if (!position) {
@@ -165,7 +165,7 @@ Result<Timeline::StartPoint> Timeline::start_point(Lsn lsn) const {
 
 Result<bool> Timeline::is_last_inherited_commit(Lsn lsn) const {
   if (!ancestor_ || lsn >= start_lsn()) return false;
-  if (!inherits_all()) return fail(waits_for_ancestor());
+  if (!has_inherited_data()) return fail(ancestor_lag_error());
   HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(Key::wal_position(), start_lsn()));
   HELIUM_ASSIGN(const WalPosition position, stored ? decode_wal_position(stored->bytes) : WalPosition());
   return lsn.is_valid() && position.commit_lsn == lsn;
@@ -177,25 +177,25 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
   if (lsn < store_->first_lsn() && !is_inherited)
     return fail(ErrorCode::kLsnTooOld, fmt::format("LSN {} is before the start of timeline {} at {}", lsn, id_.timeline, store_->first_lsn()),
                 ancestor_ ? "Branch from its ancestor instead." : "");
-  if (!inherits_all()) {
+  if (!has_inherited_data()) {
     {
       MutexLock lock(progress_mutex_);
-      if (rounding == Rounding::kExact && newest_ && newest_->lsn == lsn) return BranchPoint{lsn, newest_};
+      if (rounding == Rounding::kExact && last_start_point_ && last_start_point_->lsn == lsn) return BranchPoint{lsn, last_start_point_};
     }
     // Other positions that are already ingested can be resolved only with the ancestor's data, and ingest will not pass
     // them again.
-    if (rounding == Rounding::kDown || (lsn > start_lsn() && lsn <= last_record_lsn())) return fail(waits_for_ancestor());
+    if (rounding == Rounding::kDown || (lsn > start_lsn() && lsn <= last_record_lsn())) return fail(ancestor_lag_error());
   }
   if (lsn > readable_lsn()) {
     if (rounding == Rounding::kDown)
       return fail(ErrorCode::kLsnInFuture, fmt::format("LSN {} is beyond the end of timeline {}, which ends at {}", lsn,
                                                        id_.timeline, readable_lsn()));
-    want_position(lsn);  // This precedes the second check, because ingest may pass the LSN meanwhile.
+    request_position(lsn);  // This precedes the second check, because ingest may pass the LSN meanwhile.
     if (lsn > readable_lsn()) return BranchPoint{lsn, std::nullopt};
   }
-  Result<StartPoint> exactly = start_point(lsn);
-  if (exactly) return BranchPoint{lsn, std::move(*exactly)};
-  if (exactly.error().code != ErrorCode::kInvalid) return fail(std::move(exactly).error());
+  Result<StartPoint> exact_start = start_point(lsn);
+  if (exact_start) return BranchPoint{lsn, std::move(*exact_start)};
+  if (exact_start.error().code != ErrorCode::kInvalid) return fail(std::move(exact_start).error());
   HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(Key::wal_position(), lsn));
   if (!stored)
     return fail(ErrorCode::kLsnTooOld, fmt::format("timeline {} has no stored WAL position at or before {}", id_.timeline, lsn));
@@ -203,35 +203,35 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
   return BranchPoint{start.lsn, start};
 }
 
-void Timeline::want_position(Lsn lsn) {
-  if (ancestor_ && lsn <= ancestor_lsn()) return ancestor_->want_position(lsn);
-  const MutexLock lock(ingest_mutex_);  // Wait for the current batch, which has already read wanted_.
+void Timeline::request_position(Lsn lsn) {
+  if (ancestor_ && lsn <= ancestor_lsn()) return ancestor_->request_position(lsn);
+  const MutexLock lock(ingest_mutex_);  // Wait for the current batch, which has already read requested_positions_.
   const MutexLock progress_lock(progress_mutex_);
-  if (lsn > last_record_lsn()) wanted_.insert(lsn);
+  if (lsn > last_record_lsn()) requested_positions_.insert(lsn);
 }
 
-void Timeline::forget_position(Lsn lsn) {
-  if (ancestor_ && lsn <= ancestor_lsn()) return ancestor_->forget_position(lsn);
+void Timeline::cancel_position_request(Lsn lsn) {
+  if (ancestor_ && lsn <= ancestor_lsn()) return ancestor_->cancel_position_request(lsn);
   MutexLock lock(progress_mutex_);
-  if (const auto found = wanted_.find(lsn); found != wanted_.end()) wanted_.erase(found);
+  if (const auto found = requested_positions_.find(lsn); found != requested_positions_.end()) requested_positions_.erase(found);
 }
 
-Status Timeline::forget_before(Lsn cutoff_lsn, layer::UnixSeconds now) {
-  MutexLock lock(forgetting_mutex_);
-  if (history_keepers_.use_count() > 1)
+Status Timeline::advance_gc_cutoff(Lsn cutoff_lsn, layer::UnixSeconds now) {
+  MutexLock lock(gc_mutex_);
+  if (history_pins_.use_count() > 1)
     return fail(ErrorCode::kUnavailable, fmt::format("cannot advance the GC cutoff of timeline {} while it is being "
                                                      "verified or rebuilt", id_.timeline),
                 "Try again later.");
   if (std::erase_if(standby_leases_, [&](const auto& each) { return each.second.time < now; }) > 0)
-    HELIUM_TRY(store_->amend([&](layer::TimelineIndex& index) REQUIRES(forgetting_mutex_) { index.standby_leases = standby_leases_; }));
+    HELIUM_TRY(store_->update_index([&](layer::TimelineIndex& index) REQUIRES(gc_mutex_) { index.standby_leases = standby_leases_; }));
   for (const auto& [name, lease] : standby_leases_) cutoff_lsn = std::min(cutoff_lsn, lease.lsn);
-  return store_->history().forget_before(cutoff_lsn, now);
+  return store_->history().advance_gc_cutoff(cutoff_lsn, now);
 }
 
 Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTime lease) {
   // GC holds the lock while it waits for a step of a job. Lease requests that waited as long would occupy all API
   // threads.
-  MutexLock lock(forgetting_mutex_, std::defer_lock);
+  MutexLock lock(gc_mutex_, std::defer_lock);
   for (int waited_ms = 0; !lock.try_lock(); ++waited_ms) {
     if (waited_ms == 50) return fail(ErrorCode::kUnavailable, "the timeline's GC cutoff is being advanced",
                                      "Try again.");
@@ -251,26 +251,26 @@ Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTi
   const auto index = store_->index();
   const auto saved = index->standby_leases.find(name);
   const bool is_unprotected = saved == index->standby_leases.end() || lease.lsn < saved->second.lsn;
-  if (!is_unprotected && std::abs(lease.time - saved->second.time) < kStandbyLeaseSavedEvery) return false;
-  const Status done = store_->amend([&](layer::TimelineIndex& next) REQUIRES(forgetting_mutex_) { next.standby_leases = standby_leases_; });
+  if (!is_unprotected && std::abs(lease.time - saved->second.time) < kStandbyLeaseSaveInterval) return false;
+  const Status status = store_->update_index([&](layer::TimelineIndex& next) REQUIRES(gc_mutex_) { next.standby_leases = standby_leases_; });
   // On a full disk the lease still holds in memory, and the next renewal saves it. If the timeline is closed, the
   // client must retry with its successor.
-  if (!done && done.error().code == ErrorCode::kCanceled)
+  if (!status && status.error().code == ErrorCode::kCanceled)
     return fail(ErrorCode::kUnavailable, "the timeline is being closed",
                 "Try again.");
-  return done && is_unprotected;
+  return status && is_unprotected;
 }
 
 std::optional<std::string> Timeline::standby_at_cutoff() const {
-  MutexLock lock(forgetting_mutex_);
+  MutexLock lock(gc_mutex_);
   for (const auto& [name, lease] : standby_leases_)
     if (lease.lsn <= store_->gc_cutoff_lsn()) return name;
   return std::nullopt;
 }
 
-std::shared_ptr<void> Timeline::keep_history() {
-  MutexLock lock(forgetting_mutex_);
-  return history_keepers_;
+std::shared_ptr<void> Timeline::pin_history() {
+  MutexLock lock(gc_mutex_);
+  return history_pins_;
 }
 
 // --- WAL ingest ---
@@ -280,7 +280,7 @@ Result<Lsn> Timeline::start_ingest() {
   if (ingest_) return ingest_->state().last_record_lsn;
   // Wait even if the branch has an ingest state. Ingest reads the ancestor's sizes, and stale sizes would cause
   // permanent damage (rule 22).
-  if (!inherits_all()) return fail(waits_for_ancestor());
+  if (!has_inherited_data()) return fail(ancestor_lag_error());
   IngestState state;
   if (metadata_.state) {
     state = *metadata_.state;
@@ -289,7 +289,7 @@ Result<Lsn> Timeline::start_ingest() {
     if (start) {
       state = IngestState{start->record_start, start->lsn, start->checkpoint, {}};
       MutexLock progress_lock(progress_mutex_);
-      newest_ = *start;
+      last_start_point_ = *start;
     } else if (start.error().code == ErrorCode::kInvalid) {
       // The branch was created at a position that the ancestor did not store, and was rebuilt since. Its first record
       // provides the full state.
@@ -307,46 +307,46 @@ Result<Lsn> Timeline::start_ingest() {
 }
 
 Status Timeline::ingest(const pg::WalRecordView& record) {
-  std::optional left = record;
-  HELIUM_TRY(ingest_batch([&] { return std::exchange(left, std::nullopt); }));
+  std::optional pending = record;
+  HELIUM_TRY(ingest_batch([&] { return std::exchange(pending, std::nullopt); }));
   return {};
 }
 
 Status Timeline::ingest_all(pg::WalStreamDecoder& decoder) {
   for (bool more = true; more;) {
-    HELIUM_ASSIGN(more, ingest_batch([&] { return decoder.next(); }, decoder.ahead()));
+    HELIUM_ASSIGN(more, ingest_batch([&] { return decoder.next(); }, decoder.unread_bytes()));
     HELIUM_TRY(freeze_if_due(Clock::now()));
   }
   return {};
 }
 
-Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView ahead) {
+Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView upcoming_wal) {
   MutexLock lock(ingest_mutex_);
   if (!ingest_) return fail(ErrorCode::kInternal, "ingest was not started");
   MutexLock progress_lock(progress_mutex_);
-  const Lsn first_wanted_lsn = wanted_.empty() ? Lsn::max() : *wanted_.begin();
+  const Lsn first_requested_lsn = requested_positions_.empty() ? Lsn::max() : *requested_positions_.begin();
   progress_lock.unlock();
-  std::vector<std::pair<Lsn, WalPosition>> taken;
-  taken.reserve(kBatchRecords);
-  ingest_->expect(ahead, ingest_->state().last_record_lsn, kBatchRecords);
+  std::vector<std::pair<Lsn, WalPosition>> ingested;
+  ingested.reserve(kBatchRecords);
+  ingest_->prefetch(upcoming_wal, ingest_->state().last_record_lsn, kBatchRecords);
   std::array<Metrics::RecordType, kBatchRecords> types;
   uint64_t bytes = 0;
-  const auto take = [&]() REQUIRES(ingest_mutex_) -> Result<bool> {
-    while (taken.size() < kBatchRecords && bytes < kBatchBytes) {
+  const auto ingest_records = [&]() REQUIRES(ingest_mutex_) -> Result<bool> {
+    while (ingested.size() < kBatchRecords && bytes < kBatchBytes) {
       HELIUM_ASSIGN(const auto record, next());
       if (!record) return false;
-      HELIUM_TRY(ingest_locked(*record, first_wanted_lsn));
+      HELIUM_TRY(ingest_locked(*record, first_requested_lsn));
       // The record was decoded, so these header bytes exist.
-      types[taken.size()] = load<Metrics::RecordType>(&record->bytes[16]);
-      taken.emplace_back(record->end_lsn, ingest_->position());
+      types[ingested.size()] = load<Metrics::RecordType>(&record->bytes[16]);
+      ingested.emplace_back(record->end_lsn, ingest_->position());
       bytes += record->end_lsn - record->start_lsn;
     }
     return true;
   };
-  Result<bool> more = take();
-  if (taken.empty()) return more;
-  if (options_.metrics) options_.metrics->count_records(std::span(types).first(taken.size()), bytes);
-  publish_locked(taken);
+  Result<bool> more = ingest_records();
+  if (ingested.empty()) return more;
+  if (options_.metrics) options_.metrics->count_records(std::span(types).first(ingested.size()), bytes);
+  publish_locked(ingested);
   return more;
 }
 
@@ -354,23 +354,23 @@ void Timeline::publish_locked(std::span<const std::pair<Lsn, WalPosition>> recor
   const IngestState& state = ingest_->state();
   {
     MutexLock progress_lock(progress_mutex_);
-    wanted_.erase(wanted_.begin(), wanted_.upper_bound(state.last_record_lsn));
-    newest_ = StartPoint{state.last_record_lsn, state.last_record_start, state.checkpoint};
+    requested_positions_.erase(requested_positions_.begin(), requested_positions_.upper_bound(state.last_record_lsn));
+    last_start_point_ = StartPoint{state.last_record_lsn, state.last_record_start, state.checkpoint};
     for (const auto& [end_lsn, position] : records) recent_.add(end_lsn, position);
     last_record_lsn_.store(state.last_record_lsn.bytes(), std::memory_order_release);
   }
   waiters_.advance(state.last_record_lsn);
 }
 
-Status Timeline::ingest_locked(const pg::WalRecordView& record, Lsn first_wanted_lsn) {
-  bool wanted = false;
-  if (record.end_lsn >= first_wanted_lsn) {
+Status Timeline::ingest_locked(const pg::WalRecordView& record, Lsn first_requested_lsn) {
+  bool is_requested = false;
+  if (record.end_lsn >= first_requested_lsn) {
     MutexLock progress_lock(progress_mutex_);
-    wanted = wanted_.contains(record.end_lsn);
+    is_requested = requested_positions_.contains(record.end_lsn);
   }
-  HELIUM_TRY(ingest_->ingest(record, wanted));
-  const std::optional<pg::AuxiliaryVerdict> refused = ingest_->take_refused_message();
-  if (refused && options_.metrics) options_.metrics->count_refused_message(pg::to_string(*refused));
+  HELIUM_TRY(ingest_->ingest(record, is_requested));
+  const std::optional<pg::AuxiliaryDecodeStatus> rejected = ingest_->take_rejected_message();
+  if (rejected && options_.metrics) options_.metrics->count_rejected_message(pg::to_string(*rejected));
   if (options_.check_redo)
     if (const auto decoded = pg::decode_record(record.bytes, metadata_.pg_version))
       oracle_.check(reader_, *decoded, record.end_lsn);
@@ -380,20 +380,20 @@ Status Timeline::ingest_locked(const pg::WalRecordView& record, Lsn first_wanted
 Result<bool> Timeline::announce_history(const TermHistory& history, Lsn commit_lsn) {
   MutexLock lock(ingest_mutex_);
   if (!is_valid_history(history)) return fail(ErrorCode::kCorrupt, "malformed term history " + to_string(history));
-  const Lsn have = last_record_lsn();
+  const Lsn ingested_lsn = last_record_lsn();
   const TermHistory& ingested = history_during_ingest();
-  const HistoryFit fit = fit_history(ingested, have, history, commit_lsn);
-  if (fit == HistoryFit::kLags) return false;
-  if (fit == HistoryFit::kForgotten)
+  const HistoryMatch fit = compare_histories(ingested, ingested_lsn, history, commit_lsn);
+  if (fit == HistoryMatch::kLags) return false;
+  if (fit == HistoryMatch::kPruned)
     return fail(ErrorCode::kCorrupt, fmt::format("the safekeeper's term history {} has no term in common with the "
-                                                 "pageserver's history {}, whose WAL is ingested up to {}", to_string(history), to_string(ingested), have));
-  if (fit == HistoryFit::kDisagrees)
+                                                 "pageserver's history {}, whose WAL is ingested up to {}", to_string(history), to_string(ingested), ingested_lsn));
+  if (fit == HistoryMatch::kDisagrees)
     return fail(ErrorCode::kCorrupt, fmt::format("the safekeeper's term history {} disagrees with the pageserver's "
                                                  "history {} before {}",
-                                                 to_string(history), to_string(ingested), have));
+                                                 to_string(history), to_string(ingested), ingested_lsn));
   MutexLock progress_lock(progress_mutex_);
   history_ = history;
-  if (!history_.empty()) fence_.saw_in_history(history_.back().term);
+  if (!history_.empty()) fence_.observe_history_term(history_.back().term);
   return true;
 }
 
@@ -421,9 +421,9 @@ Lsn Timeline::known_commit_lsn() const {
   return std::max(noted_commit_lsn_, last_record_lsn());
 }
 
-Error Timeline::history_conflict(const std::string& what) const {
+Error Timeline::history_conflict_error(const std::string& conflict) const {
   return {.code = ErrorCode::kExists,
-          .message = fmt::format("the safekeepers of timeline {} were put back to an earlier state: {}", id_.timeline, what),
+          .message = fmt::format("the safekeepers of timeline {} were put back to an earlier state: {}", id_.timeline, conflict),
           .hint = fmt::format("Restore their newest directories, or stop the branch's endpoints and continue from the "
                               "pageserver's data with 'helium timeline restore BRANCH --lsn {}'. 'helium doctor' shows "
                               "what that would lose.",
@@ -433,24 +433,24 @@ Error Timeline::history_conflict(const std::string& what) const {
 Status Timeline::check_primary_start(Lsn start_lsn) const {
   const Lsn committed = known_commit_lsn();
   if (committed <= start_lsn) return {};
-  return fail(history_conflict(fmt::format("their WAL ends at {}, but WAL up to {} was committed", start_lsn, committed)));
+  return fail(history_conflict_error(fmt::format("their WAL ends at {}, but WAL up to {} was committed", start_lsn, committed)));
 }
 
 Result<bool> Timeline::check_primary_history(const TermHistory& elected) const {
   MutexLock lock(progress_mutex_);
-  const wire::PrimaryFit fit = wire::fit_primary(history_, last_record_lsn(), elected);
-  if (fit != wire::PrimaryFit::kConflicts) return fit == wire::PrimaryFit::kSame;
-  return fail(history_conflict(fmt::format("their term {} starts at {}, but the pageserver has WAL of another history up to {}",
+  const wire::PrimaryHistoryMatch fit = wire::compare_primary_history(history_, last_record_lsn(), elected);
+  if (fit != wire::PrimaryHistoryMatch::kConflicts) return fit == wire::PrimaryHistoryMatch::kSame;
+  return fail(history_conflict_error(fmt::format("their term {} starts at {}, but the pageserver has WAL of another history up to {}",
                                            elected.back().term, elected.back().lsn, last_record_lsn())));
 }
 
-void Timeline::set_ingest_error(std::string why) {
+void Timeline::set_ingest_error(std::string reason) {
   MutexLock lock(progress_mutex_);
-  ingest_error_ = std::move(why);
+  ingest_error_ = std::move(reason);
 }
 
 std::string Timeline::ingest_error() const {
-  if (!inherits_all()) return waits_for_ancestor().message;
+  if (!has_inherited_data()) return ancestor_lag_error().message;
   MutexLock lock(progress_mutex_);
   return ingest_error_;
 }
@@ -471,9 +471,9 @@ Status Timeline::freeze_locked() {
 
 bool Timeline::freeze_is_due_locked(Clock::time_point now) {
   const uint64_t open = store_->writer().open_bytes();
-  const bool owes_memory = still_owes_memory();
+  const bool flush_pending = is_flush_pending();
   if (open == 0) last_freeze_ = now;
-  return open > 0 && (open >= options_.checkpoint_distance_bytes || store_->writer().should_freeze() || owes_memory ||
+  return open > 0 && (open >= options_.checkpoint_distance_bytes || store_->writer().should_freeze() || flush_pending ||
                       now - last_freeze_ >= options_.checkpoint_timeout);
 }
 
@@ -483,19 +483,19 @@ Status Timeline::freeze_if_due(Clock::time_point now) {
       MutexLock lock(ingest_mutex_);
       const bool is_due = freeze_is_due_locked(now), must_wait = is_due && store_->writer().freeze_would_wait();
       if (is_due && !must_wait) HELIUM_TRY(freeze_locked());
-      if (!must_wait && !still_owes_memory()) return {};
+      if (!must_wait && !is_flush_pending()) return {};
     }
     if (closing_) return fail(ErrorCode::kCanceled, "the timeline is being closed");
-    std::this_thread::sleep_for(kRoomPoll);
+    std::this_thread::sleep_for(kFlushPollInterval);
   }
 }
 
-bool Timeline::still_owes_memory() {
-  if (owes_memory_ && store_->writer().memory_bytes() == 0) owes_memory_ = false;
-  return owes_memory_;
+bool Timeline::is_flush_pending() {
+  if (flush_requested_ && store_->writer().memory_bytes() == 0) flush_requested_ = false;
+  return flush_requested_;
 }
 
-void Timeline::rest() {
+void Timeline::release_ingest_state() {
   MutexLock lock(ingest_mutex_);
   if (!ingest_ || store_->writer().freeze_would_wait() || !freeze_locked()) return;
   metadata_.state = ingest_->state();
@@ -518,7 +518,7 @@ Status Timeline::checkpoint() {
   return store_->writer().flush_and_wait();
 }
 
-void Timeline::housekeep(Clock::time_point now) {
+void Timeline::run_maintenance(Clock::time_point now) {
   waiters_.expire(now, ingest_error());
   // Skip this while ingest is running, because ingest freezes the layer itself.
   MutexLock lock(ingest_mutex_, std::try_to_lock);

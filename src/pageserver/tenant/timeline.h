@@ -7,8 +7,8 @@
 //
 // An ancestor can lag behind the branch point in two cases. A branch may be created at an LSN that the ancestor has not
 // ingested yet. The ancestor then stores a WAL position at exactly that record end. Also, after a crash the ancestor
-// may restart before the branch point while the branch restarts after it. Until inherits_all() is true, the branch
-// ingests no WAL and serves no reads beyond the ancestor's position. Once true, inherits_all() stays true until the
+// may restart before the branch point while the branch restarts after it. Until has_inherited_data() is true, the branch
+// ingests no WAL and serves no reads beyond the ancestor's position. Once true, has_inherited_data() stays true until the
 // process exits.
 //
 // PostgreSQL has two LSNs for a position at the end of a WAL page, and both are accepted (common/pg/wal/wal_position.h).
@@ -69,7 +69,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Lsn start_lsn() const { return store_->start_lsn(); }
   // Returns the LSN at which the timeline was branched, even after a promotion, or 0 if it never was a branch. Slots,
   // origins and subscriptions from before that LSN belong to another timeline.
-  Lsn birth_lsn() const { return store_->birth_lsn(); }
+  Lsn birth_lsn() const { return store_->branch_point_lsn(); }
   bool is_archived() const;  // True from archiving until the timeline ingests WAL again.
   const std::shared_ptr<layer::TimelineStore>& store() const { return store_; }
   const PageReader& reader() const { return reader_; }
@@ -78,9 +78,9 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Result<bool> data_checksums() const;
 
   Lsn last_record_lsn() const { return Lsn(last_record_lsn_.load(std::memory_order_acquire)); }
-  Lsn wanted_lsn() const { return waiters_.wanted(); }  // The highest LSN that a reader waits for.
+  Lsn max_awaited_lsn() const { return waiters_.max_awaited_lsn(); }  // The highest LSN that a reader waits for.
   // These two forward to the functions of LsnWaiters with the same names.
-  void hurry() { waiters_.hurry(); }
+  void signal_demand() { waiters_.signal_demand(); }
   bool wait_for_demand(Clock::time_point deadline) { return waiters_.wait_for_demand(deadline); }
   Lsn disk_consistent_lsn() const { return store_->disk_consistent_lsn(); }
   // The start of the retained history.
@@ -91,9 +91,9 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // Returns true if all ancestors have ingested the data that this timeline inherits, which always holds for a root.
   // While it is false, this function and readable_lsn() walk the ancestor chain, so call them without holding contended
   // locks.
-  bool inherits_all() const;
-  // Returns a kUnavailable error that explains why inherits_all() is false. The timeline must have an ancestor.
-  Error waits_for_ancestor() const;
+  bool has_inherited_data() const;
+  // Returns a kUnavailable error that explains why has_inherited_data() is false. The timeline must have an ancestor.
+  Error ancestor_lag_error() const;
 
   // Runs `callback` once readable_lsn() >= lsn. LsnWaiters describes how and on which thread.
   void when_readable(Lsn lsn, Clock::time_point deadline, LsnWaiters::Callback callback);
@@ -117,7 +117,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // The only accepted LSN before a branch's own start is the end of the last commit that the branch inherited. Errors:
   // - kLsnTooOld: `lsn` precedes the timeline's retained history.
   // - kLsnInFuture: the rounding is kDown and `lsn` is not ingested yet.
-  // - kUnavailable: inherits_all() is still false.
+  // - kUnavailable: has_inherited_data() is still false.
   struct BranchPoint {
     Lsn lsn;
     std::optional<StartPoint> start;
@@ -125,13 +125,13 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Result<BranchPoint> branch_point(Lsn lsn, Rounding rounding);
   // Makes ingest store a WAL position at this future record end, so that a branch or compute can start there. Waits for
   // the batch that is being ingested.
-  void want_position(Lsn lsn);
-  // Cancels one want_position() call.
-  void forget_position(Lsn lsn);
+  void request_position(Lsn lsn);
+  // Cancels one request_position() call.
+  void cancel_position_request(Lsn lsn);
 
   // --- WAL ingest (one thread at a time) ---
 
-  // Prepares ingest and returns the LSN from which WAL is needed. Returns kUnavailable while inherits_all() is false.
+  // Prepares ingest and returns the LSN from which WAL is needed. Returns kUnavailable while has_inherited_data() is false.
   Result<Lsn> start_ingest();
   // Ingests one record and makes it visible to readers. start_ingest() must have succeeded.
   Status ingest(const pg::WalRecordView& record);
@@ -160,7 +160,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // never waits for ingest.
   Result<bool> check_primary_history(const TermHistory& elected) const;
 
-  void set_ingest_error(std::string why);  // An empty string clears the error.
+  void set_ingest_error(std::string reason);  // An empty string clears the error.
   std::string ingest_error() const;
 
   // Freezes the open layer if it is large or old enough. It may wait for the disk, which applies backpressure to
@@ -171,15 +171,15 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
 
   // Freezes the open layer and frees the ingest state until the next start_ingest(). Call it when no WAL has arrived
   // for a while.
-  void rest();
+  void release_ingest_state();
   // Requests that the open layer be frozen soon, and that ingest wait until all data is on disk. Thread safe.
-  void give_memory_back() { owes_memory_ = true; }
+  void request_flush() { flush_requested_ = true; }
 
   // Advances the store's GC cutoff, but not past a standby's lease. Returns kUnavailable while a handle from
-  // keep_history() exists.
-  Status forget_before(Lsn cutoff_lsn, layer::UnixSeconds now);
+  // pin_history() exists.
+  Status advance_gc_cutoff(Lsn cutoff_lsn, layer::UnixSeconds now);
   // Returns a handle that keeps the GC cutoff from advancing for as long as the handle exists.
-  std::shared_ptr<void> keep_history();
+  std::shared_ptr<void> pin_history();
   // Keeps the cutoff at or before the lease's LSN, replacing that standby's previous lease. The LSN must be the end of
   // a record. The index gets a copy of the lease about once a minute, which protects the standby under the next owner
   // of the timeline. Returns true if the index in the object store does not protect it yet, in which case the caller
@@ -194,30 +194,30 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   const Oracle* oracle() const { return options_.check_redo ? &oracle_ : nullptr; }
 
   // Expires LSN waiters and freezes the open layer if that is due. Call it periodically.
-  void housekeep(Clock::time_point now);
+  void run_maintenance(Clock::time_point now);
   // Cancels the waiters with kCanceled and stops flushing. Reads keep working until the last reference is dropped.
   void close();
-  void stop_waiting();  // Cancels the waiters like close(), but checkpoint() still works.
+  void cancel_waiters();  // Cancels the waiters like close(), but checkpoint() still works.
   bool is_closed() const { return closing_; }
 
  private:
   Timeline(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> store, std::shared_ptr<Timeline> ancestor,
            TimelineMetadata metadata, TimelineOptions options);
 
-  Error history_conflict(const std::string& what) const;
+  Error history_conflict_error(const std::string& conflict) const;
   Lsn normalized(Lsn lsn) const;
   Result<bool> is_last_inherited_commit(Lsn lsn) const;
   Result<pg::Checkpoint> checkpoint_at(Lsn lsn, const WalPosition& position) const;
   using NextRecord = std::function<Result<std::optional<pg::WalRecordView>>()>;
-  // Ingests one batch. Returns false if `next` has no more records. `ahead` is the WAL of those records, if available,
+  // Ingests one batch. Returns false if `next` has no more records. `upcoming_wal` is the WAL of those records, if available,
   // for prefetching.
-  Result<bool> ingest_batch(const NextRecord& next, ByteView ahead = {});
-  Status ingest_locked(const pg::WalRecordView& record, Lsn first_wanted_lsn) REQUIRES(ingest_mutex_);
+  Result<bool> ingest_batch(const NextRecord& next, ByteView upcoming_wal = {});
+  Status ingest_locked(const pg::WalRecordView& record, Lsn first_requested_lsn) REQUIRES(ingest_mutex_);
   void publish_locked(std::span<const std::pair<Lsn, WalPosition>> records) REQUIRES(ingest_mutex_);
   bool freeze_is_due_locked(Clock::time_point now) REQUIRES(ingest_mutex_);
   // Requires that the store's freeze would not wait. That stays true, because only the holder of ingest_mutex_ freezes.
   Status freeze_locked() REQUIRES(ingest_mutex_);
-  bool still_owes_memory();
+  bool is_flush_pending();
   // Returns history_ without progress_mutex_. That is safe, because writers hold both locks.
   const TermHistory& history_during_ingest() const REQUIRES(ingest_mutex_) NO_THREAD_SAFETY_ANALYSIS {
     return history_;
@@ -230,17 +230,17 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   const std::shared_ptr<layer::TimelineStore> store_;
   const std::shared_ptr<Timeline> ancestor_;
   PageReader reader_;
-  const PageInterpreter interpreter_{reader_, [this] { return inherits_all(); }};
+  const PageInterpreter interpreter_{reader_, [this] { return has_inherited_data(); }};
   LsnWaiters waiters_;
   Oracle oracle_;
   std::atomic<uint64_t> last_record_lsn_;
   mutable Fence fence_;
-  mutable Mutex forgetting_mutex_;  // Held while the GC cutoff advances.
-  std::map<std::string, layer::LsnAndTime> standby_leases_ GUARDED_BY(forgetting_mutex_);
-  // Its use count reveals the keep_history() handles.
-  const std::shared_ptr<int> history_keepers_ = std::make_shared<int>();
-  std::atomic<bool> closing_{false}, owes_memory_{false};
-  mutable std::atomic<bool> inherits_all_{false};  // Caches that inherits_all() has become true.
+  mutable Mutex gc_mutex_;  // Held while the GC cutoff advances.
+  std::map<std::string, layer::LsnAndTime> standby_leases_ GUARDED_BY(gc_mutex_);
+  // Its use count reveals the pin_history() handles.
+  const std::shared_ptr<int> history_pins_ = std::make_shared<int>();
+  std::atomic<bool> closing_{false}, flush_requested_{false};
+  mutable std::atomic<bool> has_inherited_data_{false};  // Caches that has_inherited_data() has become true.
 
   // Held while WAL is applied, but never while waiting for the disk. Locked before progress_mutex_.
   mutable Mutex ingest_mutex_;
@@ -253,9 +253,9 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   mutable std::atomic<int> data_checksums_{-1};  // -1 until it is first read.
 
   mutable Mutex progress_mutex_;  // Only held briefly.
-  std::optional<StartPoint> newest_ GUARDED_BY(progress_mutex_);   // The start point at last_record_lsn.
+  std::optional<StartPoint> last_start_point_ GUARDED_BY(progress_mutex_);   // The start point at last_record_lsn.
   RecentRecords recent_ GUARDED_BY(progress_mutex_);
-  std::multiset<Lsn> wanted_ GUARDED_BY(progress_mutex_);
+  std::multiset<Lsn> requested_positions_ GUARDED_BY(progress_mutex_);
   Lsn noted_commit_lsn_ GUARDED_BY(progress_mutex_);
   std::string ingest_error_ GUARDED_BY(progress_mutex_);
 };

@@ -17,7 +17,7 @@ namespace {
 constexpr int kDefaultPgVersion = 15;
 constexpr int kImportRetries = 600;  // Retries are one second apart.
 
-Status check_is_like(const NewTimeline& request, const Timeline& ancestor) {
+Status check_matches_ancestor(const NewTimeline& request, const Timeline& ancestor) {
   if (request.pg_version && *request.pg_version != ancestor.pg_version())
     return fail(ErrorCode::kInvalid, fmt::format("a branch of timeline {} must use PostgreSQL {} like its ancestor, "
                                                  "not {}",
@@ -48,7 +48,7 @@ Result<ClusterImage> initdb_image(const NewTimeline& request, const TenantsOptio
 
 // Returns the retry policy for uploads. Only imports retry, so that a short outage of the object store does not waste
 // hours of work.
-layer::TenantStore::TryAgain patience_of(const NewTimeline& request) {
+layer::TenantStore::ShouldRetry upload_retry_policy(const NewTimeline& request) {
   if (request.import_from.empty()) return {};
   return [&request, retries = 0](const Error& error) mutable {
     const bool is_final = error.code == ErrorCode::kFenced || error.code == ErrorCode::kCanceled || error.code == ErrorCode::kCorrupt;
@@ -89,7 +89,7 @@ Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& req
   if (!request.id.is_valid()) return fail(ErrorCode::kInvalid, "the timeline id must not be zero");
   // Check before locking, because an attach may hold the lock while the object store hangs.
   HELIUM_TRY(check_active());
-  const std::shared_lock beside_others(tree_mutex_);
+  const std::shared_lock tree_lock(tree_mutex_);
   HELIUM_TRY(check_active());
   if (find_entry(request.id)) return fail(ErrorCode::kExists, fmt::format("timeline {} already exists", request.id));
   TimelineEntry ancestor;
@@ -110,11 +110,11 @@ Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& req
 Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_root(const NewTimeline& request) {
   HELIUM_ASSIGN(const ClusterImage image,
                 request.import_from.empty() ? initdb_image(request, options_) : ClusterImage::open(request.import_from));
-  ImageProgress unwatched;
+  ImageProgress unused_progress;
   const auto fill = [&](layer::TimelineStore& store) {
-    return image.import_into(store, request.progress ? *request.progress : unwatched);
+    return image.import_into(store, request.progress ? *request.progress : unused_progress);
   };
-  HELIUM_ASSIGN(auto store, stores_.create({.timeline_id = request.id, .start_lsn = image.end_lsn()}, fill, patience_of(request)));
+  HELIUM_ASSIGN(auto store, stores_.create({.timeline_id = request.id, .start_lsn = image.end_lsn()}, fill, upload_retry_policy(request)));
   log::info("timeline created", {{"timeline", to_string(TenantTimelineId{id_, request.id})},
                                  {"pg_version", image.pg_version()},
                                  {"data_checksums", image.data_checksums()},
@@ -124,15 +124,15 @@ Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_root(const NewTimel
 
 Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_branch(const NewTimeline& request, const TimelineEntry& entry) {
   Timeline& ancestor = *entry.timeline;
-  HELIUM_TRY(check_is_like(request, ancestor));
-  if (!request.ancestor_start_lsn && !ancestor.inherits_all()) return fail(ancestor.waits_for_ancestor());
-  const Lsn asked = request.ancestor_start_lsn.value_or(ancestor.readable_lsn());
+  HELIUM_TRY(check_matches_ancestor(request, ancestor));
+  if (!request.ancestor_start_lsn && !ancestor.has_inherited_data()) return fail(ancestor.ancestor_lag_error());
+  const Lsn requested_lsn = request.ancestor_start_lsn.value_or(ancestor.readable_lsn());
   HELIUM_ASSIGN(const Timeline::BranchPoint point,
-                ancestor.branch_point(asked, request.exact ? Timeline::Rounding::kExact : Timeline::Rounding::kDown));
+                ancestor.branch_point(requested_lsn, request.exact ? Timeline::Rounding::kExact : Timeline::Rounding::kDown));
   // A branch point that the ancestor has not ingested yet must be a record end, or the branch could never start.
   if (!point.start && point.lsn != ancestor.start_lsn()) {
     if (auto ends = check_record_end(entry.wal_sources(request.safekeepers), entry.id, ancestor.pg_version(), point.lsn); !ends) {
-      ancestor.forget_position(point.lsn);
+      ancestor.cancel_position_request(point.lsn);
       return fail(std::move(ends).error());
     }
   }
@@ -141,7 +141,7 @@ Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_branch(const NewTim
   HELIUM_ASSIGN(auto store, stores_.create({request.id, point.lsn, ancestor.store(), point.lsn, encode(metadata)}));
   log::info("branch created", {{"timeline", to_string(TenantTimelineId{id_, request.id})},
                                {"ancestor", *request.ancestor_id},
-                               {"asked", asked},
+                               {"asked", requested_lsn},
                                {"lsn", point.lsn},
                                {"ahead", !point.start.has_value()}});
   return store;

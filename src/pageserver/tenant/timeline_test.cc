@@ -70,7 +70,7 @@ TEST_F(Branches, ABranchAheadOfItsAncestorWaitsForIt) {
 }
 
 // A walk that queried each ancestor twice would take 2^60 steps.
-TEST_F(Branches, ALongChainThatIsBehindAnswersAtOnce) {
+TEST_F(Branches, ALongLaggingChainRespondsImmediately) {
   ingest(commit(1001));
   const RecordBuilder next = full_page(kRel, 0, 7);
   const Lsn ahead = next_start_ + ((next.build(last_start_).size() + 7) & ~size_t{7});
@@ -82,7 +82,7 @@ TEST_F(Branches, ALongChainThatIsBehindAnswersAtOnce) {
   }
   const auto leaf = chain.back();
   EXPECT_EQ(leaf->readable_lsn(), timeline_->last_record_lsn());
-  EXPECT_FALSE(leaf->inherits_all());
+  EXPECT_FALSE(leaf->has_inherited_data());
   EXPECT_EQ(leaf->start_ingest().error().code, ErrorCode::kUnavailable);
   EXPECT_NE(leaf->ingest_error(), "");
   bool reached = false;
@@ -90,11 +90,11 @@ TEST_F(Branches, ALongChainThatIsBehindAnswersAtOnce) {
   EXPECT_FALSE(reached);
   EXPECT_EQ(ingest(next), ahead);
   EXPECT_TRUE(reached);
-  EXPECT_TRUE(leaf->inherits_all());
+  EXPECT_TRUE(leaf->has_inherited_data());
   EXPECT_EQ(leaf->readable_lsn(), ahead);
 }
 
-TEST_F(Branches, AWantedPositionIsKeptAcrossRestarts) {
+TEST_F(Branches, ARequestedPositionIsStoredAcrossRestarts) {
   ingest(commit(1001));
   const RecordBuilder next = full_page(kRel, 0, 7);
   const Lsn middle = next_start_ + ((next.build(last_start_).size() + 7) & ~size_t{7});
@@ -154,14 +154,14 @@ TEST_F(Branches, AfterACrashABranchWithAStateWaitsForItsAncestor) {
   root.reset();
   const auto open = [&](const char* name, const std::shared_ptr<Timeline>& ancestor, const TenantTimelineId& id) {
     auto store = layer::TimelineStore::open(
-        folder_ / name, [&](const TimelineId&) -> Result<std::shared_ptr<layer::TimelineStore>> { return ancestor->store(); });
+        dir_ / name, [&](const TimelineId&) -> Result<std::shared_ptr<layer::TimelineStore>> { return ancestor->store(); });
     return *Timeline::attach(id, *store, ancestor, options());
   };
   root = open("root", nullptr, root_id_);
   child = open("child", root, child_id);
   EXPECT_EQ(root->last_record_lsn(), durable);
   EXPECT_EQ(child->last_record_lsn(), childs_end);
-  EXPECT_FALSE(child->inherits_all());
+  EXPECT_FALSE(child->has_inherited_data());
   EXPECT_EQ(child->readable_lsn(), durable);
   EXPECT_EQ(child->start_ingest().error().code, ErrorCode::kUnavailable);
   EXPECT_NE(child->ingest_error(), "");
@@ -190,7 +190,7 @@ TEST_F(Branches, AfterACrashABranchWithAStateWaitsForItsAncestor) {
   EXPECT_EQ(fill_of(kRel, 2, end), 3);
 }
 
-TEST_F(Branches, APositionBehindAPageHeaderIsTheEndOfTheRecordBefore) {
+TEST_F(Branches, APositionAfterAPageHeaderIsTheEndOfThePreviousRecord) {
   // Add records until one ends exactly at the end of a WAL page.
   ingest(commit(1001));
   while (pg::wal_page_offset(next_start_) != 0) {
@@ -220,7 +220,7 @@ class FullDisk : public TestTimeline {
   const std::shared_ptr<layer::FaultDisk> disk_ = std::make_shared<layer::FaultDisk>(0);
 };
 
-TEST_F(FullDisk, WhoWaitsForItHoldsNoLockThatRequestsNeed) {
+TEST_F(FullDisk, AThreadWaitingForSpaceHoldsNoLockThatRequestsNeed) {
   disk_->set_full(true);
   ingest(full_page(kRel, 0, 1));
   EXPECT_EQ(timeline_->checkpoint().error().code, ErrorCode::kNoSpace);
@@ -230,18 +230,18 @@ TEST_F(FullDisk, WhoWaitsForItHoldsNoLockThatRequestsNeed) {
   const auto late = Clock::now() + std::chrono::hours(1);
   auto freezing = std::async(std::launch::async, [&] { return timeline_->freeze_if_due(late); });
   // None of these requests may wait for the disk.
-  auto asking = std::async(std::launch::async, [&] {
+  auto pending_call = std::async(std::launch::async, [&] {
     EXPECT_EQ(timeline_->checkpoint().error().code, ErrorCode::kNoSpace);
     EXPECT_TRUE(timeline_->check_history({}, kStart).has_value());
     EXPECT_TRUE(timeline_->announce_history({}).has_value());
-    timeline_->housekeep(Clock::now());
+    timeline_->run_maintenance(Clock::now());
     EXPECT_TRUE(timeline_->start_ingest().has_value());
   });
-  EXPECT_EQ(asking.wait_for(std::chrono::seconds(120)), std::future_status::ready);
+  EXPECT_EQ(pending_call.wait_for(std::chrono::seconds(120)), std::future_status::ready);
   EXPECT_EQ(freezing.wait_for(std::chrono::seconds(0)), std::future_status::timeout);
   disk_->set_full(false);
   EXPECT_TRUE(freezing.get().has_value());
-  asking.get();
+  pending_call.get();
   EXPECT_TRUE(timeline_->checkpoint().has_value());
   EXPECT_EQ(timeline_->disk_consistent_lsn(), timeline_->last_record_lsn());
 }
@@ -251,7 +251,7 @@ class ColdDisk : public TestTimeline {
  protected:
   void SetUp() override {
     store_options_.disk = disk_;
-    store_options_.cache = std::make_shared<layer::BlockCache>(0);
+    store_options_.block_cache = std::make_shared<layer::BlockCache>(0);
     TestTimeline::SetUp();
   }
   const std::shared_ptr<layer::FaultDisk> disk_ = std::make_shared<layer::FaultDisk>(0);
@@ -272,11 +272,11 @@ TEST_F(ColdDisk, ABranchAtTheEndOfTheRecordThatIsBeingIngestedCanStart) {
   });
   auto ingesting = std::async(std::launch::async, [&] { return ingest(next); });
   ASSERT_EQ(begun.get_future().wait_for(std::chrono::seconds(60)), std::future_status::ready);
-  auto asking = std::async(std::launch::async, [&] { return timeline_->branch_point(end, Timeline::Rounding::kExact); });
-  asking.wait_for(std::chrono::milliseconds(200));  // branch_point() either returns or waits for the record.
+  auto pending_call = std::async(std::launch::async, [&] { return timeline_->branch_point(end, Timeline::Rounding::kExact); });
+  pending_call.wait_for(std::chrono::milliseconds(200));  // branch_point() either returns or waits for the record.
   go_on.set_value();
   ASSERT_EQ(ingesting.get(), end);
-  const auto point = asking.get();
+  const auto point = pending_call.get();
   ASSERT_TRUE(point.has_value()) << point.error().message;
   EXPECT_EQ(point->lsn, end);
   ingest(full_page(kRel, 0, 3));
@@ -309,19 +309,19 @@ TEST(LsnWaiters, EachCallbackRunsOnce) {
   waiters.add(Lsn(20), far, [&](Status status) { ready += status.has_value(); });
   waiters.add(Lsn(30), Clock::now(), [&](Status status) { late += !status && status.error().code == ErrorCode::kTimeout; });
   waiters.add(Lsn(40), far, [&](Status status) { closed += !status && status.error().code == ErrorCode::kCanceled; });
-  EXPECT_EQ(waiters.wanted(), Lsn(40));
+  EXPECT_EQ(waiters.max_awaited_lsn(), Lsn(40));
   waiters.advance(Lsn(25));
   EXPECT_EQ(ready, 2);
   waiters.expire(Clock::now() + std::chrono::seconds(1), "");
   EXPECT_EQ(late, 1);
   waiters.close();
   EXPECT_EQ(closed, 1);
-  EXPECT_FALSE(waiters.wanted().is_valid());
+  EXPECT_FALSE(waiters.max_awaited_lsn().is_valid());
   waiters.advance(Lsn(100));
   EXPECT_EQ(ready + late + closed, 4);
 }
 
-TEST(WalSources, TheOneWithMostWalIsChosenAndAFailedOneRests) {
+TEST(WalSources, TheSourceWithMostWalIsChosenAndAFailedOneBacksOff) {
   const HostPort a{"127.0.0.1", 1}, b{"127.0.0.1", 2};
   const auto now = Clock::now();
   WalSources sources;
@@ -332,14 +332,14 @@ TEST(WalSources, TheOneWithMostWalIsChosenAndAFailedOneRests) {
   EXPECT_FALSE(sources.choose(Lsn(30), now).has_value()) << "nothing to fetch";
   sources.on_failure(b, now);
   EXPECT_EQ(sources.choose(Lsn(10), now), a);
-  EXPECT_EQ(sources.choose(Lsn(10), now + WalSources::kFirstRest), b);
+  EXPECT_EQ(sources.choose(Lsn(10), now + WalSources::kMinBackoff), b);
   sources.on_hint(a, Lsn(50), now);
   EXPECT_EQ(sources.choose(Lsn(40), now), a) << "a compute says that it has it";
   for (int i = 0; i < 20; ++i) sources.on_failure(a, now);
-  EXPECT_LE(*sources.next_change(now), now + WalSources::kLongestRest);
+  EXPECT_LE(*sources.next_change(now), now + WalSources::kMaxBackoff);
 }
 
-TEST(WalSources, WhenReadersWaitEverySourceIsTriedInTurnWithoutNews) {
+TEST(WalSources, WhenReadersWaitEverySourceIsTriedWithoutBrokerUpdates) {
   const HostPort a{"127.0.0.1", 1}, b{"127.0.0.1", 2};
   const auto now = Clock::now();
   WalSources sources;
@@ -349,56 +349,56 @@ TEST(WalSources, WhenReadersWaitEverySourceIsTriedInTurnWithoutNews) {
   EXPECT_EQ(sources.choose(Lsn(30), now, Lsn(31)), a);
   sources.on_failure(a, now);
   EXPECT_EQ(sources.choose(Lsn(30), now, Lsn(31)), b);
-  sources.on_failure(b, now + WalSources::kFirstRest / 2);
+  sources.on_failure(b, now + WalSources::kMinBackoff / 2);
   EXPECT_FALSE(sources.choose(Lsn(30), now, Lsn(31)).has_value()) << "both rest";
-  EXPECT_EQ(sources.choose(Lsn(30), now + 2 * WalSources::kFirstRest, Lsn(31)), a);
+  EXPECT_EQ(sources.choose(Lsn(30), now + 2 * WalSources::kMinBackoff, Lsn(31)), a);
 }
 
-TEST(WalSources, AStreamThatStandsStillIsLeftForAnyoneWhoHasMore) {
+TEST(WalSources, AStalledStreamIsLeftForASourceWithMoreWal) {
   const HostPort a{"127.0.0.1", 1}, b{"127.0.0.1", 2};
   const auto now = Clock::now();
   WalSources sources;
   sources.on_progress(a, Lsn(100));
   sources.on_progress(b, Lsn(100));
-  EXPECT_FALSE(sources.give_up(a, Lsn(100), now)) << "nobody has more";
+  EXPECT_FALSE(sources.abandon_if_stalled(a, Lsn(100), now)) << "nobody has more";
   sources.on_progress(b, Lsn(101));
-  EXPECT_TRUE(sources.give_up(a, Lsn(100), now));
+  EXPECT_TRUE(sources.abandon_if_stalled(a, Lsn(100), now));
   EXPECT_EQ(sources.choose(Lsn(100), now), b);
 }
 
-TEST(WalSources, WhatWasSaidOfOneThatStoodStillDoesNotCountAnyMore) {
+TEST(WalSources, TheReportedPositionOfAStalledSourceIsDiscarded) {
   const HostPort a{"127.0.0.1", 1}, b{"127.0.0.1", 2};
   const auto now = Clock::now();
   WalSources sources;
   sources.on_hint(a, Lsn(200), now);
   sources.on_hint(b, Lsn(200), now);
   EXPECT_EQ(sources.choose(Lsn(100), now), a);
-  EXPECT_TRUE(sources.give_up(a, Lsn(100), now));
+  EXPECT_TRUE(sources.abandon_if_stalled(a, Lsn(100), now));
   EXPECT_EQ(sources.choose(Lsn(100), now), b);
-  EXPECT_EQ(sources.choose(Lsn(100), now + WalSources::kFirstRest), b) << "not because it rests only";
+  EXPECT_EQ(sources.choose(Lsn(100), now + WalSources::kMinBackoff), b) << "not because it rests only";
 }
 
 TEST(HotPages, ABusyPageIsDueInTimeAmongMoreThanAreCounted) {
   HotPages pages;
   const auto is_due = [&](uint32_t blkno) {
     const layer::Put put{layer::Key::rel_block(kRel, blkno), layer::ValueKind::kRecord, false, {}};
-    return !pages.count({&put, 1}).empty();
+    return !pages.count_puts({&put, 1}).empty();
   };
-  for (uint32_t record = 1, other = 1; record <= 2 * HotPages::kChain; ++record) {
-    ASSERT_EQ(is_due(0), record % HotPages::kChain == 0) << record;
+  for (uint32_t record = 1, other = 1; record <= 2 * HotPages::kMaxChainLength; ++record) {
+    ASSERT_EQ(is_due(0), record % HotPages::kMaxChainLength == 0) << record;
     for (int i = 0; i < 600; ++i) ASSERT_FALSE(is_due(other++));
   }
 }
 
 using Batches = TestTimeline;
 
-TEST_F(Batches, AWantedPositionInsideIsKeptAndWhatCameBeforeAnErrorCounts) {
+TEST_F(Batches, ARequestedPositionIsStoredAndRecordsBeforeAnErrorRemain) {
   HandMadeWal wal{kStart, last_start_};
   std::vector<Lsn> ends;
   for (uint32_t i = 0; i < 100; ++i) ends.push_back(wal.add(smgr_create({1663, 5, 20'000 + i, pg::Fork::kMain})));
   wal.last_record_start = kStart;
   wal.add(commit(1001));  // Its prev link is wrong.
-  timeline_->want_position(ends[70]);
+  timeline_->request_position(ends[70]);
   bool was_woken = false;
   timeline_->when_readable(ends.back(), Clock::time_point::max(), [&](Status waited) { was_woken = waited.has_value(); });
   pg::WalStreamDecoder decoder(kStart, 15);

@@ -7,7 +7,7 @@
 // any readable LSN. Files are not synced, because the model tests the relative progress of timelines and not power
 // loss.
 //
-// step() and settle() return a description of the mismatch, or an empty string.
+// step() and ingest_all_and_check() return a description of the mismatch, or an empty string.
 
 #pragma once
 
@@ -30,23 +30,23 @@ namespace helium::pageserver {
 class BranchModel {
  public:
   // Bugs that a test can inject to prove that the model detects them.
-  enum class Plant {
+  enum class InjectedBug {
     kNone,
     // After a restart, a branch with a saved ingest state ingests WAL without waiting for its ancestor (rule 22).
     kChildBeforeParent,
   };
 
-  explicit BranchModel(uint64_t seed, Plant plant = Plant::kNone, layer::CacheBug cache_bug = layer::CacheBug::kNone)
-      : plant_(plant), random_(seed), versions_(std::make_shared<layer::PlantedVersionCache>(cache_bug)) {
-    char folder[] = "/tmp/helium-branches-XXXXXX";
-    CHECK(mkdtemp(folder) != nullptr);
-    folder_ = folder;
+  explicit BranchModel(uint64_t seed, InjectedBug plant = InjectedBug::kNone, layer::CacheBug cache_bug = layer::CacheBug::kNone)
+      : bug_(plant), random_(seed), versions_(std::make_shared<layer::PlantedVersionCache>(cache_bug)) {
+    char dir[] = "/tmp/helium-branches-XXXXXX";
+    CHECK(mkdtemp(dir) != nullptr);
+    dir_ = dir;
     create_root();
   }
   ~BranchModel() {
     for (auto it = branches_.rbegin(); it != branches_.rend(); ++it) it->get()->live.reset();
     std::error_code ignored;
-    std::filesystem::remove_all(folder_, ignored);
+    std::filesystem::remove_all(dir_, ignored);
   }
 
   std::string step() {
@@ -55,27 +55,27 @@ class BranchModel {
     if (choice < 46) return append(branch);
     if (choice < 76) return ingest(branch, 1 + pick(6));
     if (choice < 84) return checkpoint(branch);
-    if (choice < 88) return branches_.size() < kMaxBranches ? fork(branch) : "";
-    if (choice < 92) return die_and_start();
+    if (choice < 88) return branches_.size() < kMaxBranches ? create_branch(branch) : "";
+    if (choice < 92) return crash_and_restart();
     return check(branch);
   }
 
   // Runs compaction jobs on one branch. At random, it first advances the GC cutoff and also requests image layers.
   std::string compact() {
     Branch& branch = *branches_[pick(branches_.size())];
-    if (!branch.live->inherits_all()) return "";
+    if (!branch.live->has_inherited_data()) return "";
     layer::TimelineStore& store = *branch.live->store();
-    if (const Status done = pick(2) == 0 ? store.history().forget_before(store.disk_consistent_lsn(), 0) : Status(); !done)
+    if (const Status done = pick(2) == 0 ? store.history().advance_gc_cutoff(store.disk_consistent_lsn(), 0) : Status(); !done)
       return done.error().message;
     if (auto wrong = checkpoint(branch); !wrong.empty()) return wrong;
-    const layer::JobOrder order{Lsn::max(), pick(2) == 0 ? Lsn::max() : Lsn()};
+    const layer::CompactionRequest order{Lsn::max(), pick(2) == 0 ? Lsn::max() : Lsn()};
     Result<bool> more = true;
     while (more && *more) more = store.compactor().run_job(order);
     return more ? check_at(branch, branch.live->oldest_lsn()) : describe(branch) + ": " + more.error().message;
   }
 
   // Ingests all remaining WAL, then compares every branch at several LSNs.
-  std::string settle() {
+  std::string ingest_all_and_check() {
     for (const auto& branch : branches_) {  // Ancestors come first.
       if (auto wrong = ingest(*branch, SIZE_MAX); !wrong.empty()) return wrong;
       if (branch->live->last_record_lsn() != branch->end_lsn()) return describe(*branch) + " did not ingest all of its WAL";
@@ -86,14 +86,14 @@ class BranchModel {
     return "";
   }
 
-  // Runs the size checks of `helium verify` over all WAL of all branches. Call it after settle().
+  // Runs the size checks of `helium verify` over all WAL of all branches. Call it after ingest_all_and_check().
   std::string verify_sizes() const {
     for (const auto& branch : branches_) {
       Lsn before = branch->start_lsn;
       for (const Record& record : branch->wal) {
         const auto found = check_sizes(branch->live->reader(), *pg::decode_record(record.bytes, 15), before, record.end);
         if (!found) return describe(*branch) + ": " + found.error().message;
-        if (!found->empty()) return describe(*branch) + " at " + to_string(record.end) + ": " + (*found)[0].what + " " + (*found)[0].detail;
+        if (!found->empty()) return describe(*branch) + " at " + to_string(record.end) + ": " + (*found)[0].location + " " + (*found)[0].detail;
         before = record.end;
       }
     }
@@ -102,7 +102,7 @@ class BranchModel {
 
   // Resets all branches so that they ingest their WAL again, like `helium timeline rebuild`. Removes the injected bug.
   std::string rebuild() {
-    plant_ = Plant::kNone;
+    bug_ = InjectedBug::kNone;
     for (auto it = branches_.rbegin(); it != branches_.rend(); ++it) (*it)->live.reset();
     for (const auto& branch : branches_) {
       if (branch->ancestor == nullptr) continue;
@@ -156,16 +156,16 @@ class BranchModel {
   layer::StoreOptions store_options() const {
     layer::StoreOptions options = layer::StoreOptions::defaults();
     options.scheduler = nullptr;
-    options.limits = {.deltas = 2, .column_bytes = 200'000, .gain_bytes = 100, .chain_records = 4};
+    options.limits = {.max_deltas = 2, .partition_bytes = 200'000, .min_gain_bytes = 100, .max_chain_records = 4};
     options.disk = disk_;
-    options.versions = versions_;
+    options.version_cache = versions_;
     return options;
   }
 
   void create_root() {
     auto root = std::make_unique<Branch>();
     root->id = {random_id<TenantId>(), random_id<TimelineId>()};
-    root->dir = folder_ / "0";
+    root->dir = dir_ / "0";
     root->start_lsn = Lsn(0x1000028);
     root->start_record = Lsn(0x1000028 - 0x78);
     const pg::ControlFile control = test_control_file();
@@ -280,20 +280,20 @@ class BranchModel {
 
   // Creates a branch at the end of the parent's WAL, which may not be ingested yet, or at a random record end, which is
   // either exact or rounded down.
-  std::string fork(Branch& parent) {
-    const bool now = pick(2) == 0;
-    const auto rounding = now || pick(2) == 0 ? Timeline::Rounding::kExact : Timeline::Rounding::kDown;
+  std::string create_branch(Branch& parent) {
+    const bool at_end = pick(2) == 0;
+    const auto rounding = at_end || pick(2) == 0 ? Timeline::Rounding::kExact : Timeline::Rounding::kDown;
     const size_t ends = parent.states.size();
-    const Lsn asked = now ? parent.end_lsn() : std::next(parent.states.begin(), static_cast<ptrdiff_t>(pick(ends)))->first;
-    const auto point = parent.live->branch_point(asked, rounding);
+    const Lsn requested_lsn = at_end ? parent.end_lsn() : std::next(parent.states.begin(), static_cast<ptrdiff_t>(pick(ends)))->first;
+    const auto point = parent.live->branch_point(requested_lsn, rounding);
     if (!point) {
-      if (point.error().code == ErrorCode::kLsnTooOld && is_given_up(parent, Lsn(asked.bytes() - 1))) return "";
+      if (point.error().code == ErrorCode::kLsnTooOld && is_expired(parent, Lsn(requested_lsn.bytes() - 1))) return "";
       if (point.error().code == ErrorCode::kUnavailable || point.error().code == ErrorCode::kLsnInFuture) return "";
       return describe(parent) + " returned no branch point: " + point.error().message;
     }
     auto child = std::make_unique<Branch>();
     child->id = {parent.id.tenant, random_id<TimelineId>()};
-    child->dir = folder_ / std::to_string(branches_.size());
+    child->dir = dir_ / std::to_string(branches_.size());
     child->ancestor = &parent;
     child->start_lsn = point->lsn;
     // A rounded branch point may precede the parent's own start, and so belong to an ancestor.
@@ -319,7 +319,7 @@ class BranchModel {
     return "";
   }
 
-  std::string die_and_start() {
+  std::string crash_and_restart() {
     for (auto it = branches_.rbegin(); it != branches_.rend(); ++it) (*it)->live.reset();
     return start();
   }
@@ -333,7 +333,7 @@ class BranchModel {
       if (!store) return describe(*branch) + " could not be opened: " + store.error().message;
       std::shared_ptr<Timeline> ancestor = branch->ancestor != nullptr ? branch->ancestor->live : nullptr;
       // A timeline that is attached without its ancestor does not wait for it.
-      if (plant_ == Plant::kChildBeforeParent && decode_timeline_metadata((*store)->metadata())->state) ancestor = nullptr;
+      if (bug_ == InjectedBug::kChildBeforeParent && decode_timeline_metadata((*store)->metadata())->state) ancestor = nullptr;
       branch->live = *Timeline::attach(branch->id, std::move(*store), std::move(ancestor), {});
     }
     return "";
@@ -343,14 +343,14 @@ class BranchModel {
 
   std::string check(Branch& branch) {
     // Pick an LSN from the branch's own history or from an ancestor's.
-    Branch* of = &branch;
-    while (of->ancestor != nullptr && pick(4) == 0) of = of->ancestor;
-    const Lsn at = std::next(of->states.begin(), static_cast<ptrdiff_t>(pick(of->states.size())))->first;
+    Branch* owner = &branch;
+    while (owner->ancestor != nullptr && pick(4) == 0) owner = owner->ancestor;
+    const Lsn at = std::next(owner->states.begin(), static_cast<ptrdiff_t>(pick(owner->states.size())))->first;
     return check_at(branch, at);
   }
 
-  static bool is_given_up(const Branch& branch, Lsn at) {
-    if (branch.ancestor != nullptr && at <= branch.start_lsn) return at < branch.start_lsn && is_given_up(*branch.ancestor, at);
+  static bool is_expired(const Branch& branch, Lsn at) {
+    if (branch.ancestor != nullptr && at <= branch.start_lsn) return at < branch.start_lsn && is_expired(*branch.ancestor, at);
     return at < branch.live->store()->gc_cutoff_lsn();
   }
 
@@ -360,10 +360,10 @@ class BranchModel {
   }
 
   std::string check_at(const Branch& branch, Lsn at) const {
-    if (plant_ == Plant::kNone && branch.live->readable_lsn() != readable(branch))
+    if (bug_ == InjectedBug::kNone && branch.live->readable_lsn() != readable(branch))
       return describe(branch) + " reports the readable LSN " + to_string(branch.live->readable_lsn()) + ", not " +
              to_string(readable(branch));
-    if (at < branches_[0]->start_lsn || at > readable(branch) || is_given_up(branch, at)) return "";
+    if (at < branches_[0]->start_lsn || at > readable(branch) || is_expired(branch, at)) return "";
     const State& expected = state_at(branch, at);
     const PageReader& reader = branch.live->reader();
     const std::string where = describe(branch) + " at " + to_string(at) + ": ";
@@ -372,10 +372,10 @@ class BranchModel {
       if (!size) return where + size.error().message;
       const auto rel = expected.rels.find(relnode);
       const int64_t nblocks = *size ? int64_t{(*size)->nblocks} : -1;
-      const int64_t wanted = rel == expected.rels.end() ? -1 : static_cast<int64_t>(rel->second.size());
-      if (nblocks != wanted)
+      const int64_t expected_nblocks = rel == expected.rels.end() ? -1 : static_cast<int64_t>(rel->second.size());
+      if (nblocks != expected_nblocks)
         return where + "relation " + std::to_string(relnode) + " has " + std::to_string(nblocks) + " blocks, not " +
-               std::to_string(wanted);
+               std::to_string(expected_nblocks);
       if (!*size) continue;
       std::vector<uint32_t> blknos((*size)->nblocks);
       std::iota(blknos.begin(), blknos.end(), 0);
@@ -408,9 +408,9 @@ class BranchModel {
     return "";
   }
 
-  Plant plant_;
+  InjectedBug bug_;
   std::mt19937_64 random_;
-  std::filesystem::path folder_;
+  std::filesystem::path dir_;
   const std::shared_ptr<Disk> disk_ = std::make_shared<layer::FaultDisk>(0);
   const std::shared_ptr<layer::VersionCache> versions_;
   std::vector<std::unique_ptr<Branch>> branches_;  // Ancestors come first.

@@ -44,7 +44,7 @@ class RecordBuilder {
     headers_.u16(static_cast<uint16_t>(page.size()));
     headers_.u16(0);  // hole_offset
     headers_.u8(0);   // neither a hole nor BKPIMAGE_APPLY
-    add_place(rel, blkno);
+    add_block_location(rel, blkno);
     data_.raw(page);
     data_.raw(data);
     return *this;
@@ -57,7 +57,7 @@ class RecordBuilder {
     headers_.u16(static_cast<uint16_t>(page.size()));
     headers_.u16(0);     // hole_offset
     headers_.u8(0x02);   // BKPIMAGE_APPLY
-    add_place(rel, blkno);
+    add_block_location(rel, blkno);
     data_.raw(page);
     return *this;
   }
@@ -70,7 +70,7 @@ class RecordBuilder {
     headers_.u16(static_cast<uint16_t>(pg::kBlockSize - (upper - lower)));
     headers_.u16(lower);       // hole_offset
     headers_.u8(0x02 | 0x01);  // BKPIMAGE_APPLY, BKPIMAGE_HAS_HOLE
-    add_place(rel, blkno);
+    add_block_location(rel, blkno);
     data_.raw(page.first(lower));
     data_.raw(page.subspan(upper));
     return *this;
@@ -113,9 +113,9 @@ class RecordBuilder {
     headers_.u8(id);
     headers_.u8(static_cast<uint8_t>(rel.forknum) | flags);
     headers_.u16(static_cast<uint16_t>(data.size()));
-    add_place(rel, blkno);
+    add_block_location(rel, blkno);
   }
-  void add_place(const pg::RelTag& rel, uint32_t blkno) {
+  void add_block_location(const pg::RelTag& rel, uint32_t blkno) {
     headers_.u32(rel.spcnode);
     headers_.u32(rel.dbnode);
     headers_.u32(rel.relnode);

@@ -25,28 +25,28 @@ class StockCluster {
 
   // Copies `data_dir`. `settings` contains postgresql.conf lines.
   StockCluster(const std::filesystem::path& data_dir, const std::string& settings) {
-    char folder[] = "/tmp/helium-stock-XXXXXX";
-    if (!mkdtemp(folder)) ADD_FAILURE() << "mkdtemp";
-    folder_ = folder;
+    char dir[] = "/tmp/helium-stock-XXXXXX";
+    if (!mkdtemp(dir)) ADD_FAILURE() << "mkdtemp";
+    dir_ = dir;
     auto listener = tcp_listen({"127.0.0.1", 0});
     port_ = local_port(*listener);
     listener->reset();
-    std::filesystem::copy(data_dir, folder_ / "data", std::filesystem::copy_options::recursive);
-    write(folder_ / "data" / "postgresql.auto.conf",
+    std::filesystem::copy(data_dir, dir_ / "data", std::filesystem::copy_options::recursive);
+    write(dir_ / "data" / "postgresql.auto.conf",
           "listen_addresses='127.0.0.1'\nunix_socket_directories=''\nport=" + std::to_string(port_) +
               "\nfsync=off\nshared_buffers=32MB\nwal_keep_size=4GB\nmax_wal_size=8GB\nwal_recycle=off\nlock_timeout=10s\n"
               "checkpoint_timeout=1h\nlogging_collector=off\n" + settings);
-    shell("chown -R postgres " + folder_.string() + " 2>/dev/null; chmod 700 " + (folder_ / "data").string(), false);
+    shell("chown -R postgres " + dir_.string() + " 2>/dev/null; chmod 700 " + (dir_ / "data").string(), false);
   }
   ~StockCluster() {
     if (running_) stop("immediate");
     std::error_code ignored;
-    std::filesystem::remove_all(folder_, ignored);
+    std::filesystem::remove_all(dir_, ignored);
   }
 
   void start() {
     pg_shell(std::string(kBinDir) + "/pg_ctl -w -t 60 -D " + data_dir().string() + " -l " +
-             (folder_ / "log").string() + " start");
+             (dir_ / "log").string() + " start");
     running_ = true;
   }
   void stop(const std::string& mode = "fast") {
@@ -56,7 +56,7 @@ class StockCluster {
 
   // Runs SQL and returns one line per row, with columns separated by '|'.
   std::string sql(const std::string& text, const std::string& database = "postgres") {
-    const std::filesystem::path file = folder_ / "sql";
+    const std::filesystem::path file = dir_ / "sql";
     write(file, text);
     return shell(std::string("psql -X -q -A -t -v ON_ERROR_STOP=1 ") + connection() + " -d " + database + " -f " +
                  file.string());
@@ -64,16 +64,16 @@ class StockCluster {
   std::string pgbench(const std::string& arguments) {
     return shell(std::string(kBinDir) + "/pgbench " + connection() + " " + arguments + " postgres");
   }
-  std::filesystem::path data_dir() const { return folder_ / "data"; }
+  std::filesystem::path data_dir() const { return dir_ / "data"; }
   std::string connection() const { return "-h 127.0.0.1 -p " + std::to_string(port_) + " -U cloud_admin"; }
 
   std::string shell(const std::string& command, bool must_succeed = true) {
     FILE* pipe = popen(("{ " + command + "\n} 2>&1").c_str(), "r");
     std::string output;
     char buffer[4096];
-    while (const size_t got = fread(buffer, 1, sizeof(buffer), pipe)) output.append(buffer, got);
+    while (const size_t bytes_read = fread(buffer, 1, sizeof(buffer), pipe)) output.append(buffer, bytes_read);
     if (const int status = pclose(pipe); status != 0 && must_succeed)
-      ADD_FAILURE() << command << "\n" << output << "\n" << log_end();
+      ADD_FAILURE() << command << "\n" << output << "\n" << log_tail();
     return output;
   }
 
@@ -83,14 +83,14 @@ class StockCluster {
     const std::string quiet = " </dev/null >/dev/null 2>&1";
     shell((geteuid() == 0 ? "runuser -u postgres -- " + command : command) + quiet);
   }
-  std::string log_end() { return shell("tail -20 " + (folder_ / "log").string(), false); }
+  std::string log_tail() { return shell("tail -20 " + (dir_ / "log").string(), false); }
   static void write(const std::filesystem::path& path, const std::string& text) {
     FILE* file = fopen(path.c_str(), "w");
     fwrite(text.data(), 1, text.size(), file);
     fclose(file);
   }
 
-  std::filesystem::path folder_;
+  std::filesystem::path dir_;
   uint16_t port_ = 0;
   bool running_ = false;
 };

@@ -122,24 +122,24 @@ class StockClusterTest : public testing::Test {
  protected:
   void SetUp() override {
     if (!StockCluster::is_available()) GTEST_SKIP() << "needs Debian's postgresql-15";
-    char folder[] = "/tmp/helium-pageserver-XXXXXX";
-    ASSERT_NE(mkdtemp(folder), nullptr);
-    folder_ = folder;
+    char dir[] = "/tmp/helium-pageserver-XXXXXX";
+    ASSERT_NE(mkdtemp(dir), nullptr);
+    dir_ = dir;
   }
   void TearDown() override {
     std::error_code ignored;
-    fs::remove_all(folder_, ignored);
+    fs::remove_all(dir_, ignored);
   }
 
   void run(const std::string& settings, bool expect_check_images) {
-    Imported imported(folder_ / "ps", true);
+    Imported imported(dir_ / "ps", true);
     ASSERT_FALSE(HasFatalFailure());
     const TenantTimelineId id{random_id<TenantId>(), random_id<TimelineId>()};
     ASSERT_TRUE(imported.tenants().create_tenant(id.tenant).has_value());
     auto created = imported.tenants().create_timeline(id.tenant, {.id = id.timeline});
     ASSERT_TRUE(created.has_value()) << created.error().message;
     fs::path image;
-    for (const auto& entry : fs::directory_iterator(folder_ / "ps" / "initdb_cache")) image = entry.path();
+    for (const auto& entry : fs::directory_iterator(dir_ / "ps" / "initdb_cache")) image = entry.path();
 
     StockCluster stock(image, "max_prepared_transactions=5\nautovacuum=off\n" + settings);
     stock.start();
@@ -255,10 +255,10 @@ class StockClusterTest : public testing::Test {
 
   static std::vector<std::string> relation_files(const fs::path& data_dir) {
     std::vector<std::string> files;
-    std::vector<std::string> folders = {"global"};
-    for (const std::string& database : databases(data_dir)) folders.push_back("base/" + database);
-    for (const std::string& folder : folders)
-      for (const auto& entry : fs::directory_iterator(data_dir / folder)) files.push_back(folder + "/" + entry.path().filename().string());
+    std::vector<std::string> dirs = {"global"};
+    for (const std::string& database : databases(data_dir)) dirs.push_back("base/" + database);
+    for (const std::string& dir : dirs)
+      for (const auto& entry : fs::directory_iterator(data_dir / dir)) files.push_back(dir + "/" + entry.path().filename().string());
     return files;
   }
 
@@ -283,13 +283,13 @@ class StockClusterTest : public testing::Test {
       const uint32_t stock_blocks = static_cast<uint32_t>(content.size() / pg::kBlockSize);
       EXPECT_LE(size->nblocks, stock_blocks) << name;
       for (uint32_t blkno = 0; blkno < stock_blocks; ++blkno) {
-        const ByteView theirs = ByteView(content).subspan(blkno * pg::kBlockSize, pg::kBlockSize);
+        const ByteView postgres_page = ByteView(content).subspan(blkno * pg::kBlockSize, pg::kBlockSize);
         if (blkno >= size->nblocks) {  // The block was added by extension and never logged.
-          EXPECT_TRUE(is_unlogged_page(file->rel, theirs)) << name << " blk " << blkno << " is beyond the pageserver's end of the fork";
+          EXPECT_TRUE(is_unlogged_page(file->rel, postgres_page)) << name << " blk " << blkno << " is beyond the pageserver's end of the fork";
           continue;
         }
         ++blocks;
-        const std::string difference = compare_block(timeline, file->rel, blkno, lsn, theirs);
+        const std::string difference = compare_block(timeline, file->rel, blkno, lsn, postgres_page);
         if (!difference.empty() && ++differences < 10) ADD_FAILURE() << name << " blk " << blkno << ": " << difference;
       }
     }
@@ -314,17 +314,17 @@ class StockClusterTest : public testing::Test {
     return std::all_of(page.begin() + 24, page.end(), [](std::byte b) { return b == std::byte{0}; });
   }
 
-  std::string compare_block(const Timeline& timeline, const pg::RelTag& rel, uint32_t blkno, Lsn lsn, ByteView theirs) {
+  std::string compare_block(const Timeline& timeline, const pg::RelTag& rel, uint32_t blkno, Lsn lsn, ByteView postgres_page) {
     auto page = timeline.reader().get_rel_page(rel, blkno, lsn);
     if (!page) return page.error().message;
-    Bytes ours = page->to_bytes();
-    Bytes stock(theirs.begin(), theirs.end());
+    Bytes reconstructed = page->to_bytes();
+    Bytes stock(postgres_page.begin(), postgres_page.end());
     if (rel.forknum == pg::Fork::kVm) {
-      const auto at = redo::compare_pages(ByteView(ours).subspan(24), ByteView(stock).subspan(24));
+      const auto at = redo::compare_pages(ByteView(reconstructed).subspan(24), ByteView(stock).subspan(24));
       // CREATE DATABASE with strategy WAL_LOG logs map pages as standard pages, so their content is in the hole and not
       // in the WAL. PostgreSQL itself loses those bits in a crash. The next VACUUM restores them.
-      if (!at || (is_unlogged_page(rel, ours) && rel.dbnode == by_wal_)) return {};
-      return fmt::format("map byte {}: ours {:02x} stock {:02x}", *at + 24, (unsigned)ours[*at + 24], (unsigned)stock[*at + 24]);
+      if (!at || (is_unlogged_page(rel, reconstructed) && rel.dbnode == by_wal_)) return {};
+      return fmt::format("map byte {}: ours {:02x} stock {:02x}", *at + 24, (unsigned)reconstructed[*at + 24], (unsigned)stock[*at + 24]);
     }
     const auto kind = kinds_.find({rel.dbnode, rel.relnode});
     const uint8_t rmgr = kind == kinds_.end() ? static_cast<uint8_t>(pg::Rmgr::kHeap) : kind->second.rmgr;
@@ -333,14 +333,14 @@ class StockClusterTest : public testing::Test {
     if (rmgr == static_cast<uint8_t>(pg::Rmgr::kSeq)) return {};
     if (rmgr == static_cast<uint8_t>(pg::Rmgr::kSpgist) && blkno == 0) return {};
     if (rmgr == static_cast<uint8_t>(pg::Rmgr::kHeap) &&
-        ((pg::page_flags(ours) ^ pg::page_flags(stock)) & pg::kPdAllVisible) != 0)
+        ((pg::page_flags(reconstructed) ^ pg::page_flags(stock)) & pg::kPdAllVisible) != 0)
       return "PD_ALL_VISIBLE differs";
-    for (Bytes* copy : {&ours, &stock})
+    for (Bytes* copy : {&reconstructed, &stock})
       if (auto masked = redo::mask_page(rmgr, 0, rel, blkno, *copy); !masked) return masked.error().message;
-    const auto at = redo::compare_pages(ours, stock);
+    const auto at = redo::compare_pages(reconstructed, stock);
     if (!at) return {};
-    return fmt::format("byte {} ours {:02x} stock {:02x} (rmgr {}, our lsn {}, stock lsn {})", *at, (unsigned)ours[*at],
-                       (unsigned)stock[*at], rmgr, pg::page_lsn(*page), pg::page_lsn(theirs));
+    return fmt::format("byte {} ours {:02x} stock {:02x} (rmgr {}, our lsn {}, stock lsn {})", *at, (unsigned)reconstructed[*at],
+                       (unsigned)stock[*at], rmgr, pg::page_lsn(*page), pg::page_lsn(postgres_page));
   }
 
   void compare_slrus(const Timeline& timeline, const fs::path& data_dir) {
@@ -353,9 +353,9 @@ class StockClusterTest : public testing::Test {
       ASSERT_TRUE(content.has_value()) << path << " exists only in storage";
       EXPECT_EQ(content->size(), fork.npages * size_t{pg::kBlockSize}) << path;
       for (uint32_t page = 0; page < fork.npages; ++page) {
-        auto ours = timeline.reader().get_slru_page(fork.segment, page, lsn);
-        ASSERT_TRUE(ours.has_value()) << ours.error().message;
-        const auto at = redo::compare_pages(*ours, ByteView(*content).subspan(page * 8192, 8192));
+        auto reconstructed = timeline.reader().get_slru_page(fork.segment, page, lsn);
+        ASSERT_TRUE(reconstructed.has_value()) << reconstructed.error().message;
+        const auto at = redo::compare_pages(*reconstructed, ByteView(*content).subspan(page * 8192, 8192));
         EXPECT_FALSE(at.has_value()) << path << " page " << page << " byte " << *at;
         ++pages;
       }
@@ -375,9 +375,9 @@ class StockClusterTest : public testing::Test {
     for (const auto& file : reply->files) files[file.path] = &file.content;
     uint32_t compared = 0;
     for (const auto& [path, content] : files) {
-      auto theirs = read_file(data_dir / path);
-      ASSERT_TRUE(theirs.has_value()) << path << " exists only in storage";
-      EXPECT_EQ(*content, *theirs) << path;
+      auto postgres_page = read_file(data_dir / path);
+      ASSERT_TRUE(postgres_page.has_value()) << path << " exists only in storage";
+      EXPECT_EQ(*content, *postgres_page) << path;
       ++compared;
     }
     EXPECT_GE(compared, 12u);
@@ -391,7 +391,7 @@ class StockClusterTest : public testing::Test {
       EXPECT_TRUE(files.contains("base/" + database + "/pg_filenode.map")) << database;
   }
 
-  fs::path folder_;
+  fs::path dir_;
   std::map<std::pair<uint32_t, uint32_t>, Kind> kinds_;
   uint32_t by_wal_ = 0;
 };

@@ -18,9 +18,9 @@ class TestTimeline : public testing::Test {
   static constexpr Lsn kStart = kTestStart;
 
   void SetUp() override {
-    char folder[] = "/tmp/helium-timeline-XXXXXX";
-    ASSERT_NE(mkdtemp(folder), nullptr);
-    folder_ = folder;
+    char dir[] = "/tmp/helium-timeline-XXXXXX";
+    ASSERT_NE(mkdtemp(dir), nullptr);
+    dir_ = dir;
     timeline_ = create_root();
     next_start_ = kStart;
     ASSERT_TRUE(timeline_->start_ingest().has_value());
@@ -28,21 +28,21 @@ class TestTimeline : public testing::Test {
   void TearDown() override {
     timeline_.reset();
     std::error_code ignored;
-    std::filesystem::remove_all(folder_, ignored);
+    std::filesystem::remove_all(dir_, ignored);
   }
 
   TimelineOptions options() const { return timeline_options_; }
 
   std::shared_ptr<Timeline> create_root() {
     last_start_ = Lsn(kStart.bytes() - 0x78);
-    return *Timeline::attach(root_id_, create_test_root(folder_ / "root", root_id_.timeline, store_options_), nullptr, options());
+    return *Timeline::attach(root_id_, create_test_root(dir_ / "root", root_id_.timeline, store_options_), nullptr, options());
   }
 
   // Flushes the timeline and reopens it from disk. Works only for the root timeline.
   void restart() {
     ASSERT_TRUE(timeline_->checkpoint().has_value());
     timeline_.reset();
-    const auto store = layer::TimelineStore::open(folder_ / "root", nullptr, store_options_);
+    const auto store = layer::TimelineStore::open(dir_ / "root", nullptr, store_options_);
     ASSERT_TRUE(store.has_value()) << store.error().message;
     timeline_ = *Timeline::attach(root_id_, *store, nullptr, options());
     ASSERT_TRUE(timeline_->start_ingest().has_value());
@@ -58,7 +58,7 @@ class TestTimeline : public testing::Test {
     create.ancestor = ancestor->store();
     create.ancestor_lsn = point.lsn;
     create.metadata = encode(metadata);
-    auto store = layer::TimelineStore::create(folder_ / name, std::move(create));
+    auto store = layer::TimelineStore::create(dir_ / name, std::move(create));
     EXPECT_TRUE(store.has_value()) << store.error().message;
     return *Timeline::attach({ancestor->id().tenant, random_id<TimelineId>()}, *store, ancestor, options());
   }
@@ -120,7 +120,7 @@ class TestTimeline : public testing::Test {
   }
 
   const TenantTimelineId root_id_{random_id<TenantId>(), random_id<TimelineId>()};
-  std::filesystem::path folder_;
+  std::filesystem::path dir_;
   layer::StoreOptions store_options_ = layer::StoreOptions::defaults();  // Used for the root timeline.
   TimelineOptions timeline_options_;
   std::shared_ptr<Timeline> timeline_;

@@ -7,7 +7,7 @@
 
 #include <map>
 
-#include "common/object_store/wal_folder.h"
+#include "common/object_store/wal_dir.h"
 
 namespace helium::pageserver {
 

@@ -21,12 +21,12 @@
 
 namespace helium::pageserver {
 
-struct WalNeed {
+struct WalRequirement {
   Lsn from_lsn;
-  std::string by;  // "window", "upload", "archive", "archiver", "standby NAME" or "slot NAME".
+  std::string needed_by;  // "window", "upload", "archive", "archiver", "standby NAME" or "slot NAME".
 };
 // Returns the oldest LSN whose WAL is still needed, and what needs it.
-Result<WalNeed> oldest_wal_need(const Timeline& timeline);
+Result<WalRequirement> oldest_required_wal(const Timeline& timeline);
 
 // Returns kLsnTooOld if any of the timeline's WAL has expired or is about to.
 Status check_nothing_expired(ObjectStore& store, const Timeline& timeline);
@@ -36,16 +36,16 @@ class WalExpiry {
   // Removes the timeline's expired WAL. The caller must prevent a concurrent rebuild or deletion of the timeline.
   Status expire(const Timeline& timeline, layer::RemoteTenant& remote);
   // Makes the next expire() check the object store even if the timeline has not changed.
-  void forget(const TimelineId& id);
+  void invalidate(const TimelineId& id);
 
  private:
   // A timeline's state at the last time that no WAL was left to remove.
-  struct Settled {
+  struct CheckedState {
     Lsn cutoff_lsn, last_record_lsn;
-    uint64_t first_kept_segno = 0;
+    uint64_t first_retained_segno = 0;
   };
   Mutex mutex_;  // Held throughout expire().
-  std::map<TimelineId, Settled> settled_ GUARDED_BY(mutex_);
+  std::map<TimelineId, CheckedState> checked_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::pageserver

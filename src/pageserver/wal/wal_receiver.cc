@@ -20,9 +20,9 @@ WalReceiver::WalReceiver(std::shared_ptr<Timeline> timeline) : timeline_(std::mo
 
 WalReceiver::~WalReceiver() { stop(); }
 
-void WalReceiver::on_progress(const HostPort& safekeeper, Lsn commit_lsn, Lsn heard_lsn) {
+void WalReceiver::on_progress(const HostPort& safekeeper, Lsn commit_lsn, Lsn acknowledged_lsn) {
   MutexLock lock(mutex_);
-  sources_.on_progress(safekeeper, commit_lsn, heard_lsn);
+  sources_.on_progress(safekeeper, commit_lsn, acknowledged_lsn);
   wake_locked();
 }
 
@@ -32,7 +32,7 @@ void WalReceiver::on_hint(const HostPort& safekeeper, Lsn upto) {
   wake_locked();
 }
 
-void WalReceiver::look() {
+void WalReceiver::poll() {
   MutexLock lock(mutex_);
   if (running_) return;
   if (thread_.joinable()) thread_.join();  // This frees the thread's stack.
@@ -43,17 +43,17 @@ void WalReceiver::set_unattended_locked(bool is_unattended) {
   unattended_receivers += is_unattended - std::exchange(is_unattended_, is_unattended);
 }
 
-bool WalReceiver::fits_locked(int unattended_max) {
-  set_unattended_locked(!timeline_->fence().has_primary() && timeline_->wanted_lsn() <= timeline_->last_record_lsn());
+bool WalReceiver::within_thread_limit_locked(int unattended_max) {
+  set_unattended_locked(!timeline_->fence().has_primary() && timeline_->max_awaited_lsn() <= timeline_->last_record_lsn());
   return !is_unattended_ || unattended_receivers <= unattended_max;
 }
 
 void WalReceiver::wake_locked() {
   if (stopping_) return;
-  if (!running_ && (sources_.choose(timeline_->last_record_lsn(), Clock::now(), timeline_->wanted_lsn()) ||
+  if (!running_ && (sources_.choose(timeline_->last_record_lsn(), Clock::now(), timeline_->max_awaited_lsn()) ||
                     choose_for_report_locked(timeline_->store()->remote().remote_consistent_lsn()))) {
-    const bool has_turn = fits_locked(kUnattendedMax / 2) || (fits_locked(kUnattendedMax) && timeline_->inherits_all());
-    if (!has_turn) return set_unattended_locked(false);  // The next look() retries.
+    const bool has_slot = within_thread_limit_locked(kUnattendedMax / 2) || (within_thread_limit_locked(kUnattendedMax) && timeline_->has_inherited_data());
+    if (!has_slot) return set_unattended_locked(false);  // The next poll() retries.
     if (thread_.joinable()) thread_.join();
     auto thread = start_thread([this] { run(); });
     if (!thread) {
@@ -82,7 +82,7 @@ void WalReceiver::stop() {
 
 std::vector<HostPort> WalReceiver::known_sources() const {
   MutexLock lock(mutex_);
-  return sources_.known();
+  return sources_.addresses_by_commit_lsn();
 }
 
 std::string WalReceiver::source() const {
@@ -100,9 +100,9 @@ std::optional<HostPort> WalReceiver::choose_for_report_locked(Lsn uploaded) cons
 }
 
 Status WalReceiver::report(const HostPort& safekeeper) {
-  const Lsn have = timeline_->last_record_lsn();
-  HELIUM_ASSIGN(const auto feed, WalFeed::connect(safekeeper, timeline_->id(), have, std::chrono::seconds(1)));
-  HELIUM_TRY(feed->feedback(have, timeline_->store()->remote().remote_consistent_lsn()));
+  const Lsn ingested_lsn = timeline_->last_record_lsn();
+  HELIUM_ASSIGN(const auto feed, WalFeed::connect(safekeeper, timeline_->id(), ingested_lsn, std::chrono::seconds(1)));
+  HELIUM_TRY(feed->feedback(ingested_lsn, timeline_->store()->remote().remote_consistent_lsn()));
   // Read the term history and the keepalive, because closing with unread data would reset the connection.
   for (int i = 0; i < 2; ++i) HELIUM_TRY(feed->next(std::chrono::milliseconds(200)));
   return {};
@@ -112,46 +112,46 @@ std::optional<HostPort> WalReceiver::next_source() {
   const auto until = Clock::now() + kLinger;
   while (true) {
     // This walks the ancestor chain, so call it without the lock that broker updates need.
-    const bool inherits_all = timeline_->inherits_all();
+    const bool inherits_all = timeline_->has_inherited_data();
     MutexLock lock(mutex_);
     if (stopping_) return std::nullopt;
     const auto now = Clock::now();
-    const auto end = [&]() REQUIRES(mutex_) {
+    const auto exit_thread = [&]() REQUIRES(mutex_) {
       running_ = false;
       set_unattended_locked(false);
       return std::nullopt;
     };
-    const bool may_wait = fits_locked(kUnattendedMax / 2);
+    const bool may_wait = within_thread_limit_locked(kUnattendedMax / 2);
     if (!inherits_all) {  // Ingest no WAL before the ancestor reaches the branch point (rule 22).
-      if (!may_wait) return end();
-      changed_.wait_for(lock, kLookAtAncestor);
+      if (!may_wait) return exit_thread();
+      changed_.wait_for(lock, kAncestorPollInterval);
       continue;
     }
-    if (auto source = sources_.choose(timeline_->last_record_lsn(), now, timeline_->wanted_lsn())) return source;
+    if (auto source = sources_.choose(timeline_->last_record_lsn(), now, timeline_->max_awaited_lsn())) return source;
     if (const auto safekeeper = choose_for_report_locked(timeline_->store()->remote().remote_consistent_lsn())) {
       sources_.on_report(now);
       lock.unlock();
       (void)report(*safekeeper);  // A later broker update shows whether the report arrived.
       continue;
     }
-    if (now >= until || !may_wait) return end();
+    if (now >= until || !may_wait) return exit_thread();
     // Wait only briefly, because there is no notification when a reader starts to wait.
     changed_.wait_until(lock, std::min({sources_.next_change(now).value_or(until), now + std::chrono::seconds(1), until}));
   }
 }
 
 void WalReceiver::run() {
-  layer::work_in_background();
+  layer::enter_background_mode();
   std::string last_error;
   while (auto source = next_source()) {
-    auto done = stream(*source);
+    auto status = stream(*source);
     MutexLock lock(mutex_);
     feed_.reset();
     current_.reset();
     if (stopping_) return;
-    if (done) continue;  // The stream was idle, or was left for a better source.
+    if (status) continue;  // The stream was idle, or was left for a better source.
     sources_.on_failure(*source, Clock::now());
-    const Error error = std::move(done).error();
+    const Error error = std::move(status).error();
     timeline_->set_ingest_error("from " + to_string(*source) + ": " + error.full_text());
     if (error.message == last_error) continue;  // This error is already logged.
     last_error = error.message;
@@ -184,11 +184,11 @@ Status WalReceiver::stream(const HostPort& source) {
   bool healthy = false;
   auto last_event = Clock::now();
   auto last_wal = last_event;
-  auto level_at = last_event;  // The last time at which WAL arrived or no other source seemed to have more.
+  auto caught_up_at = last_event;  // The last time at which WAL arrived or no other source seemed to have more.
   Clock::time_point last_feedback;  // Starts in the past, so that even a short stream sends feedback.
-  Clock::time_point gathered_at;    // Until this time, the safekeeper delays further commits to batch them.
+  Clock::time_point batching_until;    // Until this time, the safekeeper delays further commits to batch them.
   while (true) {
-    if (Clock::now() < gathered_at && feed->is_quiet() && timeline_->wait_for_demand(std::exchange(gathered_at, {})))
+    if (Clock::now() < batching_until && feed->would_block() && timeline_->wait_for_demand(std::exchange(batching_until, {})))
       HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote().remote_consistent_lsn(), WalFeed::Hurry::kYes));
     auto event = feed->next(std::chrono::milliseconds(500));
     const auto now = Clock::now();
@@ -208,8 +208,8 @@ Status WalReceiver::stream(const HostPort& source) {
         if (!history_agrees) return fail(ErrorCode::kCorrupt, "received WAL before a term history that agrees with the "
                                                       "pageserver's");
         HELIUM_TRY(on_wal(decoder, *wal));
-        gathered_at = decoder.fed_lsn() == wal->commit_lsn ? now + WalFeed::kGatherTime : now;
-        level_at = last_wal = Clock::now();
+        batching_until = decoder.fed_lsn() == wal->commit_lsn ? now + WalFeed::kBatchDelay : now;
+        caught_up_at = last_wal = Clock::now();
       }
       if (!healthy && history_agrees) {
         healthy = true;
@@ -217,7 +217,7 @@ Status WalReceiver::stream(const HostPort& source) {
         MutexLock lock(mutex_);
         sources_.on_success(source);
       }
-    } else if (now - last_event > kSilence) {
+    } else if (now - last_event > kReceiveTimeout) {
       return fail(ErrorCode::kTimeout, "the safekeeper sent nothing for 6 s");
     }
     if (now - last_feedback > std::chrono::milliseconds(200)) {
@@ -225,16 +225,16 @@ Status WalReceiver::stream(const HostPort& source) {
       HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote().remote_consistent_lsn()));
     }
     MutexLock lock(mutex_);
-    if (!sources_.others_may_have_more(source, decoder.fed_lsn(), now, timeline_->wanted_lsn())) {
-      level_at = std::max(level_at, now);
-    } else if (now - level_at > kStandstill && sources_.give_up(source, decoder.fed_lsn(), now, timeline_->wanted_lsn())) {
+    if (!sources_.others_may_have_more(source, decoder.fed_lsn(), now, timeline_->max_awaited_lsn())) {
+      caught_up_at = std::max(caught_up_at, now);
+    } else if (now - caught_up_at > kStallTimeout && sources_.abandon_if_stalled(source, decoder.fed_lsn(), now, timeline_->max_awaited_lsn())) {
       return {};  // This safekeeper may be partitioned from those that make progress.
     }
-    const bool may_wait = fits_locked(kUnattendedMax / 2) && now - last_wal <= kIdle;
-    if (!may_wait && !sources_.choose(timeline_->last_record_lsn(), now, timeline_->wanted_lsn())) {
+    const bool may_wait = within_thread_limit_locked(kUnattendedMax / 2) && now - last_wal <= kIdleTimeout;
+    if (!may_wait && !sources_.choose(timeline_->last_record_lsn(), now, timeline_->max_awaited_lsn())) {
       log::info("idle WAL stream closed", {{"timeline", to_string(timeline_->id())},
                                                             {"lsn", timeline_->last_record_lsn()}});
-      timeline_->rest();
+      timeline_->release_ingest_state();
       return {};
     }
   }

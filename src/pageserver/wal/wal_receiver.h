@@ -1,6 +1,6 @@
 // WalReceiver streams one timeline's committed WAL from a safekeeper into the timeline, and reconnects as needed.
 //
-// Its thread starts when an update shows that there is WAL to fetch, or when look() finds a reader waiting for WAL. The
+// Its thread starts when an update shows that there is WAL to fetch, or when poll() finds a reader waiting for WAL. The
 // thread exits after kLinger without anything to fetch. It streams from the end of the last ingested record, checks the
 // stream's term history (rule 6), decodes the records and passes them to the timeline. It reports to the safekeeper how
 // far the timeline is ingested and persisted. While ingest waits for the disk, the receiver stops reading and the
@@ -33,24 +33,24 @@ namespace helium::pageserver {
 class WalReceiver {
  public:
   // A stream fails after this long without a message. Keepalives arrive every second.
-  static constexpr std::chrono::seconds kSilence{6};
+  static constexpr std::chrono::seconds kReceiveTimeout{6};
   // How long a stream may stall while other sources may have more WAL.
-  static constexpr std::chrono::seconds kStandstill{2};
-  static constexpr std::chrono::seconds kIdle{60};
+  static constexpr std::chrono::seconds kStallTimeout{2};
+  static constexpr std::chrono::seconds kIdleTimeout{60};
   static constexpr std::chrono::seconds kLinger{2};
   // The polling interval while the ancestor has not reached the branch point.
-  static constexpr std::chrono::milliseconds kLookAtAncestor{50};
+  static constexpr std::chrono::milliseconds kAncestorPollInterval{50};
   static constexpr int kUnattendedMax = 64;
 
   explicit WalReceiver(std::shared_ptr<Timeline> timeline);
   ~WalReceiver();  // Calls stop().
 
   // These forward broker updates and hints to WalSources, and start the thread if there is WAL to fetch.
-  void on_progress(const HostPort& safekeeper, Lsn commit_lsn, Lsn heard_lsn = Lsn::max());
+  void on_progress(const HostPort& safekeeper, Lsn commit_lsn, Lsn acknowledged_lsn = Lsn::max());
   void on_hint(const HostPort& safekeeper, Lsn upto);
   // Starts the thread if it is needed. Call it periodically, because there is no notification when a reader starts to
   // wait or a source's backoff ends.
-  void look();
+  void poll();
   void stop();
 
   // Returns the known safekeepers of this timeline, the one with the most WAL first.
@@ -66,7 +66,7 @@ class WalReceiver {
   void wake_locked() REQUIRES(mutex_);
   // Updates whether this receiver counts as unattended. Returns false if it does and there are more than
   // `unattended_max` such receivers.
-  bool fits_locked(int unattended_max) REQUIRES(mutex_);
+  bool within_thread_limit_locked(int unattended_max) REQUIRES(mutex_);
   void set_unattended_locked(bool is_unattended) REQUIRES(mutex_);
   void run();
   // Waits until there is WAL to fetch, and returns its source. Returns nothing when stopping or after a while without

@@ -7,7 +7,7 @@
 
 #include <algorithm>
 
-#include "pageserver/testing/feeding_safekeeper.h"
+#include "pageserver/testing/fake_safekeeper.h"
 #include "pageserver/testing/test_timeline.h"
 
 namespace helium::pageserver {
@@ -26,47 +26,47 @@ class Receiving : public TestTimeline {
     TestTimeline::TearDown();
   }
   bool comes_to(Lsn lsn) {
-    return comes_true([&] { return timeline_->last_record_lsn() == lsn; });
+    return eventually([&] { return timeline_->last_record_lsn() == lsn; });
   }
 
   void begin_with_both() {
     const Lsn common = wal_.add(commit(1001));
-    for (FeedingSafekeeper* each : {first_.get(), second_.get()}) {
-      each->has(wal_.start, wal_.bytes);
+    for (FakeSafekeeper* each : {first_.get(), second_.get()}) {
+      each->set_wal(wal_.start, wal_.bytes);
       receiver_->on_progress(each->address(), common);
     }
     ASSERT_TRUE(comes_to(common));
   }
 
-  std::unique_ptr<FeedingSafekeeper> first_ = std::make_unique<FeedingSafekeeper>();  // This one is chosen in a tie.
-  std::unique_ptr<FeedingSafekeeper> second_ = std::make_unique<FeedingSafekeeper>();
+  std::unique_ptr<FakeSafekeeper> first_ = std::make_unique<FakeSafekeeper>();  // This one is chosen in a tie.
+  std::unique_ptr<FakeSafekeeper> second_ = std::make_unique<FakeSafekeeper>();
   HandMadeWal wal_;
   std::unique_ptr<WalReceiver> receiver_;
 };
 
-TEST_F(Receiving, ASafekeeperThatStandsStillIsLeftForAnyThatHasMore) {
+TEST_F(Receiving, AStalledSafekeeperIsLeftForOneWithMoreWal) {
   begin_with_both();
   ASSERT_EQ(receiver_->source(), to_string(first_->address()));
 
   const Lsn more = wal_.add(commit(1002));
-  second_->has(wal_.start, wal_.bytes);
+  second_->set_wal(wal_.start, wal_.bytes);
   receiver_->on_progress(second_->address(), more);
   EXPECT_TRUE(comes_to(more)) << "it stays at " << receiver_->source();
 }
 
-TEST_F(Receiving, WhileAReaderWaitsOthersAreTriedWithoutNewsOfThem) {
+TEST_F(Receiving, WhileAReaderWaitsOthersAreTriedWithoutBrokerUpdates) {
   begin_with_both();
 
   const Lsn more = wal_.add(commit(1002));
-  second_->has(wal_.start, wal_.bytes);  // No broker update announces this WAL.
+  second_->set_wal(wal_.start, wal_.bytes);  // No broker update announces this WAL.
   timeline_->when_readable(more, Clock::now() + std::chrono::hours(1), [](Status) {});
   EXPECT_TRUE(comes_to(more)) << "it stays at " << receiver_->source();
 }
 
-TEST_F(Receiving, ManyBranchesWithoutComputesTakeTurnsAndAReaderDoesNotWaitForThem) {
+TEST_F(Receiving, BranchesWithoutComputesShareThreadsAndDoNotDelayAReader) {
   const Lsn end = wal_.add(commit(1001));
-  for (FeedingSafekeeper* each : {first_.get(), second_.get()}) each->has(wal_.start, wal_.bytes);
-  first_->be_silent(true);
+  for (FakeSafekeeper* each : {first_.get(), second_.get()}) each->set_wal(wal_.start, wal_.bytes);
+  first_->set_silent(true);
   std::vector<std::shared_ptr<Timeline>> branches;
   std::list<WalReceiver> receivers;
   while (branches.size() < WalReceiver::kUnattendedMax + 10) {
@@ -81,19 +81,19 @@ TEST_F(Receiving, ManyBranchesWithoutComputesTakeTurnsAndAReaderDoesNotWaitForTh
   const auto streams = [&] { return std::ssize(receivers) - std::ranges::count(receivers, "", &WalReceiver::source); };
   EXPECT_LE(streams(), WalReceiver::kUnattendedMax);
 
-  first_->be_silent(false);
-  EXPECT_TRUE(comes_true([&] {
-    for (WalReceiver& each : receivers) each.look();
+  first_->set_silent(false);
+  EXPECT_TRUE(eventually([&] {
+    for (WalReceiver& each : receivers) each.poll();
     return std::ranges::count(branches, end, &Timeline::last_record_lsn) == std::ssize(branches) &&
            streams() <= WalReceiver::kUnattendedMax / 2;
   }));
 }
 
-TEST_F(Receiving, AHintThatDoesNotHoldIsForgotten) {
+TEST_F(Receiving, AWrongHintIsDiscarded) {
   wal_.add(commit(1001));
-  first_->has(wal_.start, wal_.bytes);
+  first_->set_wal(wal_.start, wal_.bytes);
   const Lsn all = wal_.add(commit(1002));
-  second_->has(wal_.start, wal_.bytes);
+  second_->set_wal(wal_.start, wal_.bytes);
   receiver_->on_hint(first_->address(), all);
   receiver_->on_hint(second_->address(), all);
   EXPECT_TRUE(comes_to(all)) << "it stays at " << receiver_->source();
@@ -103,20 +103,20 @@ TEST_F(Receiving, AHintThatDoesNotHoldIsForgotten) {
 // pageserver's term 3.
 TEST_F(Receiving, ASafekeeperOfAnOlderTermIsRefusedOnceItsCommitLsnPassesTheFork) {
   const Lsn fork = wal_.add(commit(1001));
-  first_->has(wal_.start, wal_.bytes);
+  first_->set_wal(wal_.start, wal_.bytes);
   ASSERT_TRUE(timeline_->announce_history({{1, wal_.start}, {3, fork}}).has_value());
   ASSERT_EQ(ingest(commit(1001)), fork);
-  const Lsn have = ingest(commit(1002));
-  receiver_->on_hint(first_->address(), have + 8);
-  ASSERT_TRUE(comes_true([&] { return first_->asked() > 0; }));
+  const Lsn ingested_lsn = ingest(commit(1002));
+  receiver_->on_hint(first_->address(), ingested_lsn + 8);
+  ASSERT_TRUE(eventually([&] { return first_->stream_requests() > 0; }));
   EXPECT_EQ(timeline_->ingest_error(), "") << "it only lags";
 
-  ASSERT_EQ(wal_.add(commit(1003)), have);  // The safekeeper then has no WAL to send, only keepalives.
-  first_->has(wal_.start, wal_.bytes);
-  EXPECT_TRUE(comes_true([&] { return timeline_->ingest_error().contains("disagrees with the pageserver's history"); }));
+  ASSERT_EQ(wal_.add(commit(1003)), ingested_lsn);  // The safekeeper then has no WAL to send, only keepalives.
+  first_->set_wal(wal_.start, wal_.bytes);
+  EXPECT_TRUE(eventually([&] { return timeline_->ingest_error().contains("disagrees with the pageserver's history"); }));
 }
 
-TEST(UploadReports, EachSafekeeperThatHasTheWalIsToldInTurnUntilOneHasHeard) {
+TEST(UploadReports, SafekeepersWithTheWalAreNotifiedUntilOneAcknowledges) {
   const HostPort a{"a", 1}, b{"b", 1}, behind{"c", 1};
   WalSources sources;
   sources.on_progress(a, Lsn(100), Lsn(10));

@@ -7,54 +7,54 @@
 
 namespace helium::pageserver {
 
-void WalSources::on_progress(const HostPort& address, Lsn commit_lsn, Lsn heard_lsn) {
+void WalSources::on_progress(const HostPort& address, Lsn commit_lsn, Lsn acknowledged_lsn) {
   Source& source = sources_[address];
   source.commit_lsn = std::max(source.commit_lsn, commit_lsn);
-  if (heard_lsn > source.heard_lsn) {
+  if (acknowledged_lsn > source.acknowledged_lsn) {
     reports_ = 0;
     next_report_ = {};
   }
-  source.heard_lsn = heard_lsn;  // It can decrease when the safekeeper crashes.
+  source.acknowledged_lsn = acknowledged_lsn;  // It can decrease when the safekeeper crashes.
 }
 
 void WalSources::on_hint(const HostPort& address, Lsn upto, Clock::time_point now) {
   Source& source = sources_[address];
   source.hinted_lsn = std::max(source.hinted_lsn, upto);
-  source.hint_ends = now + kHintLife;
-  source.resting_until = {};  // The hint shows that it is alive, so end its backoff.
+  source.hint_expires_at = now + kHintLifetime;
+  source.backoff_until = {};  // The hint shows that it is alive, so end its backoff.
 }
 
-void WalSources::on_success(const HostPort& address) { sources_[address].rest = std::chrono::milliseconds(0); }
+void WalSources::on_success(const HostPort& address) { sources_[address].backoff = std::chrono::milliseconds(0); }
 
 void WalSources::on_failure(const HostPort& address, Clock::time_point now) {
   Source& source = sources_[address];
-  source.rest = Backoff(kFirstRest, kLongestRest).next(source.rest);
-  source.resting_until = now + source.rest;
+  source.backoff = Backoff(kMinBackoff, kMaxBackoff).next(source.backoff);
+  source.backoff_until = now + source.backoff;
 }
 
-std::optional<HostPort> WalSources::choose(Lsn have, Clock::time_point now, Lsn wanted) const {
+std::optional<HostPort> WalSources::choose(Lsn ingested_lsn, Clock::time_point now, Lsn awaited_lsn) const {
   const HostPort* best = nullptr;
   Lsn best_lsn;
   for (const auto& [address, source] : sources_) {
-    if (source.resting_until > now) continue;
-    if (source.hint_ends > now && source.hinted_lsn > have) return address;
-    if (source.commit_lsn > have && source.commit_lsn > best_lsn) {
+    if (source.backoff_until > now) continue;
+    if (source.hint_expires_at > now && source.hinted_lsn > ingested_lsn) return address;
+    if (source.commit_lsn > ingested_lsn && source.commit_lsn > best_lsn) {
       best = &address;
       best_lsn = source.commit_lsn;
     }
   }
   if (best) return *best;
-  if (wanted <= have) return std::nullopt;
-  const Source* rested = nullptr;
+  if (awaited_lsn <= ingested_lsn) return std::nullopt;
+  const Source* longest_idle = nullptr;
   for (const auto& [address, source] : sources_) {
-    if (source.resting_until > now || (rested && rested->resting_until <= source.resting_until)) continue;
+    if (source.backoff_until > now || (longest_idle && longest_idle->backoff_until <= source.backoff_until)) continue;
     best = &address;
-    rested = &source;
+    longest_idle = &source;
   }
   return best ? std::optional(*best) : std::nullopt;
 }
 
-std::vector<HostPort> WalSources::known() const {
+std::vector<HostPort> WalSources::addresses_by_commit_lsn() const {
   std::vector<HostPort> addresses;
   for (const auto& [address, source] : sources_) addresses.push_back(address);
   std::ranges::stable_sort(addresses, std::greater(),
@@ -62,38 +62,38 @@ std::vector<HostPort> WalSources::known() const {
   return addresses;
 }
 
-bool WalSources::others_may_have_more(const HostPort& current, Lsn have, Clock::time_point now, Lsn wanted) const {
-  return std::ranges::any_of(sources_, [&](const auto& known) {
-    const auto& [address, source] = known;
-    if (address == current || source.resting_until > now) return false;
-    return source.commit_lsn > have || (source.hint_ends > now && source.hinted_lsn > have) || wanted > have;
+bool WalSources::others_may_have_more(const HostPort& current, Lsn ingested_lsn, Clock::time_point now, Lsn awaited_lsn) const {
+  return std::ranges::any_of(sources_, [&](const auto& addresses_by_commit_lsn) {
+    const auto& [address, source] = addresses_by_commit_lsn;
+    if (address == current || source.backoff_until > now) return false;
+    return source.commit_lsn > ingested_lsn || (source.hint_expires_at > now && source.hinted_lsn > ingested_lsn) || awaited_lsn > ingested_lsn;
   });
 }
 
-bool WalSources::give_up(const HostPort& current, Lsn have, Clock::time_point now, Lsn wanted) {
-  if (!others_may_have_more(current, have, now, wanted)) return false;
+bool WalSources::abandon_if_stalled(const HostPort& current, Lsn ingested_lsn, Clock::time_point now, Lsn awaited_lsn) {
+  if (!others_may_have_more(current, ingested_lsn, now, awaited_lsn)) return false;
   Source& source = sources_[current];
-  source.commit_lsn = std::min(source.commit_lsn, have);
-  source.hinted_lsn = std::min(source.hinted_lsn, have);
-  source.resting_until = now + kFirstRest;
+  source.commit_lsn = std::min(source.commit_lsn, ingested_lsn);
+  source.hinted_lsn = std::min(source.hinted_lsn, ingested_lsn);
+  source.backoff_until = now + kMinBackoff;
   return true;
 }
 
 std::optional<Clock::time_point> WalSources::next_change(Clock::time_point now) const {
   std::optional<Clock::time_point> next;
   for (const auto& [address, source] : sources_)
-    if (source.resting_until > now && (!next || source.resting_until < *next)) next = source.resting_until;
+    if (source.backoff_until > now && (!next || source.backoff_until < *next)) next = source.backoff_until;
   return next;
 }
 
 std::optional<HostPort> WalSources::choose_for_report(Lsn uploaded, Clock::time_point now) const {
   if (now < next_report_) return std::nullopt;
-  std::vector<const HostPort*> able;
+  std::vector<const HostPort*> candidates;
   for (const auto& [address, source] : sources_) {
-    if (source.heard_lsn >= uploaded) return std::nullopt;
-    if (source.commit_lsn >= uploaded) able.push_back(&address);
+    if (source.acknowledged_lsn >= uploaded) return std::nullopt;
+    if (source.commit_lsn >= uploaded) candidates.push_back(&address);
   }
-  return able.empty() ? std::nullopt : std::optional(*able[reports_ % able.size()]);
+  return candidates.empty() ? std::nullopt : std::optional(*candidates[reports_ % candidates.size()]);
 }
 
 void WalSources::on_report(Clock::time_point now) {

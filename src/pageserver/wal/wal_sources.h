@@ -20,30 +20,30 @@ namespace helium::pageserver {
 
 class WalSources {
  public:
-  static constexpr std::chrono::milliseconds kFirstRest{100};
-  static constexpr std::chrono::milliseconds kLongestRest{5000};
-  static constexpr std::chrono::seconds kHintLife{120};
+  static constexpr std::chrono::milliseconds kMinBackoff{100};
+  static constexpr std::chrono::milliseconds kMaxBackoff{5000};
+  static constexpr std::chrono::seconds kHintLifetime{120};
   static constexpr std::chrono::seconds kFirstReportPause{2};
 
-  // Records a safekeeper's progress from a broker update. `heard_lsn` is its remote_consistent_lsn.
-  void on_progress(const HostPort& address, Lsn commit_lsn, Lsn heard_lsn = Lsn::max());
+  // Records a safekeeper's progress from a broker update. `acknowledged_lsn` is its remote_consistent_lsn.
+  void on_progress(const HostPort& address, Lsn commit_lsn, Lsn acknowledged_lsn = Lsn::max());
   // Records that WAL up to `upto` is needed and that this safekeeper has it.
   void on_hint(const HostPort& address, Lsn upto, Clock::time_point now);
 
   void on_success(const HostPort& address);
   void on_failure(const HostPort& address, Clock::time_point now);
 
-  // Returns the source to stream from if there is WAL after `have`, or nothing if the caller should wait. Readers wait
-  // for WAL up to `wanted`. If that exceeds `have`, a source is tried even without an update, because the broker may be
+  // Returns the source to stream from if there is WAL after `ingested_lsn`, or nothing if the caller should wait. Readers wait
+  // for WAL up to `awaited_lsn`. If that exceeds `ingested_lsn`, a source is tried even without an update, because the broker may be
   // down. The source whose backoff ended earliest is tried first.
-  std::optional<HostPort> choose(Lsn have, Clock::time_point now, Lsn wanted = Lsn()) const;
+  std::optional<HostPort> choose(Lsn ingested_lsn, Clock::time_point now, Lsn awaited_lsn = Lsn()) const;
   // Returns all sources, the one with the most WAL first.
-  std::vector<HostPort> known() const;
-  // Returns true if a source other than `current` has WAL after `have`, or may have WAL that readers wait for.
-  bool others_may_have_more(const HostPort& current, Lsn have, Clock::time_point now, Lsn wanted = Lsn()) const;
-  // Handles a stream from `current` that has stalled at `have`. Returns true if other sources may have more. In that
-  // case the positions reported for `current` are lowered to `have`, and choose() picks another source.
-  bool give_up(const HostPort& current, Lsn have, Clock::time_point now, Lsn wanted = Lsn());
+  std::vector<HostPort> addresses_by_commit_lsn() const;
+  // Returns true if a source other than `current` has WAL after `ingested_lsn`, or may have WAL that readers wait for.
+  bool others_may_have_more(const HostPort& current, Lsn ingested_lsn, Clock::time_point now, Lsn awaited_lsn = Lsn()) const;
+  // Handles a stream from `current` that has stalled at `ingested_lsn`. Returns true if other sources may have more. In that
+  // case the positions reported for `current` are lowered to `ingested_lsn`, and choose() picks another source.
+  bool abandon_if_stalled(const HostPort& current, Lsn ingested_lsn, Clock::time_point now, Lsn awaited_lsn = Lsn());
   // Returns when the next backoff ends, which may change the result of choose() without any update.
   std::optional<Clock::time_point> next_change(Clock::time_point now) const;
 
@@ -57,11 +57,11 @@ class WalSources {
  private:
   struct Source {
     Lsn commit_lsn;
-    Lsn heard_lsn;
-    std::chrono::milliseconds rest{0};
-    Clock::time_point resting_until{};
+    Lsn acknowledged_lsn;
+    std::chrono::milliseconds backoff{0};
+    Clock::time_point backoff_until{};
     Lsn hinted_lsn;  // 0 if there is no hint.
-    Clock::time_point hint_ends{};
+    Clock::time_point hint_expires_at{};
   };
   std::map<HostPort, Source> sources_;
   unsigned reports_ = 0;  // The number of reports since a safekeeper last confirmed one.

@@ -8,8 +8,8 @@ namespace helium::proxy {
 namespace {
 
 // The most requests in flight. It is small enough that they and their responses always fit into the socket buffer.
-constexpr size_t kQuestionsAsked = 32;
-constexpr size_t kQuestionsWaiting = 4096;
+constexpr size_t kMaxRequestsInFlight = 32;
+constexpr size_t kMaxRequestsQueued = 4096;
 
 }  // namespace
 
@@ -17,20 +17,20 @@ Task<> AgentLink::run() {
   std::string received;
   while (true) {
     const auto message = wire::take_link_message(received);
-    if (!message || (*message && !hear(**message))) break;
+    if (!message || (*message && !handle_message(**message))) break;
     if (*message) continue;
     const std::string_view bytes = co_await stream_.read_some();
     if (bytes.empty()) break;
     received += bytes;
   }
-  stream_.end();
+  stream_.shut_down();
   has_ended_ = true;
   opened_.notify_all();
-  for (const std::shared_ptr<Question>& question : questions_) question->answered.notify_all();
+  for (const std::shared_ptr<RoleRequest>& request : role_requests_) request->completed.notify_all();
 }
 
 // Handles a message from the agent. Returns false if the message violates the protocol.
-bool AgentLink::hear(const wire::LinkMessage& message) {
+bool AgentLink::handle_message(const wire::LinkMessage& message) {
   if (const auto* open = std::get_if<wire::LinkOpen>(&message)) {
     postgres_ = *open;
     gate_.on_open();
@@ -38,54 +38,54 @@ bool AgentLink::hear(const wire::LinkMessage& message) {
     return true;
   }
   if (const auto* quiesce = std::get_if<wire::LinkQuiesce>(&message)) {
-    say(gate_.on_quiesce(*quiesce, busy_ > 0));
+    send_message(gate_.on_quiesce(*quiesce, busy_ > 0));
     return true;
   }
-  if (asked_ == 0) return false;
-  if (const auto* role = std::get_if<wire::LinkRole>(&message)) questions_.front()->role = *role;
-  questions_.front()->answered.notify_all();
-  questions_.pop_front();
-  --asked_;
-  ask_more();
+  if (requests_sent_ == 0) return false;
+  if (const auto* fetch_role = std::get_if<wire::LinkRole>(&message)) role_requests_.front()->fetch_role = *fetch_role;
+  role_requests_.front()->completed.notify_all();
+  role_requests_.pop_front();
+  --requests_sent_;
+  send_role_requests();
   return true;
 }
 
-void AgentLink::say(const wire::LinkMessage& message) {
+void AgentLink::send_message(const wire::LinkMessage& message) {
   const std::string line = wire::encode_link_message(message);
-  if (::send(stream_.descriptor(), line.data(), line.size(), MSG_NOSIGNAL) != std::ssize(line)) stream_.end();
+  if (::send(stream_.descriptor(), line.data(), line.size(), MSG_NOSIGNAL) != std::ssize(line)) stream_.shut_down();
 }
 
-Task<bool> AgentLink::wait_until_open(Clock::time_point deadline, For whom) {
+Task<bool> AgentLink::wait_until_open(Clock::time_point deadline, Requester requester) {
   while (!is_open() && !has_ended_ && Clock::now() < deadline) {
-    if (const std::optional<wire::LinkVote> vote = whom == For::kClient ? gate_.on_knock() : std::nullopt) say(*vote);
+    if (const std::optional<wire::LinkVote> vote = requester == Requester::kAuthenticated ? gate_.on_client_waiting() : std::nullopt) send_message(*vote);
     co_await opened_.wait(deadline);
   }
   co_return is_open() && !has_ended_;
 }
 
-Result<Fd> AgentLink::connect_to_postgres() const { return connect_in(socket_folder_, wire::postgres_socket(postgres_.port)); }
+Result<Fd> AgentLink::connect_to_postgres() const { return connect_in(socket_dir_, wire::postgres_socket(postgres_.port)); }
 
-void AgentLink::ask_more() {
-  while (asked_ < std::min(questions_.size(), kQuestionsAsked)) say(wire::LinkAsk{questions_[asked_++]->name});
+void AgentLink::send_role_requests() {
+  while (requests_sent_ < std::min(role_requests_.size(), kMaxRequestsInFlight)) send_message(wire::LinkRoleRequest{role_requests_[requests_sent_++]->name});
 }
 
-Task<std::optional<wire::LinkRole>> AgentLink::role(const std::string& hex_name, Clock::time_point deadline) {
-  if (has_ended_ || questions_.size() >= kQuestionsWaiting) co_return std::nullopt;
-  const bool can_join = questions_.size() > asked_ && questions_.back()->name == hex_name;
-  if (!can_join) questions_.emplace_back(std::make_shared<Question>())->name = hex_name;
-  const std::shared_ptr<Question> question = questions_.back();
-  ask_more();
-  co_await question->answered.wait(deadline);
-  co_return question->role;
+Task<std::optional<wire::LinkRole>> AgentLink::fetch_role(const std::string& hex_name, Clock::time_point deadline) {
+  if (has_ended_ || role_requests_.size() >= kMaxRequestsQueued) co_return std::nullopt;
+  const bool can_join = role_requests_.size() > requests_sent_ && role_requests_.back()->name == hex_name;
+  if (!can_join) role_requests_.emplace_back(std::make_shared<RoleRequest>())->name = hex_name;
+  const std::shared_ptr<RoleRequest> request = role_requests_.back();
+  send_role_requests();
+  co_await request->completed.wait(deadline);
+  co_return request->fetch_role;
 }
 
-Task<> AgentLink::take_turn() {
-  if (free_turns_ == 0) co_await turn_.wait(kNever);
-  else --free_turns_;
+Task<> AgentLink::acquire_login_slot() {
+  if (free_login_slots_ == 0) co_await login_slot_freed_.wait(kNever);
+  else --free_login_slots_;
 }
 
-void AgentLink::end_turn() {
-  if (!turn_.notify_oldest()) ++free_turns_;
+void AgentLink::release_login_slot() {
+  if (!login_slot_freed_.notify_oldest()) ++free_login_slots_;
 }
 
 }  // namespace helium::proxy

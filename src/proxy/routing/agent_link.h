@@ -16,23 +16,23 @@ namespace helium::proxy {
 
 class AgentLink {
  public:
-  AgentLink(asio::io_context& io, std::string folder, Fd socket_folder, Fd socket)
-      : folder_(std::move(folder)), socket_folder_(std::move(socket_folder)), stream_(io, std::move(socket)) {}
+  AgentLink(asio::io_context& io, std::string dir, Fd socket_dir, Fd socket)
+      : dir_(std::move(dir)), socket_dir_(std::move(socket_dir)), stream_(io, std::move(socket)) {}
 
   Task<> run();  // processes the agent's messages until the link ends
   bool has_ended() const { return has_ended_; }
 
-  // A caller may send to PostgreSQL only if the gate is open, and only if it has held a Busy since it checked that.
+  // A caller may send to PostgreSQL only if the gate is open, and only if it has held a BusyGuard since it checked that.
   bool is_open() const { return gate_.is_open(); }
   // wait_until_open() returns false at the deadline, or if the link has ended. Only for an authenticated client
-  // (kClient) does it ask the agent to cancel a pending suspend.
-  enum class For { kClient, kStranger };
-  Task<bool> wait_until_open(Clock::time_point deadline, For whom = For::kClient);
-  class Busy {
+  // (kAuthenticated) does it ask the agent to cancel a pending suspend.
+  enum class Requester { kAuthenticated, kUnauthenticated };
+  Task<bool> wait_until_open(Clock::time_point deadline, Requester requester = Requester::kAuthenticated);
+  class BusyGuard {
    public:
-    explicit Busy(AgentLink& link) : link_(link) { ++link_.busy_; }
-    ~Busy() { --link_.busy_; }
-    Busy(const Busy&) = delete;
+    explicit BusyGuard(AgentLink& link) : link_(link) { ++link_.busy_; }
+    ~BusyGuard() { --link_.busy_; }
+    BusyGuard(const BusyGuard&) = delete;
 
    private:
     AgentLink& link_;
@@ -40,31 +40,31 @@ class AgentLink {
 
   // Valid once the gate has been open.
   const wire::LinkOpen& postgres() const { return postgres_; }
-  const std::string& folder() const { return folder_; }
+  const std::string& dir() const { return dir_; }
   Result<Fd> connect_to_postgres() const;
   // Returns the role as read from pg_authid after this call began. Returns nullopt if the agent gives no result, or if
   // too many requests are waiting.
-  Task<std::optional<wire::LinkRole>> role(const std::string& hex_name, Clock::time_point deadline);
+  Task<std::optional<wire::LinkRole>> fetch_role(const std::string& hex_name, Clock::time_point deadline);
 
   // Waits for a login slot. Only a few clients log in at a time, in arrival order, because a thousand concurrent forks
   // would slow all of them down.
-  Task<> take_turn();
-  void end_turn();
-  void note_login() { last_login_ = Clock::now(); }
+  Task<> acquire_login_slot();
+  void release_login_slot();
+  void record_login() { last_login_ = Clock::now(); }
   Clock::time_point last_login() const { return last_login_; }
 
  private:
-  struct Question {
+  struct RoleRequest {
     std::string name;
-    Signal answered;
-    std::optional<wire::LinkRole> role;
+    Signal completed;
+    std::optional<wire::LinkRole> fetch_role;
   };
-  bool hear(const wire::LinkMessage& message);
-  void say(const wire::LinkMessage& message);
-  void ask_more();
+  bool handle_message(const wire::LinkMessage& message);
+  void send_message(const wire::LinkMessage& message);
+  void send_role_requests();
 
-  const std::string folder_;
-  const Fd socket_folder_;
+  const std::string dir_;
+  const Fd socket_dir_;
   Stream stream_;
   bool has_ended_ = false;
   wire::LinkOpen postgres_;
@@ -73,11 +73,11 @@ class AgentLink {
   Signal opened_;
   size_t busy_ = 0;
 
-  std::deque<std::shared_ptr<Question>> questions_;
-  size_t asked_ = 0;  // the first asked_ entries of questions_ have been sent
+  std::deque<std::shared_ptr<RoleRequest>> role_requests_;
+  size_t requests_sent_ = 0;  // the first requests_sent_ entries of role_requests_ have been sent
 
-  size_t free_turns_ = 4;
-  Signal turn_;
+  size_t free_login_slots_ = 4;
+  Signal login_slot_freed_;
   Clock::time_point last_login_;
 };
 

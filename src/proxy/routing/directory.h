@@ -21,9 +21,9 @@ class Directory {
   static Result<Directory> open(const std::filesystem::path& cluster);
 
   Result<wire::Route> route(const std::string& id) const;  // fails with kNotFound for an unknown id
-  Result<Fd> socket_folder(const std::string& endpoint_folder) const;
+  Result<Fd> socket_dir(const std::string& endpoint_dir) const;
   // Looks up a role in the copy that the agent saved when it suspended. Returns nullopt without a usable copy.
-  std::optional<wire::LinkRole> kept_role(const wire::Route& route, const std::string& hex_name) const;
+  std::optional<wire::LinkRole> saved_role(const wire::Route& route, const std::string& hex_name) const;
   Result<Fd> connect_to_control() const;
 
  private:

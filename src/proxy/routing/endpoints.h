@@ -24,14 +24,14 @@ class Endpoints {
   Endpoints(asio::io_context& io, Shared& shared) : io_(io), shared_(shared) {}
 
   // Returns an open link to a compute of the timeline that the route currently names. Wakes the endpoint if necessary.
-  Task<Verdict<Link>> reach(const Target& target, Clock::time_point deadline);
+  Task<ClientResult<Link>> connect(const Target& target, Clock::time_point deadline);
   // Looks up a role at the running agent, or else in the copy of the roles that the agent saved. The endpoint is woken
   // only if neither is available.
-  Task<Verdict<wire::LinkRole>> role(const Target& target, const std::string& name, Clock::time_point deadline);
+  Task<ClientResult<wire::LinkRole>> fetch_role(const Target& target, const std::string& name, Clock::time_point deadline);
   // Returns when no operation of the control plane is creating or changing the role or the database of that name.
   // `list` is Route::pending_roles or Route::pending_databases.
   using PendingList = std::vector<std::string> wire::Route::*;
-  Task<Verdict<void>> wait_while_pending(const Target& target, PendingList list, const std::string& name,
+  Task<ClientResult<void>> wait_while_pending(const Target& target, PendingList list, const std::string& name,
                                          Clock::time_point deadline);
 
  private:
@@ -40,17 +40,17 @@ class Endpoints {
     Signal done;
     size_t waiters = 0;
     // the result; kInvalid means that a retry is pointless
-    Result<std::string> folder = fail(ErrorCode::kTimeout, "timed out waiting for it to start");
+    Result<std::string> dir = fail(ErrorCode::kTimeout, "timed out waiting for it to start");
   };
 
-  Verdict<wire::Route> route_of(const std::string& id) const;
+  ClientResult<wire::Route> route_of(const std::string& id) const;
   // Returns the open link to the route's endpoint, or null if it is not running.
-  Task<Link> running(const wire::Route& route, Clock::time_point deadline, AgentLink::For whom);
-  Task<> keep(Link link);
+  Task<Link> link_if_running(const wire::Route& route, Clock::time_point deadline, AgentLink::Requester requester);
+  Task<> run_link(Link link);
   Task<std::optional<wire::LinkRole>> role_without_wake(const wire::Route& route, const std::string& hex_name,
                                                         Clock::time_point deadline);
   Task<Result<std::string>> wake(const Target& target, Clock::time_point deadline);
-  Task<> ask_control(std::string request, std::shared_ptr<Wake> wake);
+  Task<> send_wake_request(std::string request, std::shared_ptr<Wake> wake);
 
   asio::io_context& io_;
   Shared& shared_;

@@ -42,19 +42,19 @@ StartupParameters parameters_for_check(const Greeting& greeting) {
 
 // Logs in to `target` as the client, runs one query, and waits until that backend has exited. It then no longer counts
 // against a CONNECTION LIMIT.
-Task<Verdict<Access>> read_access(Worker& worker, const Client& original, const Target& target) {
+Task<ClientResult<Access>> read_access(Worker& worker, const Client& original, const Target& target) {
   Client client = original;
   client.greeting.target = target;
   client.greeting.parameters = parameters_for_check(client.greeting);
   HELIUM_CO_ASSIGN(const Backend backend, co_await log_in(worker, client));
-  const AgentLink::Busy busy(*backend.link);
-  backend.stream->end_at(Clock::now() + worker.shared.patience());
+  const AgentLink::BusyGuard busy(*backend.link);
+  backend.stream->set_deadline(Clock::now() + worker.shared.wait_timeout());
   const Bytes request = wire::MessageWriter().begin('Q').text(kReadAccess).end().begin('X').end().take();
   co_await backend.stream->write(as_text(request));
 
-  Verdict<Access> access = refuse(kCannotConnectNow, "the endpoint's PostgreSQL server did not respond");
+  ClientResult<Access> access = refuse(kCannotConnectNow, "the endpoint's PostgreSQL server did not respond");
   while (true) {
-    const Verdict<Message> message = co_await backend.stream->read_message(kAccessMessageBytes);
+    const ClientResult<Message> message = co_await backend.stream->read_message(kAccessMessageBytes);
     if (!message) co_return access;
     if (message->type == 'E') {
       const auto error = wire::parse_error_response(as_bytes(message->payload)).value_or(wire::ErrorFields());
@@ -69,33 +69,33 @@ Task<Verdict<Access>> read_access(Worker& worker, const Client& original, const 
 
 }  // namespace
 
-Task<Verdict<Backend>> log_in_to_past(Worker& worker, const Client& client) {
+Task<ClientResult<Backend>> log_in_at_point_in_time(Worker& worker, const Client& client) {
   const std::string role = printable(client.greeting.role), database = printable(client.greeting.database);
   Target primary;
   primary.id = client.route.roles_from;
-  HELIUM_CO_ASSIGN(const Access now, co_await read_access(worker, client, primary));
+  HELIUM_CO_ASSIGN(const Access current, co_await read_access(worker, client, primary));
   // A replication connection accepts BASE_BACKUP, which would also expose the past state of other owners' databases.
-  if (now.is_replication) {
+  if (current.is_replication) {
     co_return refuse(kFeatureNotSupported, "replication connections to a point in time are not supported",
                      "Create a branch at that point in time, and connect to its endpoint.");
   }
-  if (!now.is_owner && !client.route.past_for_all_roles) {
+  if (!current.is_owner && !client.route.past_for_all_roles) {
     co_return refuse(kInsufficientPrivilege,
                      fmt::format("only the owner of database \"{}\" may read it at a point in time", database),
                      "Log in as the owner, or set the project's point_in_time_access to all_roles.");
   }
 
-  HELIUM_CO_ASSIGN(const Access then, co_await read_access(worker, client, client.greeting.target));
-  if (then.database_oid != now.database_oid && !then.is_owner) {
+  HELIUM_CO_ASSIGN(const Access past, co_await read_access(worker, client, client.greeting.target));
+  if (past.database_oid != current.database_oid && !past.is_owner) {
     co_return refuse(
         kInsufficientPrivilege,
         fmt::format("at that time, the name \"{}\" belonged to a different database, which role \"{}\" did not own", database, role));
   }
-  if (then.is_superuser && !now.is_superuser) {
+  if (past.is_superuser && !current.is_superuser) {
     co_return refuse(kNotAuthorized, fmt::format("role \"{}\" was a superuser at that time, but no longer is", role),
                      "Choose a later point in time, or log in as another role.");
   }
-  if (then.uses_server_files && !now.uses_server_files) {
+  if (past.uses_server_files && !current.uses_server_files) {
     co_return refuse(kNotAuthorized,
                      fmt::format("role \"{}\" had access to server files or programs at that time, but no longer has", role),
                      "Choose a later point in time, or log in as another role.");

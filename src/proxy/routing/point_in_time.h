@@ -12,6 +12,6 @@
 
 namespace helium::proxy {
 
-Task<Verdict<Backend>> log_in_to_past(Worker& worker, const Client& client);
+Task<ClientResult<Backend>> log_in_at_point_in_time(Worker& worker, const Client& client);
 
 }  // namespace helium::proxy

@@ -28,6 +28,6 @@ struct Client {
 
 // Authenticates the connection and fills in `client`, partially if it fails. On success it does not send
 // AuthenticationOk, because PostgreSQL makes the final decision.
-Task<Verdict<void>> authenticate(Worker& worker, Stream& stream, Client& client);
+Task<ClientResult<void>> authenticate(Worker& worker, Stream& stream, Client& client);
 
 }  // namespace helium::proxy

@@ -19,9 +19,9 @@ struct Backend {
   Endpoints::Link link;
   std::unique_ptr<Stream> stream;  // positioned after BackendKeyData; everything after that is relayed
   std::string key;                 // the backend's cancel key
-  wire::MessageWriter welcome;     // AuthenticationOk, parameters and notices, as PostgreSQL sent them
+  wire::MessageWriter login_messages;     // AuthenticationOk, parameters and notices, as PostgreSQL sent them
 };
 
-Task<Verdict<Backend>> log_in(Worker& worker, const Client& client);
+Task<ClientResult<Backend>> log_in(Worker& worker, const Client& client);
 
 }  // namespace helium::proxy

@@ -36,11 +36,11 @@ Result<Fd> CancelKeys::cancel(const Directory& directory, const std::string& key
   const auto found = backends_.find(key);
   if (found == backends_.end()) return fail(ErrorCode::kNotFound, "unknown cancel key");
   const Backend& backend = found->second;
-  HELIUM_ASSIGN(const Fd folder, directory.socket_folder(backend.folder));
-  HELIUM_ASSIGN(Fd socket, connect_in(folder, wire::postgres_socket(backend.port)));
+  HELIUM_ASSIGN(const Fd dir, directory.socket_dir(backend.dir));
+  HELIUM_ASSIGN(Fd socket, connect_in(dir, wire::postgres_socket(backend.port)));
   wire::MessageWriter head;
   head.u32(static_cast<uint32_t>(8 + backend.key.size())).u32(kCancelRequest);
-  HELIUM_TRY(send_now(socket, {head.view(), as_bytes(backend.key)}));
+  HELIUM_TRY(send_nonblocking(socket, {head.view(), as_bytes(backend.key)}));
   return socket;
 }
 

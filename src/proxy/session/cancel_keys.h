@@ -24,7 +24,7 @@ std::string short_cancel_key(const std::string& key);
 class CancelKeys {
  public:
   struct Backend {
-    std::string folder;
+    std::string dir;
     uint16_t port = 0;
     std::string key;  // the backend's own cancel key
   };

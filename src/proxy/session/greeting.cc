@@ -16,22 +16,22 @@ namespace {
 
 constexpr uint32_t kProtocol3 = 3 << 16;
 
-bool cut_prefix(std::string_view& text, std::string_view prefix) {
+bool consume_prefix(std::string_view& text, std::string_view prefix) {
   if (!text.starts_with(prefix)) return false;
   text.remove_prefix(prefix.size());
   return true;
 }
 
-bool looks_like_id(std::string_view text) {
+bool is_target_id(std::string_view text) {
   constexpr size_t kLabelBytes = 63;
   return (text.starts_with("ep-") || text.starts_with("br-")) && text.size() <= kLabelBytes &&
          text.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-") == std::string_view::npos;
 }
 
-Verdict<void> name_target(Target& target, std::string_view id) {
+ClientResult<void> set_target_id(Target& target, std::string_view id) {
   constexpr std::string_view kPooler = "-pooler";
   if (id.ends_with(kPooler)) id.remove_suffix(kPooler.size());
-  if (!looks_like_id(id)) return refuse(kNotAuthorized, "invalid endpoint id", "An endpoint id has the form ep-cool-mode-12ab34cd.");
+  if (!is_target_id(id)) return refuse(kNotAuthorized, "invalid endpoint id", "An endpoint id has the form ep-cool-mode-12ab34cd.");
   if (!target.id.empty() && target.id != id) {
     return refuse(kNotAuthorized, fmt::format("the connection specifies two different endpoints, {} and {}", target.id, id),
                   "Use the same endpoint id in the host name, the options and the user name.");
@@ -41,14 +41,14 @@ Verdict<void> name_target(Target& target, std::string_view id) {
 }
 
 // Applies one word of the options to `target`. Returns false if it is not one of the proxy's own options.
-Verdict<bool> read_option(std::string_view word, Target& target) {
-  if (cut_prefix(word, "endpoint=") || cut_prefix(word, "project=")) {
-    HELIUM_TRY(name_target(target, word));
-  } else if (cut_prefix(word, "neon_lsn:")) {
+ClientResult<bool> read_option(std::string_view word, Target& target) {
+  if (consume_prefix(word, "endpoint=") || consume_prefix(word, "project=")) {
+    HELIUM_TRY(set_target_id(target, word));
+  } else if (consume_prefix(word, "neon_lsn:")) {
     const Result<Lsn> lsn = parse_lsn(word);
     if (!lsn) return refuse(kNotAuthorized, "invalid value for neon_lsn", "Use the form neon_lsn:0/16B5A50.");
     target.lsn = to_string(*lsn);
-  } else if (cut_prefix(word, "neon_timestamp:")) {
+  } else if (consume_prefix(word, "neon_timestamp:")) {
     const Result<Timestamp> time = parse_timestamp(word);
     if (!time) return refuse(kNotAuthorized, "invalid value for neon_timestamp", "Use the form neon_timestamp:2026-11-22T06:00:00Z.");
     target.timestamp = format_timestamp(*time);
@@ -59,21 +59,21 @@ Verdict<bool> read_option(std::string_view word, Target& target) {
 }
 
 // Applies the proxy's own options to `target`, and returns the other options unchanged.
-Verdict<std::string> take_own_options(std::string_view options, Target& target) {
+ClientResult<std::string> extract_proxy_options(std::string_view options, Target& target) {
   constexpr std::string_view kSpaces = " \t\n\v\f\r";  // PostgreSQL splits at each of them
   std::string others;
   while (!options.empty()) {
     size_t size = 0;
     while (size < options.size() && !kSpaces.contains(options[size])) size += options[size] == '\\' ? 2 : 1;
     const std::string_view with_space = options.substr(0, size + 1);
-    HELIUM_ASSIGN(const bool is_ours, read_option(options.substr(0, size), target));
-    if (!is_ours) others += with_space;
+    HELIUM_ASSIGN(const bool is_proxy_option, read_option(options.substr(0, size), target));
+    if (!is_proxy_option) others += with_space;
     options.remove_prefix(with_space.size());
   }
   return others;
 }
 
-Verdict<void> check_point_in_time(const Target& target) {
+ClientResult<void> check_point_in_time(const Target& target) {
   const int points = !target.lsn.empty() + !target.timestamp.empty();
   if (target.id.empty() || points == (target.id.starts_with("br-") ? 1 : 0)) return {};
   return refuse(kNotAuthorized, "a branch id requires exactly one point in time, and an endpoint id allows none",
@@ -82,10 +82,10 @@ Verdict<void> check_point_in_time(const Target& target) {
 }
 
 // Of "user", "database" and "options", PostgreSQL uses the last occurrence.
-std::string last_value(const StartupParameters& parameters, std::string_view wanted) {
+std::string last_value(const StartupParameters& parameters, std::string_view key) {
   std::string last;
   for (const auto& [name, value] : parameters) {
-    if (name == wanted) last = value;
+    if (name == key) last = value;
   }
   return last;
 }
@@ -104,18 +104,18 @@ StartupParameters startup_parameters(std::string_view body) {
   return parameters;
 }
 
-Verdict<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version,
+ClientResult<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version,
                                 const StartupParameters& parameters) {
   Greeting greeting;
   greeting.minor_version = minor_version;
   Target& target = greeting.target;
   std::string label(server_name.substr(0, server_name.find('.')));
   std::ranges::transform(label, label.begin(), [](unsigned char c) { return std::tolower(c); });
-  if (looks_like_id(label)) HELIUM_TRY(name_target(target, label));
-  HELIUM_ASSIGN(const std::string options, take_own_options(last_value(parameters, "options"), target));
+  if (is_target_id(label)) HELIUM_TRY(set_target_id(target, label));
+  HELIUM_ASSIGN(const std::string options, extract_proxy_options(last_value(parameters, "options"), target));
   std::string role = last_value(parameters, "user");
-  if (const size_t at = role.rfind('@'); at != std::string::npos && looks_like_id(role.substr(at + 1))) {
-    HELIUM_TRY(name_target(target, role.substr(at + 1)));
+  if (const size_t at = role.rfind('@'); at != std::string::npos && is_target_id(role.substr(at + 1))) {
+    HELIUM_TRY(set_target_id(target, role.substr(at + 1)));
     role.erase(at);
   }
   if (role.empty()) return refuse(kNotAuthorized, "no PostgreSQL user name specified in startup packet");
@@ -158,16 +158,16 @@ Bytes encode_startup(const Greeting& greeting) {
   return packet;
 }
 
-Verdict<std::string> take_endpoint_from_password(std::string_view password, Target& target) {
-  if (!cut_prefix(password, "endpoint=")) return no_endpoint_named();
+ClientResult<std::string> take_endpoint_from_password(std::string_view password, Target& target) {
+  if (!consume_prefix(password, "endpoint=")) return no_endpoint_specified();
   const size_t end = password.find_first_of(";$");
-  if (end == std::string_view::npos) return no_endpoint_named();
-  HELIUM_TRY(name_target(target, password.substr(0, end)));
+  if (end == std::string_view::npos) return no_endpoint_specified();
+  HELIUM_TRY(set_target_id(target, password.substr(0, end)));
   HELIUM_TRY(check_point_in_time(target));
   return std::string(password.substr(end + 1));
 }
 
-std::unexpected<Refusal> no_endpoint_named() {
+std::unexpected<Refusal> no_endpoint_specified() {
   return refuse(kNotAuthorized, "the connection does not specify an endpoint",
                 "Connect to the endpoint's host name with TLS, add options=endpoint=ID, or log in as ROLE@ID.");
 }

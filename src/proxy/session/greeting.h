@@ -20,7 +20,7 @@ namespace helium::proxy {
 struct Target {
   std::string id;  // "ep-…" or "br-…", using only a-z, 0-9 and "-". Empty if the password may still name the endpoint.
   std::string lsn, timestamp;  // at most one is set, in canonical form
-  bool is_in_the_past() const { return !lsn.empty() || !timestamp.empty(); }
+  bool is_point_in_time() const { return !lsn.empty() || !timestamp.empty(); }
 };
 
 // The parameters in the order of the startup packet, which is the order in which PostgreSQL applies them. A name may
@@ -38,7 +38,7 @@ struct Greeting {
 // Parses `body`, a StartupMessage without its length word that wire::parse_startup_packet() has accepted.
 StartupParameters startup_parameters(std::string_view body);
 // Extracts the target, role and database. Refuses malformed or conflicting endpoint ids, and reserved roles.
-Verdict<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version,
+ClientResult<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version,
                                 const StartupParameters& parameters);
 // Lowers the protocol version to what that major version of PostgreSQL supports. Returns the NegotiateProtocolVersion
 // message that PostgreSQL would send, or no bytes. The proxy must create this message itself, because it precedes
@@ -47,8 +47,8 @@ Bytes negotiate(Greeting& greeting, int pg_version);
 // Returns the StartupMessage to send to PostgreSQL.
 Bytes encode_startup(const Greeting& greeting);
 // Moves the endpoint id from the password's "endpoint=ID;" prefix into `target`, and returns the actual password.
-Verdict<std::string> take_endpoint_from_password(std::string_view password, Target& target);
-std::unexpected<Refusal> no_endpoint_named();
+ClientResult<std::string> take_endpoint_from_password(std::string_view password, Target& target);
+std::unexpected<Refusal> no_endpoint_specified();
 
 // Applies SASLprep (RFC 4013) as PostgreSQL does. A password that SASLprep rejects is returned unchanged.
 std::string sasl_prepared(const std::string& password);

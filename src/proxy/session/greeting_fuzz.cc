@@ -14,15 +14,15 @@ using namespace helium;
 using namespace helium::proxy;
 
 // These fields are inserted into a file path and into JSON without escaping.
-void check_harmless(const Target& target) {
+void check_needs_no_escaping(const Target& target) {
   CHECK(target.id.find_first_of(std::string_view("./\0", 3)) == std::string::npos);
   CHECK((target.id + target.lsn + target.timestamp).find_first_of("\"\\\r\n") == std::string::npos);
 }
 
 void greet(std::string_view server_name, const StartupParameters& parameters) {
-  const Verdict<Greeting> greeting = read_greeting(server_name, 0, parameters);
+  const ClientResult<Greeting> greeting = read_greeting(server_name, 0, parameters);
   if (!greeting) return;
-  check_harmless(greeting->target);
+  check_needs_no_escaping(greeting->target);
   CHECK(!wire::is_reserved_role(greeting->role));
   for (const auto& [name, value] : greeting->parameters) CHECK(name != "user" || value == greeting->role);
 }
@@ -31,17 +31,17 @@ void greet(std::string_view server_name, const StartupParameters& parameters) {
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string text(reinterpret_cast<const char*>(data), size);
-  const std::string first = text.substr(0, text.find('\n')), rest = text.substr(text.find('\n') + 1);
-  if (wire::parse_startup_packet(as_bytes(rest))) greet(first, startup_parameters(rest));
-  greet("", {{"user", first}, {"options", rest}});
-  if (Target target; take_endpoint_from_password(text, target)) check_harmless(target);
+  const std::string first = text.substr(0, text.find('\n')), remainder = text.substr(text.find('\n') + 1);
+  if (wire::parse_startup_packet(as_bytes(remainder))) greet(first, startup_parameters(remainder));
+  greet("", {{"user", first}, {"options", remainder}});
+  if (Target target; take_endpoint_from_password(text, target)) check_needs_no_escaping(target);
   sasl_prepared(first);
 
-  Traffic whole, cut;
-  whole.from_client(as_bytes(text));
-  for (const char& byte : text) cut.from_client(as_bytes(std::string_view(&byte, 1)));
-  whole.from_server(as_bytes(rest));
-  for (const char& byte : rest) cut.from_server(as_bytes(std::string_view(&byte, 1)));
-  CHECK(whole.is_busy() == cut.is_busy());
+  Traffic at_once, byte_by_byte;
+  at_once.from_client(as_bytes(text));
+  for (const char& byte : text) byte_by_byte.from_client(as_bytes(std::string_view(&byte, 1)));
+  at_once.from_server(as_bytes(remainder));
+  for (const char& byte : remainder) byte_by_byte.from_server(as_bytes(std::string_view(&byte, 1)));
+  CHECK(at_once.is_busy() == byte_by_byte.is_busy());
   return 0;
 }

@@ -5,7 +5,7 @@
 namespace helium::proxy {
 namespace {
 
-Verdict<Greeting> greeting_of(std::string_view host, const std::string& user, const std::string& options = "") {
+ClientResult<Greeting> greeting_of(std::string_view host, const std::string& user, const std::string& options = "") {
   return read_greeting(host, 0, {{"user", user}, {"options", options}});
 }
 
@@ -20,7 +20,7 @@ TEST(Greeting, AnEndpointIsNamedInFourWays) {
   EXPECT_EQ(target.id, "ep-a");
 }
 
-TEST(Greeting, WhatIsForPostgresStaysAsItWas) {
+TEST(Greeting, PostgresParametersAreUnchanged) {
   const Greeting greeting = greeting_of("", "ann@ep-corp.org", R"(-c a=b\ endpoint=ep-b endpoint=ep-a -c c=\)").value();
   EXPECT_EQ(greeting.parameters.at(1).second, R"(-c a=b\ endpoint=ep-b -c c=\)");
   EXPECT_EQ(greeting.role, "ann@ep-corp.org");
@@ -65,7 +65,7 @@ TEST(Greeting, TheProtocolIsNegotiatedAsThatPostgresWould) {
   EXPECT_EQ(greeting.minor_version, 0);
 }
 
-TEST(Greeting, PasswordsArePreparedAsTheRfcSays) {
+TEST(Greeting, PasswordsAreNormalizedWithSaslPrep) {
   EXPECT_EQ(sasl_prepared("I\u00adX\u2168"), "IXIX");
   for (const char* kept : {"plain", "\u2168\a", "\xff\xfe", "\u00ad"}) EXPECT_EQ(sasl_prepared(kept), kept);
 }

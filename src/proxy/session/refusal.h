@@ -30,12 +30,12 @@ struct Refusal {
 
 // A value, or the error with which the client is rejected.
 template <typename T>
-using Verdict = std::expected<T, Refusal>;
+using ClientResult = std::expected<T, Refusal>;
 
 inline std::unexpected<Refusal> refuse(std::string sqlstate, std::string message, std::string hint = {}) {
   return std::unexpected(Refusal{std::move(sqlstate), std::move(message), std::move(hint)});
 }
 // Closes the connection without sending an error.
-inline std::unexpected<Refusal> hang_up() { return std::unexpected(Refusal()); }
+inline std::unexpected<Refusal> close_silently() { return std::unexpected(Refusal()); }
 
 }  // namespace helium::proxy

@@ -53,41 +53,41 @@ class Session {
     if (!address) co_return;
     tune_client_socket(client_.descriptor());
     Client client{*address};
-    const Verdict<void> admitted = co_await admit(client);
+    const ClientResult<void> admitted = co_await admit(client);
     if (!admitted && admitted.error().sqlstate.empty()) co_return;
-    const Bytes answer = admitted ? welcome() : send_away(client, admitted.error());
-    client_.end_at(Clock::now() + shared_.patience());
-    co_await client_.write(as_text(answer));
+    const Bytes response = admitted ? finish_login() : report_refusal(client, admitted.error());
+    client_.set_deadline(Clock::now() + shared_.wait_timeout());
+    co_await client_.write(as_text(response));
     if (!admitted) co_return;
-    client_.end_at(kNever);
+    client_.set_deadline(kNever);
     // Without this timeout, a client that reads nothing would outlive its backend and keep the endpoint awake.
-    backend_.stream->on_hang_up([self] { self->client_.end_at(Clock::now() + self->shared_.patience()); });
+    backend_.stream->on_disconnect([self] { self->client_.set_deadline(Clock::now() + self->shared_.wait_timeout()); });
     spawn(worker_.io, relay_requests(self));
-    spawn(worker_.io, relay_answers(self));
+    spawn(worker_.io, relay_responses(self));
   }
 
  private:
-  Task<Verdict<void>> admit(Client& client) {
+  Task<ClientResult<void>> admit(Client& client) {
     HELIUM_CO_TRY(co_await authenticate(worker_, client_, client));
-    client_.end_at(kNever);
+    client_.set_deadline(kNever);
     usage_ = shared_.metrics.usage(client.greeting.target.id, client.route);
     usage_->sessions.Increment();
     if (const uint32_t limit = shared_.limits.sessions_per_endpoint; usage_->sessions.Value() > limit) {
       co_return refuse(kTooManyConnections, fmt::format("too many connections to this endpoint: the proxy allows at most {}", limit));
     }
-    const auto log_in_to_target = client.greeting.target.is_in_the_past() ? log_in_to_past : log_in;
+    const auto log_in_to_target = client.greeting.target.is_point_in_time() ? log_in_at_point_in_time : log_in;
     HELIUM_CO_ASSIGN(backend_, co_await log_in_to_target(worker_, client));
-    note_traffic();
-    co_return Verdict<void>();
+    update_busy_state();
+    co_return ClientResult<void>();
   }
 
-  Bytes welcome() {
+  Bytes finish_login() {
     usage_->logins.Increment();
-    cancel_key_ = shared_.cancel_keys.add({backend_.link->folder(), backend_.link->postgres().port, backend_.key});
-    return backend_.welcome.begin('K').raw(as_bytes(cancel_key_)).end().take();
+    cancel_key_ = shared_.cancel_keys.add({backend_.link->dir(), backend_.link->postgres().port, backend_.key});
+    return backend_.login_messages.begin('K').raw(as_bytes(cancel_key_)).end().take();
   }
 
-  Bytes send_away(const Client& client, const Refusal& refusal) {
+  Bytes report_refusal(const Client& client, const Refusal& refusal) {
     char address[INET6_ADDRSTRLEN];
     log::info("refused a client", {{"address", ::inet_ntop(AF_INET6, client.address.data(), address, sizeof(address))},
                                       {"endpoint", client.greeting.target.id},
@@ -98,7 +98,7 @@ class Session {
     return wire::MessageWriter().error_response("FATAL", refusal.sqlstate, refusal.message, refusal.hint).take();
   }
 
-  void note_traffic() {
+  void update_busy_state() {
     if (!traffic_.is_busy()) busy_.reset();
     else if (!busy_) busy_.emplace(*backend_.link);
   }
@@ -106,39 +106,39 @@ class Session {
   // Relays from the client to PostgreSQL. When this direction ends, PostgreSQL's remaining output still reaches the
   // client, most importantly the reason for a shutdown.
   Task<> relay_requests([[maybe_unused]] Self self) {
-    for (bool goes_on = true; goes_on;) {
+    for (bool is_connected = true; is_connected;) {
       std::string_view bytes = co_await client_.read_some();
       if (bytes.empty()) {
         // A client may close its sending side and still wait for responses. PostgreSQL exits when it has sent them.
         ::shutdown(backend_.stream->descriptor(), SHUT_WR);
         co_return;
       }
-      std::string held;
+      std::string held_back;
       if (!backend_.link->is_open()) {
-        bytes = held.assign(bytes);
-        const bool is_open = co_await backend_.link->wait_until_open(Clock::now() + shared_.patience());
+        bytes = held_back.assign(bytes);
+        const bool is_open = co_await backend_.link->wait_until_open(Clock::now() + shared_.wait_timeout());
         if (!is_open) break;
       }
       traffic_.from_client(as_bytes(bytes));
-      note_traffic();
+      update_busy_state();
       usage_->ingress_bytes.Increment(static_cast<double>(bytes.size()));
-      goes_on = co_await backend_.stream->write(bytes);
+      is_connected = co_await backend_.stream->write(bytes);
     }
-    client_.end_at(Clock::now() + shared_.patience());
-    backend_.stream->end_at(Clock::now() + shared_.patience());
+    client_.set_deadline(Clock::now() + shared_.wait_timeout());
+    backend_.stream->set_deadline(Clock::now() + shared_.wait_timeout());
   }
 
-  Task<> relay_answers([[maybe_unused]] Self self) {
-    for (bool goes_on = true; goes_on;) {
+  Task<> relay_responses([[maybe_unused]] Self self) {
+    for (bool is_connected = true; is_connected;) {
       const std::string_view bytes = co_await backend_.stream->read_some();
       if (bytes.empty()) break;
       traffic_.from_server(as_bytes(bytes));
-      note_traffic();
+      update_busy_state();
       usage_->egress_bytes.Increment(static_cast<double>(bytes.size()));
-      goes_on = co_await client_.write(bytes);
+      is_connected = co_await client_.write(bytes);
     }
-    client_.end();
-    backend_.stream->end();
+    client_.shut_down();
+    backend_.stream->shut_down();
   }
 
   Worker& worker_;
@@ -148,7 +148,7 @@ class Session {
   std::shared_ptr<Usage> usage_;
   std::string cancel_key_;
   Traffic traffic_;
-  std::optional<AgentLink::Busy> busy_;
+  std::optional<AgentLink::BusyGuard> busy_;
 };
 
 }  // namespace

@@ -13,20 +13,20 @@ namespace {
 
 // Limits consecutive TLS 1.3 KeyUpdate messages, because OpenSSL processes them without returning for as long as they
 // arrive.
-constexpr uint8_t kKeyUpdatesInARow = 16;
+constexpr uint8_t kMaxConsecutiveKeyUpdates = 16;
 
 void count_key_update(int is_sent, int, int kind, const void* message, size_t size, SSL* ssl, void* count) {
   if (is_sent || kind != SSL3_RT_HANDSHAKE || size == 0 || *static_cast<const uint8_t*>(message) != SSL3_MT_KEY_UPDATE) return;
-  if (++*static_cast<uint8_t*>(count) > kKeyUpdatesInARow) SSL_set_shutdown(ssl, SSL_RECEIVED_SHUTDOWN);
+  if (++*static_cast<uint8_t*>(count) > kMaxConsecutiveKeyUpdates) SSL_set_shutdown(ssl, SSL_RECEIVED_SHUTDOWN);
 }
 
 // Clears both ephemeral keys of the key exchange. OpenSSL would otherwise keep them for the whole connection, although
 // they take up to 5 kB and include a secret that is no longer needed.
-void forget_key_exchange(SSL* ssl) {
-  EVP_PKEY *ours = nullptr, *theirs = nullptr;
-  SSL_get_tmp_key(ssl, &ours);
-  SSL_get_peer_tmp_key(ssl, &theirs);
-  for (EVP_PKEY* key : {ours, theirs}) {
+void clear_ephemeral_keys(SSL* ssl) {
+  EVP_PKEY *local_key = nullptr, *peer_key = nullptr;
+  SSL_get_tmp_key(ssl, &local_key);
+  SSL_get_peer_tmp_key(ssl, &peer_key);
+  for (EVP_PKEY* key : {local_key, peer_key}) {
     if (key != nullptr) EVP_PKEY_set_type(key, EVP_PKEY_X25519);  // frees the key material
     EVP_PKEY_free(key);
   }
@@ -35,31 +35,31 @@ void forget_key_exchange(SSL* ssl) {
 
 }  // namespace
 
-uint32_t number_at(std::string_view bytes, size_t offset) {
+uint32_t read_u32_at(std::string_view bytes, size_t offset) {
   return bytes.size() < offset + 4 ? UINT32_MAX : std::byteswap(load<uint32_t>(bytes.data() + offset));
 }
 
 Stream::Stream(asio::io_context& io, Fd socket) : socket_(io, socket.get()) { socket.release(); }
 
 Stream::~Stream() {
-  end();
+  shut_down();
   SSL_free(ssl_);
 }
 
-void Stream::end_at(Clock::time_point deadline) {
+void Stream::set_deadline(Clock::time_point deadline) {
   deadline_.reset();
   if (deadline == kNever) return;
   deadline_ = std::make_shared<asio::steady_timer>(socket_.get_executor(), deadline);
   deadline_->async_wait([this, timer = std::weak_ptr(deadline_)](const boost::system::error_code&) {
-    if (!timer.expired()) end();
+    if (!timer.expired()) shut_down();
   });
 }
 
-void Stream::on_hang_up(std::function<void()> act) {
-  socket_.async_wait(Readiness::wait_error, [act = std::move(act)](const boost::system::error_code&) { act(); });
+void Stream::on_disconnect(std::function<void()> callback) {
+  socket_.async_wait(Readiness::wait_error, [callback = std::move(callback)](const boost::system::error_code&) { callback(); });
 }
 
-void Stream::end() {
+void Stream::shut_down() {
   if (ssl_ != nullptr && SSL_is_init_finished(ssl_) && (SSL_get_shutdown(ssl_) & SSL_SENT_SHUTDOWN) == 0) SSL_shutdown(ssl_);
   ERR_clear_error();
   ::shutdown(descriptor(), SHUT_RDWR);
@@ -78,11 +78,11 @@ Stream::Progress Stream::progress_of(ssize_t result, Readiness direction) const 
   return {};
 }
 
-Stream::Progress Stream::read_now(char* to, size_t size) {
+Stream::Progress Stream::try_read(char* to, size_t size) {
   return progress_of(ssl_ ? SSL_read(ssl_, to, static_cast<int>(size)) : ::recv(descriptor(), to, size, 0), Readiness::wait_read);
 }
 
-Stream::Progress Stream::write_now(std::string_view bytes) {
+Stream::Progress Stream::try_write(std::string_view bytes) {
   return progress_of(ssl_ ? SSL_write(ssl_, bytes.data(), static_cast<int>(bytes.size()))
                           : ::send(descriptor(), bytes.data(), bytes.size(), MSG_NOSIGNAL),
                      Readiness::wait_write);
@@ -96,19 +96,19 @@ Task<bool> Stream::begins_with_tls() {
   co_return first == kHandshakeRecord;
 }
 
-Task<Verdict<void>> Stream::accept_tls(const Tls& tls) {
+Task<ClientResult<void>> Stream::accept_tls(const Tls& tls) {
   ssl_ = SSL_new(tls.context.get());
-  if (ssl_ == nullptr || !SSL_set_fd(ssl_, descriptor())) co_return hang_up();
+  if (ssl_ == nullptr || !SSL_set_fd(ssl_, descriptor())) co_return close_silently();
   SSL_set_msg_callback(ssl_, count_key_update);
   SSL_set_msg_callback_arg(ssl_, &key_updates_);
   while (true) {
     const Progress progress = progress_of(SSL_accept(ssl_), Readiness::wait_read);
     if (progress.bytes > 0) break;
-    if (!progress.waits_for) co_return hang_up();
+    if (!progress.waits_for) co_return close_silently();
     co_await socket_.async_wait(*progress.waits_for, kAwait);
   }
-  forget_key_exchange(ssl_);
-  co_return Verdict<void>();
+  clear_ephemeral_keys(ssl_);
+  co_return ClientResult<void>();
 }
 
 bool Stream::has_alpn() const {
@@ -130,36 +130,36 @@ Task<std::string_view> Stream::read_some() {
   Progress progress{0, Readiness::wait_read};
   if (ssl_ != nullptr && SSL_has_pending(ssl_)) {
     co_await asio::post(socket_.get_executor(), asio::use_awaitable);
-    progress = read_now(buffer, sizeof(buffer));
+    progress = try_read(buffer, sizeof(buffer));
   }
   while (progress.waits_for) {
     co_await socket_.async_wait(*progress.waits_for, kAwait);
-    progress = read_now(buffer, sizeof(buffer));
+    progress = try_read(buffer, sizeof(buffer));
   }
   key_updates_ = 0;
   co_return std::string_view(buffer, progress.bytes);
 }
 
-Task<Verdict<std::string>> Stream::read_exactly(size_t size) {
+Task<ClientResult<std::string>> Stream::read_exactly(size_t size) {
   std::string bytes(size, '\0');
   for (size_t done = 0; done < size;) {
-    const Progress progress = read_now(bytes.data() + done, size - done);
+    const Progress progress = try_read(bytes.data() + done, size - done);
     done += progress.bytes;
     if (progress.bytes > 0) continue;
-    if (!progress.waits_for) co_return hang_up();
+    if (!progress.waits_for) co_return close_silently();
     co_await socket_.async_wait(*progress.waits_for, kAwait);
   }
   co_return bytes;
 }
 
-Task<Verdict<std::string>> Stream::read_packet(size_t bytes_max) {
+Task<ClientResult<std::string>> Stream::read_packet(size_t bytes_max) {
   HELIUM_CO_ASSIGN(const std::string length, co_await read_exactly(4));
-  const uint32_t size = number_at(length, 0) - 4;
+  const uint32_t size = read_u32_at(length, 0) - 4;
   if (size > bytes_max) co_return refuse(kProtocolViolation, fmt::format("invalid message length during login: the limit is {} bytes", bytes_max));
   co_return co_await read_exactly(size);
 }
 
-Task<Verdict<Message>> Stream::read_message(size_t bytes_max) {
+Task<ClientResult<Message>> Stream::read_message(size_t bytes_max) {
   HELIUM_CO_ASSIGN(const std::string type, co_await read_exactly(1));
   Message message{type[0]};
   HELIUM_CO_ASSIGN(message.payload, co_await read_packet(bytes_max));
@@ -169,7 +169,7 @@ Task<Verdict<Message>> Stream::read_message(size_t bytes_max) {
 Task<bool> Stream::write(std::string_view bytes) {
   std::string copy;
   while (!bytes.empty()) {
-    const Progress progress = write_now(bytes);
+    const Progress progress = try_write(bytes);
     bytes.remove_prefix(progress.bytes);
     if (progress.bytes > 0) continue;
     if (!progress.waits_for) co_return false;

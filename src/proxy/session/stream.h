@@ -2,7 +2,7 @@
 // reports readiness, so an idle stream needs no buffer. Nothing is read ahead before TLS starts, so any bytes that a
 // man in the middle appends to an SSLRequest make the handshake fail.
 //
-// Errors: hang_up() if the connection has ended for any reason, and kProtocolViolation if a message exceeds the size
+// Errors: close_silently() if the connection has ended for any reason, and kProtocolViolation if a message exceeds the size
 // limit.
 // Use it only on its worker's thread, with at most one reader and one writer at a time.
 
@@ -30,7 +30,7 @@ struct Message {
 };
 
 // Returns the big-endian number at `offset`, or UINT32_MAX if `bytes` is too short.
-uint32_t number_at(std::string_view bytes, size_t offset);
+uint32_t read_u32_at(std::string_view bytes, size_t offset);
 
 class Stream {
  public:
@@ -38,13 +38,13 @@ class Stream {
   ~Stream();
 
   int descriptor() { return socket_.native_handle(); }
-  void end_at(Clock::time_point deadline);  // ends the stream at `deadline`, replacing any earlier deadline
-  void end();                               // shuts the connection down; pending reads and writes return
-  // Calls `act` when the connection is closed in both directions, even if there is unread data.
-  void on_hang_up(std::function<void()> act);
+  void set_deadline(Clock::time_point deadline);  // ends the stream at `deadline`, replacing any earlier deadline
+  void shut_down();                               // shuts the connection down; pending reads and writes return
+  // Calls `callback` when the connection is closed in both directions, even if there is unread data.
+  void on_disconnect(std::function<void()> callback);
 
   Task<bool> begins_with_tls();
-  Task<Verdict<void>> accept_tls(const Tls& tls);
+  Task<ClientResult<void>> accept_tls(const Tls& tls);
   bool has_tls() const { return ssl_ != nullptr; }
   bool has_alpn() const;
   std::string server_name() const;
@@ -52,8 +52,8 @@ class Stream {
   // Waits for data and returns it in a thread-local buffer, which is valid until the caller suspends or reads again.
   // Returns an empty view at the end of the stream.
   Task<std::string_view> read_some();
-  Task<Verdict<std::string>> read_packet(size_t bytes_max);  // returns the packet without its length word
-  Task<Verdict<Message>> read_message(size_t bytes_max);
+  Task<ClientResult<std::string>> read_packet(size_t bytes_max);  // returns the packet without its length word
+  Task<ClientResult<Message>> read_message(size_t bytes_max);
   // Writes all of `bytes`, copying the part that cannot be sent immediately. Returns false if the stream has ended.
   Task<bool> write(std::string_view bytes);
 
@@ -64,9 +64,9 @@ class Stream {
     std::optional<Readiness> waits_for;  // no bytes and nothing to wait for means that the stream has ended
   };
   Progress progress_of(ssize_t result, Readiness direction) const;
-  Progress read_now(char* to, size_t size);
-  Progress write_now(std::string_view bytes);
-  Task<Verdict<std::string>> read_exactly(size_t size);
+  Progress try_read(char* to, size_t size);
+  Progress try_write(std::string_view bytes);
+  Task<ClientResult<std::string>> read_exactly(size_t size);
 
   asio::posix::stream_descriptor socket_;
   std::shared_ptr<asio::steady_timer> deadline_;

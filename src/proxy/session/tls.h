@@ -23,8 +23,8 @@ struct Tls {
 };
 
 // Issues a certificate with the proxy's own CA. Creates ca.key and ca.crt in the given directory if they do not exist.
-Result<Tls> tls_of_own_ca(const std::filesystem::path& folder, const std::string& domain);
+Result<Tls> tls_from_own_ca(const std::filesystem::path& dir, const std::string& domain);
 // Loads the certificate and the key from PEM files. The certificate file may contain a chain.
-Result<Tls> tls_of_files(const std::string& certificate, const std::string& key);
+Result<Tls> tls_from_files(const std::string& certificate, const std::string& key);
 
 }  // namespace helium::proxy

@@ -11,14 +11,14 @@ std::optional<char> Traffic::Scanner::next(ByteView& bytes) {
   for (; header_size < wire::kMessageHeaderSize; bytes = bytes.subspan(1)) {
     if (bytes.empty()) return std::nullopt;
     if (header_size++ == 0) type = static_cast<char>(bytes[0]);
-    else left = left << 8 | static_cast<uint8_t>(bytes[0]);
-    if (header_size == wire::kMessageHeaderSize) left -= 4;
+    else remaining_bytes = remaining_bytes << 8 | static_cast<uint8_t>(bytes[0]);
+    if (header_size == wire::kMessageHeaderSize) remaining_bytes -= 4;
   }
-  const size_t size = std::min<size_t>(left, bytes.size());
+  const size_t size = std::min<size_t>(remaining_bytes, bytes.size());
   if (size > 0) last_byte = static_cast<char>(bytes[size - 1]);
   bytes = bytes.subspan(size);
-  left -= static_cast<uint32_t>(size);
-  if (left > 0) return std::nullopt;
+  remaining_bytes -= static_cast<uint32_t>(size);
+  if (remaining_bytes > 0) return std::nullopt;
   header_size = 0;
   return type;
 }
@@ -26,7 +26,7 @@ std::optional<char> Traffic::Scanner::next(ByteView& bytes) {
 bool Traffic::is_busy() const {
   // A Close changes nothing that outlives the session, and PostgreSQL holds its response back until the next Sync.
   const bool has_request = queue().find_first_not_of('C') != std::string_view::npos;
-  return has_request || current_ != 0 || discards_ || in_transaction_ || client_.header_size > 0;
+  return has_request || current_ != 0 || is_discarding_ || in_transaction_ || client_.header_size > 0;
 }
 
 void Traffic::pop(size_t count) {
@@ -74,7 +74,7 @@ void Traffic::on_response(char type) {
   if (current_ == 0 || current_ == 'Q' || current_ == 'F' || current_ == 'S') return;  // these end with ReadyForQuery
 
   if (current_ != 'C') in_transaction_ = true;  // at least an implicit transaction, until the next ReadyForQuery
-  if (type == 'E') discards_ = true;
+  if (type == 'E') is_discarding_ = true;
   // These end a request: ErrorResponse, and the last response to Parse, Bind, Close, Describe (two kinds) and Execute
   // (three kinds).
   if (std::string_view("E123TnCIs").contains(type)) current_ = 0;
@@ -92,7 +92,7 @@ void Traffic::end_copy(bool has_failed) {
 void Traffic::on_ready() {
   in_transaction_ = server_.last_byte != 'I';
   in_copy_ = false;
-  const bool was_discarding = std::exchange(discards_, false);
+  const bool was_discarding = std::exchange(is_discarding_, false);
   if (std::exchange(current_, 0) != 0) return;
   if (!was_discarding && may_repeat_ready_ && front() != 'S') return;
   if (!was_discarding && (front() == 'Q' || front() == 'F')) return pop();

@@ -30,7 +30,7 @@ class Traffic {
     std::optional<char> next(ByteView& bytes);
     char type = 0, last_byte = 0;
     uint8_t header_size = 0;
-    uint32_t left = 0;
+    uint32_t remaining_bytes = 0;
   };
 
   void on_response(char type);
@@ -46,7 +46,7 @@ class Traffic {
   size_t head_ = 0;
   char current_ = 'Q';  // the request whose response has begun, or 0; the login ends like a Query
   bool in_copy_ = false;           // PostgreSQL reads the data of COPY FROM STDIN
-  bool discards_ = false;          // PostgreSQL discards requests up to the next Sync
+  bool is_discarding_ = false;          // PostgreSQL discards requests up to the next Sync
   bool may_repeat_ready_ = false;  // a COPY has failed, and PostgreSQL may still respond to Syncs sent during it
   bool in_transaction_ = false;
 };

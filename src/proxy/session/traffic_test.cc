@@ -10,11 +10,11 @@ namespace {
 // Replays a conversation. Its words alternate between the client's messages and PostgreSQL's, with one letter per
 // message. "." and "," are ReadyForQuery outside and inside a transaction. Returns one character per word: # for busy
 // and _ for idle.
-std::string states_of(std::string_view talk) {
+std::string states_of(std::string_view script) {
   Traffic traffic;
   traffic.from_server(wire::MessageWriter().ready_for_query().view());
   std::string states;
-  for (const char type : std::string(talk) + " ") {
+  for (const char type : std::string(script) + " ") {
     if (type == ' ') {
       states += traffic.is_busy() ? '#' : '_';
       continue;
@@ -26,7 +26,7 @@ std::string states_of(std::string_view talk) {
   return states;
 }
 
-TEST(Traffic, ASessionRestsWhenAllIsAnsweredOutsideATransaction) {
+TEST(Traffic, ASessionIsIdleAfterAllResponsesOutsideATransaction) {
   EXPECT_TRUE(Traffic().is_busy());
   EXPECT_EQ(states_of("Q TDC. Q C, Q C."), "#_###_");
   EXPECT_EQ(states_of("PBESBES 12DC.  2DC."), "###_");
@@ -42,7 +42,7 @@ TEST(Traffic, RequestsAfterAnErrorAreDiscardedUpToSync) {
   EXPECT_EQ(states_of("PBESQS 12CE.  C.  ."), "#####_");  // the commit fails, which discards nothing
 }
 
-TEST(Traffic, ASyncInsideACopyGetsNoAnswer) {
+TEST(Traffic, ASyncInsideACopyGetsNoResponse) {
   EXPECT_EQ(states_of("PBES 12G ddcS C."), "###_");
   EXPECT_EQ(states_of("PBES 12G dSdc C S ."), "#####_");
   EXPECT_EQ(states_of("Q G dSc C."), "###_");
@@ -51,7 +51,7 @@ TEST(Traffic, ASyncInsideACopyGetsNoAnswer) {
   EXPECT_EQ(states_of("Q G d E. df"), "###__");
 }
 
-TEST(Traffic, ASyncAfterACopyHasFailedMayBeAnswered) {
+TEST(Traffic, ASyncAfterAFailedCopyMayGetAResponse) {
   EXPECT_EQ(states_of("PBES 12GE. cS ."), "#_#_");
   EXPECT_EQ(states_of("PBES 12G d E S ."), "#####_");
   EXPECT_EQ(states_of("Q GE. Sc ."), "#_#_");

@@ -32,7 +32,7 @@ Acceptor::Acceptor(uint64_t safekeeper_id, AcceptorState durable, Lsn flush_lsn,
   check_invariants();
 }
 
-wire::AppendReply Acceptor::progress() const {
+wire::AppendReply Acceptor::make_append_reply() const {
   return {.generation = state_.membership.generation,
           .term = planted(Bug::kVoteBeforeFlush) ? log_term() : state_.term,
           .log_term = log_term(),
@@ -69,33 +69,33 @@ Acceptor::MembershipDecision Acceptor::on_prepare(const wire::PrepareRequest& re
 
 Acceptor::MembershipDecision Acceptor::on_accept(const wire::AcceptRequest& request) const {
   const wire::Membership& next = request.membership;
-  const bool is_late = next.generation <= state_.membership.generation || next.generation < state_.promised_generation;
+  const bool is_outdated = next.generation <= state_.membership.generation || next.generation < state_.promised_generation;
   // Refuses the request if this generation was promised to another changer. A majority promises a generation to only
   // one changer, so only that changer can send an accept for it.
-  const bool is_anothers = next.generation == state_.promised_generation && request.changer.is_valid() &&
+  const bool is_promised_to_other_changer = next.generation == state_.promised_generation && request.changer.is_valid() &&
                            state_.changer != request.changer;
-  if (is_late || is_anothers || !wire::is_valid_membership(next)) {
+  if (is_outdated || is_promised_to_other_changer || !wire::is_valid_membership(next)) {
     return {.persist = std::nullopt, .reply = membership_reply()};
   }
   MembershipDecision decision{.persist = state_, .reply = {}};
-  AcceptorState& after = *decision.persist;
-  after.membership = next;
-  if (next.generation > after.promised_generation) after.changer = request.changer;
-  after.promised_generation = next.generation;
+  AcceptorState& new_state = *decision.persist;
+  new_state.membership = next;
+  if (next.generation > new_state.promised_generation) new_state.changer = request.changer;
+  new_state.promised_generation = next.generation;
   // Votes are counted within one generation and a term has one winner, so the earlier vote for `term` becomes void.
-  after.voted_for = {};
+  new_state.voted_for = {};
   // A new member may have missed generations in which WAL was committed without it.
   if (next.is_joint() && !wire::is_in(next.members, safekeeper_id_)) {
-    after.filling = !planted(Bug::kNewcomerVotesEmpty);
+    new_state.filling = !planted(Bug::kNewMemberVotesEmpty);
   }
-  decision.reply = membership_reply(after);
+  decision.reply = membership_reply(new_state);
   return decision;
 }
 
 Acceptor::MembershipDecision Acceptor::on_fill(const wire::FillRequest& request) const {
-  const bool holds = std::pair(log_term(), flush_lsn_) >= std::pair(request.log_term, request.flush_lsn);
-  const bool is_absurd = request.term > wire::kTermMax || !check_term_step(state_, term_step_, request.term);
-  if (request.generation != state_.membership.generation || !check_member() || !holds || is_absurd ||
+  const bool has_required_wal = std::pair(log_term(), flush_lsn_) >= std::pair(request.log_term, request.flush_lsn);
+  const bool is_term_too_high = request.term > wire::kTermMax || !check_term_step(state_, term_step_, request.term);
+  if (request.generation != state_.membership.generation || !check_member() || !has_required_wal || is_term_too_high ||
       (!state_.filling && state_.term >= request.term)) {
     return {.persist = std::nullopt, .reply = membership_reply()};
   }
@@ -139,16 +139,16 @@ Result<Acceptor::VoteDecision> Acceptor::on_vote_request(const wire::VoteRequest
     decision.persist->term = request.term;
     decision.persist->voted_for = request.proposer;
   }
-  const AcceptorState& after = decision.persist ? *decision.persist : state_;
+  const AcceptorState& new_state = decision.persist ? *decision.persist : state_;
   decision.reply = {.generation = state_.membership.generation,
-                    .term = after.term,
+                    .term = new_state.term,
                     // A repeated request of the same proposer is granted again. Other proposers are refused.
-                    .granted = request.term == after.term &&
-                               (request.proposer == after.voted_for || planted(Bug::kTermForTwo)),
+                    .granted = request.term == new_state.term &&
+                               (request.proposer == new_state.voted_for || planted(Bug::kTermGrantedTwice)),
                     .flush_lsn = flush_lsn_,
                     .commit_lsn = state_.commit_lsn,
                     .history = cut_history(state_.history, flush_lsn_)};
-  if (planted(Bug::kUncutHistory)) {
+  if (planted(Bug::kVotesWithAdoptedTerm)) {
     decision.reply.history = state_.history;
     for (TermSwitch& entry : decision.reply.history) entry.lsn = std::min(entry.lsn, flush_lsn_);
   }
@@ -162,10 +162,10 @@ Result<Acceptor::ElectedDecision> Acceptor::on_elected(const wire::Elected& mess
   if (message.term < state_.term) {
     return fail(ErrorCode::kFenced, fmt::format("term {} is outdated: this safekeeper has promised term {}", message.term, state_.term));
   }
-  return adopt(message);
+  return decide_adoption(message);
 }
 
-Result<Acceptor::ElectedDecision> Acceptor::adopt(const wire::Elected& message) const {
+Result<Acceptor::ElectedDecision> Acceptor::decide_adoption(const wire::Elected& message) const {
   if (message.history.empty() || message.history.back().term != message.term || !is_valid_history(message.history) ||
       message.history.front().lsn < state_.start_lsn) {
     return fail(ErrorCode::kInvalid, fmt::format("term history '{}' is not valid for term {} on a timeline that starts at {}",
@@ -207,42 +207,42 @@ Result<Acceptor::ElectedDecision> Acceptor::on_catch_up(uint32_t generation, uin
     return fail(ErrorCode::kFenced, fmt::format("term {} is outdated: this safekeeper has promised term {}", log_term, state_.term));
   }
   // Drop the later terms that the peer has adopted but has no WAL of.
-  TermHistory of_log = history;
-  while (!of_log.empty() && of_log.back().term > log_term) of_log.pop_back();
-  auto decision = adopt({.generation = generation, .term = log_term, .proposer = {}, .history = std::move(of_log)});
+  TermHistory log_history = history;
+  while (!log_history.empty() && log_history.back().term > log_term) log_history.pop_back();
+  auto decision = decide_adoption({.generation = generation, .term = log_term, .proposer = {}, .history = std::move(log_history)});
   if (decision && planted(Bug::kCatchUpKeepsTail)) decision->truncate_to = flush_lsn_;
   return decision;
 }
 
-std::optional<MemberProgress> Acceptor::donor(std::span<const MemberProgress> peers) const {
+std::optional<MemberProgress> Acceptor::choose_donor(std::span<const MemberProgress> peers) const {
   if (state_.filling || !check_member()) return std::nullopt;
   std::optional<MemberProgress> best;
-  auto most = std::pair(log_term(), flush_lsn_);
+  auto best_position = std::pair(log_term(), flush_lsn_);
   for (const MemberProgress& peer : peers) {
     if (peer.generation != state_.membership.generation || peer.filling || peer.log_term < state_.term) continue;
-    if (std::pair(peer.log_term, peer.flush_lsn) <= most) continue;
-    most = {peer.log_term, peer.flush_lsn};
+    if (std::pair(peer.log_term, peer.flush_lsn) <= best_position) continue;
+    best_position = {peer.log_term, peer.flush_lsn};
     best = peer;
   }
   return best;
 }
 
-std::optional<AcceptorState> Acceptor::forget_history(std::span<const MemberProgress> peers, Lsn remote_consistent_lsn) const {
-  const uint64_t own = log_term();
-  if (state_.history.size() < 2 || state_.filling || state_.term != own) return std::nullopt;
+std::optional<AcceptorState> Acceptor::trim_history(std::span<const MemberProgress> peers, Lsn remote_consistent_lsn) const {
+  const uint64_t own_log_term = log_term();
+  if (state_.history.size() < 2 || state_.filling || state_.term != own_log_term) return std::nullopt;
   for (const wire::Member& member : wire::all_members(state_.membership)) {
-    if (member.id == safekeeper_id_ || planted(Bug::kForgetsAlone)) continue;
+    if (member.id == safekeeper_id_ || planted(Bug::kTrimsHistoryBeforePeers)) continue;
     const auto peer = std::ranges::find(peers, member.id, &MemberProgress::safekeeper_id);
     if (peer == peers.end() || peer->generation != state_.membership.generation || peer->filling) return std::nullopt;
-    if (peer->log_term != own || peer->term != own) return std::nullopt;
+    if (peer->log_term != own_log_term || peer->term != own_log_term) return std::nullopt;
   }
   // The pageserver has WAL of the last term that starts before remote_consistent_lsn.
   auto first = state_.history.begin();
-  while (first + 1 != state_.history.end() && ((first + 1)->lsn < remote_consistent_lsn || planted(Bug::kForgetsAheadOfReaders))) ++first;
+  while (first + 1 != state_.history.end() && ((first + 1)->lsn < remote_consistent_lsn || planted(Bug::kTrimsHistoryBeforeReaders))) ++first;
   if (first == state_.history.begin()) return std::nullopt;
-  AcceptorState shorter = state_;
-  shorter.history.assign(first, state_.history.end());
-  return shorter;
+  AcceptorState trimmed = state_;
+  trimmed.history.assign(first, state_.history.end());
+  return trimmed;
 }
 
 void Acceptor::install(AcceptorState persisted, Lsn truncated_to) {
@@ -275,12 +275,12 @@ Result<Acceptor::AppendDecision> Acceptor::on_append(const wire::Append& append,
                                                  to_string(end_of_bytes)));
   }
   // A term has only one log, so the bytes already stored are identical.
-  return AppendDecision{.skip = std::min<uint64_t>(end_of_bytes - append.start_lsn, append.wal.size())};
+  return AppendDecision{.bytes_to_skip = std::min<uint64_t>(end_of_bytes - append.start_lsn, append.wal.size())};
 }
 
 bool Acceptor::may_skip_to(Lsn lsn, uint64_t witness_term) const {
-  const bool takes_appends = !state_.history.empty() && (state_.history.back().term == state_.term || state_.filling);
-  return takes_appends && lsn > written_lsn_ && (passes_through(state_.history, lsn, witness_term) || planted(Bug::kSkipsInAnyTerm));
+  const bool accepts_appends = !state_.history.empty() && (state_.history.back().term == state_.term || state_.filling);
+  return accepts_appends && lsn > written_lsn_ && (passes_through(state_.history, lsn, witness_term) || planted(Bug::kSkipsInAnyTerm));
 }
 
 void Acceptor::on_written(Lsn record_end) {
@@ -295,29 +295,29 @@ void Acceptor::on_flushed(Lsn record_end) {
 
 bool Acceptor::on_commit(uint64_t term, Lsn commit_lsn) {
   if (term != log_term()) return false;
-  return raise_commit(std::min(commit_lsn, flush_lsn_));
+  return advance_commit_lsn(std::min(commit_lsn, flush_lsn_));
 }
 
-bool Acceptor::on_peers(std::span<const MemberProgress> peers) {
-  const uint64_t own = log_term();
-  if (own == 0) return false;  // Nothing was ever written, and the start LSN is always committed.
-  std::map<uint64_t, Lsn> reached;
+bool Acceptor::on_peer_progress(std::span<const MemberProgress> peers) {
+  const uint64_t own_log_term = log_term();
+  if (own_log_term == 0) return false;  // Nothing was ever written, and the start LSN is always committed.
+  std::map<uint64_t, Lsn> flush_lsn_by_member;
   const wire::Membership& membership = state_.membership;
-  if (!state_.filling && counts_without_proposer(state_.term, own)) reached.emplace(safekeeper_id_, flush_lsn_);
-  Lsn told;
+  if (!state_.filling && counts_without_proposer(state_.term, own_log_term)) flush_lsn_by_member.emplace(safekeeper_id_, flush_lsn_);
+  Lsn reported_commit_lsn;
   for (const MemberProgress& peer : peers) {
-    if (planted(Bug::kCommitOfAnyTerm)) told = std::max(told, peer.commit_lsn);
-    if ((peer.log_term != own && !planted(Bug::kPeersOfAnyTerm)) || peer.generation != membership.generation) continue;
+    if (planted(Bug::kCommitOfAnyTerm)) reported_commit_lsn = std::max(reported_commit_lsn, peer.commit_lsn);
+    if ((peer.log_term != own_log_term && !planted(Bug::kPeersOfAnyTerm)) || peer.generation != membership.generation) continue;
     if (!peer.filling && counts_without_proposer(peer.term, peer.log_term)) {
-      reached.emplace(peer.safekeeper_id, peer.flush_lsn);
+      flush_lsn_by_member.emplace(peer.safekeeper_id, peer.flush_lsn);
     }
-    told = std::max(told, peer.commit_lsn);
+    reported_commit_lsn = std::max(reported_commit_lsn, peer.commit_lsn);
   }
-  const Lsn counted = quorum_lsn(membership, reached);
-  return raise_commit(std::min(std::max(counted, told), flush_lsn_));
+  const Lsn quorum_flush_lsn = quorum_lsn(membership, flush_lsn_by_member);
+  return advance_commit_lsn(std::min(std::max(quorum_flush_lsn, reported_commit_lsn), flush_lsn_));
 }
 
-bool Acceptor::raise_commit(Lsn lsn) {
+bool Acceptor::advance_commit_lsn(Lsn lsn) {
   if (lsn <= state_.commit_lsn) return false;
   state_.commit_lsn = lsn;
   check_invariants();

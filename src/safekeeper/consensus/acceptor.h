@@ -61,7 +61,7 @@ class Acceptor {
   Lsn written_lsn() const { return written_lsn_; }  // End of the last complete written record.
   Lsn commit_lsn() const { return state_.commit_lsn; }
   uint64_t log_term() const { return log_term_at(state_.history, flush_lsn_); }
-  wire::AppendReply progress() const;  // The acknowledgement of all synced WAL.
+  wire::AppendReply make_append_reply() const;  // The acknowledgement of all synced WAL.
   // Returns the history entries that start at or before commit_lsn. A WAL feed sends these to its reader.
   TermHistory committed_history() const { return cut_history(state_.history, state_.commit_lsn); }
 
@@ -99,7 +99,7 @@ class Acceptor {
 
   // The host must take these steps in this order (rule 4): truncate the WAL to truncate_to by zeroing and syncing
   // everything ever written after it, make `persist` durable, call install(persist, truncate_to), and reply with
-  // progress().
+  // make_append_reply().
   struct ElectedDecision {
     Lsn truncate_to;
     AcceptorState persist;
@@ -115,17 +115,17 @@ class Acceptor {
   Result<ElectedDecision> on_catch_up(uint32_t generation, uint64_t log_term, const TermHistory& history) const;
 
   // Returns the most advanced peer that has more WAL than this member (rule 7), or nullopt if there is no peer whose
-  // WAL this member may take. `peers` is as in on_peers(). A filling member gets nullopt, because the changer chooses
+  // WAL this member may take. `peers` is as in on_peer_progress(). A filling member gets nullopt, because the changer chooses
   // its donor.
-  std::optional<MemberProgress> donor(std::span<const MemberProgress> peers) const;
+  std::optional<MemberProgress> choose_donor(std::span<const MemberProgress> peers) const;
 
   // Returns the state with the obsolete start of the term history removed, or nullopt if nothing can be removed. The
-  // host makes the result durable and then calls install(). `peers` is as in on_peers(). Two conditions must hold:
+  // host makes the result durable and then calls install(). `peers` is as in on_peer_progress(). Two conditions must hold:
   // - All members have reported that they hold WAL of this log's term and have promised no later term. Every future log
   //   therefore contains all entries of this history.
   // - The pageserver knows the term that becomes the first entry, because it has WAL of that term on its disk
   //   (remote_consistent_lsn).
-  std::optional<AcceptorState> forget_history(std::span<const MemberProgress> peers, Lsn remote_consistent_lsn) const;
+  std::optional<AcceptorState> trim_history(std::span<const MemberProgress> peers, Lsn remote_consistent_lsn) const;
 
   // Adopts a state that the host has made durable. commit_lsn never decreases. The second form also moves the end of
   // WAL back to `truncated_to`.
@@ -133,17 +133,17 @@ class Acceptor {
   void install(AcceptorState persisted, Lsn truncated_to);
 
   // -- appending -------------------------------------------------------------------------------------------------------
-  // on_append() decides which part of an append to write. The first `skip` bytes are already stored. `end_of_bytes` is
+  // on_append() decides which part of an append to write. The first `bytes_to_skip` bytes are already stored. `end_of_bytes` is
   // the position of the host's next byte, which is after flush_lsn if an incomplete record is stored.
   // It returns kFenced if a later term was promised, and kInvalid if the term's history was not adopted or the append
   // leaves a gap. A filling member accepts appends of the history that it adopted last, regardless of its promise.
   struct AppendDecision {
-    size_t skip = 0;
+    size_t bytes_to_skip = 0;
   };
   Result<AppendDecision> on_append(const wire::Append& append, Lsn end_of_bytes) const;
 
   // Returns true if this member may skip to `lsn`, where the WAL up to `lsn` is committed and has expired
-  // (common/object_store/wal_folder.h). That requires the log whose appends are accepted to contain that WAL. The member then
+  // (common/object_store/wal_dir.h). That requires the log whose appends are accepted to contain that WAL. The member then
   // continues as if the WAL had been appended, with flush_lsn and commit_lsn at `lsn`.
   bool may_skip_to(Lsn lsn, uint64_t witness_term) const;
 
@@ -158,12 +158,12 @@ class Acceptor {
   // Computes commit_lsn from the progress that members report. `peers` holds at most one entry for each other member. A
   // member does not count toward the quorum if it has another generation, is filling, or has promised a later term than
   // its log term.
-  bool on_peers(std::span<const MemberProgress> peers);
+  bool on_peer_progress(std::span<const MemberProgress> peers);
 
  private:
   wire::MembershipReply membership_reply(const AcceptorState& state) const;
-  Result<ElectedDecision> adopt(const wire::Elected& message) const;
-  bool raise_commit(Lsn lsn);
+  Result<ElectedDecision> decide_adoption(const wire::Elected& message) const;
+  bool advance_commit_lsn(Lsn lsn);
   void check_invariants() const;
 
   uint64_t safekeeper_id_;

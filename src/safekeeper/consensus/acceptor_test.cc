@@ -16,7 +16,7 @@ std::vector<wire::Member> list(const std::vector<uint64_t>& ids) {
   return members;
 }
 
-AcceptorState fresh() {
+AcceptorState initial_state() {
   AcceptorState state;
   state.membership = {1, list({1, 2, 3}), {}, {}};
   state.start_lsn = state.commit_lsn = kBase;
@@ -24,8 +24,8 @@ AcceptorState fresh() {
 }
 
 // Returns an acceptor with the given history and WAL up to `flush`.
-Acceptor with(uint64_t term, TermHistory history, Lsn flush, Lsn commit = kBase) {
-  AcceptorState state = fresh();
+Acceptor acceptor_with(uint64_t term, TermHistory history, Lsn flush, Lsn commit = kBase) {
+  AcceptorState state = initial_state();
   state.term = term;
   state.history = std::move(history);
   state.commit_lsn = commit;
@@ -40,18 +40,18 @@ wire::Append append(uint64_t term, Lsn start, ByteView wal = {}) {
   return {.generation = 1, .term = term, .start_lsn = start, .wal = wal};
 }
 
-TEST(AcceptorRule1, TheLogTermIsTheOwnerOfTheFlushedEndNotTheLastAdopted) {
-  const Acceptor lagging = with(5, {{4, kBase}, {5, Lsn(2000)}}, Lsn(1600));
+TEST(AcceptorRule1, LogTermIsTheTermAtFlushLsnNotTheLastAdopted) {
+  const Acceptor lagging = acceptor_with(5, {{4, kBase}, {5, Lsn(2000)}}, Lsn(1600));
   EXPECT_EQ(lagging.log_term(), 4u);
   const auto vote = lagging.on_vote_request({.generation = 1, .term = 6, .proposer = kA});
   ASSERT_TRUE(vote.has_value());
   EXPECT_TRUE(vote->reply.granted);
   EXPECT_EQ(vote->reply.history, (TermHistory{{4, kBase}}));
-  EXPECT_EQ(with(5, {{4, kBase}, {5, Lsn(2000)}}, Lsn(2000)).log_term(), 5u) << "an entry that starts there counts";
+  EXPECT_EQ(acceptor_with(5, {{4, kBase}, {5, Lsn(2000)}}, Lsn(2000)).log_term(), 5u) << "an entry that starts there counts";
 }
 
 TEST(AcceptorRule4, AFollowerThatDivergedIsCutAtTheForkPoint) {
-  const Acceptor acceptor = with(5, {{3, kBase}, {5, Lsn(1200)}}, Lsn(1800));
+  const Acceptor acceptor = acceptor_with(5, {{3, kBase}, {5, Lsn(1200)}}, Lsn(1800));
   const auto decision = acceptor.on_elected(elected(7, {{3, kBase}, {6, Lsn(1400)}, {7, Lsn(1500)}}));
   ASSERT_TRUE(decision.has_value());
   EXPECT_EQ(decision->truncate_to, Lsn(1200)) << "term 5's bytes from 1200 on are term 3's in the new log";
@@ -60,21 +60,21 @@ TEST(AcceptorRule4, AFollowerThatDivergedIsCutAtTheForkPoint) {
 }
 
 TEST(AcceptorRule4, TwoEntriesWithOneStartAreNormal) {
-  const Acceptor acceptor = with(5, {{4, kBase}, {5, Lsn(1500)}}, Lsn(1500));
+  const Acceptor acceptor = acceptor_with(5, {{4, kBase}, {5, Lsn(1500)}}, Lsn(1500));
   const auto decision = acceptor.on_elected(elected(6, {{4, kBase}, {6, Lsn(1500)}}));
   ASSERT_TRUE(decision.has_value());
   EXPECT_EQ(decision->truncate_to, Lsn(1500));
 }
 
 TEST(AcceptorRule4, CommittedWalIsNeverCutOff) {
-  const Acceptor acceptor = with(5, {{5, kBase}}, Lsn(1800), Lsn(1600));
+  const Acceptor acceptor = acceptor_with(5, {{5, kBase}}, Lsn(1800), Lsn(1600));
   const auto decision = acceptor.on_elected(elected(7, {{5, kBase}, {7, Lsn(1500)}}));
   ASSERT_FALSE(decision.has_value());
   EXPECT_EQ(decision.error().code, ErrorCode::kCorrupt);
 }
 
-TEST(AcceptorRule5, AVoteIsGivenOnceAndTheSameProposerGetsTheSameAnswer) {
-  Acceptor acceptor(1, fresh(), kBase);
+TEST(AcceptorRule5, VoteIsGrantedOnceAndRepeatedForTheSameProposer) {
+  Acceptor acceptor(1, initial_state(), kBase);
   const auto first = acceptor.on_vote_request({.generation = 1, .term = 3, .proposer = kA});
   ASSERT_TRUE(first->reply.granted);
   ASSERT_TRUE(first->persist.has_value());
@@ -83,8 +83,8 @@ TEST(AcceptorRule5, AVoteIsGivenOnceAndTheSameProposerGetsTheSameAnswer) {
   const auto again = acceptor.on_vote_request({.generation = 1, .term = 3, .proposer = kA});
   EXPECT_EQ(again->reply, first->reply);
   EXPECT_FALSE(again->persist.has_value());
-  const auto rival = acceptor.on_vote_request({.generation = 1, .term = 3, .proposer = kB});
-  EXPECT_FALSE(rival->reply.granted);
+  const auto other_changer = acceptor.on_vote_request({.generation = 1, .term = 3, .proposer = kB});
+  EXPECT_FALSE(other_changer->reply.granted);
   const auto lower = acceptor.on_vote_request({.generation = 1, .term = 2, .proposer = kB});
   EXPECT_FALSE(lower->reply.granted);
   EXPECT_EQ(lower->reply.term, 3u);
@@ -94,8 +94,8 @@ TEST(AcceptorRule5, AVoteIsGivenOnceAndTheSameProposerGetsTheSameAnswer) {
   EXPECT_TRUE(reopened.on_vote_request({.generation = 1, .term = 3, .proposer = kA})->reply.granted);
 }
 
-TEST(AcceptorTerms, AnAbsurdTermChangesNothing) {
-  const Acceptor acceptor = with(5, {{5, kBase}}, Lsn(1800));
+TEST(AcceptorTerms, TooHighTermChangesNothing) {
+  const Acceptor acceptor = acceptor_with(5, {{5, kBase}}, Lsn(1800));
   for (const uint64_t term : {UINT64_MAX, wire::kTermMax, 5 + wire::kTermStep + 1}) {
     const auto vote = acceptor.on_vote_request({.generation = 1, .term = term, .proposer = kA});
     ASSERT_FALSE(vote.has_value()) << term;
@@ -108,25 +108,25 @@ TEST(AcceptorTerms, AnAbsurdTermChangesNothing) {
 }
 
 TEST(AcceptorRule5, AppendsOfAnEarlierTermAreRefusedAfterAVote) {
-  Acceptor acceptor = with(3, {{3, kBase}}, Lsn(1100));
+  Acceptor acceptor = acceptor_with(3, {{3, kBase}}, Lsn(1100));
   EXPECT_TRUE(acceptor.on_append(append(3, Lsn(1100)), Lsn(1100)).has_value());
   acceptor.install(*acceptor.on_vote_request({.generation = 1, .term = 4, .proposer = kB})->persist);
   EXPECT_EQ(acceptor.on_append(append(3, Lsn(1100)), Lsn(1100)).error().code, ErrorCode::kFenced);
   EXPECT_EQ(acceptor.on_append(append(4, Lsn(1100)), Lsn(1100)).error().code, ErrorCode::kInvalid) << "no history yet";
   EXPECT_EQ(acceptor.on_elected(elected(3, {{3, kBase}})).error().code, ErrorCode::kFenced);
-  EXPECT_EQ(acceptor.progress().term, 4u) << "every reply carries the current term";
+  EXPECT_EQ(acceptor.make_append_reply().term, 4u) << "every reply carries the current term";
 }
 
-TEST(AcceptorAppend, WhatIsThereAlreadyIsSkippedAndAGapIsRefused) {
-  const Acceptor acceptor = with(3, {{3, kBase}}, Lsn(1100));
+TEST(AcceptorAppend, DuplicateBytesAreSkippedAndAGapIsRefused) {
+  const Acceptor acceptor = acceptor_with(3, {{3, kBase}}, Lsn(1100));
   const Bytes wal(100);
-  EXPECT_EQ(acceptor.on_append(append(3, Lsn(1050), wal), Lsn(1120))->skip, 70u);
-  EXPECT_EQ(acceptor.on_append(append(3, Lsn(1000), wal), Lsn(1120))->skip, 100u);
+  EXPECT_EQ(acceptor.on_append(append(3, Lsn(1050), wal), Lsn(1120))->bytes_to_skip, 70u);
+  EXPECT_EQ(acceptor.on_append(append(3, Lsn(1000), wal), Lsn(1120))->bytes_to_skip, 100u);
   EXPECT_EQ(acceptor.on_append(append(3, Lsn(1121), wal), Lsn(1120)).error().code, ErrorCode::kInvalid);
 }
 
 TEST(AcceptorRule6, CommitCountsOnlyInItsOwnLogTerm) {
-  Acceptor lagging = with(5, {{4, kBase}, {5, Lsn(2000)}}, Lsn(1600));
+  Acceptor lagging = acceptor_with(5, {{4, kBase}, {5, Lsn(2000)}}, Lsn(1600));
   EXPECT_FALSE(lagging.on_commit(5, Lsn(2100)));
   EXPECT_EQ(lagging.commit_lsn(), kBase);
   EXPECT_TRUE(lagging.on_commit(4, Lsn(1500)));
@@ -137,43 +137,43 @@ TEST(AcceptorRule6, CommitCountsOnlyInItsOwnLogTerm) {
   EXPECT_FALSE(lagging.on_commit(5, Lsn(1900))) << "commit_lsn never decreases";
 }
 
-MemberProgress told(uint64_t id, uint64_t log_term, Lsn flush, Lsn commit = kBase, uint32_t generation = 1) {
+MemberProgress peer_report(uint64_t id, uint64_t log_term, Lsn flush, Lsn commit = kBase, uint32_t generation = 1) {
   return {.safekeeper_id = id, .generation = generation, .filling = false, .term = log_term, .log_term = log_term,
           .flush_lsn = flush, .commit_lsn = commit};
 }
-bool hears(Acceptor& acceptor, std::vector<MemberProgress> peers) { return acceptor.on_peers(peers); }
+bool apply_reports(Acceptor& acceptor, std::vector<MemberProgress> peers) { return acceptor.on_peer_progress(peers); }
 
 TEST(AcceptorRule7, AMajorityInOneLogTermCommits) {
-  Acceptor acceptor = with(5, {{5, kBase}}, Lsn(1600));
-  EXPECT_FALSE(hears(acceptor, {told(2, 4, Lsn(1600))})) << "another log term";
-  EXPECT_FALSE(hears(acceptor, {told(9, 5, Lsn(1600))})) << "no member";
-  EXPECT_TRUE(hears(acceptor, {told(2, 5, Lsn(1400))}));
+  Acceptor acceptor = acceptor_with(5, {{5, kBase}}, Lsn(1600));
+  EXPECT_FALSE(apply_reports(acceptor, {peer_report(2, 4, Lsn(1600))})) << "another log term";
+  EXPECT_FALSE(apply_reports(acceptor, {peer_report(9, 5, Lsn(1600))})) << "no member";
+  EXPECT_TRUE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1400))}));
   EXPECT_EQ(acceptor.commit_lsn(), Lsn(1400));
   AcceptorState five = acceptor.state();
   five.membership = {2, list({1, 2, 3, 4, 5}), {}, {}};
   acceptor.install(five);
-  EXPECT_FALSE(hears(acceptor, {told(2, 5, Lsn(1500), kBase, 2)})) << "two of five";
-  EXPECT_TRUE(hears(acceptor, {told(2, 5, Lsn(1900), Lsn(1700), 2)})) << "it knows of others";
+  EXPECT_FALSE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1500), kBase, 2)})) << "two of five";
+  EXPECT_TRUE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1900), Lsn(1700), 2)})) << "it knows of others";
   EXPECT_EQ(acceptor.commit_lsn(), Lsn(1600));
 }
 
-TEST(AcceptorRule9, MembersOfOneGenerationCountForThemselvesByBothHalves) {
-  Acceptor acceptor = with(5, {{5, kBase}}, Lsn(1600));
+TEST(AcceptorRule9, JointCommitNeedsBothMajoritiesInOneGeneration) {
+  Acceptor acceptor = acceptor_with(5, {{5, kBase}}, Lsn(1600));
   AcceptorState joint = acceptor.state();
   joint.membership = {2, list({1, 2, 3}), list({1, 4, 5}), {}};
   acceptor.install(joint);
-  EXPECT_FALSE(hears(acceptor, {told(2, 5, Lsn(1600), kBase, 2), told(3, 5, Lsn(1600), kBase, 2)})) << "one half";
-  EXPECT_FALSE(hears(acceptor, {told(2, 5, Lsn(1600), kBase, 2), told(4, 5, Lsn(1600), kBase, 1)})) << "said before";
-  MemberProgress newcomer = told(4, 5, Lsn(1600), kBase, 2);
+  EXPECT_FALSE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), peer_report(3, 5, Lsn(1600), kBase, 2)})) << "one half";
+  EXPECT_FALSE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), peer_report(4, 5, Lsn(1600), kBase, 1)})) << "said before";
+  MemberProgress newcomer = peer_report(4, 5, Lsn(1600), kBase, 2);
   newcomer.filling = true;
-  EXPECT_FALSE(hears(acceptor, {told(2, 5, Lsn(1600), kBase, 2), newcomer})) << "it does not count yet (rule 8)";
-  EXPECT_TRUE(hears(acceptor, {told(2, 5, Lsn(1600), kBase, 2), told(4, 5, Lsn(1500), kBase, 2)}));
+  EXPECT_FALSE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), newcomer})) << "it does not count yet (rule 8)";
+  EXPECT_TRUE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), peer_report(4, 5, Lsn(1500), kBase, 2)}));
   EXPECT_EQ(acceptor.commit_lsn(), Lsn(1500));
 }
 
-TEST(AcceptorRule7, CatchUpStaysWithinTheLogTermAndBehindAPromise) {
+TEST(AcceptorRule7, CatchUpRespectsTheLogTermAndThePromisedTerm) {
   const TermHistory history{{4, kBase}, {5, Lsn(2000)}};
-  const Acceptor lagging = with(5, {{4, kBase}}, Lsn(1600));
+  const Acceptor lagging = acceptor_with(5, {{4, kBase}}, Lsn(1600));
   const auto decision = lagging.on_catch_up(1, 5, history);
   ASSERT_TRUE(decision.has_value());
   EXPECT_EQ(decision->truncate_to, Lsn(1600));
@@ -186,11 +186,11 @@ TEST(AcceptorRule7, CatchUpStaysWithinTheLogTermAndBehindAPromise) {
       << "term 6 counted on what this member had";
   EXPECT_EQ(lagging.on_catch_up(1, 4, history).error().code, ErrorCode::kFenced) << "term 5 was promised, too";
   // Terms that the peer adopted but has no WAL of are left out.
-  EXPECT_EQ(with(4, {{4, kBase}}, Lsn(1600)).on_catch_up(1, 4, history)->persist.history, (TermHistory{{4, kBase}}));
+  EXPECT_EQ(acceptor_with(4, {{4, kBase}}, Lsn(1600)).on_catch_up(1, 4, history)->persist.history, (TermHistory{{4, kBase}}));
 }
 
 TEST(AcceptorRule9, OtherGenerationsAreRefused) {
-  AcceptorState state = fresh();
+  AcceptorState state = initial_state();
   state.membership.generation = 2;
   const Acceptor acceptor(1, state, kBase);
   EXPECT_FALSE(acceptor.on_vote_request({.generation = 1, .term = 1, .proposer = kA}).has_value());
@@ -201,7 +201,7 @@ TEST(AcceptorRule9, OtherGenerationsAreRefused) {
 
 // -- changes of the membership --------------------------------------------------------------------------------------------
 
-const ChangerId kChanger{{1}}, kRival{{2}};
+const ChangerId kChanger{{1}}, kOtherChanger{{2}};
 const wire::Membership kJoint{4, list({1, 2, 3}), list({1, 2, 4}), {}};
 const wire::Membership kStable{5, list({1, 2, 4}), {}, list({1, 2, 3})};
 
@@ -220,30 +220,30 @@ bool promises(Acceptor& acceptor, uint32_t generation, ChangerId changer) {
 }
 
 TEST(AcceptorMembership, AGenerationIsPromisedOnceAndLowerOnesAreRefused) {
-  Acceptor acceptor(1, fresh(), kBase);
+  Acceptor acceptor(1, initial_state(), kBase);
   EXPECT_FALSE(promises(acceptor, 1, kChanger)) << "generation 1 is in force";
   EXPECT_TRUE(promises(acceptor, 4, kChanger));
   EXPECT_TRUE(promises(acceptor, 4, kChanger)) << "asked again";
-  EXPECT_FALSE(promises(acceptor, 4, kRival));
-  EXPECT_FALSE(promises(acceptor, 3, kRival));
-  EXPECT_FALSE(accepts(acceptor, {3, list({1, 2, 3}), list({1, 2, 5}), {}}, kRival));
-  EXPECT_FALSE(accepts(acceptor, kJoint, kRival)) << "this generation is promised to another changer";
+  EXPECT_FALSE(promises(acceptor, 4, kOtherChanger));
+  EXPECT_FALSE(promises(acceptor, 3, kOtherChanger));
+  EXPECT_FALSE(accepts(acceptor, {3, list({1, 2, 3}), list({1, 2, 5}), {}}, kOtherChanger));
+  EXPECT_FALSE(accepts(acceptor, kJoint, kOtherChanger)) << "this generation is promised to another changer";
   EXPECT_TRUE(accepts(acceptor, kJoint));
   EXPECT_TRUE(accepts(acceptor, kJoint)) << "asked again";
-  EXPECT_TRUE(promises(acceptor, 6, kRival));
+  EXPECT_TRUE(promises(acceptor, 6, kOtherChanger));
   EXPECT_FALSE(accepts(acceptor, kStable));
   EXPECT_EQ(acceptor.state().membership, kJoint);
 }
 
-TEST(AcceptorMembership, WhatAProposerPassesOnCountsLikeTheChangersWord) {
-  Acceptor acceptor(1, fresh(), kBase);
+TEST(AcceptorMembership, MembershipForwardedByAProposerIsAccepted) {
+  Acceptor acceptor(1, initial_state(), kBase);
   EXPECT_TRUE(accepts(acceptor, kStable, {})) << "it missed the joint one";
   EXPECT_FALSE(accepts(acceptor, kJoint, {})) << "never back";
   EXPECT_FALSE(accepts(acceptor, {9, list({1, 1}), {}, {}}, {})) << "nonsense";
 }
 
-TEST(AcceptorMembership, TheReplyTellsWhereItIs) {
-  Acceptor acceptor = with(5, {{4, kBase}, {5, Lsn(2000)}}, Lsn(1600), Lsn(1500));
+TEST(AcceptorMembership, ReplyReportsTheWalPosition) {
+  Acceptor acceptor = acceptor_with(5, {{4, kBase}, {5, Lsn(2000)}}, Lsn(1600), Lsn(1500));
   const wire::MembershipReply reply = acceptor.on_prepare({7, kChanger}).reply;
   EXPECT_EQ(reply.safekeeper_id, 1u);
   EXPECT_EQ(reply.promised_generation, 7u);
@@ -256,7 +256,7 @@ TEST(AcceptorMembership, TheReplyTellsWhereItIs) {
 
 TEST(AcceptorMembership, AVoteDoesNotOutliveItsGeneration) {
   // Term 3 may have a winner in the old generation that the new generation's quorum does not know about.
-  Acceptor acceptor(1, fresh(), kBase);
+  Acceptor acceptor(1, initial_state(), kBase);
   apply(acceptor, {acceptor.on_vote_request({.generation = 1, .term = 3, .proposer = kA})->persist, {}});
   ASSERT_TRUE(accepts(acceptor, kJoint));
   const auto again = acceptor.on_vote_request({.generation = 4, .term = 3, .proposer = kA});
@@ -265,8 +265,8 @@ TEST(AcceptorMembership, AVoteDoesNotOutliveItsGeneration) {
   EXPECT_TRUE(acceptor.on_vote_request({.generation = 4, .term = 4, .proposer = kA})->reply.granted);
 }
 
-TEST(AcceptorRule8, ANewcomerNeitherVotesNorCountsBeforeItHoldsWhatItMust) {
-  Acceptor newcomer(4, fresh(), kBase);
+TEST(AcceptorRule8, NewMemberNeitherVotesNorCountsUntilFilled) {
+  Acceptor newcomer(4, initial_state(), kBase);
   ASSERT_TRUE(accepts(newcomer, kJoint));
   EXPECT_TRUE(newcomer.state().filling);
   const auto vote = newcomer.on_vote_request({.generation = 4, .term = 9, .proposer = kA});
@@ -280,7 +280,7 @@ TEST(AcceptorRule8, ANewcomerNeitherVotesNorCountsBeforeItHoldsWhatItMust) {
   newcomer.install(decision->persist, decision->truncate_to);
   newcomer.on_written(Lsn(1400));
   newcomer.on_flushed(Lsn(1400));
-  EXPECT_TRUE(newcomer.progress().filling);
+  EXPECT_TRUE(newcomer.make_append_reply().filling);
 
   const wire::FillRequest wanted{.generation = 4, .term = 6, .log_term = 5, .flush_lsn = Lsn(1500)};
   EXPECT_FALSE(newcomer.on_fill(wanted).persist.has_value()) << "100 bytes are missing";
@@ -289,14 +289,14 @@ TEST(AcceptorRule8, ANewcomerNeitherVotesNorCountsBeforeItHoldsWhatItMust) {
   EXPECT_FALSE(newcomer.on_fill({.generation = 3, .term = 6, .log_term = 5, .flush_lsn = Lsn(1500)}).persist)
       << "of another change";
   apply(newcomer, newcomer.on_fill(wanted));
-  EXPECT_FALSE(newcomer.progress().filling);
+  EXPECT_FALSE(newcomer.make_append_reply().filling);
   EXPECT_EQ(newcomer.state().term, 6u) << "the old members had promised terms up to this one";
   EXPECT_FALSE(newcomer.on_vote_request({.generation = 4, .term = 6, .proposer = kA})->reply.granted);
   EXPECT_TRUE(newcomer.on_vote_request({.generation = 4, .term = 7, .proposer = kA})->reply.granted);
 }
 
-TEST(AcceptorRule8, WhoWasAwayForAGenerationIsFilledAgain) {
-  Acceptor newcomer(4, fresh(), Lsn(1500));
+TEST(AcceptorRule8, MemberThatMissedAGenerationIsFilledAgain) {
+  Acceptor newcomer(4, initial_state(), Lsn(1500));
   ASSERT_TRUE(accepts(newcomer, kJoint));
   apply(newcomer, newcomer.on_fill({.generation = 4, .term = 1, .log_term = 0, .flush_lsn = kBase}));
   ASSERT_FALSE(newcomer.state().filling);
@@ -306,8 +306,8 @@ TEST(AcceptorRule8, WhoWasAwayForAGenerationIsFilledAgain) {
 }
 
 // Term 6 was adopted but ended before any member had WAL of it. Seed 1889 of the simulation stalled in this state.
-TEST(AcceptorRule8, ANewcomerTakesTheLogThatThereIsWhateverTermItAdopted) {
-  Acceptor newcomer(4, fresh(), kBase);
+TEST(AcceptorRule8, NewMemberTakesTheExistingLogWhateverTermItAdopted) {
+  Acceptor newcomer(4, initial_state(), kBase);
   ASSERT_TRUE(accepts(newcomer, kJoint));
   wire::Elected dead = elected(6, {{5, kBase}, {6, Lsn(1500)}});
   dead.generation = 4;
@@ -343,55 +343,55 @@ TEST(AcceptorRule8, ANewcomerTakesTheLogThatThereIsWhateverTermItAdopted) {
 // member 2's log.
 TEST(AcceptorRule7, APromiseEndsTheCountingOfEarlierTerms) {
   const auto member = [](uint64_t id, uint64_t term) {
-    AcceptorState state = fresh();
+    AcceptorState state = initial_state();
     state.membership = kStable;
     state.term = term;
     state.history = {{5, kBase}};
     return Acceptor(id, state, Lsn(1700));
   };
   const auto said = [](uint64_t id, uint64_t term) {
-    MemberProgress progress = told(id, 5, Lsn(1700), kBase, kStable.generation);
+    MemberProgress progress = peer_report(id, 5, Lsn(1700), kBase, kStable.generation);
     progress.term = term;
     return progress;
   };
   Acceptor newcomer = member(4, 6);
-  EXPECT_FALSE(hears(newcomer, {said(1, 5)}));
+  EXPECT_FALSE(apply_reports(newcomer, {said(1, 5)}));
   Acceptor first = member(1, 5);
-  EXPECT_FALSE(hears(first, {said(4, 6)}));
-  EXPECT_TRUE(hears(first, {said(4, 5)})) << "nobody has promised more";
+  EXPECT_FALSE(apply_reports(first, {said(4, 6)}));
+  EXPECT_TRUE(apply_reports(first, {said(4, 5)})) << "nobody has promised more";
 }
 
 // Member 2 voted for term 3, whose winner chose 1's shorter log of term 2. Then 1 and 3 elected term 4 with 3's log,
 // which is still of term 2, and 1 receives more of it. Term 3 may still reach member 2, and an election by 1 and 2
 // would then choose term 3's log.
 TEST(AcceptorRule7, WalOfAnOlderTermThatALaterWinnerSendsIsNotCounted) {
-  Acceptor one = with(3, {{2, kBase}}, Lsn(1400));
+  Acceptor one = acceptor_with(3, {{2, kBase}}, Lsn(1400));
   AcceptorState four = one.state();
   four.term = 4;
   four.history = {{2, kBase}, {4, Lsn(1900)}};
   one.install(four);
   one.on_written(Lsn(1600));
   one.on_flushed(Lsn(1600));
-  MemberProgress three = told(3, 2, Lsn(1900));
+  MemberProgress three = peer_report(3, 2, Lsn(1900));
   three.term = 4;
   EXPECT_EQ(one.log_term(), 2u);
-  EXPECT_FALSE(hears(one, {three}));
+  EXPECT_FALSE(apply_reports(one, {three}));
   one.on_written(Lsn(1900));
   one.on_flushed(Lsn(1900));
   three.log_term = 4;
-  EXPECT_TRUE(hears(one, {three})) << "the start of term 4";
+  EXPECT_TRUE(apply_reports(one, {three})) << "the start of term 4";
   EXPECT_EQ(one.commit_lsn(), Lsn(1900));
 }
 
-class AcceptorForgets : public testing::Test {
+class AcceptorHistoryTrimming : public testing::Test {
  protected:
   const TermHistory history_{{2, kBase}, {3, Lsn(1200)}, {5, Lsn(1400)}, {6, Lsn(1600)}};
-  const Acceptor acceptor_ = with(6, history_, Lsn(1700), Lsn(1700));
+  const Acceptor acceptor_ = acceptor_with(6, history_, Lsn(1700), Lsn(1700));
   static MemberProgress peer(uint64_t id, Lsn flush = Lsn(1600)) {
     return {.safekeeper_id = id, .generation = 1, .filling = false, .term = 6, .log_term = 6, .flush_lsn = flush, .commit_lsn = kBase};
   }
   size_t entries_left(const std::vector<MemberProgress>& peers, Lsn remote_consistent) const {
-    const auto shorter = acceptor_.forget_history(peers, remote_consistent);
+    const auto shorter = acceptor_.trim_history(peers, remote_consistent);
     if (!shorter) return history_.size();
     EXPECT_TRUE(std::equal(shorter->history.rbegin(), shorter->history.rend(), history_.rbegin()));
     AcceptorState same = *shorter;
@@ -401,14 +401,14 @@ class AcceptorForgets : public testing::Test {
   }
 };
 
-TEST_F(AcceptorForgets, WhatAllMembersAndThePageserverAreBehind) {
+TEST_F(AcceptorHistoryTrimming, TrimsEntriesThatAllMembersAndThePageserverHavePassed) {
   EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn(1650)), 1u);
   EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn(1600)), 2u) << "no WAL of term 6 is at the pageserver";
   EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn(1300)), 3u);
   EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn()), 4u) << "the pageserver has reported nothing";
 }
 
-TEST_F(AcceptorForgets, NothingWhileAMemberMayNeedIt) {
+TEST_F(AcceptorHistoryTrimming, TrimsNothingThatAMemberMayNeed) {
   EXPECT_EQ(entries_left({peer(2)}, Lsn(1700)), 4u) << "3 is silent";
   const auto with_third = [&](auto change) {
     MemberProgress third = peer(3);
@@ -420,12 +420,12 @@ TEST_F(AcceptorForgets, NothingWhileAMemberMayNeedIt) {
   EXPECT_EQ(with_third([](MemberProgress& p) { p.term = 7; }), 4u) << "it has promised a later term, which may begin before 6";
   EXPECT_EQ(with_third([](MemberProgress& p) { p.generation = 2; }), 4u);
   EXPECT_EQ(with_third([](MemberProgress& p) { p.filling = true; }), 4u);
-  EXPECT_FALSE(with(7, history_, Lsn(1700)).forget_history(std::vector{peer(2), peer(3)}, Lsn(1700)).has_value());
-  EXPECT_FALSE(with(6, history_, Lsn(1500)).forget_history(std::vector{peer(2), peer(3)}, Lsn(1500)).has_value());
+  EXPECT_FALSE(acceptor_with(7, history_, Lsn(1700)).trim_history(std::vector{peer(2), peer(3)}, Lsn(1700)).has_value());
+  EXPECT_FALSE(acceptor_with(6, history_, Lsn(1500)).trim_history(std::vector{peer(2), peer(3)}, Lsn(1500)).has_value());
 }
 
-TEST_F(AcceptorForgets, ALogThatIsNotProvenToBeginAsOursIsRefused) {
-  const Acceptor lagging = with(3, {{2, kBase}, {3, Lsn(1200)}}, Lsn(1300));
+TEST_F(AcceptorHistoryTrimming, HistoryWithoutOverlapIsRefused) {
+  const Acceptor lagging = acceptor_with(3, {{2, kBase}, {3, Lsn(1200)}}, Lsn(1300));
   const auto refused = lagging.on_elected(elected(7, {{5, Lsn(1400)}, {7, Lsn(1700)}}));
   ASSERT_FALSE(refused.has_value());
   EXPECT_EQ(refused.error().code, ErrorCode::kCorrupt) << refused.error().message;
@@ -435,8 +435,8 @@ TEST_F(AcceptorForgets, ALogThatIsNotProvenToBeginAsOursIsRefused) {
 }
 
 // No quorum relies on a filling member's WAL, so its history need not match the proposer's.
-TEST_F(AcceptorForgets, ANewcomerThatIsBeingFilledBeginsAnew) {
-  AcceptorState state = fresh();
+TEST_F(AcceptorHistoryTrimming, FillingMemberRefetchesWalIfHistoriesDoNotOverlap) {
+  AcceptorState state = initial_state();
   state.filling = true;
   state.term = 3;
   state.history = {{2, kBase}, {3, Lsn(1200)}};
@@ -453,8 +453,8 @@ TEST_F(AcceptorForgets, ANewcomerThatIsBeingFilledBeginsAnew) {
   EXPECT_EQ(filling.on_elected(elected(9, {{8, Lsn(1800)}, {9, Lsn(1900)}}))->truncate_to, Lsn(1350));
 }
 
-TEST(AcceptorMembership, WhoIsNoMemberDoesNothing) {
-  Acceptor left(3, fresh(), kBase);
+TEST(AcceptorMembership, NonMemberRefusesMessages) {
+  Acceptor left(3, initial_state(), kBase);
   ASSERT_TRUE(accepts(left, kStable));
   EXPECT_EQ(left.on_vote_request({.generation = 5, .term = 9, .proposer = kA}).error().code, ErrorCode::kInvalid);
   wire::Elected term = elected(5, {{5, kBase}});
@@ -463,8 +463,8 @@ TEST(AcceptorMembership, WhoIsNoMemberDoesNothing) {
   EXPECT_FALSE(left.on_fill({.generation = 5, .term = 9, .log_term = 0, .flush_lsn = kBase}).persist.has_value());
 }
 
-TEST(AcceptorCommit, AnInstallDoesNotTakeBackWhatReadersWereTold) {
-  Acceptor acceptor = with(5, {{5, kBase}}, Lsn(1600));
+TEST(AcceptorCommit, InstallDoesNotLowerCommitLsn) {
+  Acceptor acceptor = acceptor_with(5, {{5, kBase}}, Lsn(1600));
   AcceptorState persisted = acceptor.state();
   ASSERT_TRUE(acceptor.on_commit(5, Lsn(1500)));
   acceptor.install(persisted);

@@ -84,7 +84,7 @@ void get_acceptor(ByteReader& in, AcceptorState& state, bool& valid) {
   state.commit_lsn = in.lsn();
 }
 
-void get_places_v2(ByteReader& in, ControlFile& control, bool& valid) {
+void get_wal_location_v2(ByteReader& in, ControlFile& control, bool& valid) {
   control.local_start_lsn = in.lsn();
   control.backup_lsn = in.lsn();
   control.remote_consistent_lsn = in.lsn();
@@ -94,7 +94,7 @@ void get_places_v2(ByteReader& in, ControlFile& control, bool& valid) {
   if (control.partial_object.size() > kMaxObjectNameSize) valid = false;
 }
 
-bool is_sane(const ControlFile& control) {
+bool is_consistent(const ControlFile& control) {
   const AcceptorState& state = control.acceptor;
   return wire::is_valid_membership(state.membership) && is_valid_history(state.history) &&
          state.start_lsn <= state.commit_lsn && (state.history.empty() || state.history.back().term <= state.term) &&
@@ -122,13 +122,13 @@ Result<ControlFile> decode_payload(ByteView payload, uint32_t version) {
   control.flushed_lsn = in.lsn();
   control.verify_lsn = in.lsn();
   control.local_start_lsn = control.acceptor.start_lsn;
-  if (version >= 2) get_places_v2(in, control, valid);
+  if (version >= 2) get_wal_location_v2(in, control, valid);
   if (!in.done()) return fail(ErrorCode::kCorrupt, "the payload size does not match its fields");
   if (!is_supported_pg_version(control.pg_version)) {
     return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL {} is not supported, only versions {} to {} are", control.pg_version,
                                                  kOldestPgVersion, kNewestPgVersion));
   }
-  if (!valid || !is_sane(control)) return fail(ErrorCode::kCorrupt, "the fields are invalid or inconsistent");
+  if (!valid || !is_consistent(control)) return fail(ErrorCode::kCorrupt, "the fields are invalid or inconsistent");
   return control;
 }
 

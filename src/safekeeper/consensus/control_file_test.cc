@@ -67,13 +67,13 @@ TEST(SafekeeperControlFile, RoundTripAndEveryTruncationAndEveryBitFlip) {
   }
 }
 
-TEST(SafekeeperControlFile, ALaterFormatIsNamedAsSuch) {
+TEST(SafekeeperControlFile, NewerFormatIsReportedAsTooNew) {
   Bytes bytes = encode_control_file(sample());
   bytes[4] = std::byte{kControlFormatVersion + 1};
   EXPECT_EQ(decode_control_file(bytes).error().code, ErrorCode::kTooNew);
 }
 
-TEST(SafekeeperControlFile, ContradictionsAreDamage) {
+TEST(SafekeeperControlFile, InconsistentFieldsAreCorruption) {
   ControlFile control = sample();
   control.acceptor.commit_lsn = control.flushed_lsn + 8;
   EXPECT_EQ(decode_control_file(encode_control_file(control)).error().code, ErrorCode::kCorrupt);

@@ -70,7 +70,7 @@ class World {
       state.filling = true;
       state.start_lsn = state.commit_lsn = kChangeBase;
       acceptors_.emplace(id, Acceptor(id, state, kChangeBase));
-      note();
+      record_memberships();
       return at(id).membership_reply();
     }
     if (!has(id)) {
@@ -85,24 +85,24 @@ class World {
       decision = acceptor.on_accept(create->request);
     }
     if (const auto* fill = std::get_if<wire::FillRequest>(&request.message)) decision = acceptor.on_fill(*fill);
-    if (const auto* order = std::get_if<MembershipChange::CatchUp>(&request.message)) {
-      const auto adopted = acceptor.on_catch_up(order->generation, order->log_term, order->history);
+    if (const auto* membership_request = std::get_if<MembershipChange::CatchUp>(&request.message)) {
+      const auto adopted = acceptor.on_catch_up(membership_request->generation, membership_request->log_term, membership_request->history);
       if (adopted) {
         acceptor.install(adopted->persist, adopted->truncate_to);
-        acceptor.on_written(std::max(order->upto_lsn, acceptor.flush_lsn()));
+        acceptor.on_written(std::max(membership_request->upto_lsn, acceptor.flush_lsn()));
         acceptor.on_flushed(acceptor.written_lsn());
       }
       decision.reply = acceptor.membership_reply();
     }
-    if (const auto* order = std::get_if<MembershipChange::Delete>(&request.message)) {
-      if (acceptor.state().membership.generation > order->generation) return std::nullopt;
+    if (const auto* membership_request = std::get_if<MembershipChange::Delete>(&request.message)) {
+      if (acceptor.state().membership.generation > membership_request->generation) return std::nullopt;
       acceptors_.erase(id);
       tombstones.insert(id);
       deleted = true;
       return std::nullopt;
     }
     if (decision.persist) acceptor.install(*decision.persist);
-    note();
+    record_memberships();
     return decision.reply;
   }
 
@@ -118,16 +118,16 @@ class World {
     change.advance();
   }
   State run(MembershipChange& change, int rounds = 40) {
-    for (int i = 0; i < rounds && !change.is_over(); ++i) round(change);
+    for (int i = 0; i < rounds && !change.is_finished(); ++i) round(change);
     return change.state();
   }
   State run_until(MembershipChange& change, State state) {
-    for (int i = 0; i < 40 && !change.is_over() && change.state() != state; ++i) round(change);
+    for (int i = 0; i < 40 && !change.is_finished() && change.state() != state; ++i) round(change);
     return change.state();
   }
 
   // Checks that each membership that was ever in force shares a member list with its predecessor.
-  void judge() const {
+  void check_chain() const {
     const wire::Membership* before = nullptr;
     for (const auto& [generation, now] : in_force_) {
       if (before != nullptr) {
@@ -153,13 +153,13 @@ class World {
     for (const wire::Member& each : members) set.insert(each.id);
     return set;
   }
-  void note() {
-    std::map<uint32_t, std::set<uint64_t>> holders;
+  void record_memberships() {
+    std::map<uint32_t, std::set<uint64_t>> members_by_generation;
     for (const auto& [id, acceptor] : acceptors_) {
       const wire::Membership& membership = acceptor.state().membership;
-      holders[membership.generation].insert(id);
+      members_by_generation[membership.generation].insert(id);
       accepted_[membership.generation].insert(wire::to_string(membership));
-      if (is_quorum(membership, holders[membership.generation])) in_force_[membership.generation] = membership;
+      if (is_quorum(membership, members_by_generation[membership.generation])) in_force_[membership.generation] = membership;
     }
   }
 
@@ -172,15 +172,15 @@ MembershipChange::Config replace(uint8_t changer, uint64_t remove, uint64_t add)
   return {.id = ChangerId{{changer}}, .remove = remove, .add = member(add), .abort = false, .known = member_list({1, 2, 3})};
 }
 
-TEST(MembershipChange, ALateDeleteSparesWhoWasTakenBack) {
+TEST(MembershipChange, LateDeleteSparesAMemberThatRejoined) {
   World world;
   MembershipChange out(replace(1, 3, 4)), back(replace(2, 1, 3));
   ASSERT_EQ(world.run_until(out, State::kCleaning), State::kCleaning);
   ASSERT_EQ(world.run_until(back, State::kFilling), State::kFilling);
   EXPECT_EQ(world.run(out), State::kDone);
-  EXPECT_EQ(world.run(back), State::kDone) << back.error() << back.waits_for();
+  EXPECT_EQ(world.run(back), State::kDone) << back.error() << back.describe_status();
   EXPECT_TRUE(world.has(3));
-  world.judge();
+  world.check_chain();
 }
 
 TEST(MembershipChange, ReplacesALivingMember) {
@@ -190,13 +190,13 @@ TEST(MembershipChange, ReplacesALivingMember) {
   EXPECT_EQ(world.run_until(change, State::kFilling), State::kFilling);
   EXPECT_TRUE(world.newest().is_joint());
   EXPECT_TRUE(world.at(4).state().filling);
-  EXPECT_EQ(world.run(change), State::kDone) << change.error() << change.waits_for();
+  EXPECT_EQ(world.run(change), State::kDone) << change.error() << change.describe_status();
   EXPECT_EQ(wire::to_string(world.newest()), "generation 3: 1,2,4 (before: 1,2,3)");
   EXPECT_FALSE(world.at(4).state().filling);
   EXPECT_GE(world.at(4).flush_lsn(), Lsn(2016)) << "what a majority of the old members held";
   EXPECT_GE(world.at(4).state().term, 5u);
   EXPECT_FALSE(world.has(3)) << "its timeline is deleted";
-  world.judge();
+  world.check_chain();
 }
 
 TEST(MembershipChange, ReplacesADeadMemberWhoseDiskIsLost) {
@@ -204,14 +204,14 @@ TEST(MembershipChange, ReplacesADeadMemberWhoseDiskIsLost) {
   for (const uint64_t id : {1, 2}) world.write(id, 5, Lsn(2000));
   world.lose_disk(3);
   MembershipChange change(replace(1, 3, 4));
-  EXPECT_EQ(world.run(change), State::kDone) << change.waits_for();
+  EXPECT_EQ(world.run(change), State::kDone) << change.describe_status();
   EXPECT_EQ(world.newest().generation, 3u);
-  world.judge();
+  world.check_chain();
 }
 
 // Member 3 has promised a term to a compute that was not elected, and has received no WAL since. The compute of term 5
 // continues with 1 and 2.
-TEST(MembershipChange, APromiseThatAMajorityDoesWithoutIsNotAskedOfTheRest) {
+TEST(MembershipChange, PromiseHeldByAMinorityIsNotRequiredOfOthers) {
   World world;
   for (const uint64_t id : {1, 2}) world.write(id, 5, Lsn(2000 + 8 * id));
   world.write(3, 5, Lsn(1900));
@@ -219,13 +219,13 @@ TEST(MembershipChange, APromiseThatAMajorityDoesWithoutIsNotAskedOfTheRest) {
   promised.term = 6;
   world.at(3).install(promised);
   MembershipChange change(replace(1, 3, 4));
-  EXPECT_EQ(world.run(change), State::kDone) << change.waits_for();
+  EXPECT_EQ(world.run(change), State::kDone) << change.describe_status();
   for (const uint64_t id : {1, 2, 4}) EXPECT_EQ(world.at(id).state().term, 5u) << id;
   EXPECT_GE(world.at(4).flush_lsn(), Lsn(2016));
-  world.judge();
+  world.check_chain();
 }
 
-TEST(MembershipChange, WaitsWithoutAMajorityAndGoesOnLater) {
+TEST(MembershipChange, WaitsWithoutAMajorityAndContinuesLater) {
   World world;
   world.lose_disk(3);
   world.down = {2};
@@ -233,10 +233,10 @@ TEST(MembershipChange, WaitsWithoutAMajorityAndGoesOnLater) {
   EXPECT_EQ(world.run(change), State::kPreparing);
   EXPECT_FALSE(world.has(4)) << "no member is created before the generation is promised";
   world.down = {};
-  EXPECT_EQ(world.run(change), State::kDone) << change.waits_for();
+  EXPECT_EQ(world.run(change), State::kDone) << change.describe_status();
 }
 
-TEST(MembershipChange, AnotherOneGoesOnFromEveryPoint) {
+TEST(MembershipChange, AnotherChangerResumesFromEveryState) {
   for (int died_after = 0; died_after < 12; ++died_after) {
     SCOPED_TRACE(died_after);
     World world;
@@ -244,51 +244,51 @@ TEST(MembershipChange, AnotherOneGoesOnFromEveryPoint) {
     MembershipChange first(replace(1, 3, 4));
     for (int i = 0; i < died_after; ++i) world.round(first);
     MembershipChange second(replace(2, 3, 4));
-    EXPECT_EQ(world.run(second), State::kDone) << second.error() << second.waits_for();
+    EXPECT_EQ(world.run(second), State::kDone) << second.error() << second.describe_status();
     EXPECT_FALSE(wire::is_in(world.newest().members, 3));
     EXPECT_FALSE(world.newest().is_joint());
-    world.judge();
+    world.check_chain();
   }
 }
 
 // Regression test from the simulation. A response came from another change's new member, the only one with a joint
 // membership. The changer then sent its accepts without creating its own new member.
-TEST(MembershipChange, MakesItsNewcomerThoughAnotherChangesOneIsHeardOf) {
+TEST(MembershipChange, CreatesItsNewMemberEvenIfAnotherChangesNewMemberResponds) {
   World world;
-  MembershipChange rival(replace(1, 1, 5)), change(replace(2, 3, 4));
-  ASSERT_EQ(world.run_until(rival, State::kCreating), State::kCreating);
+  MembershipChange competitor(replace(1, 1, 5)), change(replace(2, 3, 4));
+  ASSERT_EQ(world.run_until(competitor, State::kCreating), State::kCreating);
   ASSERT_EQ(world.run_until(change, State::kCreating), State::kCreating);
   world.down = {1, 2, 3};
-  world.round(rival);
+  world.round(competitor);
   ASSERT_TRUE(world.has(5));
   change.on_reply(5, world.at(5).membership_reply());
   for (const auto& request : change.requests()) {
     EXPECT_TRUE(std::holds_alternative<MembershipChange::Create>(request.message)) << request.to.id;
   }
   world.down = {};
-  EXPECT_EQ(world.run(change), State::kDone) << change.error() << change.waits_for();
+  EXPECT_EQ(world.run(change), State::kDone) << change.error() << change.describe_status();
   EXPECT_TRUE(world.has(4));
-  world.judge();
+  world.check_chain();
 }
 
-TEST(MembershipChange, WhoLeavesIsDeletedOnlyWhenAllMembersKnow) {
+TEST(MembershipChange, RemovedMemberIsDeletedOnlyWhenAllMembersKnow) {
   World world;
   for (const uint64_t id : {1, 2, 3}) world.write(id, 5, Lsn(2000));
   MembershipChange change(replace(1, 3, 4));
   ASSERT_EQ(world.run_until(change, State::kFilling), State::kFilling);
   world.down = {1};
-  ASSERT_EQ(world.run_until(change, State::kCleaning), State::kCleaning) << change.waits_for();
+  ASSERT_EQ(world.run_until(change, State::kCleaning), State::kCleaning) << change.describe_status();
   world.round(change);
   EXPECT_TRUE(world.has(3));
   world.down = {};
   EXPECT_EQ(world.run(change), State::kDone);
   EXPECT_FALSE(world.has(3));
-  world.judge();
+  world.check_chain();
 }
 
 // A changer that died made the new member promise a generation above the joint membership's. The next changer must
 // propose a higher one.
-TEST(MembershipChange, ANewcomerThatPromisedMoreIsStillFilled) {
+TEST(MembershipChange, NewMemberWithAHigherPromiseIsStillFilled) {
   World world;
   for (const uint64_t id : {1, 2, 3}) world.write(id, 5, Lsn(2000));
   MembershipChange first(replace(1, 3, 4));
@@ -305,21 +305,21 @@ TEST(MembershipChange, ANewcomerThatPromisedMoreIsStillFilled) {
   ASSERT_TRUE(promised.persist.has_value());
   world.at(4).install(*promised.persist);
   MembershipChange third(replace(4, 3, 4));
-  EXPECT_EQ(world.run(third), State::kDone) << third.error() << third.waits_for();
-  world.judge();
+  EXPECT_EQ(world.run(third), State::kDone) << third.error() << third.describe_status();
+  world.check_chain();
 }
 
 // Two commands run at once. At one member, the second one's prepare arrives before the first one's final accept.
-TEST(MembershipChange, AMemberThatPromisedMoreStillHearsOfTheEnd) {
+TEST(MembershipChange, MemberWithAHigherPromiseStillGetsTheFinalMembership) {
   World world;
   MembershipChange change(replace(1, 3, 4));
   ASSERT_EQ(world.run_until(change, State::kFilling), State::kFilling);
   ASSERT_EQ(world.run_until(change, State::kAccepting), State::kAccepting);
   world.at(2).install(*world.at(2).on_prepare({world.at(2).state().promised_generation + 1, ChangerId{{2}}}).persist);
-  EXPECT_EQ(world.run(change), State::kDone) << change.error() << change.waits_for();
+  EXPECT_EQ(world.run(change), State::kDone) << change.error() << change.describe_status();
   EXPECT_EQ(wire::to_string(world.at(2).state().membership), wire::to_string(world.newest()));
   EXPECT_FALSE(world.has(3));
-  world.judge();
+  world.check_chain();
 }
 
 TEST(MembershipChange, DiesInTheMiddleOfARound) {
@@ -329,7 +329,7 @@ TEST(MembershipChange, DiesInTheMiddleOfARound) {
     for (const uint64_t id : {1, 2, 3}) world.write(id, 5, Lsn(2000));
     MembershipChange first(replace(1, 3, 4));
     int left = messages;
-    while (left > 0 && !first.is_over()) {
+    while (left > 0 && !first.is_finished()) {
       for (const auto& request : first.requests()) {
         if (left-- <= 0) break;
         bool missing = false, deleted = false;
@@ -341,12 +341,12 @@ TEST(MembershipChange, DiesInTheMiddleOfARound) {
       if (left > 0) first.advance();
     }
     MembershipChange second(replace(2, 3, 4));
-    EXPECT_EQ(world.run(second), State::kDone) << second.error() << second.waits_for();
-    world.judge();
+    EXPECT_EQ(world.run(second), State::kDone) << second.error() << second.describe_status();
+    world.check_chain();
   }
 }
 
-TEST(MembershipChange, GoesBackWhenAskedTo) {
+TEST(MembershipChange, AbortRestoresTheOldMembers) {
   for (int died_after = 0; died_after < 7; ++died_after) {
     SCOPED_TRACE(died_after);
     World world;
@@ -361,15 +361,15 @@ TEST(MembershipChange, GoesBackWhenAskedTo) {
     config.add = {};
     config.abort = true;
     MembershipChange back(config);
-    EXPECT_EQ(world.run(back), State::kDone) << back.error() << back.waits_for();
+    EXPECT_EQ(world.run(back), State::kDone) << back.error() << back.describe_status();
     if (died_after > 4) {
       EXPECT_TRUE(wire::is_in(world.newest().members, 3)) << wire::to_string(world.newest());
     }
-    world.judge();
+    world.check_chain();
   }
 }
 
-TEST(MembershipChange, ANewcomerThatLostItsMemoryIsNotMadeAgain) {
+TEST(MembershipChange, NewMemberThatLostItsStateIsNotRecreated) {
   World world;
   for (const uint64_t id : {1, 2, 3}) world.write(id, 5, Lsn(2000));
   MembershipChange first(replace(1, 3, 4));
@@ -385,8 +385,8 @@ TEST(MembershipChange, ANewcomerThatLostItsMemoryIsNotMadeAgain) {
   MembershipChange back(config);
   EXPECT_EQ(world.run(back), State::kDone);
   MembershipChange other(replace(4, 3, 5));
-  EXPECT_EQ(world.run(other), State::kDone) << other.error() << other.waits_for();
-  world.judge();
+  EXPECT_EQ(world.run(other), State::kDone) << other.error() << other.describe_status();
+  world.check_chain();
 }
 
 TEST(MembershipChange, AMemberThatLostItsDiskCountsForNothing) {
@@ -399,11 +399,11 @@ TEST(MembershipChange, AMemberThatLostItsDiskCountsForNothing) {
   EXPECT_FALSE(world.has(2));
   world.down = {};
   MembershipChange instead(replace(2, 2, 4));
-  EXPECT_EQ(world.run(instead), State::kDone) << instead.waits_for();
-  world.judge();
+  EXPECT_EQ(world.run(instead), State::kDone) << instead.describe_status();
+  world.check_chain();
 }
 
-TEST(MembershipChange, SaysWhatIsWrongWithAnOrder) {
+TEST(MembershipChange, InvalidRequestIsExplained) {
   World world;
   MembershipChange unknown(replace(1, 7, 4));
   EXPECT_EQ(world.run(unknown), State::kFailed);
@@ -418,7 +418,7 @@ TEST(MembershipChange, SaysWhatIsWrongWithAnOrder) {
   EXPECT_NE(other.error().find("replacement is in progress"), std::string::npos);
 }
 
-TEST(MembershipChange, AStableMembershipThatAMinorityHasIsMadeAFactBeforeAnythingElse) {
+TEST(MembershipChange, StableMembershipOnAMinorityIsBroughtIntoForceFirst) {
   // Only member 4 has accepted the final membership. The next changer must neither miss nor contradict it.
   World world;
   for (const uint64_t id : {1, 2, 3}) world.write(id, 5, Lsn(2000));
@@ -441,11 +441,11 @@ TEST(MembershipChange, AStableMembershipThatAMinorityHasIsMadeAFactBeforeAnythin
   EXPECT_EQ(world.run(back), State::kDone);
   world.down = {};
   MembershipChange third(replace(3, 1, 5));
-  EXPECT_EQ(world.run(third), State::kDone) << third.error() << third.waits_for();
-  world.judge();
+  EXPECT_EQ(world.run(third), State::kDone) << third.error() << third.describe_status();
+  world.check_chain();
 }
 
-TEST(MembershipChange, TwoHalfAcceptedEndsOfOneJointMembershipCannotBothBecomeFacts) {
+TEST(MembershipChange, TwoOutcomesOfOneJointMembershipCannotBothComeIntoForce) {
   // One changer tried to complete the change and was outbid by one that aborted it. Each reached one acceptor and died.
   // A changer that finds one of the two memberships, and a majority of its members, must also query its `previous`
   // members.
@@ -472,8 +472,8 @@ TEST(MembershipChange, TwoHalfAcceptedEndsOfOneJointMembershipCannotBothBecomeFa
   EXPECT_TRUE(world.newest().is_joint());
   config.id = ChangerId{{4}};
   MembershipChange last(config);
-  EXPECT_EQ(world.run(last), State::kDone) << last.error() << last.waits_for();
-  world.judge();
+  EXPECT_EQ(world.run(last), State::kDone) << last.error() << last.describe_status();
+  world.check_chain();
 }
 
 // Goal: the memberships in force form one chain in which neighbours share a member list, whatever messages are lost,
@@ -518,7 +518,7 @@ TEST(MembershipChange, CompetingChangersFormOneChain) {
     for (int step = 0; step < 300; ++step) {
       if (below(40) == 0) world.down = below(2) == 0 ? std::set<uint64_t>{} : std::set<uint64_t>{1 + below(5)};
       Running& one = running[below(static_cast<uint32_t>(running.size()))];
-      if (one.change->is_over() || below(60) == 0) one = start();
+      if (one.change->is_finished() || below(60) == 0) one = start();
       for (const auto& request : one.change->requests()) {
         const uint32_t fate = below(10);
         if (fate == 0) continue;
@@ -539,8 +539,8 @@ TEST(MembershipChange, CompetingChangersFormOneChain) {
     config.abort = true;
     config.known = member_list({1, 2, 3, 4, 5});
     MembershipChange back(config);
-    EXPECT_EQ(world.run(back), State::kDone) << back.error() << back.waits_for();
-    world.judge();
+    EXPECT_EQ(world.run(back), State::kDone) << back.error() << back.describe_status();
+    world.check_chain();
     if (testing::Test::HasFailure()) return;
   }
 }

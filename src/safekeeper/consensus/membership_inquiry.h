@@ -16,18 +16,18 @@ namespace helium::safekeeper {
 
 class MembershipInquiry {
  public:
-  MembershipInquiry(Timeline& timeline, const wire::Membership& rumour);
+  MembershipInquiry(Timeline& timeline, const wire::Membership& claimed);
   ~MembershipInquiry();
 
  private:
   void run(const std::set<HostPort>& peers, uint32_t generation);
-  Status take_from(const HostPort& peer);
+  Status fetch_from(const HostPort& peer);
 
   Timeline& timeline_;
   Mutex mutex_;
   CondVar changed_;
-  bool has_asked_ GUARDED_BY(mutex_) = false;
-  bool ending_ GUARDED_BY(mutex_) = false;
+  bool first_round_done_ GUARDED_BY(mutex_) = false;
+  bool stopping_ GUARDED_BY(mutex_) = false;
   std::thread thread_;
 };
 

@@ -30,30 +30,30 @@ struct SegmentReport {
 };
 
 struct TimelineReport {
-  std::filesystem::path folder;
+  std::filesystem::path dir;
   TenantTimelineId id;
   uint64_t control_size = 0;
   uint32_t control_version = 0;
   std::optional<ControlFile> control;
-  std::string refused;  // The error if the control file cannot be read.
+  std::string control_error;  // The error if the control file cannot be read.
   WalCheckResult wal;   // Not filled in if there is no control file or the timeline is evicted.
   std::vector<SegmentReport> segments;
   std::vector<std::string> other_files;
 
-  bool is_good() const { return control && !wal.damage; }
+  bool is_valid() const { return control && !wal.damage; }
 };
 
 // Lists the timelines in the data directory, except deleted ones.
 Result<std::vector<TenantTimelineId>> list_timelines(const std::filesystem::path& datadir);
 
-struct Inspection {
-  bool with_sums = false;  // Computes segment checksums, which reads every segment a second time.
+struct InspectOptions {
+  bool with_checksums = false;  // Computes segment checksums, which reads every segment a second time.
   // Called periodically with the number of finished segments and the total number.
   std::function<void(size_t done, size_t all)> progress;
 };
 // Reads and verifies one timeline. Errors and damage are part of the report.
 TimelineReport inspect_timeline(const std::filesystem::path& datadir, const TenantTimelineId& id,
-                                const Inspection& inspection);
+                                const InspectOptions& options);
 
 // These functions format reports. Each result ends with a newline.
 std::string to_text(const TimelineReport& report);          // The full report, with each field explained.

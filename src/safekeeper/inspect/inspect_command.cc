@@ -24,7 +24,7 @@ struct Arguments {
 };
 
 // Returns the timelines that the arguments select, or all timelines if they select none.
-Result<std::vector<TenantTimelineId>> choose(const Arguments& arguments) {
+Result<std::vector<TenantTimelineId>> select_timelines(const Arguments& arguments) {
   HELIUM_ASSIGN(std::vector<TenantTimelineId> all, list_timelines(arguments.datadir));
   std::erase_if(all, [&](const TenantTimelineId& id) {
     return (arguments.tenant && id.tenant != *arguments.tenant) || (arguments.timeline && id.timeline != *arguments.timeline);
@@ -36,28 +36,28 @@ Result<std::vector<TenantTimelineId>> choose(const Arguments& arguments) {
 }
 
 // Prints a progress line to stderr once per second.
-class Progress {
+class ProgressPrinter {
  public:
-  explicit Progress(const TenantTimelineId& id) : id_(id) {}
+  explicit ProgressPrinter(const TenantTimelineId& id) : id_(id) {}
   void operator()(size_t done, size_t all) {
     const auto now = std::chrono::steady_clock::now();
-    if (now < said_ + kProgressInterval) return;
-    said_ = now;
+    if (now < last_printed_ + kProgressInterval) return;
+    last_printed_ = now;
     fmt::print(stderr, "{}: {} of {} segments read\n", to_string(id_), done, all);
   }
 
  private:
   const TenantTimelineId id_;
-  std::chrono::steady_clock::time_point said_ = std::chrono::steady_clock::now();
+  std::chrono::steady_clock::time_point last_printed_ = std::chrono::steady_clock::now();
 };
 
 Result<bool> inspect(const Arguments& arguments) {
-  HELIUM_ASSIGN(const auto ids, choose(arguments));
+  HELIUM_ASSIGN(const auto ids, select_timelines(arguments));
   bool all_good = true;
   std::vector<TimelineReport> reports;
   for (const TenantTimelineId& id : ids) {
-    TimelineReport report = inspect_timeline(arguments.datadir, id, {.with_sums = arguments.is_dump, .progress = Progress(id)});
-    all_good = all_good && report.is_good();
+    TimelineReport report = inspect_timeline(arguments.datadir, id, {.with_checksums = arguments.is_dump, .progress = ProgressPrinter(id)});
+    all_good = all_good && report.is_valid();
     if (arguments.is_dump) {
       fmt::print("{}", arguments.as_json ? to_json(report) : to_text(report));
     } else if (!arguments.as_json) {
@@ -93,8 +93,8 @@ std::optional<int> run_inspection(int argc, char** argv) {
   std::string tenant, timeline;
   app.add_option("--datadir", arguments.datadir, "Data directory of the safekeeper, which may be running")->required();
   app.add_option("--tenant", tenant, "Tenant id (32 hex digits), optional");
-  auto* which = app.add_option("--timeline", timeline, "Timeline id (32 hex digits)");
-  if (arguments.is_dump) which->required();
+  auto* timeline_option = app.add_option("--timeline", timeline, "Timeline id (32 hex digits)");
+  if (arguments.is_dump) timeline_option->required();
   app.add_flag("--json", arguments.as_json, "Print JSON");
   try {
     app.parse(argc - 1, argv + 1);
@@ -102,13 +102,13 @@ std::optional<int> run_inspection(int argc, char** argv) {
     return app.exit(error) == 0 ? 0 : 2;
   }
   Status parsed;
-  const auto take = [&](const std::string& text, auto& to, auto parse) {
+  const auto parse_option = [&](const std::string& text, auto& to, auto parse) {
     if (text.empty()) return;
     if (const auto id = parse(text)) to = *id;
     else parsed = fail(id.error());
   };
-  take(tenant, arguments.tenant, parse_tenant_id);
-  take(timeline, arguments.timeline, parse_timeline_id);
+  parse_option(tenant, arguments.tenant, parse_tenant_id);
+  parse_option(timeline, arguments.timeline, parse_timeline_id);
   if (!parsed) {
     fmt::print(stderr, "error: {}\n", parsed.error().message);
     return 2;

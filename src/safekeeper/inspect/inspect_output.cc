@@ -23,7 +23,7 @@ std::string member_list(const std::vector<wire::Member>& members) {
   return text.empty() ? "-" : text;
 }
 
-void field(std::string& out, std::string_view name, const std::string& value, std::string_view meaning) {
+void append_field(std::string& out, std::string_view name, const std::string& value, std::string_view meaning) {
   std::string line = fmt::format("  {:<22} {:<20}  {}", name, value, meaning);
   line.erase(line.find_last_not_of(' ') + 1);
   out += line + "\n";
@@ -32,36 +32,36 @@ void field(std::string& out, std::string_view name, const std::string& value, st
 std::string control_text(const ControlFile& control) {
   const AcceptorState& state = control.acceptor;
   std::string out;
-  field(out, "safekeeper_id", std::to_string(control.safekeeper_id), "the owner of this state; other safekeepers refuse to load it");
-  field(out, "pg_version", std::to_string(control.pg_version), "");
-  field(out, "system_id", std::to_string(control.system_id), "PostgreSQL's system identifier, as in the WAL page headers");
-  field(out, "generation", std::to_string(state.membership.generation), "membership generation; messages of lower generations are refused");
-  field(out, "members", member_list(state.membership.members), "a commit needs a majority of these");
+  append_field(out, "safekeeper_id", std::to_string(control.safekeeper_id), "the owner of this state; other safekeepers refuse to load it");
+  append_field(out, "pg_version", std::to_string(control.pg_version), "");
+  append_field(out, "system_id", std::to_string(control.system_id), "PostgreSQL's system identifier, as in the WAL page headers");
+  append_field(out, "generation", std::to_string(state.membership.generation), "membership generation; messages of lower generations are refused");
+  append_field(out, "members", member_list(state.membership.members), "a commit needs a majority of these");
   if (state.membership.is_joint()) {
-    field(out, "new_members", member_list(state.membership.new_members),
+    append_field(out, "new_members", member_list(state.membership.new_members),
           "during this membership change, a commit also needs a majority of these");
   }
   if (!state.membership.previous.empty()) {
-    field(out, "previous", member_list(state.membership.previous), "the members before the last change");
+    append_field(out, "previous", member_list(state.membership.previous), "the members before the last change");
   }
-  field(out, "promised_generation", std::to_string(state.promised_generation), "membership changes of a lower generation are refused");
-  if (state.filling) field(out, "filling", "yes", "a new member that is still fetching WAL; not part of any quorum");
-  field(out, "term", std::to_string(state.term), "highest promised term; proposers of lower terms are refused");
-  field(out, "voted_for", to_string(state.voted_for), "the proposer that this term was promised to");
-  field(out, "history", to_string(state.history), "the LSN at which each term starts");
-  field(out, "start_lsn", to_string(state.start_lsn), "the timeline's first position");
-  field(out, "commit_lsn", to_string(state.commit_lsn), "WAL up to here was committed when this file was written");
-  field(out, "flushed_lsn", to_string(control.flushed_lsn), "WAL up to here was synced when this file was written");
-  field(out, "verify_lsn", to_string(control.verify_lsn), "the record end at which recovery starts reading");
-  field(out, "local_start_lsn", to_string(control.local_start_lsn), "WAL before it is not on this disk");
-  field(out, "backup_lsn", lsn_or_dash(control.backup_lsn), "WAL up to here is in the object store");
-  field(out, "remote_consistent_lsn", lsn_or_dash(control.remote_consistent_lsn),
+  append_field(out, "promised_generation", std::to_string(state.promised_generation), "membership changes of a lower generation are refused");
+  if (state.filling) append_field(out, "filling", "yes", "a new member that is still fetching WAL; not part of any quorum");
+  append_field(out, "term", std::to_string(state.term), "highest promised term; proposers of lower terms are refused");
+  append_field(out, "voted_for", to_string(state.voted_for), "the proposer that this term was promised to");
+  append_field(out, "history", to_string(state.history), "the LSN at which each term starts");
+  append_field(out, "start_lsn", to_string(state.start_lsn), "the timeline's first position");
+  append_field(out, "commit_lsn", to_string(state.commit_lsn), "WAL up to here was committed when this file was written");
+  append_field(out, "flushed_lsn", to_string(control.flushed_lsn), "WAL up to here was synced when this file was written");
+  append_field(out, "verify_lsn", to_string(control.verify_lsn), "the record end at which recovery starts reading");
+  append_field(out, "local_start_lsn", to_string(control.local_start_lsn), "WAL before it is not on this disk");
+  append_field(out, "backup_lsn", lsn_or_dash(control.backup_lsn), "WAL up to here is in the object store");
+  append_field(out, "remote_consistent_lsn", lsn_or_dash(control.remote_consistent_lsn),
         "the pageserver needs no WAL before it");
-  if (control.evicted) field(out, "evicted", "yes", "no WAL is on this disk: all of it is in the object store");
+  if (control.evicted) append_field(out, "evicted", "yes", "no WAL is on this disk: all of it is in the object store");
   if (!control.partial_object.empty()) {
-    field(out, "partial_object", control.partial_object, "the unfinished segment's name in the object store");
+    append_field(out, "partial_object", control.partial_object, "the unfinished segment's name in the object store");
   }
-  field(out, "clean_close", control.clean_close ? "yes" : "no",
+  append_field(out, "clean_close", control.clean_close ? "yes" : "no",
         control.clean_close ? "flushed_lsn is the end of all WAL" : "the end of WAL is found by reading records");
   return out;
 }
@@ -127,12 +127,12 @@ json verdict_json(const TimelineReport& report) {
                {"records", report.wal.records},
                {"first_lsn", to_string(report.wal.first)},
                {"end_lsn", to_string(report.wal.end)}};
-  if (!report.control) verdict["reason"] = report.refused;
+  if (!report.control) verdict["reason"] = report.control_error;
   if (const auto& damage = report.wal.damage) {
     verdict["damage"] = {{"lsn", to_string(damage->lsn)},
                          {"segment", pg::wal_segment_name(1, pg::wal_segment_number(damage->lsn))},
                          {"offset", pg::wal_segment_offset(damage->lsn)},
-                         {"what", damage->what}};
+                         {"what", damage->description}};
   }
   return verdict;
 }
@@ -141,11 +141,11 @@ json verdict_json(const TimelineReport& report) {
 
 std::string to_verdict(const TimelineReport& report) {
   const std::string name = to_string(report.id);
-  if (!report.control) return fmt::format("{}: UNREADABLE: {}\n", name, report.refused);
+  if (!report.control) return fmt::format("{}: UNREADABLE: {}\n", name, report.control_error);
   if (report.control->evicted) return fmt::format("{}: evicted, no WAL on this disk\n", name);
   if (const auto& damage = report.wal.damage) {
     return fmt::format("{}: BAD at {}, {}: {}; preceded by {} good records starting at {}\n", name, to_string(damage->lsn),
-                       wal_place_name(damage->lsn), damage->what, report.wal.records, to_string(report.wal.first));
+                       format_wal_location(damage->lsn), damage->description, report.wal.records, to_string(report.wal.first));
   }
   return fmt::format("{}: good, {} records from {} to {} in {} segment{}\n", name, report.wal.records,
                      to_string(report.wal.first), to_string(report.wal.end), report.segments.size(),
@@ -153,10 +153,10 @@ std::string to_verdict(const TimelineReport& report) {
 }
 
 std::string to_text(const TimelineReport& report) {
-  std::string out = fmt::format("timeline {} in '{}'\n\n", to_string(report.id), report.folder.string());
+  std::string out = fmt::format("timeline {} in '{}'\n\n", to_string(report.id), report.dir.string());
   out += fmt::format("{}  {} bytes, format version {}, checksum {}\n", kControlFileName, report.control_size,
                      report.control_version, report.control ? "ok" : "or content invalid");
-  out += report.control ? control_text(*report.control) : fmt::format("  {}\n", report.refused);
+  out += report.control ? control_text(*report.control) : fmt::format("  {}\n", report.control_error);
   for (const SegmentReport& segment : report.segments) out += "\n" + segment_text(segment);
   if (report.segments.empty()) out += "\nno WAL segments\n";
   for (const std::string& name : report.other_files) out += fmt::format("\n{}  not a segment\n", name);
@@ -165,7 +165,7 @@ std::string to_text(const TimelineReport& report) {
 
 std::string to_json(const TimelineReport& report) {
   json dump = verdict_json(report);
-  dump["folder"] = report.folder.string();
+  dump["folder"] = report.dir.string();
   dump["control_file"] = {{"size", report.control_size}, {"format_version", report.control_version}};
   if (report.control) dump["control_file"].update(to_json(*report.control));
   dump["segments"] = json::array();

@@ -14,7 +14,7 @@ namespace helium::safekeeper {
 namespace {
 
 using Clock = std::chrono::steady_clock;
-constexpr auto kRest = std::chrono::seconds(5);  // A session that is idle this long releases its buffers.
+constexpr auto kReleaseBuffersAfter = std::chrono::seconds(5);  // A session that is idle this long releases its buffers.
 
 class FeedSession {
  public:
@@ -24,38 +24,38 @@ class FeedSession {
         kind_(options.kind),
         keepalive_interval_(options.kind == FeedKind::kFeed ? Timeout(1000) : Timeout(10000)),
         reply_timer_(options.kind == FeedKind::kFeed ? Timeout(0) : options.sender_timeout, Clock::now()),
-        wakeup_(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
+        wakeup_fd_(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
         cursor_(timeline, options.start, options.kind),
-        told_{.name = options.reader_name,
+        status_{.name = options.reader_name,
               .kind = options.kind == FeedKind::kFeed ? "feed" : "replication",
               .sent = options.start,
               .received = options.start,
               .flushed = {},
               .applied = {}} {
-    CHECK(wakeup_);
-    listener_ = timeline_.listeners().add([this] {
-      if (wants_news_.exchange(false)) eventfd_write(wakeup_.get(), 1);
+    CHECK(wakeup_fd_);
+    listener_id_ = timeline_.listeners().add([this] {
+      if (wakeup_requested_.exchange(false)) eventfd_write(wakeup_fd_.get(), 1);
     });
-    timeline_.listeners().set_reader_status(listener_, told_);
+    timeline_.listeners().set_reader_status(listener_id_, status_);
   }
-  ~FeedSession() { timeline_.listeners().remove(listener_); }
+  ~FeedSession() { timeline_.listeners().remove(listener_id_); }
 
   // Returns true when the client has ended the copy and may send another command.
   Result<bool> run() {
     while (true) {
-      HELIUM_ASSIGN(const bool done, read_client());
+      HELIUM_ASSIGN(const bool done, read_client_messages());
       if (done) return true;
-      const bool gathers = Clock::now() < gather_until_;
-      wants_news_ = !gathers;  // Set before checking for WAL, so that no wakeup is lost.
+      const bool is_batching = Clock::now() < batch_until_;
+      wakeup_requested_ = !is_batching;  // Set before checking for WAL, so that no wakeup is lost.
       if (timeline_.stopping()) return fail(ErrorCode::kClosed, "the safekeeper is shutting down");
-      HELIUM_ASSIGN(const bool sent, gathers ? Result<bool>(false) : send_some());
-      if (!sent) HELIUM_TRY(wait(gathers ? gather_until_ : reply_timer_.next()));
-      HELIUM_TRY(look_after_client());
+      HELIUM_ASSIGN(const bool sent, is_batching ? Result<bool>(false) : send_next_chunk());
+      if (!sent) HELIUM_TRY(wait(is_batching ? batch_until_ : reply_timer_.next_deadline()));
+      HELIUM_TRY(check_client_timeout());
     }
   }
 
  private:
-  Result<bool> read_client() {
+  Result<bool> read_client_messages() {
     while (true) {
       HELIUM_ASSIGN(const auto message, socket_.receive(Timeout(0)));
       if (!message) return false;
@@ -65,13 +65,13 @@ class FeedSession {
       reply_timer_.on_reply(Clock::now());
       HELIUM_ASSIGN(const auto status, wire::parse_standby_message(message->payload));
       if (!status) continue;
-      told_.received = status->written;
-      told_.flushed = status->flushed;
-      told_.applied = status->applied;
-      timeline_.listeners().set_reader_status(listener_, told_);
-      if (kind_ == FeedKind::kFeed) timeline_.note_remote_consistent(status->flushed);
+      status_.received = status->written;
+      status_.flushed = status->flushed;
+      status_.applied = status->applied;
+      timeline_.listeners().set_reader_status(listener_id_, status_);
+      if (kind_ == FeedKind::kFeed) timeline_.advance_remote_consistent_lsn(status->flushed);
       if (!status->reply_requested) continue;
-      gather_until_ = {};
+      batch_until_ = {};
       // A pageserver compares this position with the last history that it received, so the position must not be newer
       // than that history.
       HELIUM_TRY(send_keepalive(kind_ == FeedKind::kFeed ? commit_lsn_ : timeline_.view().commit_lsn));
@@ -79,7 +79,7 @@ class FeedSession {
   }
 
   // Returns false if there is no WAL to send yet.
-  Result<bool> send_some() {
+  Result<bool> send_next_chunk() {
     HELIUM_ASSIGN(const FeedCursor::Item item, cursor_.next());
     commit_lsn_ = item.commit_lsn;
     if (item.history) HELIUM_TRY(socket_.send_copy_data({wire::encode_feed_history(*item.history)}));
@@ -87,33 +87,33 @@ class FeedSession {
     const auto header = wire::encode_wal_data_header(item.start, item.commit_lsn, wire::pg_time_now());
     HELIUM_TRY(socket_.send_copy_data({header, item.wal}));
     last_sent_ = last_wal_ = Clock::now();
-    told_.sent = item.start + item.wal.size();
-    if (kind_ == FeedKind::kFeed && told_.sent == item.commit_lsn) gather_until_ = last_wal_ + walclient::WalFeed::kGatherTime;
-    timeline_.listeners().set_reader_status(listener_, told_);
+    status_.sent = item.start + item.wal.size();
+    if (kind_ == FeedKind::kFeed && status_.sent == item.commit_lsn) batch_until_ = last_wal_ + walclient::WalFeed::kBatchDelay;
+    timeline_.listeners().set_reader_status(listener_id_, status_);
     return true;
   }
 
   Status wait(Clock::time_point until) {
     const auto now = Clock::now();
     if (now >= last_sent_ + keepalive_interval_) {
-      if (now - last_wal_ > kRest) cursor_.rest();
+      if (now - last_wal_ > kReleaseBuffersAfter) cursor_.release_buffers();
       return send_keepalive(commit_lsn_);
     }
-    const auto due = std::min(last_sent_ + keepalive_interval_, until);
-    pollfd waiting[2] = {{socket_.fd().get(), POLLIN, 0}, {wakeup_.get(), POLLIN, 0}};
-    const auto left = std::chrono::ceil<Timeout>(std::max(due - now, Clock::duration::zero()));
-    if (poll(waiting, 2, static_cast<int>(left.count())) > 0 && (waiting[1].revents & POLLIN)) {
+    const auto deadline = std::min(last_sent_ + keepalive_interval_, until);
+    pollfd poll_fds[2] = {{socket_.fd().get(), POLLIN, 0}, {wakeup_fd_.get(), POLLIN, 0}};
+    const auto timeout = std::chrono::ceil<Timeout>(std::max(deadline - now, Clock::duration::zero()));
+    if (poll(poll_fds, 2, static_cast<int>(timeout.count())) > 0 && (poll_fds[1].revents & POLLIN)) {
       uint64_t count;
-      [[maybe_unused]] const ssize_t n = read(wakeup_.get(), &count, sizeof(count));
+      [[maybe_unused]] const ssize_t n = read(wakeup_fd_.get(), &count, sizeof(count));
     }
     return {};
   }
 
-  Status look_after_client() {
+  Status check_client_timeout() {
     switch (reply_timer_.check(Clock::now())) {
-      case ReplyTimer::Due::kNothing: return {};
-      case ReplyTimer::Due::kAsk: return send_keepalive(commit_lsn_, true);
-      case ReplyTimer::Due::kGiveUp: break;
+      case ReplyTimer::Action::kNone: return {};
+      case ReplyTimer::Action::kRequestReply: return send_keepalive(commit_lsn_, true);
+      case ReplyTimer::Action::kDisconnect: break;
     }
     return fail(ErrorCode::kTimeout, "terminating the WAL stream because the client did not reply within wal_sender_timeout");
   }
@@ -129,12 +129,12 @@ class FeedSession {
   const FeedKind kind_;
   const Timeout keepalive_interval_;
   ReplyTimer reply_timer_;
-  const Fd wakeup_;
-  std::atomic<bool> wants_news_ = false;
-  Clock::time_point gather_until_;  // Until then, new WAL is collected so that it is sent in one message.
-  uint64_t listener_ = 0;
+  const Fd wakeup_fd_;
+  std::atomic<bool> wakeup_requested_ = false;
+  Clock::time_point batch_until_;  // Until then, new WAL is collected so that it is sent in one message.
+  uint64_t listener_id_ = 0;
   FeedCursor cursor_;
-  ReaderStatus told_;
+  ReaderStatus status_;
   Lsn commit_lsn_;
   Clock::time_point last_wal_;
   Clock::time_point last_sent_;  // Starts at the epoch, so the first keepalive is sent at once.

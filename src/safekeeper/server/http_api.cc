@@ -113,13 +113,13 @@ Result<ControlFile> parse_create(const std::string& body, uint64_t safekeeper_id
   // A new member's timeline is created during a membership change, with the joint membership and in the filling state
   // (rule 8).
   if (object.contains("membership")) {
-    HELIUM_ASSIGN(const wire::AcceptRequest order, wire::decode_accept_json(body));
-    if (!order.membership.is_joint() || wire::is_in(order.membership.members, safekeeper_id)) {
+    HELIUM_ASSIGN(const wire::AcceptRequest change, wire::decode_accept_json(body));
+    if (!change.membership.is_joint() || wire::is_in(change.membership.members, safekeeper_id)) {
       return fail(ErrorCode::kInvalid, "field 'membership' must be a joint membership that adds this safekeeper");
     }
-    control.acceptor.membership = order.membership;
-    control.acceptor.promised_generation = order.membership.generation;
-    control.acceptor.changer = order.changer;
+    control.acceptor.membership = change.membership;
+    control.acceptor.promised_generation = change.membership.generation;
+    control.acceptor.changer = change.changer;
     control.acceptor.filling = true;
   } else {
     read_members(fields, control.acceptor.membership);
@@ -146,31 +146,31 @@ Result<ControlFile> parse_create(const std::string& body, uint64_t safekeeper_id
   return control;
 }
 
-Result<TenantTimelineId> id_of(const http::Request& request) {
+Result<TenantTimelineId> parse_timeline_path(const http::Request& request) {
   HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(request.params.at("tenant_id")));
   HELIUM_ASSIGN(const TimelineId timeline, parse_timeline_id(request.params.at("timeline_id")));
   return TenantTimelineId{tenant, timeline};
 }
 
-Result<std::shared_ptr<Timeline>> timeline_of(Safekeeper& safekeeper, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, id_of(request));
+Result<std::shared_ptr<Timeline>> find_timeline(Safekeeper& safekeeper, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_timeline_path(request));
   return safekeeper.timeline(id);
 }
 
 Result<json> list(Safekeeper& safekeeper) {
   json all = json::array();
-  for (const Safekeeper::Listed& listed : safekeeper.timelines()) {
-    if (listed.timeline && !listed.timeline->recovered()) {
-      all.push_back({{"tenant_id", to_string(listed.id.tenant)},
-                     {"timeline_id", to_string(listed.id.timeline)},
+  for (const Safekeeper::TimelineListing& listing : safekeeper.timelines()) {
+    if (listing.timeline && !listing.timeline->recovered()) {
+      all.push_back({{"tenant_id", to_string(listing.id.tenant)},
+                     {"timeline_id", to_string(listing.id.timeline)},
                      {"state", "recovering"}});
       continue;
     }
-    all.push_back(listed.timeline ? to_json(*listed.timeline)
-                                  : json{{"tenant_id", to_string(listed.id.tenant)},
-                                         {"timeline_id", to_string(listed.id.timeline)},
+    all.push_back(listing.timeline ? to_json(*listing.timeline)
+                                  : json{{"tenant_id", to_string(listing.id.tenant)},
+                                         {"timeline_id", to_string(listing.id.timeline)},
                                          {"state", "broken"},
-                                         {"reason", listed.broken}});
+                                         {"reason", listing.error_text}});
   }
   return all;
 }
@@ -189,14 +189,14 @@ Result<json> create(Safekeeper& safekeeper, const http::Request& request) {
 }
 
 Result<json> show(Safekeeper& safekeeper, const http::Request& request) {
-  HELIUM_ASSIGN(const auto timeline, timeline_of(safekeeper, request));
+  HELIUM_ASSIGN(const auto timeline, find_timeline(safekeeper, request));
   return to_json(*timeline);
 }
 
 Result<json> remove(Safekeeper& safekeeper, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, id_of(request));
-  if (const auto named = request.query.find("generation"); named != request.query.end()) {
-    HELIUM_ASSIGN(const uint64_t generation, parse_u64(named->second));
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_timeline_path(request));
+  if (const auto parameter = request.query.find("generation"); parameter != request.query.end()) {
+    HELIUM_ASSIGN(const uint64_t generation, parse_u64(parameter->second));
     HELIUM_TRY(safekeeper.leave_timeline(id, generation));
   } else {
     HELIUM_TRY(safekeeper.delete_timeline(id));
@@ -205,7 +205,7 @@ Result<json> remove(Safekeeper& safekeeper, const http::Request& request) {
 }
 
 Result<json> catch_up(Safekeeper& safekeeper, const http::Request& request) {
-  HELIUM_ASSIGN(const auto timeline, timeline_of(safekeeper, request));
+  HELIUM_ASSIGN(const auto timeline, find_timeline(safekeeper, request));
   HELIUM_ASSIGN(const json object, wire::parse_json_object(request.body));
   wire::JsonReader fields(object);
   const HostPort peer = fields.parsed("peer", parse_host_port);
@@ -226,28 +226,28 @@ Result<json> catch_up(Safekeeper& safekeeper, const http::Request& request) {
 json to_json(const wire::MembershipReply& reply) { return json::parse(wire::encode_json(reply)); }
 
 Result<json> membership(Safekeeper& safekeeper, const http::Request& request) {
-  HELIUM_ASSIGN(const auto timeline, timeline_of(safekeeper, request));
+  HELIUM_ASSIGN(const auto timeline, find_timeline(safekeeper, request));
   return to_json(timeline->acceptor().membership());
 }
 
 Result<json> prepare(Safekeeper& safekeeper, const http::Request& request) {
-  HELIUM_ASSIGN(const auto timeline, timeline_of(safekeeper, request));
-  HELIUM_ASSIGN(const wire::PrepareRequest order, wire::decode_prepare_json(request.body));
-  HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->acceptor().prepare(order));
+  HELIUM_ASSIGN(const auto timeline, find_timeline(safekeeper, request));
+  HELIUM_ASSIGN(const wire::PrepareRequest change, wire::decode_prepare_json(request.body));
+  HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->acceptor().prepare(change));
   return to_json(reply);
 }
 
 Result<json> accept(Safekeeper& safekeeper, const http::Request& request) {
-  HELIUM_ASSIGN(const auto timeline, timeline_of(safekeeper, request));
-  HELIUM_ASSIGN(const wire::AcceptRequest order, wire::decode_accept_json(request.body));
-  HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->acceptor().accept(order));
+  HELIUM_ASSIGN(const auto timeline, find_timeline(safekeeper, request));
+  HELIUM_ASSIGN(const wire::AcceptRequest change, wire::decode_accept_json(request.body));
+  HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->acceptor().accept(change));
   return to_json(reply);
 }
 
 Result<json> fill(Safekeeper& safekeeper, const http::Request& request) {
-  HELIUM_ASSIGN(const auto timeline, timeline_of(safekeeper, request));
-  HELIUM_ASSIGN(const wire::FillRequest order, wire::decode_fill_json(request.body));
-  HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->acceptor().fill(order));
+  HELIUM_ASSIGN(const auto timeline, find_timeline(safekeeper, request));
+  HELIUM_ASSIGN(const wire::FillRequest change, wire::decode_fill_json(request.body));
+  HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->acceptor().fill(change));
   return to_json(reply);
 }
 
@@ -262,10 +262,10 @@ void add_routes(http::Server& server, Safekeeper& safekeeper) {
   };
   route("GET", "/v1/timeline", [](Safekeeper& s, const http::Request&) { return list(s); });
   route("POST", "/v1/tenant/timeline", create);
-  route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id", show, auth::Action::kSeeTimeline);
+  route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id", show, auth::Action::kReadTimelineStatus);
   route("DELETE", "/v1/tenant/:tenant_id/timeline/:timeline_id", remove);
   route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/catch_up", catch_up);
-  route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id/membership", membership, auth::Action::kSeeTimeline);
+  route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id/membership", membership, auth::Action::kReadTimelineStatus);
   route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/membership/prepare", prepare);
   route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/membership/accept", accept);
   route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/membership/fill", fill);

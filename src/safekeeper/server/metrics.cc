@@ -30,7 +30,7 @@ class PositionsRegistry : public prometheus::Registry {
     if (!source_) return all;
     std::vector<Positions> timelines = source_();
     const size_t count = timelines.size();
-    choose(timelines);
+    keep_most_recent(timelines);
     const auto add = [&](const char* name, const char* help, auto value) {
       all.push_back({name, help, prometheus::MetricType::Gauge, {}});
       for (const Positions& timeline : timelines) {
@@ -57,28 +57,28 @@ class PositionsRegistry : public prometheus::Registry {
 
  private:
   // Keeps the timelines whose flush_lsn changed most recently.
-  void choose(std::vector<Positions>& timelines) const REQUIRES(mutex_) {
-    ++scrape_;
-    std::map<TenantTimelineId, Seen> now;
+  void keep_most_recent(std::vector<Positions>& timelines) const REQUIRES(mutex_) {
+    ++scrape_count_;
+    std::map<TenantTimelineId, LastChange> changes;
     for (const Positions& timeline : timelines) {
-      const auto before = seen_.find(timeline.id);
-      const bool still = before != seen_.end() && before->second.flush_lsn == timeline.flush_lsn;
-      now[timeline.id] = still ? before->second : Seen{timeline.flush_lsn, scrape_};
+      const auto previous = last_changes_.find(timeline.id);
+      const bool is_unchanged = previous != last_changes_.end() && previous->second.flush_lsn == timeline.flush_lsn;
+      changes[timeline.id] = is_unchanged ? previous->second : LastChange{timeline.flush_lsn, scrape_count_};
     }
-    seen_ = std::move(now);
+    last_changes_ = std::move(changes);
     std::ranges::stable_sort(timelines, std::ranges::greater(),
-                             [&](const Positions& t) REQUIRES(mutex_) { return seen_[t.id].moved_at; });
-    if (timelines.size() > Metrics::kTimelinesShown) timelines.resize(Metrics::kTimelinesShown);
+                             [&](const Positions& t) REQUIRES(mutex_) { return last_changes_[t.id].scrape_number; });
+    if (timelines.size() > Metrics::kMaxExportedTimelines) timelines.resize(Metrics::kMaxExportedTimelines);
   }
 
-  struct Seen {
+  struct LastChange {
     Lsn flush_lsn;
-    uint64_t moved_at;  // Number of the scrape at which flush_lsn last changed.
+    uint64_t scrape_number;  // Number of the scrape at which flush_lsn last changed.
   };
   mutable Mutex mutex_;
   std::function<std::vector<Positions>()> source_ GUARDED_BY(mutex_);
-  mutable uint64_t scrape_ GUARDED_BY(mutex_) = 0;
-  mutable std::map<TenantTimelineId, Seen> seen_ GUARDED_BY(mutex_);
+  mutable uint64_t scrape_count_ GUARDED_BY(mutex_) = 0;
+  mutable std::map<TenantTimelineId, LastChange> last_changes_ GUARDED_BY(mutex_);
 };
 
 const prometheus::Histogram::BucketBoundaries kSeconds{0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01,
@@ -136,12 +136,12 @@ struct Metrics::Impl {
 Metrics::Metrics() : impl_(std::make_unique<Impl>()) {}
 Metrics::~Metrics() { set_positions_source(nullptr); }
 
-void Metrics::observe_append(Duration took, size_t bytes) {
-  impl_->append.Observe(seconds(took));
+void Metrics::observe_append(Duration duration, size_t bytes) {
+  impl_->append.Observe(seconds(duration));
   impl_->bytes.Increment(static_cast<double>(bytes));
 }
-void Metrics::observe_fsync(Duration took) { impl_->fsync.Observe(seconds(took)); }
-void Metrics::observe_commit(Duration took) { impl_->commit.Observe(seconds(took)); }
+void Metrics::observe_fsync(Duration duration) { impl_->fsync.Observe(seconds(duration)); }
+void Metrics::observe_commit(Duration duration) { impl_->commit.Observe(seconds(duration)); }
 void Metrics::count_vote() { impl_->votes.Increment(); }
 void Metrics::count_truncation() { impl_->truncations.Increment(); }
 void Metrics::count_refused_append() { impl_->refused.Increment(); }
@@ -152,19 +152,19 @@ void Metrics::count_recovery() { impl_->recoveries.Increment(); }
 void Metrics::count_restore() { impl_->restores.Increment(); }
 void Metrics::count_eviction() { impl_->evictions.Increment(); }
 void Metrics::count_trimmed(size_t segments) { impl_->trimmed.Increment(static_cast<double>(segments)); }
-void Metrics::observe_offload(Duration took, size_t bytes) {
-  impl_->offload.Observe(seconds(took));
+void Metrics::observe_offload(Duration duration, size_t bytes) {
+  impl_->offload.Observe(seconds(duration));
   impl_->offloaded.Increment(static_cast<double>(bytes));
 }
 void Metrics::count_offload_error() { impl_->offload_errors.Increment(); }
-void Metrics::set_residencies(const Residencies& now) {
-  impl_->recovering.Set(static_cast<double>(now.recovering));
-  impl_->open.Set(static_cast<double>(now.open));
-  impl_->closed.Set(static_cast<double>(now.closed));
-  impl_->evicted.Set(static_cast<double>(now.evicted));
-  impl_->broken.Set(static_cast<double>(now.broken));
-  impl_->local_bytes.Set(static_cast<double>(now.local_wal_bytes));
-  impl_->not_offloaded.Set(static_cast<double>(now.not_offloaded_bytes));
+void Metrics::set_residency_stats(const ResidencyStats& stats) {
+  impl_->recovering.Set(static_cast<double>(stats.recovering));
+  impl_->open.Set(static_cast<double>(stats.open));
+  impl_->closed.Set(static_cast<double>(stats.closed));
+  impl_->evicted.Set(static_cast<double>(stats.evicted));
+  impl_->broken.Set(static_cast<double>(stats.broken));
+  impl_->local_bytes.Set(static_cast<double>(stats.local_wal_bytes));
+  impl_->not_offloaded.Set(static_cast<double>(stats.not_offloaded_bytes));
 }
 void Metrics::set_positions_source(std::function<std::vector<TimelinePositions>()> source) {
   impl_->registry->set_source(std::move(source));

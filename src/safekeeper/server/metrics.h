@@ -23,9 +23,9 @@ class Metrics {
   ~Metrics();
 
   using Duration = std::chrono::steady_clock::duration;
-  void observe_append(Duration took, size_t bytes);  // Time to write one append, excluding the sync.
-  void observe_fsync(Duration took);                 // Time to sync one batch.
-  void observe_commit(Duration took);                // Time from a batch's sync until its end is known to be committed.
+  void observe_append(Duration duration, size_t bytes);  // Time to write one append, excluding the sync.
+  void observe_fsync(Duration duration);                 // Time to sync one batch.
+  void observe_commit(Duration duration);                // Time from a batch's sync until its end is known to be committed.
   void count_vote();
   void count_truncation();
   void count_refused_append();
@@ -36,16 +36,16 @@ class Metrics {
   void count_restore();                                      // An evicted timeline was restored.
   void count_eviction();                                     // A timeline was evicted from the local disk.
   void count_trimmed(size_t segments);
-  void observe_offload(Duration took, size_t bytes);         // Time to upload one segment.
+  void observe_offload(Duration duration, size_t bytes);         // Time to upload one segment.
   void count_offload_error();
-  struct Residencies {
+  struct ResidencyStats {
     size_t recovering = 0, open = 0, closed = 0, evicted = 0, broken = 0;
     uint64_t local_wal_bytes = 0;
     uint64_t not_offloaded_bytes = 0;
   };
-  void set_residencies(const Residencies& now);
+  void set_residency_stats(const ResidencyStats& stats);
 
-  // The positions of one timeline, fetched from the source at each scrape. At most kTimelinesShown timelines are
+  // The positions of one timeline, fetched from the source at each scrape. At most kMaxExportedTimelines timelines are
   // exported, preferring those that advanced most recently. Once set_positions_source() returns, the previous source is
   // not called again.
   struct TimelinePositions {
@@ -53,7 +53,7 @@ class Metrics {
     uint64_t term = 0;
     Lsn flush_lsn, commit_lsn, backup_lsn, local_start_lsn;
   };
-  static constexpr size_t kTimelinesShown = 100;
+  static constexpr size_t kMaxExportedTimelines = 100;
   void set_positions_source(std::function<std::vector<TimelinePositions>()> source);
 
   std::shared_ptr<prometheus::Registry> registry() const;

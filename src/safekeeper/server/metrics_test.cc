@@ -26,8 +26,8 @@ std::map<std::string, Series> scrape(const Metrics& metrics) {
   return found;
 }
 
-TEST(Metrics, ThePositionsOfManyTimelinesAreThoseThatMovedLast) {
-  constexpr size_t kTimelines = Metrics::kTimelinesShown + 50;
+TEST(Metrics, OnlyRecentlyWrittenTimelinesAreExported) {
+  constexpr size_t kTimelines = Metrics::kMaxExportedTimelines + 50;
   Metrics metrics;
   std::vector<Metrics::TimelinePositions> all(kTimelines);
   for (size_t i = 0; i < kTimelines; ++i) {
@@ -35,7 +35,7 @@ TEST(Metrics, ThePositionsOfManyTimelinesAreThoseThatMovedLast) {
     all[i].flush_lsn = Lsn(1000 + i);
   }
   metrics.set_positions_source([&] { return all; });
-  EXPECT_EQ(scrape(metrics)["safekeeper_flush_lsn"].count, Metrics::kTimelinesShown);
+  EXPECT_EQ(scrape(metrics)["safekeeper_flush_lsn"].count, Metrics::kMaxExportedTimelines);
   EXPECT_EQ(scrape(metrics)["safekeeper_timelines_not_shown"].last, 50);
 
   all.back().flush_lsn = Lsn(7'000'000);  // This timeline was not exported so far.
@@ -47,7 +47,7 @@ TEST(Metrics, ThePositionsOfManyTimelinesAreThoseThatMovedLast) {
   EXPECT_TRUE(shown);
 }
 
-TEST(Metrics, ATimelineThatHasGoneLeavesNothingBehind) {
+TEST(Metrics, DeletedTimelineLeavesNoSeries) {
   Metrics metrics;
   std::vector<Metrics::TimelinePositions> all(1);
   metrics.set_positions_source([&] { return all; });

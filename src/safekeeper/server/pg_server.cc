@@ -15,11 +15,11 @@
 namespace helium::safekeeper {
 namespace {
 
-constexpr size_t kConnectionsMax = 5000;
+constexpr size_t kMaxConnections = 5000;
 constexpr Timeout kStartupTimeout = std::chrono::seconds(10);
 constexpr Timeout kSendTimeout = std::chrono::seconds(60);  // A client that reads nothing this long is disconnected.
 
-constexpr std::string_view kNoSlotNeeded =
+constexpr std::string_view kNoSlotNeededHint =
     "A branch keeps its WAL for the retention period without a slot. Omit the slot name (primary_slot_name, --slot), or use a temporary slot.";
 
 // Handles one connection's startup and commands. Streams are handled by sessions.h.
@@ -29,7 +29,7 @@ class Connection {
       : safekeeper_(safekeeper), socket_(std::move(socket)) {}
 
   Status run() {
-    HELIUM_TRY(start_up());
+    HELIUM_TRY(run_startup());
     while (true) {
       HELIUM_ASSIGN(const auto message, socket_->receive(std::nullopt));
       switch (message->type) {
@@ -44,7 +44,7 @@ class Connection {
   }
 
  private:
-  Status start_up() {
+  Status run_startup() {
     while (true) {
       HELIUM_ASSIGN(const ByteView body, socket_->receive_startup(kStartupTimeout));
       const auto packet = wire::parse_startup_packet(body);
@@ -57,14 +57,14 @@ class Connection {
       }
       HELIUM_TRY(read_parameters(packet->parameters));
       HELIUM_TRY(authenticate());
-      return greet();
+      return send_ready();
     }
   }
 
   // Requests a cleartext password, which is the client's token.
-  Result<std::string> ask_for_token() {
+  Result<std::string> request_token() {
     constexpr uint32_t kCleartextPassword = 3;
-    if (!auth::is_on()) return "";
+    if (!auth::is_enabled()) return "";
     HELIUM_TRY(socket_->send(wire::MessageWriter().begin('R').u32(kCleartextPassword).end().view()));
     HELIUM_ASSIGN(const auto message, socket_->receive(kStartupTimeout));
     const std::string_view text = message && message->type == 'p' ? as_text(message->payload) : "";
@@ -72,7 +72,7 @@ class Connection {
   }
 
   Status authenticate() {
-    HELIUM_ASSIGN(const std::string token, ask_for_token());
+    HELIUM_ASSIGN(const std::string token, request_token());
     Result<auth::Caller> caller = auth::authenticate(token);
     if (!caller) {
       log::info("could not authenticate a WAL service client", {{"error", caller.error()}});
@@ -80,41 +80,41 @@ class Connection {
     }
     caller_ = std::move(*caller);
     if (const std::optional<auth::Claims>& claims = caller_.claims) {
-      if (claims->role == auth::Role::kCompute) owned_ = wire::TermRange::of_start(claims->number);
-      if (claims->role == auth::Role::kReplica && !id_) id_ = claims->timeline;
+      if (claims->role == auth::Role::kCompute) owned_terms_ = wire::TermRange::of_start(claims->number);
+      if (claims->role == auth::Role::kReplica && !timeline_id_) timeline_id_ = claims->timeline;
     }
-    HELIUM_TRY(require(auth::Action::kStreamWal));
-    watch_.emplace(caller_, [this] { socket_->shutdown(); });
+    HELIUM_TRY(require_permission(auth::Action::kStreamWal));
+    token_watch_.emplace(caller_, [this] { socket_->shutdown(); });
     socket_->set_payload_max(wire::kMaxAppendBytes + 17 * 1024 * 1024);
     return {};
   }
 
-  Status require(auth::Action action) {
-    const Status allowed = caller_.may(action, id_);
+  Status require_permission(auth::Action action) {
+    const Status allowed = caller_.authorize(action, timeline_id_);
     return allowed ? Status() : send_error("FATAL", "42501", allowed.error().message, allowed.error().hint);
   }
 
   // Runs `read`, and closes the connection once a term of a later compute start is promised. That revokes this
   // compute's token, so it cannot read its successor's WAL.
-  Status while_token_lasts(Timeline& timeline, const std::function<Status()>& read) {
-    if (owned_.is_all()) return read();
-    const auto has_ended = [&] { return timeline.current_term() >= owned_.end; };
+  Status run_until_token_revoked(Timeline& timeline, const std::function<Status()>& read) {
+    if (owned_terms_.is_all()) return read();
+    const auto is_revoked = [&] { return timeline.current_term() >= owned_terms_.end; };
     const uint64_t listener = timeline.listeners().add([&] {
-      if (has_ended()) socket_->shutdown();
+      if (is_revoked()) socket_->shutdown();
     });
-    Status done = has_ended() ? send_error("FATAL", "42501", "permission denied: a newer compute has started on this timeline") : read();
+    Status done = is_revoked() ? send_error("FATAL", "42501", "permission denied: a newer compute has started on this timeline") : read();
     timeline.listeners().remove(listener);
     return done;
   }
 
   Status read_parameters(const std::map<std::string, std::string>& parameters) {
-    if (const auto name = parameters.find("application_name"); name != parameters.end()) name_ = name->second;
+    if (const auto name = parameters.find("application_name"); name != parameters.end()) application_name_ = name->second;
     const auto parameter = [&](const char* key) {
       const auto found = parameters.find(key);
       return found == parameters.end() ? std::string() : found->second;
     };
-    const ClusterIdentity theirs{parameter(kClusterIdName), decode_folder(parameter(kClusterFolderName))};
-    if (const Status same = check_same_cluster(own_cluster(), theirs, "this safekeeper"); !same) {
+    const ClusterIdentity client_cluster{parameter(kClusterIdName), decode_dir(parameter(kClusterDirName))};
+    if (const Status same = check_same_cluster(own_cluster(), client_cluster, "this safekeeper"); !same) {
       return send_error("FATAL", same.error());
     }
     const auto options = parameters.find("options");
@@ -136,11 +136,11 @@ class Connection {
     if (!tenant_id) return send_error("FATAL", tenant_id.error());
     const auto timeline_id = parse_timeline_id(timeline->second);
     if (!timeline_id) return send_error("FATAL", timeline_id.error());
-    id_ = TenantTimelineId{*tenant_id, *timeline_id};
+    timeline_id_ = TenantTimelineId{*tenant_id, *timeline_id};
     return {};
   }
 
-  Status greet() {
+  Status send_ready() {
     const auto found = timeline();
     const uint32_t version = found ? (*found)->constants().pg_version : 15;
     wire::MessageWriter out;
@@ -157,11 +157,11 @@ class Connection {
   }
 
   Result<std::shared_ptr<Timeline>> timeline() const {
-    if (!id_) {
+    if (!timeline_id_) {
       return fail(ErrorCode::kInvalid, "the connection does not specify a timeline",
                   "Add options='-c tenant_id=HEX -c timeline_id=HEX' to the connection string.");
     }
-    return safekeeper_.timeline(*id_);
+    return safekeeper_.timeline(*timeline_id_);
   }
 
   Status on_query(ByteView payload) {
@@ -219,7 +219,7 @@ class Connection {
 
   Status execute(const wire::CreateReplicationSlot& command) {
     if (!command.temporary) {
-      return send_error("ERROR", "0A000", "the WAL service does not support permanent replication slots", kNoSlotNeeded);
+      return send_error("ERROR", "0A000", "the WAL service does not support permanent replication slots", kNoSlotNeededHint);
     }
     const auto found = timeline();
     if (!found) return send_error("ERROR", found.error());
@@ -271,14 +271,14 @@ class Connection {
                         "A Helium branch always uses PostgreSQL timeline 1. A standby that was promoted can no longer stream from it.");
     }
     if (!command.slot.empty() && !slots_.contains(command.slot)) return send_no_such_slot(command.slot);
-    return feed(command.start, FeedKind::kReplication);
+    return stream_wal(command.start, FeedKind::kReplication);
   }
   Status execute(const wire::StartWalFeed& command) {
-    HELIUM_TRY(require(auth::Action::kFeedWal));
-    return feed(command.start, FeedKind::kFeed);
+    HELIUM_TRY(require_permission(auth::Action::kFeedWal));
+    return stream_wal(command.start, FeedKind::kFeed);
   }
 
-  Status feed(Lsn start, FeedKind kind) {
+  Status stream_wal(Lsn start, FeedKind kind) {
     const auto found = timeline();
     if (!found) return send_error("ERROR", found.error());
     // Stock tools begin at the start of the timeline's first segment, which holds only headers and zeros before the
@@ -287,23 +287,23 @@ class Connection {
     const Lsn lowest = kind == FeedKind::kFeed ? first : pg::wal_segment_start(pg::wal_segment_number(first));
     if (start < lowest) {
       return send_error("ERROR", {ErrorCode::kLsnTooOld, fmt::format("requested WAL at {} is not available: timeline {} starts at {}",
-                                                                     to_string(start), to_string(*id_),
+                                                                     to_string(start), to_string(*timeline_id_),
                                                                      to_string(first))});
     }
-    const FeedOptions options{.start = start, .kind = kind, .reader_name = name_, .sender_timeout = sender_timeout_};
-    return while_token_lasts(**found, [&] { return run_feed(*socket_, **found, options); });
+    const FeedOptions options{.start = start, .kind = kind, .reader_name = application_name_, .sender_timeout = sender_timeout_};
+    return run_until_token_revoked(**found, [&] { return run_feed(*socket_, **found, options); });
   }
 
   Status execute(const wire::StartWalPush&) {
-    HELIUM_TRY(require(auth::Action::kWriteWal));
+    HELIUM_TRY(require_permission(auth::Action::kWriteWal));
     const auto found = timeline();
     if (!found) return send_error("ERROR", found.error());
-    return run_push(socket_, **found, owned_);
+    return run_push(socket_, **found, owned_terms_);
   }
 
   Status execute(const wire::ReadWal& command) {
-    HELIUM_TRY(require(auth::Action::kReadTail));
-    if (const Status is_owned = owned_.check(command.term); !is_owned) return send_error("ERROR", is_owned.error());
+    HELIUM_TRY(require_permission(auth::Action::kReadTail));
+    if (const Status is_owned = owned_terms_.check(command.term); !is_owned) return send_error("ERROR", is_owned.error());
     const auto found = timeline();
     if (!found) return send_error("ERROR", found.error());
     if (command.start < (*found)->view().start_lsn || command.start > command.end) {
@@ -318,7 +318,7 @@ class Connection {
   }
 
   Status send_no_such_slot(const std::string& slot) {
-    return send_error("ERROR", "42704", fmt::format("replication slot \"{}\" does not exist", slot), kNoSlotNeeded);
+    return send_error("ERROR", "42704", fmt::format("replication slot \"{}\" does not exist", slot), kNoSlotNeededHint);
   }
 
   Status send_error(std::string_view severity, const Error& error) {
@@ -333,18 +333,18 @@ class Connection {
       slots_.clear();  // A stock server also drops temporary slots on an error.
       return {};
     }
-    socket_->close_gently();
+    socket_->close_gracefully();
     return fail(ErrorCode::kClosed, message);
   }
 
   Safekeeper& safekeeper_;
   const std::shared_ptr<walclient::PgSocket> socket_;
   auth::Caller caller_;
-  wire::TermRange owned_;
-  std::optional<auth::TokenWatch> watch_;
-  std::string name_ = "unnamed";
-  std::optional<TenantTimelineId> id_;
-  ReplyTimer::Milliseconds sender_timeout_ = ReplyTimer::kDefault;
+  wire::TermRange owned_terms_;
+  std::optional<auth::TokenWatch> token_watch_;
+  std::string application_name_ = "unnamed";
+  std::optional<TenantTimelineId> timeline_id_;
+  ReplyTimer::Milliseconds sender_timeout_ = ReplyTimer::kDefaultTimeout;
   std::map<std::string, Lsn> slots_;  // This connection's temporary slots, with their restart LSN if WAL was reserved.
 };
 
@@ -369,7 +369,7 @@ PgServer::~PgServer() { stop(); }
 Status PgServer::start(const HostPort& address) {
   HELIUM_ASSIGN(listener_, tcp_listen(address));
   port_ = local_port(listener_);
-  acceptor_ = std::thread([this] { accept_loop(); });
+  accept_thread_ = std::thread([this] { accept_loop(); });
   return {};
 }
 
@@ -383,23 +383,23 @@ void PgServer::accept_loop() {
     if (!accepted) continue;
     backoff.succeeded("WAL service");
     set_send_timeout(*accepted, kSendTimeout);
-    if (connections_.size() >= kConnectionsMax) {
+    if (connections_.size() >= kMaxConnections) {
       log::warn("connection refused: too many connections", {{"connections", connections_.size()}});
       continue;
     }
-    const uint64_t number = next_number_++;
+    const uint64_t connection_id = next_connection_id_++;
     auto socket = std::make_shared<walclient::PgSocket>(std::move(*accepted), wire::kMaxStartupPacket);
-    auto thread = start_thread([this, number, socket]() mutable { serve(number, std::move(socket)); });
+    auto thread = start_thread([this, connection_id, socket]() mutable { serve(connection_id, std::move(socket)); });
     if (!thread) {
       log::warn("connection refused", {{"port", "WAL service"}, {"error", thread.error()}});
       continue;
     }
-    connections_[number] = std::move(socket);
+    connections_[connection_id] = std::move(socket);
     thread->detach();
   }
 }
 
-void PgServer::serve(uint64_t number, std::shared_ptr<walclient::PgSocket> socket) {
+void PgServer::serve(uint64_t connection_id, std::shared_ptr<walclient::PgSocket> socket) {
   safekeeper_.metrics().add_connection(1);
   const Status ended = Connection(safekeeper_, std::move(socket)).run();
   if (!ended && ended.error().code != ErrorCode::kClosed) {
@@ -407,8 +407,8 @@ void PgServer::serve(uint64_t number, std::shared_ptr<walclient::PgSocket> socke
   }
   safekeeper_.metrics().add_connection(-1);
   const MutexLock lock(mutex_);
-  connections_.erase(number);
-  ended_.notify_all();
+  connections_.erase(connection_id);
+  connection_closed_.notify_all();
 }
 
 void PgServer::stop() {
@@ -416,10 +416,10 @@ void PgServer::stop() {
   if (stopping_) return;
   stopping_ = true;
   if (listener_) shutdown_socket(listener_);
-  for (const auto& [number, socket] : connections_) socket->shutdown();
-  ended_.wait(lock, [this]() REQUIRES(mutex_) { return connections_.empty(); });
+  for (const auto& [connection_id, socket] : connections_) socket->shutdown();
+  connection_closed_.wait(lock, [this]() REQUIRES(mutex_) { return connections_.empty(); });
   lock.unlock();
-  if (acceptor_.joinable()) acceptor_.join();
+  if (accept_thread_.joinable()) accept_thread_.join();
 }
 
 }  // namespace helium::safekeeper

@@ -33,17 +33,17 @@ class PgServer {
 
  private:
   void accept_loop();
-  void serve(uint64_t number, std::shared_ptr<walclient::PgSocket> socket);
+  void serve(uint64_t connection_id, std::shared_ptr<walclient::PgSocket> socket);
 
   Safekeeper& safekeeper_;
   Fd listener_;
   uint16_t port_ = 0;
-  std::thread acceptor_;
+  std::thread accept_thread_;
 
   Mutex mutex_;
-  CondVar ended_;
+  CondVar connection_closed_;
   bool stopping_ GUARDED_BY(mutex_) = false;
-  uint64_t next_number_ GUARDED_BY(mutex_) = 1;
+  uint64_t next_connection_id_ GUARDED_BY(mutex_) = 1;
   std::map<uint64_t, std::shared_ptr<walclient::PgSocket>> connections_ GUARDED_BY(mutex_);
 };
 

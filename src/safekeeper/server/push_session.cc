@@ -16,43 +16,43 @@ namespace {
 
 // A batch of at least this size is synced by a second thread while more WAL is received and written. Syncing a smaller
 // batch costs no more than waking that thread.
-constexpr size_t kSyncAsideBytes = 64 * 1024;
+constexpr size_t kBackgroundSyncBytes = 64 * 1024;
 
 // Serves one proposer's connection. Appends are written as they arrive. One sync and one response cover all appends
-// since the previous sync. A sync starts when the socket is drained or kSyncAsideBytes were written, unless one is
+// since the previous sync. A sync starts when the socket is drained or kBackgroundSyncBytes were written, unless one is
 // already running.
 class PushSession {
  public:
-  PushSession(std::shared_ptr<walclient::PgSocket> socket, Timeline& timeline, const wire::TermRange& owned)
-      : socket_(std::move(socket)), timeline_(timeline), writer_(timeline.wal()), owned_(owned) {
+  PushSession(std::shared_ptr<walclient::PgSocket> socket, Timeline& timeline, const wire::TermRange& owned_terms)
+      : socket_(std::move(socket)), timeline_(timeline), writer_guard_(timeline.wal()), owned_terms_(owned_terms) {
     // Wake the connection's thread, so that even an idle proposer learns of a later term at once.
-    listener_ = timeline_.listeners().add([this] {
-      if (fenced() || is_stale() || timeline_.stopping()) socket_->shutdown_receive();
+    listener_id_ = timeline_.listeners().add([this] {
+      if (is_fenced() || is_stale() || timeline_.stopping()) socket_->shutdown_receive();
     });
   }
   ~PushSession() {
-    timeline_.listeners().remove(listener_);
+    timeline_.listeners().remove(listener_id_);
     {
       const MutexLock lock(mutex_);
-      ending_ = true;
-      wake_.notify_all();
+      stopping_ = true;
+      sync_cv_.notify_all();
     }
-    if (answerer_.joinable()) answerer_.join();
+    if (sync_thread_.joinable()) sync_thread_.join();
     // The compute's last appends must count too, so sync them and publish the new position.
     timeline_.acceptor().flush();
   }
 
   Status run() {
     while (true) {
-      const bool answer_next = may_answer();
+      const bool is_ack_due = should_acknowledge();
       Result<std::optional<walclient::PgSocket::Message>> message = std::nullopt;
-      if (!answer_next) message = socket_->receive(std::nullopt);
+      if (!is_ack_due) message = socket_->receive(std::nullopt);
       else if (!socket_->was_drained()) message = socket_->receive(Timeout(0));
-      if (fenced()) return tell_fenced();
-      if (is_stale()) return tell_stale();
+      if (is_fenced()) return refuse_as_fenced();
+      if (is_stale()) return refuse_as_stale();
       if (!message) return fail(message.error());
       if (!*message) {
-        HELIUM_TRY(answer());
+        HELIUM_TRY(acknowledge());
         continue;
       }
       switch ((*message)->type) {
@@ -63,35 +63,35 @@ class PushSession {
       }
       const auto decoded = wire::decode_proposer_message((*message)->payload);
       if (!decoded) return refuse(decoded.error());
-      if (const Status is_owned = wire::check_owned(owned_, *decoded); !is_owned) return refuse(is_owned.error());
+      if (const Status is_owned = wire::check_owned(owned_terms_, *decoded); !is_owned) return refuse(is_owned.error());
       HELIUM_TRY(std::visit([this](const auto& m) { return on(m); }, *decoded));
     }
   }
 
  private:
-  bool fenced() const { return term_ != 0 && timeline_.current_term() > term_; }
+  bool is_fenced() const { return term_ != 0 && timeline_.current_term() > term_; }
   // Returns true if the timeline's membership generation is newer than the one that this proposer uses.
   bool is_stale() const { return generation_ != 0 && timeline_.current_generation() > generation_; }
 
   Status on(const wire::Greeting& greeting) {
-    const auto reply = timeline_.acceptor().greet(greeting);
+    const auto reply = timeline_.acceptor().on_greeting(greeting);
     if (!reply) return refuse(reply.error());
     greeted_ = true;
     return send(*reply);
   }
-  Status on(const wire::TellMembership& told) {
+  Status on(const wire::MembershipUpdate& message) {
     if (!greeted_) return refuse({ErrorCode::kInvalid, "received a membership before the greeting"});
     generation_ = 0;  // The generation is about to change, which must not end this session as stale.
-    const bool is_believed = owned_.is_all();  // True if authentication is off.
-    if (!is_believed) inquiry_.emplace(timeline_, told.membership);
-    const auto reply = is_believed ? timeline_.acceptor().accept({.membership = told.membership, .changer = {}}) : timeline_.acceptor().membership();
+    const bool is_trusted = owned_terms_.is_all();  // True if authentication is off.
+    if (!is_trusted) inquiry_.emplace(timeline_, message.membership);
+    const auto reply = is_trusted ? timeline_.acceptor().accept({.membership = message.membership, .changer = {}}) : timeline_.acceptor().membership();
     if (!reply) return refuse(reply.error());
-    return send(wire::MembershipTold{.term = reply->term, .filling = reply->filling, .membership = reply->membership});
+    return send(wire::MembershipUpdateReply{.term = reply->term, .filling = reply->filling, .membership = reply->membership});
   }
   Status on(const wire::VoteRequest& request) {
     if (!greeted_) return refuse({ErrorCode::kInvalid, "received a vote request before the greeting"});
     generation_ = request.generation;
-    const auto reply = timeline_.acceptor().vote(request);
+    const auto reply = timeline_.acceptor().on_vote_request(request);
     if (!reply) return refuse(reply.error());
     if (reply->term == request.term) term_ = request.term;
     return send(*reply);
@@ -99,7 +99,7 @@ class PushSession {
   Status on(const wire::Elected& message) {
     if (!greeted_) return refuse({ErrorCode::kInvalid, "received an election result before the greeting"});
     generation_ = message.generation;
-    const auto reply = timeline_.acceptor().elected(message);
+    const auto reply = timeline_.acceptor().on_elected(message);
     if (!reply) return refuse(reply.error());
     term_ = message.term;
     elected_ = true;
@@ -112,62 +112,62 @@ class PushSession {
     if (!elected_) return refuse({ErrorCode::kInvalid, "received WAL before an election result"});
     if (const Status written = timeline_.acceptor().append(append); !written) return refuse(written.error());
     const MutexLock lock(mutex_);
-    answer_due_ = answer_due_ || append.wants_reply;
-    unanswered_bytes_ += append.wal.size();
-    if (unanswered_bytes_ < kSyncAsideBytes) return {};
-    if (!answerer_.joinable()) {
-      auto thread = start_thread([this] { answer_aside(); });
+    ack_due_ = ack_due_ || append.reply_requested;
+    unacknowledged_bytes_ += append.wal.size();
+    if (unacknowledged_bytes_ < kBackgroundSyncBytes) return {};
+    if (!sync_thread_.joinable()) {
+      auto thread = start_thread([this] { sync_thread_loop(); });
       if (!thread) return fail(std::move(thread).error());  // The proposer will reconnect.
-      answerer_ = std::move(*thread);
+      sync_thread_ = std::move(*thread);
     }
-    wake_.notify_all();
+    sync_cv_.notify_all();
     return {};
   }
 
   // Returns true if a response is due and the receiving thread should send it.
-  bool may_answer() {
+  bool should_acknowledge() {
     const MutexLock lock(mutex_);
-    return answer_due_ && !answering_ && unanswered_bytes_ < kSyncAsideBytes;
+    return ack_due_ && !ack_in_progress_ && unacknowledged_bytes_ < kBackgroundSyncBytes;
   }
   // Syncs and responds, unless the other thread is already doing so.
-  Status answer() {
+  Status acknowledge() {
     const MutexLock lock(mutex_);
-    if (!answer_due_ || answering_) return {};
-    return answer_locked();
+    if (!ack_due_ || ack_in_progress_) return {};
+    return acknowledge_locked();
   }
   // Syncs the WAL and sends its acknowledgement. Releases mutex_ meanwhile.
-  Status answer_locked() REQUIRES(mutex_) {
-    answering_ = true;
-    answer_due_ = false;
-    unanswered_bytes_ = 0;
+  Status acknowledge_locked() REQUIRES(mutex_) {
+    ack_in_progress_ = true;
+    ack_due_ = false;
+    unacknowledged_bytes_ = 0;
     mutex_.unlock();
     const Status sent = send(timeline_.acceptor().flush());
     mutex_.lock();
-    answering_ = false;
+    ack_in_progress_ = false;
     return sent;
   }
   // Runs in the sync thread. It also responds to appends that arrived while it was busy.
-  void answer_aside() {
+  void sync_thread_loop() {
     MutexLock lock(mutex_);
     bool busy = false;
     while (true) {
-      wake_.wait(lock, [&]() REQUIRES(mutex_) {
-        return ending_ || (!answering_ && (unanswered_bytes_ >= kSyncAsideBytes || (busy && answer_due_)));
+      sync_cv_.wait(lock, [&]() REQUIRES(mutex_) {
+        return stopping_ || (!ack_in_progress_ && (unacknowledged_bytes_ >= kBackgroundSyncBytes || (busy && ack_due_)));
       });
-      if (ending_) return;
-      if (!answer_locked()) {
+      if (stopping_) return;
+      if (!acknowledge_locked()) {
         socket_->shutdown();  // Makes the receiving thread notice the failure.
         return;
       }
-      busy = answer_due_;
+      busy = ack_due_;
     }
   }
-  Status tell_fenced() {
-    const wire::AppendReply now = timeline_.acceptor().flush();
-    if (Status sent = send(now); !sent) return sent;
-    return refuse({ErrorCode::kFenced, fmt::format("term {} is outdated: this safekeeper has promised term {}", term_.load(), now.term)});
+  Status refuse_as_fenced() {
+    const wire::AppendReply reply = timeline_.acceptor().flush();
+    if (Status sent = send(reply); !sent) return sent;
+    return refuse({ErrorCode::kFenced, fmt::format("term {} is outdated: this safekeeper has promised term {}", term_.load(), reply.term)});
   }
-  Status tell_stale() {
+  Status refuse_as_stale() {
     timeline_.acceptor().flush();
     return refuse({ErrorCode::kUnavailable, fmt::format("membership generation {} is outdated", generation_.load())});
   }
@@ -179,7 +179,7 @@ class PushSession {
                                            .code = error.code,
                                            .text = error.hint.empty() ? error.message : error.message + ". " + error.hint,
                                            .membership = view.membership});
-    if (sent) socket_->close_gently();
+    if (sent) socket_->close_gracefully();
     return fail(ErrorCode::kClosed, "the proposer's message was refused");
   }
   Status send(const wire::AcceptorMessage& message) {
@@ -189,32 +189,32 @@ class PushSession {
 
   const std::shared_ptr<walclient::PgSocket> socket_;
   Timeline& timeline_;
-  const TimelineWal::WriterGuard writer_;
-  const wire::TermRange owned_;
+  const TimelineWal::WriterGuard writer_guard_;
+  const wire::TermRange owned_terms_;
   std::optional<MembershipInquiry> inquiry_;
-  uint64_t listener_ = 0;
+  uint64_t listener_id_ = 0;
   bool greeted_ = false;
   bool elected_ = false;
   std::atomic<uint64_t> term_ = 0;        // The proposer's term. The listener also reads this and generation_.
   std::atomic<uint32_t> generation_ = 0;  // The membership generation that the proposer uses.
 
   Mutex mutex_;
-  CondVar wake_;
-  bool answer_due_ GUARDED_BY(mutex_) = false;
-  size_t unanswered_bytes_ GUARDED_BY(mutex_) = 0;
-  bool answering_ GUARDED_BY(mutex_) = false;
-  bool ending_ GUARDED_BY(mutex_) = false;
-  std::thread answerer_;  // The sync thread. The connection's thread starts it for the first large batch.
+  CondVar sync_cv_;
+  bool ack_due_ GUARDED_BY(mutex_) = false;
+  size_t unacknowledged_bytes_ GUARDED_BY(mutex_) = 0;
+  bool ack_in_progress_ GUARDED_BY(mutex_) = false;
+  bool stopping_ GUARDED_BY(mutex_) = false;
+  std::thread sync_thread_;  // The sync thread. The connection's thread starts it for the first large batch.
 
   Mutex send_mutex_;  // Serializes the two threads' writes to the socket.
 };
 
 }  // namespace
 
-Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline, const wire::TermRange& owned) {
+Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline, const wire::TermRange& owned_terms) {
   wire::MessageWriter out;
   HELIUM_TRY(socket->send(out.copy_both_response().view()));
-  return PushSession(socket, timeline, owned).run();
+  return PushSession(socket, timeline, owned_terms).run();
 }
 
 }  // namespace helium::safekeeper

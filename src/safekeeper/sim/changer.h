@@ -14,7 +14,7 @@ class Changer {
   Changer(World& world, Address address, walclient::MembershipChange::Config config);
 
   Address address() const { return address_; }
-  const walclient::MembershipChange& core() const { return core_; }
+  const walclient::MembershipChange& change() const { return change_; }
   const walclient::MembershipChange::Config& config() const { return config_; }
   // Sends the round's requests, or ends the round after waiting a few steps.
   void step();
@@ -23,9 +23,9 @@ class Changer {
   World& world_;
   const Address address_;
   const walclient::MembershipChange::Config config_;
-  walclient::MembershipChange core_;
-  bool asked_ = false;
-  int waits_ = 0;
+  walclient::MembershipChange change_;
+  bool requests_sent_ = false;
+  int steps_to_wait_ = 0;
 };
 
 }  // namespace helium::sim

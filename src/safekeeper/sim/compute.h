@@ -24,20 +24,20 @@ class Compute {
   Compute(World& world, Address address);
 
   Address address() const { return address_; }
-  const walclient::Proposer& core() const { return *core_; }
-  bool is_elected() const { return core_->election() == walclient::Proposer::Election::kWon; }
+  const walclient::Proposer& proposer() const { return *proposer_; }
+  bool is_elected() const { return proposer_->election() == walclient::Proposer::Election::kWon; }
   // Returns true if it is fenced, or its term was lost before the start was committed.
-  bool is_over() const { return core_->fenced_by().has_value() || (begun_ && !is_elected()); }
+  bool is_finished() const { return proposer_->fenced_by().has_value() || (term_registered_ && !is_elected()); }
   // Returns true once the start of its term is committed, so that PostgreSQL is running.
-  bool runs() const { return is_elected() && core_->commit_lsn().is_valid(); }
+  bool is_running() const { return is_elected() && proposer_->commit_lsn().is_valid(); }
   // Returns true if it runs, but too few running safekeepers follow its term while a later term would have a quorum.
   bool is_abandoned() const;
   // Restarts this compute with a new proposer, as after a PostgreSQL crash, a long failing election, or an abandoned
   // term.
-  void begin_anew();
+  void restart();
 
   // Sends the node the message that it needs next.
-  void talk_to(Node& node);
+  void send_next_message(Node& node);
   void receive(Node& from, const Bytes& message);
   // Writes one record. A size of 0 picks a random length.
   void write(size_t size = 0);
@@ -50,24 +50,24 @@ class Compute {
   void on(Node& from, const wire::GreetingReply& reply);
   void on(Node& from, const wire::VoteReply& reply);
   void on(Node& from, const wire::AppendReply& reply);
-  void on(Node& from, const wire::MembershipTold& told);
+  void on(Node& from, const wire::MembershipUpdateReply& message);
   void on(Node& from, const wire::Refusal& refusal);
-  void won();
-  void note_commit();
-  void check_end();
+  void on_election_won();
+  void report_commit();
+  void check_fenced_by_winner();
   ProposerId proposer_id() const;
 
   World& world_;
   const Address address_;
-  uint8_t life_ = 0;
-  std::optional<walclient::Proposer> core_;  // The proposer of the current run.
-  uint64_t last_won_ = 0;
-  bool asked_ = false;
-  bool begun_ = false;       // The term was won and its log is registered with Truth.
-  Lsn told_commit_;
+  uint8_t run_number_ = 0;
+  std::optional<walclient::Proposer> proposer_;  // The proposer of the current run.
+  uint64_t last_won_term_ = 0;
+  bool votes_requested_ = false;
+  bool term_registered_ = false;       // The term was won and its log is registered with Truth.
+  Lsn reported_commit_lsn_;
   WalWriter writer_;
   bool wrote_checkpoint_ = false;
-  std::map<uint64_t, Lsn> at_;  // Send position of each safekeeper that adopted our history.
+  std::map<uint64_t, Lsn> send_positions_;  // Send position of each safekeeper that adopted our history.
 };
 
 }  // namespace helium::sim

@@ -24,17 +24,17 @@ class Network {
   void send(Address from, Address to, std::function<void()> deliver) {
     if (!connected(from, to)) return;
     messages_.push_back({from, to, std::move(deliver)});
-    if (messages_.size() > kMost) messages_.erase(messages_.begin(), messages_.begin() + kMost / 2);
+    if (messages_.size() > kMaxQueuedMessages) messages_.erase(messages_.begin(), messages_.begin() + kMaxQueuedMessages / 2);
   }
   bool empty() const { return messages_.empty(); }
   size_t size() const { return messages_.size(); }
 
   // Delivers one message, usually the oldest. A message for a `busy` receiver is requeued.
   void deliver_one(const std::function<bool(Address)>& busy) {
-    const size_t index = quiet_ || random_.chance(75) ? 0 : random_.below(messages_.size());
+    const size_t index = faults_stopped_ || random_.chance(75) ? 0 : random_.below(messages_.size());
     Message message = std::move(messages_[index]);
     messages_.erase(messages_.begin() + static_cast<ptrdiff_t>(index));
-    if (!quiet_) {
+    if (!faults_stopped_) {
       if (busy(message.to)) return messages_.push_back(std::move(message));
       if (random_.chance(5)) return;                             // The message is lost.
       if (random_.chance(5)) messages_.push_back(message);       // A duplicate arrives later.
@@ -47,11 +47,11 @@ class Network {
   void heal() { cut_.clear(); }  // Restores the links that cut() broke.
   void hold(Address from, Address to) { held_.insert({from, to}); }  // A cut that survives heal().
   void release() { held_.clear(); }  // Restores the links that hold() broke.
-  void forget() { messages_.clear(); }
-  void be_quiet() { quiet_ = true; }  // Stops all faults.
+  void drop_all_messages() { messages_.clear(); }
+  void stop_faults() { faults_stopped_ = true; }  // Stops all faults.
 
  private:
-  static constexpr size_t kMost = 300;
+  static constexpr size_t kMaxQueuedMessages = 300;
   struct Message {
     Address from, to;
     std::function<void()> deliver;
@@ -59,7 +59,7 @@ class Network {
   Random& random_;
   std::deque<Message> messages_;
   std::set<std::pair<Address, Address>> cut_, held_;
-  bool quiet_ = false;
+  bool faults_stopped_ = false;
 };
 
 }  // namespace helium::sim

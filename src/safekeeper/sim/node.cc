@@ -18,19 +18,19 @@ using safekeeper::TimelineView;
 
 namespace {
 
-std::string folder() {
+std::string dir() {
   return std::string(World::kDatadir) + "/" + to_string(World::timeline_id().tenant) + "/" +
          to_string(World::timeline_id().timeline);
 }
-std::string control_path() { return folder() + "/" + safekeeper::kControlFileName; }
+std::string control_path() { return dir() + "/" + safekeeper::kControlFileName; }
 
 }  // namespace
 
 Node::Node(World& world, uint64_t id) : world_(world), id_(id), disk_(world.random) {
-  disk_.skips = [](SimDisk::Operation operation, const std::string& path) {
+  disk_.should_skip = [](SimDisk::Operation operation, const std::string& path) {
     switch (operation) {
       case SimDisk::Operation::kSync: return planted(Bug::kControlNotSynced) && path.ends_with(".control.tmp");
-      case SimDisk::Operation::kSyncFolder: return planted(Bug::kFolderNotSynced) && path == folder();
+      case SimDisk::Operation::kSyncDir: return planted(Bug::kDirNotSynced) && path == dir();
     }
     return false;
   };
@@ -47,93 +47,93 @@ std::shared_ptr<Timeline> Node::timeline() {
     const auto found = safekeeper_->timeline(World::timeline_id());  // Runs recovery if needed.
     return found ? *found : nullptr;
   } catch (const PowerCut&) {
-    crashed();
+    on_power_cut();
     return nullptr;
   }
 }
 
-std::shared_ptr<Timeline> Node::awake_timeline() {
-  const auto sleeps = [&] {
-    const auto here = timeline();
-    return here && here->view().local_start_lsn > World::start_of(world_) && !here->wal().is_local(here->view().flush_lsn);
+std::shared_ptr<Timeline> Node::restored_timeline() {
+  const auto is_evicted = [&] {
+    const auto local = timeline();
+    return local && local->view().local_start_lsn > World::start_of(world_) && !local->wal().is_local(local->view().flush_lsn);
   };
-  if (!world_.truth.horizon().lsn.is_valid()) return timeline();
-  if (sleeps()) guarded([&] { (void)timeline()->wal().ensure_open(); });
-  return sleeps() ? nullptr : timeline();
+  if (!world_.oracle.horizon().lsn.is_valid()) return timeline();
+  if (is_evicted()) run_checked([&] { (void)timeline()->wal().ensure_open(); });
+  return is_evicted() ? nullptr : timeline();
 }
 
 bool Node::is_busy() { return world_.is_slow(id_) && !world_.random.one_in(8); }
 
 template <typename Work>
-void Node::guarded(Work work) {
+void Node::run_checked(Work work) {
   if (!safekeeper_) return;
   try {
     work();
-    check_said();
-    may_cut_to_.reset();
+    check_reported();
+    pending_truncation_.reset();
   } catch (const PowerCut&) {
-    crashed();
+    on_power_cut();
   }
 }
 
-void Node::crashed() {
+void Node::on_power_cut() {
   world_.trace("node {} lost power during an operation", id_);
-  ++world_.figures.crashes;
+  ++world_.stats.crashes;
   safekeeper_.reset();
-  unanswered_.clear();
+  pending_acks_.clear();
 }
 
 void Node::power_off() {
   if (!safekeeper_) return;
   world_.trace("node {} loses power", id_);
-  ++world_.figures.crashes;
+  ++world_.stats.crashes;
   disk_.cut_power();
   safekeeper_.reset();
-  unanswered_.clear();
+  pending_acks_.clear();
 }
 
 void Node::kill() {
   if (!safekeeper_) return;
   world_.trace("node {} is killed", id_);
-  ++world_.figures.crashes;
+  ++world_.stats.crashes;
   disk_.kill_process();
   safekeeper_.reset();
-  unanswered_.clear();
+  pending_acks_.clear();
 }
 
 void Node::stop() {
   if (!safekeeper_) return;
   world_.trace("node {} stops", id_);
-  disk_.closing();
+  disk_.stop_throwing();
   safekeeper_.reset();
   disk_.kill_process();
-  unanswered_.clear();
+  pending_acks_.clear();
 }
 
 void Node::start() {
   if (safekeeper_) return;
-  ++life_;
+  ++run_number_;
   try {
     Environment environment{.disk = disk_.mount(), .time = &world_.time, .store = world_.store,
                             .read_peer_wal = {}, .read_peer_history = {}};
-    environment.read_peer_wal = [this](const auto& wanted, const auto& consume) { return read_from_peer(wanted, consume); };
+    environment.read_peer_wal = [this](const auto& request, const auto& consume) { return read_from_peer(request, consume); };
     environment.read_peer_history = [this](const HostPort& peer, const TenantTimelineId&, Lsn) { return read_history(peer); };
     if (world_.has_tokens()) environment.term_step = wire::kTermMax;
     auto opened = Safekeeper::open({.id = id_, .datadir = World::kDatadir, .broker = {}, .environment = environment});
     if (!opened && opened.error().code == ErrorCode::kNoSpace) return;  // A later start retries.
-    if (!opened) return world_.truth.violated(fmt::format("node {} could not start: {}", id_, opened.error().message));
+    if (!opened) return world_.oracle.report_violation(fmt::format("node {} could not start: {}", id_, opened.error().message));
     safekeeper_ = std::move(*opened);
     const auto found = safekeeper_->timeline(World::timeline_id());
     check_recovered(found ? Status() : fail(found.error()));
-    check_said();
-    may_cut_to_.reset();
+    check_reported();
+    pending_truncation_.reset();
   } catch (const PowerCut&) {
-    crashed();
+    on_power_cut();
   }
 }
 
 void Node::create(const ControlFile& initial) {
-  guarded([&] {
+  run_checked([&] {
     const Status created = safekeeper_->create_timeline(initial);
     world_.trace("node {} creates the timeline: {}", id_, created ? "done" : created.error().message);
     created_ = created_ || created.has_value();
@@ -142,11 +142,11 @@ void Node::create(const ControlFile& initial) {
 
 void Node::lose_disk() {
   world_.trace("node {} loses its disk", id_);
-  ++world_.figures.lost_disks;
+  ++world_.stats.lost_disks;
   disk_.lose_everything();
   safekeeper_.reset();
-  unanswered_.clear();
-  lost_ = is_blank_ = true;
+  pending_acks_.clear();
+  lost_ = has_blank_disk_ = true;
   deleted_ = false;  // The tombstone is lost too, so it may join as a new member.
 }
 
@@ -157,76 +157,76 @@ void Node::check_recovered(const Status& opened) {
     world_.trace("node {} started: {}", id_, opened.error().message);
     const bool may_be_missing = !created_ || may_be_deleted_ || lost_;
     if (opened.error().code == ErrorCode::kNotFound ? may_be_missing : damaged_) return;
-    return world_.truth.violated(fmt::format("node {} could not load an undamaged timeline: {}", id_, opened.error().message));
+    return world_.oracle.report_violation(fmt::format("node {} could not load an undamaged timeline: {}", id_, opened.error().message));
   }
   const TimelineView view = timeline()->view();
   world_.trace("node {} started: generation {}, term {}, log term {}, flush {}, commit {}, history {}", id_,
                view.membership.generation, view.term, view.log_term, to_string(view.flush_lsn),
                to_string(view.commit_lsn), to_string(view.history));
-  if (deleted_) return world_.truth.violated(fmt::format("node {} loaded a timeline that was deleted", id_));
-  if (damaged_) return world_.truth.violated(fmt::format("node {} opens a damaged timeline", id_));
-  if (planted(Bug::kAmnesia) && lost_) lost_ = false;
-  if (!created_ || planted(Bug::kAmnesia)) return;
-  if (is_blank_) {
+  if (deleted_) return world_.oracle.report_violation(fmt::format("node {} loaded a timeline that was deleted", id_));
+  if (damaged_) return world_.oracle.report_violation(fmt::format("node {} opens a damaged timeline", id_));
+  if (planted(Bug::kRejoinsAfterDiskLoss) && lost_) lost_ = false;
+  if (!created_ || planted(Bug::kRejoinsAfterDiskLoss)) return;
+  if (has_blank_disk_) {
     // The power failed while it was being created as a new member. Its reports from the lost disk no longer bind it, so
     // it must still be filling.
-    if (!view.filling) world_.truth.violated(fmt::format("node {} lost its disk, but counts toward the quorum without fetching the WAL", id_));
+    if (!view.filling) world_.oracle.report_violation(fmt::format("node {} lost its disk, but counts toward the quorum without fetching the WAL", id_));
     return;
   }
-  const bool keeps_wal = std::pair(view.log_term, view.flush_lsn) >= std::pair(said_.log_term, said_.flush_lsn) ||
-                         (may_cut_to_ && view.flush_lsn >= *may_cut_to_);
-  if (view.term < said_.term || view.membership.generation < said_.membership.generation || !keeps_wal) {
-    world_.truth.violated(fmt::format("node {} lost durable state: it had reported generation {}, term {}, log term {}, flush {}, and now has {}, {}, {}, {}",
-                                      id_, said_.membership.generation, said_.term, said_.log_term, to_string(said_.flush_lsn),
+  const bool keeps_wal = std::pair(view.log_term, view.flush_lsn) >= std::pair(last_reported_.log_term, last_reported_.flush_lsn) ||
+                         (pending_truncation_ && view.flush_lsn >= *pending_truncation_);
+  if (view.term < last_reported_.term || view.membership.generation < last_reported_.membership.generation || !keeps_wal) {
+    world_.oracle.report_violation(fmt::format("node {} lost durable state: it had reported generation {}, term {}, log term {}, flush {}, and now has {}, {}, {}, {}",
+                                      id_, last_reported_.membership.generation, last_reported_.term, last_reported_.log_term, to_string(last_reported_.flush_lsn),
                                       view.membership.generation, view.term, view.log_term, to_string(view.flush_lsn)));
   }
-  world_.truth.holds(fmt::format("node {}", id_), view.log_term, wal(view.flush_lsn));
+  world_.oracle.check_log(fmt::format("node {}", id_), view.log_term, wal(view.flush_lsn));
   check_served(*timeline());
 }
 
 // Checks that expired WAL is served either correctly or not at all.
 void Node::check_served(Timeline& timeline) {
-  const Lsn start = World::start_of(world_), kept_from = world_.truth.horizon().kept_from_lsn();
-  if (!kept_from.is_valid() || timeline.view().commit_lsn < kept_from) return;
-  Bytes bytes(kept_from - start);
-  if (safekeeper::TimelineReader(timeline).read(start, bytes)) world_.truth.reads(fmt::format("a standby of node {}", id_), start, bytes);
+  const Lsn start = World::start_of(world_), first_retained_lsn = world_.oracle.horizon().retained_from_lsn();
+  if (!first_retained_lsn.is_valid() || timeline.view().commit_lsn < first_retained_lsn) return;
+  Bytes bytes(first_retained_lsn - start);
+  if (safekeeper::TimelineReader(timeline).read(start, bytes)) world_.oracle.check_read(fmt::format("a standby of node {}", id_), start, bytes);
 }
 
-void Node::check_said() {
-  const auto here = timeline();
-  if (!here) return;
-  TimelineView view = here->view();
-  if (view.commit_lsn > said_.commit_lsn || !created_) {
-    world_.truth.committed(fmt::format("node {}", id_), view.log_term, view.commit_lsn);
+void Node::check_reported() {
+  const auto local = timeline();
+  if (!local) return;
+  TimelineView view = local->view();
+  if (view.commit_lsn > last_reported_.commit_lsn || !created_) {
+    world_.oracle.on_committed(fmt::format("node {}", id_), view.log_term, view.commit_lsn);
   }
-  if (view.local_start_lsn > std::max(said_.flush_lsn, view.start_lsn)) {
-    ++world_.figures.skips;
+  if (view.local_start_lsn > std::max(last_reported_.flush_lsn, view.start_lsn)) {
+    ++world_.stats.skips;
     world_.trace("node {} skipped expired WAL: flush {}, history {}", id_, to_string(view.flush_lsn), to_string(view.history));
-    world_.truth.holds(fmt::format("node {}", id_), view.log_term, wal(view.flush_lsn));
+    world_.oracle.check_log(fmt::format("node {}", id_), view.log_term, wal(view.flush_lsn));
   }
-  world_.truth.has_membership(fmt::format("node {}", id_), view.membership);
+  world_.oracle.check_membership(fmt::format("node {}", id_), view.membership);
   const auto first_term = [](const TermHistory& history) { return history.empty() ? 0 : history.front().term; };
-  if (first_term(said_.history) != 0 && first_term(view.history) > first_term(said_.history)) ++world_.figures.forgotten;
-  said_ = std::move(view);
-  is_blank_ = false;
+  if (first_term(last_reported_.history) != 0 && first_term(view.history) > first_term(last_reported_.history)) ++world_.stats.history_trims;
+  last_reported_ = std::move(view);
+  has_blank_disk_ = false;
 }
 
 Bytes Node::wal(Lsn end) const {
   Bytes bytes;
-  if (world_.truth.horizon().lsn.is_valid()) {
+  if (world_.oracle.horizon().lsn.is_valid()) {
     const auto control = safekeeper::decode_control_file(disk_.peek(control_path(), 0, disk_.size_of(control_path()).value_or(0)));
     if (!control) return bytes;
-    const ByteView expired = world_.truth.committed_wal().first(control->local_start_lsn - World::start_of(world_));
+    const ByteView expired = world_.oracle.committed_wal().first(control->local_start_lsn - World::start_of(world_));
     bytes.assign(expired.begin(), expired.end());
     if (!control->partial_object.empty()) {
-      const Bytes head = disk_.peek(folder() + "/" + control->partial_object, 0, pg::wal_segment_offset(end));
+      const Bytes head = disk_.peek(dir() + "/" + control->partial_object, 0, pg::wal_segment_offset(end));
       bytes.insert(bytes.end(), head.begin(), head.end());
     }
   }
   for (Lsn at = World::start_of(world_) + bytes.size(); at < end;) {
     const uint32_t offset = pg::wal_segment_offset(at);
     const size_t size = std::min<uint64_t>(end - at, pg::kWalSegmentSize - offset);
-    const Bytes part = disk_.peek(safekeeper::segment_path(folder(), pg::wal_segment_number(at)).string(), offset, size);
+    const Bytes part = disk_.peek(safekeeper::segment_path(dir(), pg::wal_segment_number(at)).string(), offset, size);
     bytes.insert(bytes.end(), part.begin(), part.end());
     bytes.resize(bytes.size() + size - part.size());
     at = at + size;
@@ -234,14 +234,14 @@ Bytes Node::wal(Lsn end) const {
   return bytes;
 }
 
-void Node::may_cut(const TermHistory& next) {
-  const auto here = timeline();
-  if (!here) return;
-  const TimelineView view = here->view();
-  may_cut_to_ = fork_point(view.history, view.flush_lsn, next).value_or(view.commit_lsn);
-  if (*may_cut_to_ >= view.flush_lsn) return;
-  ++world_.figures.truncations;
-  world_.aim_at_truncation(disk_);
+void Node::expect_truncation(const TermHistory& next) {
+  const auto local = timeline();
+  if (!local) return;
+  const TimelineView view = local->view();
+  pending_truncation_ = fork_point(view.history, view.flush_lsn, next).value_or(view.commit_lsn);
+  if (*pending_truncation_ >= view.flush_lsn) return;
+  ++world_.stats.truncations;
+  world_.inject_fault_into_truncation(disk_);
 }
 
 // -- damage -------------------------------------------------------------------------------------------------------------
@@ -273,7 +273,7 @@ bool Node::damage() {
   const auto [at, length] = records[world_.random.below(records.size())];
   const size_t in_page = pg::kWalPageSize - pg::wal_page_offset(at);
   const Lsn place = at + world_.random.below(std::min(length, in_page));
-  return flip(safekeeper::segment_path(folder(), pg::wal_segment_number(place)).string(), pg::wal_segment_offset(place));
+  return flip(safekeeper::segment_path(dir(), pg::wal_segment_number(place)).string(), pg::wal_segment_offset(place));
 }
 
 // -- messages -----------------------------------------------------------------------------------------------------------
@@ -284,41 +284,41 @@ void Node::reply(int to, const wire::AcceptorMessage& message) {
   });
 }
 
-void Node::refuses_what_is_right(const Error& error) {
+void Node::check_refusal_is_allowed(const Error& error) {
   // Allowed: a member that was replaced while offline, and does not know it yet, may find that the others have trimmed
   // its terms from their histories.
-  if (world_.newest_membership()->generation > said_.membership.generation) return;
+  if (world_.newest_membership()->generation > last_reported_.membership.generation) return;
   // Allowed: a member that skipped expired WAL knows of a commit without having promised its term. A deposed proposer
   // may still offer a log that lacks that commit.
-  if (said_.commit_lsn == world_.truth.horizon().lsn && said_.term < world_.truth.newest_term()) return;
-  world_.truth.violated(fmt::format("node {} refused a valid message: {}", id_, error.message));
+  if (last_reported_.commit_lsn == world_.oracle.horizon().lsn && last_reported_.term < world_.oracle.newest_term()) return;
+  world_.oracle.report_violation(fmt::format("node {} refused a valid message: {}", id_, error.message));
 }
 
 void Node::refuse(int to, const Error& error) {
-  const auto here = timeline();
-  if (!here) return;
-  const TimelineView view = here->view();
+  const auto local = timeline();
+  if (!local) return;
+  const TimelineView view = local->view();
   world_.trace("node {} refuses {}: {}", id_, to, error.message);
-  if (error.code == ErrorCode::kCorrupt) refuses_what_is_right(error);
-  if (error.code == ErrorCode::kNoSpace) ++world_.figures.full_disks;
+  if (error.code == ErrorCode::kCorrupt) check_refusal_is_allowed(error);
+  if (error.code == ErrorCode::kNoSpace) ++world_.stats.full_disks;
   reply(to, wire::Refusal{.generation = view.membership.generation, .term = view.term, .code = error.code,
                           .text = error.message, .membership = view.membership});
 }
 
-struct Node::OfPush {
+struct Node::PushHandler {
   Node& node;
   Timeline& timeline;
   const int from;
 
   Status operator()(const wire::Greeting& greeting) const {
-    HELIUM_ASSIGN(auto answer, timeline.acceptor().greet(greeting));
-    node.reply(from, std::move(answer));
+    HELIUM_ASSIGN(auto response, timeline.acceptor().on_greeting(greeting));
+    node.reply(from, std::move(response));
     return {};
   }
   // Simulates MembershipInquiry: returns the newest membership among the reachable peers.
-  wire::Membership ask_peers(const wire::Membership& rumour) const {
+  wire::Membership query_peers(const wire::Membership& claimed) const {
     wire::Membership latest = timeline.view().membership;
-    for (const wire::Membership& known : {rumour, latest}) {
+    for (const wire::Membership& known : {claimed, latest}) {
       for (const wire::Member& member : wire::all_members(known)) {
         const auto peer = node.world_.node(member.id)->timeline();
         if (!peer || !node.world_.network.connected(static_cast<int>(node.id_), static_cast<int>(member.id))) continue;
@@ -327,140 +327,140 @@ struct Node::OfPush {
     }
     return latest;
   }
-  Status operator()(const wire::TellMembership& told) const {
-    const wire::Membership later = node.world_.has_tokens() ? ask_peers(told.membership) : told.membership;
-    HELIUM_ASSIGN(const auto answer, timeline.acceptor().accept({.membership = later, .changer = {}}));
-    node.reply(from, wire::MembershipTold{.term = answer.term, .filling = answer.filling, .membership = answer.membership});
+  Status operator()(const wire::MembershipUpdate& message) const {
+    const wire::Membership later = node.world_.has_tokens() ? query_peers(message.membership) : message.membership;
+    HELIUM_ASSIGN(const auto response, timeline.acceptor().accept({.membership = later, .changer = {}}));
+    node.reply(from, wire::MembershipUpdateReply{.term = response.term, .filling = response.filling, .membership = response.membership});
     return {};
   }
   Status operator()(const wire::VoteRequest& request) const {
-    HELIUM_ASSIGN(const auto answer, timeline.acceptor().vote(request));
-    node.world_.trace("node {} {} term {} to {}: flush {}, history {}", node.id_, answer.granted ? "grants" : "refuses",
-                      request.term, from, to_string(answer.flush_lsn), to_string(answer.history));
-    if (answer.granted) {
-      const uint64_t log_term = log_term_at(answer.history, answer.flush_lsn);
-      Bytes log = node.wal(answer.flush_lsn);
-      node.world_.truth.holds(fmt::format("node {}", node.id_), log_term, log);
-      node.world_.note_vote(node.id_, request, log_term, std::move(log));
+    HELIUM_ASSIGN(const auto response, timeline.acceptor().on_vote_request(request));
+    node.world_.trace("node {} {} term {} to {}: flush {}, history {}", node.id_, response.granted ? "grants" : "refuses",
+                      request.term, from, to_string(response.flush_lsn), to_string(response.history));
+    if (response.granted) {
+      const uint64_t log_term = log_term_at(response.history, response.flush_lsn);
+      Bytes log = node.wal(response.flush_lsn);
+      node.world_.oracle.check_log(fmt::format("node {}", node.id_), log_term, log);
+      node.world_.record_vote(node.id_, request, log_term, std::move(log));
     }
-    node.reply(from, answer);
+    node.reply(from, response);
     return {};
   }
   Status operator()(const wire::Elected& message) const {
-    node.may_cut(message.history);
-    HELIUM_ASSIGN(const auto answer, timeline.acceptor().elected(message));
-    node.reply(from, answer);
+    node.expect_truncation(message.history);
+    HELIUM_ASSIGN(const auto response, timeline.acceptor().on_elected(message));
+    node.reply(from, response);
     return {};
   }
   Status operator()(const wire::Append& append) const {
     HELIUM_TRY(timeline.acceptor().append(append));
-    if (append.wants_reply) node.unanswered_.insert(from);
+    if (append.reply_requested) node.pending_acks_.insert(from);
     return {};
   }
 };
 
 void Node::on_push(int from, const Bytes& message) {
-  guarded([&] {
-    const auto here = timeline();
-    if (!here) return;
+  run_checked([&] {
+    const auto local = timeline();
+    if (!local) return;
     const auto decoded = wire::decode_proposer_message(message);
     CHECK(decoded.has_value());
     Status done = wire::check_owned(world_.terms_of(from), *decoded);
-    if (done) done = std::visit(OfPush{*this, *here, from}, *decoded);
+    if (done) done = std::visit(PushHandler{*this, *local, from}, *decoded);
     if (!done) refuse(from, done.error());
   });
 }
 
 void Node::flush() {
-  guarded([&] {
-    const auto here = timeline();
-    if (!here) return;
-    const wire::AppendReply answer = here->acceptor().flush();
-    for (const int to : std::exchange(unanswered_, {})) reply(to, answer);
+  run_checked([&] {
+    const auto local = timeline();
+    if (!local) return;
+    const wire::AppendReply response = local->acceptor().flush();
+    for (const int to : std::exchange(pending_acks_, {})) reply(to, response);
   });
 }
 
 std::optional<safekeeper::MemberProgress> Node::progress() {
-  const auto here = timeline();
-  if (!here) return std::nullopt;
-  const TimelineView view = here->view();
+  const auto local = timeline();
+  if (!local) return std::nullopt;
+  const TimelineView view = local->view();
   return safekeeper::MemberProgress{.safekeeper_id = id_, .generation = view.membership.generation, .filling = view.filling,
                                     .term = view.term, .log_term = view.log_term, .flush_lsn = view.flush_lsn,
                                     .commit_lsn = view.commit_lsn};
 }
 
 void Node::on_peer(const safekeeper::MemberProgress& progress, Lsn remote_consistent_lsn) {
-  guarded([&] {
-    const auto here = timeline();
-    if (!here) return;
-    here->on_peer(progress);
-    here->note_remote_consistent(remote_consistent_lsn);
+  run_checked([&] {
+    const auto local = timeline();
+    if (!local) return;
+    local->on_peer_progress(progress);
+    local->advance_remote_consistent_lsn(remote_consistent_lsn);
   });
 }
 
 void Node::housekeep() {
-  guarded([&] {
-    const auto here = timeline();
-    if (!here) return;
-    here->wal().housekeep();
+  run_checked([&] {
+    const auto local = timeline();
+    if (!local) return;
+    local->wal().run_housekeeping();
     // Trim as the offloader does.
-    const Lsn kept_from = world_.truth.horizon().kept_from_lsn();
-    if (!kept_from.is_valid() || here->view().commit_lsn < kept_from) return;
-    here->note_backup(kept_from);
-    (void)here->evictor().trim(kept_from);
+    const Lsn first_retained_lsn = world_.oracle.horizon().retained_from_lsn();
+    if (!first_retained_lsn.is_valid() || local->view().commit_lsn < first_retained_lsn) return;
+    local->advance_backup_lsn(first_retained_lsn);
+    (void)local->evictor().trim(first_retained_lsn);
   });
 }
 
 void Node::catch_up(Node& peer) {
-  guarded([&] {
-    const auto here = timeline();
-    const auto there = peer.timeline();
-    if (!here || !there) return;
-    const TimelineView view = there->view();
-    may_cut(view.history);
-    const Status done = here->acceptor().catch_up({"node", static_cast<uint16_t>(peer.id())}, view.membership.generation, view.log_term,
+  run_checked([&] {
+    const auto local = timeline();
+    const auto remote = peer.timeline();
+    if (!local || !remote) return;
+    const TimelineView view = remote->view();
+    expect_truncation(view.history);
+    const Status done = local->acceptor().catch_up({"node", static_cast<uint16_t>(peer.id())}, view.membership.generation, view.log_term,
                                        view.history, view.flush_lsn);
-    note_catch_up(peer.id(), done);
+    record_catch_up(peer.id(), done);
   });
 }
 
 // Simulates PeerFollower.
 void Node::follow() {
-  guarded([&] {
-    const auto here = timeline();
-    const auto donor = here ? here->donor() : std::nullopt;
+  run_checked([&] {
+    const auto local = timeline();
+    const auto donor = local ? local->choose_donor() : std::nullopt;
     if (!donor) return;
-    if (const Node* peer = world_.node(donor->safekeeper_id)) may_cut(peer->said().history);
-    const Status done = here->acceptor().follow(*donor, {"node", static_cast<uint16_t>(donor->safekeeper_id)});
-    note_catch_up(donor->safekeeper_id, done);
+    if (const Node* peer = world_.node(donor->safekeeper_id)) expect_truncation(peer->last_reported().history);
+    const Status done = local->acceptor().catch_up_with(*donor, {"node", static_cast<uint16_t>(donor->safekeeper_id)});
+    record_catch_up(donor->safekeeper_id, done);
   });
 }
 
-void Node::note_catch_up(uint64_t donor, const Status& done) {
+void Node::record_catch_up(uint64_t donor, const Status& done) {
   world_.trace("node {} catches up from {}: {}", id_, donor, done ? "done" : done.error().message);
-  if (done) ++world_.figures.catch_ups;
-  else if (done.error().code == ErrorCode::kCorrupt) refuses_what_is_right(done.error());
+  if (done) ++world_.stats.catch_ups;
+  else if (done.error().code == ErrorCode::kCorrupt) check_refusal_is_allowed(done.error());
 }
 
 Result<TermHistory> Node::read_history(const HostPort& from) {
   Node* peer = world_.node(from.port);
-  const auto there = peer != nullptr ? peer->timeline() : nullptr;
-  const int here = static_cast<int>(id_), other = static_cast<int>(from.port);
-  if (!there || !world_.network.connected(here, other) || !world_.network.connected(other, here)) {
+  const auto remote = peer != nullptr ? peer->timeline() : nullptr;
+  const int self = static_cast<int>(id_), other = static_cast<int>(from.port);
+  if (!remote || !world_.network.connected(self, other) || !world_.network.connected(other, self)) {
     return fail(ErrorCode::kUnavailable, "connection refused");
   }
-  return there->view().committed_history;
+  return remote->view().committed_history;
 }
 
-Status Node::read_from_peer(const Environment::PeerWal& wanted, const Environment::Consume& consume) {
-  Node* peer = world_.node(wanted.peer.port);
-  const auto there = peer != nullptr ? peer->awake_timeline() : nullptr;
-  const int from = static_cast<int>(id_), to = static_cast<int>(wanted.peer.port);
-  if (!there || !world_.network.connected(from, to) || !world_.network.connected(to, from)) {
+Status Node::read_from_peer(const Environment::PeerWalRequest& request, const Environment::WalConsumer& consume) {
+  Node* peer = world_.node(request.peer.port);
+  const auto remote = peer != nullptr ? peer->restored_timeline() : nullptr;
+  const int from = static_cast<int>(id_), to = static_cast<int>(request.peer.port);
+  if (!remote || !world_.network.connected(from, to) || !world_.network.connected(to, from)) {
     return fail(ErrorCode::kUnavailable, "connection refused");
   }
-  return safekeeper::read_uncommitted(*there, wanted.term, wanted.start, wanted.end, [&](Lsn at, ByteView wal) -> Status {
-    if (world_.faulty() && world_.random.one_in(10)) {
+  return safekeeper::read_uncommitted(*remote, request.term, request.start, request.end, [&](Lsn at, ByteView wal) -> Status {
+    if (world_.has_faults() && world_.random.one_in(10)) {
       HELIUM_TRY(consume(at, wal.first(world_.random.below(wal.size() + 1))));
       return fail(ErrorCode::kClosed, "the connection broke");
     }
@@ -470,51 +470,51 @@ Status Node::read_from_peer(const Environment::PeerWal& wanted, const Environmen
 
 // -- membership ---------------------------------------------------------------------------------------------------------
 
-Result<wire::MembershipReply> Node::change(Timeline& timeline, const walclient::MembershipChange::Message& message) {
+Result<wire::MembershipReply> Node::apply_change(Timeline& timeline, const walclient::MembershipChange::Message& message) {
   using Change = walclient::MembershipChange;
   if (const auto* prepare = std::get_if<wire::PrepareRequest>(&message)) return timeline.acceptor().prepare(*prepare);
   if (const auto* accept = std::get_if<wire::AcceptRequest>(&message)) return timeline.acceptor().accept(*accept);
   if (const auto* create = std::get_if<Change::Create>(&message)) return timeline.acceptor().accept(create->request);
   if (const auto* fill = std::get_if<wire::FillRequest>(&message)) return timeline.acceptor().fill(*fill);
-  if (const auto* pull = std::get_if<Change::CatchUp>(&message)) {
-    may_cut(pull->history);
-    HELIUM_TRY(timeline.acceptor().catch_up({"node", static_cast<uint16_t>(pull->donor.id)}, pull->generation, pull->log_term,
-                                 pull->history, pull->upto_lsn));
+  if (const auto* catch_up_request = std::get_if<Change::CatchUp>(&message)) {
+    expect_truncation(catch_up_request->history);
+    HELIUM_TRY(timeline.acceptor().catch_up({"node", static_cast<uint16_t>(catch_up_request->donor.id)}, catch_up_request->generation, catch_up_request->log_term,
+                                 catch_up_request->history, catch_up_request->upto_lsn));
   }
   return timeline.acceptor().membership();
 }
 
-void Node::on_change(const walclient::MembershipChange::Message& message, const std::function<void(Answer)>& answer) {
+void Node::on_change(const walclient::MembershipChange::Message& message, const std::function<void(Response)>& respond) {
   using Change = walclient::MembershipChange;
-  guarded([&] {
+  run_checked([&] {
     if (const auto* create = std::get_if<Change::Create>(&message)) {
       ControlFile initial = world_.initial_control(id_);
       initial.acceptor.membership = create->request.membership;
       initial.acceptor.promised_generation = create->request.membership.generation;
       initial.acceptor.changer = create->request.changer;
-      initial.acceptor.filling = !planted(Bug::kNewcomerVotesEmpty);
+      initial.acceptor.filling = !planted(Bug::kNewMemberVotesEmpty);
       if (const Status created = safekeeper_->create_timeline(initial); !created) {
         return world_.trace("node {} could not create the timeline: {}", id_, created.error().message);
       }
       created_ = true;
     }
-    if (const auto* order = std::get_if<Change::Delete>(&message)) {
-      may_be_deleted_ |= said().membership.generation <= order->generation;
-      const Status done = safekeeper_->leave_timeline(World::timeline_id(), order->generation);
+    if (const auto* deletion = std::get_if<Change::Delete>(&message)) {
+      may_be_deleted_ |= last_reported().membership.generation <= deletion->generation;
+      const Status done = safekeeper_->leave_timeline(World::timeline_id(), deletion->generation);
       if (!done && done.error().code != ErrorCode::kNotFound) return;
       world_.trace("node {} deletes the timeline", id_);
       deleted_ = deleted_ || done.has_value();
-      return answer([id = id_](Change& changer) { changer.on_deleted(id); });
+      return respond([id = id_](Change& changer) { changer.on_deleted(id); });
     }
     const auto found = safekeeper_->timeline(World::timeline_id());
     if (!found) {
-      if (found.error().code == ErrorCode::kNotFound) answer([id = id_](Change& changer) { changer.on_missing(id); });
+      if (found.error().code == ErrorCode::kNotFound) respond([id = id_](Change& changer) { changer.on_missing(id); });
       return;
     }
-    const auto done = change(**found, message);
+    const auto done = apply_change(**found, message);
     if (!done) return world_.trace("node {} could not apply a membership request: {}", id_, done.error().message);
-    check_said();
-    answer([id = id_, reply = *done](Change& changer) { changer.on_reply(id, reply); });
+    check_reported();
+    respond([id = id_, reply = *done](Change& changer) { changer.on_reply(id, reply); });
   });
 }
 

@@ -29,21 +29,21 @@ class Node {
 
   uint64_t id() const { return id_; }
   SimDisk& disk() { return disk_; }
-  bool up() const { return safekeeper_ != nullptr; }
-  uint64_t life() const { return life_; }  // Incremented at each start.
+  bool is_up() const { return safekeeper_ != nullptr; }
+  uint64_t run_number() const { return run_number_; }  // Incremented at each start.
   // Returns null if the node is down, does not have the timeline, or refuses to open it.
   std::shared_ptr<safekeeper::Timeline> timeline();
   // Like timeline(), for callers that read its WAL. A read would restore a timeline that has just skipped expired WAL,
   // so this restores it first and handles a power failure during that as this node's.
-  std::shared_ptr<safekeeper::Timeline> awake_timeline();
+  std::shared_ptr<safekeeper::Timeline> restored_timeline();
   // Returns true if its state is damaged or gone, so that it must never count toward a quorum again.
   bool is_lost() const { return lost_; }
   // Returns true if the timeline was or may have been deleted here, so that it cannot be created again.
-  bool is_spent() const { return may_be_deleted_; }
+  bool may_have_tombstone() const { return may_be_deleted_; }
   // Returns the state that it last reported, even while it is down.
-  const safekeeper::TimelineView& said() const { return said_; }
+  const safekeeper::TimelineView& last_reported() const { return last_reported_; }
   // Returns true if it has all the state required to count toward a quorum.
-  bool is_healthy() const { return !lost_ && created_ && !may_be_deleted_ && !said_.filling; }
+  bool is_healthy() const { return !lost_ && created_ && !may_be_deleted_ && !last_reported_.filling; }
   bool is_busy();  // True if its slow disk delays a message.
 
   // -- events ---------------------------------------------------------------------------------------------------------
@@ -59,49 +59,49 @@ class Node {
   // -- messages -------------------------------------------------------------------------------------------------------
   void on_push(int from, const Bytes& message);
   void flush();  // Ends a batch with one sync, and then sends all replies.
-  bool has_unanswered() const { return !unanswered_.empty(); }
+  bool has_pending_acks() const { return !pending_acks_.empty(); }
   void on_peer(const safekeeper::MemberProgress& progress, Lsn remote_consistent_lsn);
   std::optional<safekeeper::MemberProgress> progress();
   void housekeep();
   void catch_up(Node& peer);
   void follow();  // Catches up from the most advanced known peer.
-  // on_change() handles a changer's request, and calls `answer` if there is a response.
-  using Answer = std::function<void(walclient::MembershipChange& changer)>;
-  void on_change(const walclient::MembershipChange::Message& message, const std::function<void(Answer)>& answer);
+  // on_change() handles a changer's request, and calls `respond` if there is a response.
+  using Response = std::function<void(walclient::MembershipChange& changer)>;
+  void on_change(const walclient::MembershipChange::Message& message, const std::function<void(Response)>& respond);
 
  private:
-  struct OfPush;
+  struct PushHandler;
   template <typename Work>
-  void guarded(Work work);
-  void crashed();
+  void run_checked(Work work);
+  void on_power_cut();
   void check_recovered(const Status& opened);
-  void check_said();
+  void check_reported();
   // Returns the node's WAL up to `end`, including unsynced bytes. Expired WAL that the node lacks is filled in from the
   // committed WAL.
   Bytes wal(Lsn end) const;
   void check_served(safekeeper::Timeline& timeline);
   Result<TermHistory> read_history(const HostPort& from);
-  Status read_from_peer(const safekeeper::Environment::PeerWal& wanted, const safekeeper::Environment::Consume& consume);
+  Status read_from_peer(const safekeeper::Environment::PeerWalRequest& request, const safekeeper::Environment::WalConsumer& consume);
   void reply(int to, const wire::AcceptorMessage& message);
   void refuse(int to, const Error& error);
-  void refuses_what_is_right(const Error& error);
-  void note_catch_up(uint64_t donor, const Status& done);
-  void may_cut(const TermHistory& next);
-  Result<wire::MembershipReply> change(safekeeper::Timeline& timeline, const walclient::MembershipChange::Message& message);
+  void check_refusal_is_allowed(const Error& error);
+  void record_catch_up(uint64_t donor, const Status& done);
+  void expect_truncation(const TermHistory& next);
+  Result<wire::MembershipReply> apply_change(safekeeper::Timeline& timeline, const walclient::MembershipChange::Message& message);
 
   World& world_;
   const uint64_t id_;
   SimDisk disk_;
   std::unique_ptr<safekeeper::Safekeeper> safekeeper_;
-  uint64_t life_ = 0;
+  uint64_t run_number_ = 0;
   bool created_ = false;
   bool may_be_deleted_ = false, deleted_ = false;
   bool lost_ = false;
-  bool is_blank_ = false;  // It has reported nothing since it lost its disk.
+  bool has_blank_disk_ = false;  // It has reported nothing since it lost its disk.
   bool damaged_ = false;
-  safekeeper::TimelineView said_;
-  std::optional<Lsn> may_cut_to_;  // Target of a truncation in progress.
-  std::set<int> unanswered_;
+  safekeeper::TimelineView last_reported_;
+  std::optional<Lsn> pending_truncation_;  // Target of a truncation in progress.
+  std::set<int> pending_acks_;
 };
 
 }  // namespace helium::sim

@@ -6,19 +6,19 @@
 
 #include "common/base/testing/check_handler.h"
 #include "common/base/log.h"
-#include "safekeeper/sim/planted.h"
+#include "safekeeper/sim/planted_bug_list.h"
 #include "common/base/testing/sanitized.h"
 
 namespace helium::sim {
 namespace {
 
-constexpr uint64_t kSchedulesMost = 6000;
+constexpr uint64_t kMaxSchedules = 6000;
 
-class PlantedBugs : public testing::TestWithParam<Planted> {
+class PlantedBugs : public testing::TestWithParam<PlantedBug> {
  protected:
   bool finds(uint64_t seed) {
     const Outcome outcome = run(seed, GetParam().bug);
-    if (!outcome.violation || outcome.stood_still) return false;  // A stall does not prove a safety violation.
+    if (!outcome.violation || outcome.stalled) return false;  // A stall does not prove a safety violation.
     std::printf("planted bug %s: found by schedule %d: %s\n", GetParam().name, static_cast<int>(seed),
                 outcome.violation->c_str());
     RecordProperty("schedules", static_cast<int>(seed));
@@ -33,13 +33,13 @@ TEST_P(PlantedBugs, AreFound) {
   // Try the seed that found the bug last time. Schedules change with the code, so search all of them if that fails.
   if (finds(GetParam().seed)) return;
   const uint64_t before = GetParam().seed / kSeedsWithTokens * kSeedsWithTokens;
-  for (uint64_t seed = before + 1; seed <= before + kSchedulesMost; ++seed) {
+  for (uint64_t seed = before + 1; seed <= before + kMaxSchedules; ++seed) {
     if (profile_of(seed) == GetParam().profile && finds(seed)) return;
   }
-  ADD_FAILURE() << kSchedulesMost << " schedules did not find it";
+  ADD_FAILURE() << kMaxSchedules << " schedules did not find it";
 }
 
-INSTANTIATE_TEST_SUITE_P(Each, PlantedBugs, testing::ValuesIn(kPlanted),
+INSTANTIATE_TEST_SUITE_P(Each, PlantedBugs, testing::ValuesIn(kPlantedBugs),
                          [](const auto& info) { return std::string(info.param.name); });
 
 }  // namespace

@@ -94,7 +94,7 @@ class Machine {
   }
   void after_power_cut() { safekeeper_.reset(); }
   void close() {
-    disk.closing();
+    disk.stop_throwing();
     safekeeper_.reset();
     disk.kill_process();
   }
@@ -106,7 +106,7 @@ class Machine {
   // Returns the WAL from the timeline's start to `end`, as readers see it.
   Bytes wal(Lsn end) {
     Bytes bytes(end - kStart);
-    safekeeper::WalReader reader(timeline()->environment().disk, timeline()->folder());
+    safekeeper::WalReader reader(timeline()->environment().disk, timeline()->dir());
     EXPECT_TRUE(reader.read(kStart, bytes).has_value());
     return bytes;
   }
@@ -141,7 +141,7 @@ Status append(Machine& machine, uint64_t term, const Bytes& log, Lsn end) {
   const auto timeline = machine.timeline();
   for (Lsn at = timeline->view().flush_lsn; at < end;) {
     const ByteView piece = ByteView(log).subspan(at - kStart, std::min<uint64_t>(700, end - at));
-    HELIUM_TRY(timeline->acceptor().append({.generation = timeline->view().membership.generation, .term = term, .wants_reply = true,
+    HELIUM_TRY(timeline->acceptor().append({.generation = timeline->view().membership.generation, .term = term, .reply_requested = true,
                                  .start_lsn = at, .commit_lsn = Lsn(), .wal = piece}));
     at = at + piece.size();
   }
@@ -166,17 +166,17 @@ const std::vector<Step>& steps() {
          control.flushed_lsn = control.verify_lsn = kStart;
          return m.safekeeper().create_timeline(control);
        }},
-      {"vote", [](Machine& m) { return status(m.timeline()->acceptor().vote({1, 1, kFirst})); }},
-      {"adopt", [](Machine& m) { return status(m.timeline()->acceptor().elected({1, 1, kFirst, history(1)})); }},
+      {"vote", [](Machine& m) { return status(m.timeline()->acceptor().on_vote_request({1, 1, kFirst})); }},
+      {"adopt", [](Machine& m) { return status(m.timeline()->acceptor().on_elected({1, 1, kFirst, history(1)})); }},
       {"append", [](Machine& m) { return append(m, 1, logs().first, logs().first_short); }},
       {"append over a segment's end", [](Machine& m) { return append(m, 1, logs().first, logs().first_end); }},
       {"housekeep", [](Machine& m) {
          m.time.at += std::chrono::minutes(1);
-         m.timeline()->wal().housekeep();
+         m.timeline()->wal().run_housekeeping();
          return Status();
        }},
-      {"vote again", [](Machine& m) { return status(m.timeline()->acceptor().vote({1, 2, kSecond})); }},
-      {"truncate", [](Machine& m) { return status(m.timeline()->acceptor().elected({1, 2, kSecond, history(2)})); }},
+      {"vote again", [](Machine& m) { return status(m.timeline()->acceptor().on_vote_request({1, 2, kSecond})); }},
+      {"truncate", [](Machine& m) { return status(m.timeline()->acceptor().on_elected({1, 2, kSecond, history(2)})); }},
       {"append in the second term", [](Machine& m) { return append(m, 2, logs().second, logs().second_end); }},
       {"prepare a change", [](Machine& m) { return status(m.timeline()->acceptor().prepare({2, kChanger})); }},
       {"accept a change", [](Machine& m) { return status(m.timeline()->acceptor().accept({membership(2), kChanger})); }},
@@ -241,7 +241,7 @@ void check_between(Machine& machine, const State& before, const State& after, bo
 }
 
 // Repeats the interrupted step, as a retrying client would, and runs the remaining steps.
-void go_on(Machine& machine, size_t from, const std::vector<State>& expected) {
+void run_remaining_steps(Machine& machine, size_t from, const std::vector<State>& expected) {
   for (size_t i = from; i < steps().size(); ++i) {
     const Status done = steps()[i].run(machine);
     ASSERT_TRUE(done.has_value()) << "then " << steps()[i].name << ": " << done.error().message;
@@ -278,7 +278,7 @@ TEST_F(PowerCutTest, BeforeEveryDiskOperationOfEveryStep) {
         SCOPED_TRACE(fmt::format("{}: power cut before operation {} of {}, seed {}", steps()[index].name, cut, operations, seed));
         Machine machine(seed * 1000 + cut);
         run_before(machine, index);
-        machine.disk.cut_at(cut);
+        machine.disk.cut_power_at(cut);
         bool done = false;
         try {
           done = steps()[index].run(machine).has_value() && cut == operations;
@@ -288,14 +288,14 @@ TEST_F(PowerCutTest, BeforeEveryDiskOperationOfEveryStep) {
         }
         machine.boot();
         check_between(machine, expected[index], expected[index + 1], done);
-        if (index + 1 < steps().size()) go_on(machine, index, expected);
+        if (index + 1 < steps().size()) run_remaining_steps(machine, index, expected);
         if (HasFailure()) return;
       }
     }
   }
 }
 
-TEST_F(PowerCutTest, OfAKilledProcessAndThenOfTheMachine) {
+TEST_F(PowerCutTest, AfterAKillAndRestartLosesNothing) {
   // The next process reads what a killed process left in the page cache. It must not report that data before it is
   // durable.
   const std::vector<State> expected = expected_states();
@@ -317,22 +317,22 @@ TEST_F(PowerCutTest, OfAKilledProcessAndThenOfTheMachine) {
         if (machine.timeline() && index == 0) {
           ASSERT_TRUE(steps()[0].run(machine).has_value());  // Only an acknowledged creation must be durable.
         }
-        const State said = state_of(machine);
+        const State reported = state_of(machine);
         machine.power_off();
         machine.boot();
         const State now = state_of(machine);
-        EXPECT_EQ(now.exists, said.exists);
-        EXPECT_EQ(now.generation, said.generation);
-        EXPECT_EQ(now.term, said.term);
-        EXPECT_EQ(now.log_term, said.log_term);
-        EXPECT_GE(now.flush_lsn, said.flush_lsn);  // Truncated WAL may return if nothing was promised since.
+        EXPECT_EQ(now.exists, reported.exists);
+        EXPECT_EQ(now.generation, reported.generation);
+        EXPECT_EQ(now.term, reported.term);
+        EXPECT_EQ(now.log_term, reported.log_term);
+        EXPECT_GE(now.flush_lsn, reported.flush_lsn);  // Truncated WAL may return if nothing was promised since.
         if (HasFailure()) return;
       }
     }
   }
 }
 
-TEST_F(PowerCutTest, WhatAVoteLeftOutDoesNotGrowBehindIt) {
+TEST_F(PowerCutTest, LogDoesNotGrowPastThePositionInAVote) {
   // Segments are created zeroed, so a record that ends in zeros is complete on disk before all of its bytes have
   // arrived. The vote did not report that record, so it must not appear after a crash.
   for (const bool flushed : {false, true}) {
@@ -342,10 +342,10 @@ TEST_F(PowerCutTest, WhatAVoteLeftOutDoesNotGrowBehindIt) {
     WalWriter writer(kStart, Lsn(), kSystemId, kVersion);
     const Bytes record = writer.record(501, 1);
     ASSERT_EQ(record.back(), std::byte{0}) << "padding";
-    ASSERT_TRUE(timeline->acceptor().append({.generation = 1, .term = 1, .wants_reply = true, .start_lsn = kStart, .commit_lsn = Lsn(),
+    ASSERT_TRUE(timeline->acceptor().append({.generation = 1, .term = 1, .reply_requested = true, .start_lsn = kStart, .commit_lsn = Lsn(),
                                   .wal = ByteView(record).first(record.size() - 1)}));
     if (flushed) (void)timeline->acceptor().flush();
-    const auto vote = timeline->acceptor().vote({1, 2, kSecond});
+    const auto vote = timeline->acceptor().on_vote_request({1, 2, kSecond});
     ASSERT_TRUE(vote.has_value());
     EXPECT_EQ(vote->flush_lsn, kStart);
     timeline.reset();
@@ -359,24 +359,24 @@ TEST_F(PowerCutTest, WhatAVoteLeftOutDoesNotGrowBehindIt) {
 // The member is at first_short of term 1. That term's log continues to an expiry horizon in a later segment.
 class PowerCutInASkip : public PowerCutTest, public testing::WithParamInterface<std::pair<uint64_t, uint32_t>> {
  protected:
-  void lag_behind(Machine& machine) const {
+  void make_member_lag(Machine& machine) const {
     machine.store = std::make_shared<MemoryStore>();
-    const WalFolder folder(*machine.store, timeline_id());
-    ASSERT_TRUE(machine.store->put(folder.segment_key(GetParam().first), kept_, PutMode::kIfAbsent));
-    ASSERT_TRUE(folder.put_horizon({horizon_, 1}));
+    const WalDir dir(*machine.store, timeline_id());
+    ASSERT_TRUE(machine.store->put(dir.segment_key(GetParam().first), retained_wal_, PutMode::kIfAbsent));
+    ASSERT_TRUE(dir.put_horizon({horizon_, 1}));
     run_before(machine, 4);
   }
   Status send_next(Machine& machine) const {
-    return machine.timeline()->acceptor().append({.generation = 1, .term = 1, .wants_reply = true, .start_lsn = horizon_, .commit_lsn = Lsn(),
-                                       .wal = ByteView(kept_).subspan(horizon_ - kept_from_)});
+    return machine.timeline()->acceptor().append({.generation = 1, .term = 1, .reply_requested = true, .start_lsn = horizon_, .commit_lsn = Lsn(),
+                                       .wal = ByteView(retained_wal_).subspan(horizon_ - first_retained_lsn_)});
   }
   // Checks that the member is durably at its old position or at the horizon, and can continue from there.
-  void check_and_go_on(Machine& machine) const {
-    const Lsn said = state_of(machine).flush_lsn;
-    ASSERT_TRUE(said == logs().first_short || said == horizon_) << to_string(said);
+  void check_and_continue(Machine& machine) const {
+    const Lsn reported = state_of(machine).flush_lsn;
+    ASSERT_TRUE(reported == logs().first_short || reported == horizon_) << to_string(reported);
     machine.power_off();
     machine.boot();
-    ASSERT_GE(state_of(machine).flush_lsn, said);
+    ASSERT_GE(state_of(machine).flush_lsn, reported);
     Bytes bytes(logs().first_short - kStart);
     const bool has_skipped = state_of(machine).flush_lsn == horizon_;
     EXPECT_EQ(safekeeper::TimelineReader(*machine.timeline()).read(kStart, bytes).has_value(), !has_skipped);
@@ -387,22 +387,22 @@ class PowerCutInASkip : public PowerCutTest, public testing::WithParamInterface<
     (void)machine.timeline()->acceptor().flush();
     machine.power_off();
     machine.boot();
-    ASSERT_EQ(state_of(machine).flush_lsn, kept_from_ + kept_.size());
-    bytes.resize(kept_.size());
-    ASSERT_TRUE(safekeeper::TimelineReader(*machine.timeline()).read(kept_from_, bytes));
-    EXPECT_EQ(bytes, kept_);
+    ASSERT_EQ(state_of(machine).flush_lsn, first_retained_lsn_ + retained_wal_.size());
+    bytes.resize(retained_wal_.size());
+    ASSERT_TRUE(safekeeper::TimelineReader(*machine.timeline()).read(first_retained_lsn_, bytes));
+    EXPECT_EQ(bytes, retained_wal_);
   }
   void SetUp() override {
     PowerCutTest::SetUp();
-    WalWriter writer(kept_from_, Lsn(), kSystemId, kVersion);
-    if (GetParam().second > 0) kept_ = writer.record(GetParam().second, 5);
+    WalWriter writer(first_retained_lsn_, Lsn(), kSystemId, kVersion);
+    if (GetParam().second > 0) retained_wal_ = writer.record(GetParam().second, 5);
     horizon_ = writer.end();
-    for (const std::byte byte : writer.record(300, 6)) kept_.push_back(byte);
+    for (const std::byte byte : writer.record(300, 6)) retained_wal_.push_back(byte);
   }
 
-  const Lsn kept_from_ = pg::wal_segment_start(GetParam().first);
+  const Lsn first_retained_lsn_ = pg::wal_segment_start(GetParam().first);
   Lsn horizon_;
-  Bytes kept_;
+  Bytes retained_wal_;
 };
 
 TEST_P(PowerCutInASkip, OrAKillOrAFullDiskAtEveryOperation) {
@@ -411,9 +411,9 @@ TEST_P(PowerCutInASkip, OrAKillOrAFullDiskAtEveryOperation) {
     for (uint64_t at = 0; !was_whole && !HasFailure(); at += kStride) {
       SCOPED_TRACE(fmt::format("{} at operation {}", fault, at));
       Machine machine(at + 1);
-      lag_behind(machine);
+      make_member_lag(machine);
       const uint64_t before = machine.disk.operations();
-      if (fault == "cut") machine.disk.cut_at(at);
+      if (fault == "cut") machine.disk.cut_power_at(at);
       if (fault == "kill") machine.disk.kill_at(at);
       if (fault == "full") machine.disk.fill_at(at);
       try {
@@ -425,7 +425,7 @@ TEST_P(PowerCutInASkip, OrAKillOrAFullDiskAtEveryOperation) {
         machine.after_power_cut();
         machine.boot();
       }
-      check_and_go_on(machine);
+      check_and_continue(machine);
     }
   }
 }
@@ -433,7 +433,7 @@ TEST_P(PowerCutInASkip, OrAKillOrAFullDiskAtEveryOperation) {
 INSTANTIATE_TEST_SUITE_P(Horizons, PowerCutInASkip,
                          testing::ValuesIn(std::vector<std::pair<uint64_t, uint32_t>>{{2, 9000}, {2, 0}, {7, 100}}));
 
-TEST_F(PowerCutTest, AFullDiskStopsPromisesAndNothingElse) {
+TEST_F(PowerCutTest, FullDiskPreventsOnlyNewPromises) {
   const std::vector<State> expected = expected_states();
   for (size_t index = 0; index + 1 < steps().size(); ++index) {
     const uint64_t operations = operations_of(index);
@@ -455,7 +455,7 @@ TEST_F(PowerCutTest, AFullDiskStopsPromisesAndNothingElse) {
         }
         machine.disk.set_full(false);
         check_between(machine, expected[index], expected[index + 1], done.has_value());
-        go_on(machine, index, expected);
+        run_remaining_steps(machine, index, expected);
         if (HasFailure()) return;
       }
     }

@@ -16,15 +16,15 @@ void Reader::connect() {
   const auto timeline = node_->timeline();
   timeline_ = timeline.get();
   if (!timeline) return;
-  life_ = node_->life();
+  node_run_number_ = node_->run_number();
   decoder_.rewind();
-  served_ = Lsn();
+  last_commit_lsn_ = Lsn();
   history_fits_ = false;
   cursor_ = std::make_unique<safekeeper::FeedCursor>(*timeline, position(), safekeeper::FeedKind::kFeed);
 }
 
 void Reader::poll() {
-  const bool alive = cursor_ && node_->up() && node_->life() == life_ && node_->timeline().get() == timeline_;
+  const bool alive = cursor_ && node_->is_up() && node_->run_number() == node_run_number_ && node_->timeline().get() == timeline_;
   if (!alive || world_.random.one_in(15)) {
     disconnect();
     connect();
@@ -32,52 +32,52 @@ void Reader::poll() {
   if (!cursor_) return;
   const int node = static_cast<int>(node_->id());
   if (!world_.network.connected(node, address_) || !world_.network.connected(address_, node)) return;
-  if (!node_->awake_timeline()) return disconnect();
+  if (!node_->restored_timeline()) return disconnect();
   const auto item = cursor_->next();
-  if (!item || !take(*item)) disconnect();
+  if (!item || !consume(*item)) disconnect();
   if (world_.random.one_in(4)) {
     durable_ = position();
     durable_history_ = history_;
   }
-  if (const auto timeline = node_->timeline()) timeline->note_remote_consistent(world_.durable_at_readers());
+  if (const auto timeline = node_->timeline()) timeline->advance_remote_consistent_lsn(world_.min_reader_durable_lsn());
 }
 
 // Returns false if this safekeeper's stream is rejected.
-bool Reader::take(const safekeeper::FeedCursor::Item& item) {
-  const std::string who = fmt::format("reader {} at node {}", address_, node_->id());
-  if (item.commit_lsn < served_) {
-    world_.truth.violated(fmt::format("{}: commit_lsn fell from {} to {}", who, to_string(served_), to_string(item.commit_lsn)));
+bool Reader::consume(const safekeeper::FeedCursor::Item& item) {
+  const std::string reporter = fmt::format("reader {} at node {}", address_, node_->id());
+  if (item.commit_lsn < last_commit_lsn_) {
+    world_.oracle.report_violation(fmt::format("{}: commit_lsn fell from {} to {}", reporter, to_string(last_commit_lsn_), to_string(item.commit_lsn)));
   }
-  served_ = item.commit_lsn;
+  last_commit_lsn_ = item.commit_lsn;
   if (item.history) announced_ = *item.history;
   // Like the pageserver, this checks a history that does not agree yet again with every commit_lsn.
   if (item.history || !history_fits_) {
-    const HistoryFit fit = fit_history(history_, position(), announced_, item.commit_lsn);
-    if (fit == HistoryFit::kDisagrees || fit == HistoryFit::kForgotten) {
-      world_.truth.violated(fmt::format("{}: the pageserver rejects the node's history {}, committed up to {}, because its own history is {} up to {}",
-                                        who, to_string(announced_), to_string(item.commit_lsn), to_string(history_),
+    const HistoryMatch fit = compare_histories(history_, position(), announced_, item.commit_lsn);
+    if (fit == HistoryMatch::kDisagrees || fit == HistoryMatch::kPruned) {
+      world_.oracle.report_violation(fmt::format("{}: the pageserver rejects the node's history {}, committed up to {}, because its own history is {} up to {}",
+                                        reporter, to_string(announced_), to_string(item.commit_lsn), to_string(history_),
                                         to_string(position())));
       return false;
     }
-    // The checker's own test, which does not depend on fit_history(): WAL that both sides have committed has the same terms.
+    // The checker's own test, which does not depend on compare_histories(): WAL that both sides have committed has the same terms.
     const Lsn common = std::min(position(), item.commit_lsn);
     if (fork_point(history_, common, announced_).value_or(common) != common) {
-      world_.truth.violated(fmt::format("{}: its history {} disagrees with {}, before {}", who, to_string(announced_),
+      world_.oracle.report_violation(fmt::format("{}: its history {} disagrees with {}, before {}", reporter, to_string(announced_),
                                         to_string(history_), to_string(common)));
       return false;
     }
-    history_fits_ = fit == HistoryFit::kAgrees;
+    history_fits_ = fit == HistoryMatch::kAgrees;
     if (history_fits_) history_ = announced_;
-    if (!history_fits_ && item.history) ++world_.figures.lagging_histories;
+    if (!history_fits_ && item.history) ++world_.stats.lagging_histories;
   }
   if (!item.wal.empty() && !history_fits_) {
-    world_.truth.violated(fmt::format("{}: received WAL after a history that does not agree with {}", who, to_string(history_)));
+    world_.oracle.report_violation(fmt::format("{}: received WAL after a history that does not agree with {}", reporter, to_string(history_)));
     return false;
   }
   if (item.wal.empty()) return true;
-  world_.truth.reads(who, item.start, item.wal);
+  world_.oracle.check_read(reporter, item.start, item.wal);
   if (item.start != decoder_.fed_lsn()) {
-    world_.truth.violated(fmt::format("{}: the stream continues at {} instead of {}", who, to_string(item.start), to_string(decoder_.fed_lsn())));
+    world_.oracle.report_violation(fmt::format("{}: the stream continues at {} instead of {}", reporter, to_string(item.start), to_string(decoder_.fed_lsn())));
     return false;
   }
   decoder_.feed(item.wal);
@@ -85,21 +85,21 @@ bool Reader::take(const safekeeper::FeedCursor::Item& item) {
     const auto record = decoder_.next();
     if (!record) return false;  // The WAL is damaged, so use another safekeeper.
     if (!*record) break;
-    ++world_.figures.records_read;
+    ++world_.stats.records_read;
   }
   if (item.start + item.wal.size() == item.commit_lsn && position() != item.commit_lsn) {
-    world_.truth.violated(fmt::format("{}: commit_lsn {} is not a record end", who, to_string(item.commit_lsn)));
+    world_.oracle.report_violation(fmt::format("{}: commit_lsn {} is not a record end", reporter, to_string(item.commit_lsn)));
   }
   return true;
 }
 
-void Reader::take_index_of(const Reader& owner) {
+void Reader::copy_durable_state_from(const Reader& owner) {
   durable_ = owner.durable_;
   durable_history_ = owner.durable_history_;
-  forget();
+  crash();
 }
 
-void Reader::forget() {
+void Reader::crash() {
   world_.trace("reader {} crashes and restarts at {}", address_, to_string(durable_));
   disconnect();
   decoder_ = pg::WalStreamDecoder(durable_);

@@ -20,8 +20,8 @@ class Reader {
   Reader(World& world, Address address);
 
   void poll();     // Reads available WAL from the current safekeeper or a new one.
-  void forget();   // Simulates a crash.
-  void take_index_of(const Reader& owner);  // Replaces its stale durable state with the owner's.
+  void crash();   // Simulates a crash.
+  void copy_durable_state_from(const Reader& owner);  // Replaces its stale durable state with the owner's.
   Lsn position() const { return decoder_.record_end_lsn(); }
   Lsn durable() const { return durable_; }
   const TermHistory& durable_history() const { return durable_history_; }
@@ -29,7 +29,7 @@ class Reader {
  private:
   void connect();
   void disconnect() { cursor_.reset(); }
-  bool take(const safekeeper::FeedCursor::Item& item);
+  bool consume(const safekeeper::FeedCursor::Item& item);
 
   World& world_;
   const Address address_;
@@ -38,12 +38,12 @@ class Reader {
   Lsn durable_;
   TermHistory durable_history_;
   Node* node_ = nullptr;
-  uint64_t life_ = 0;          // The node's life() when the connection was made.
+  uint64_t node_run_number_ = 0;          // The node's life() when the connection was made.
   const safekeeper::Timeline* timeline_ = nullptr;  // The timeline of that run.
   std::unique_ptr<safekeeper::FeedCursor> cursor_;
   TermHistory announced_;      // The last history announced on this connection.
   bool history_fits_ = false;  // True if announced_ agrees with our history.
-  Lsn served_;                 // The last commit_lsn received on this connection.
+  Lsn last_commit_lsn_;                 // The last commit_lsn received on this connection.
 };
 
 }  // namespace helium::sim

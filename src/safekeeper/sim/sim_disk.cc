@@ -11,7 +11,7 @@
 namespace helium::sim {
 namespace {
 
-std::string folder_of(const std::string& path) { return path.rfind('/') == 0 ? "/" : path.substr(0, path.rfind('/')); }
+std::string parent_dir(const std::string& path) { return path.rfind('/') == 0 ? "/" : path.substr(0, path.rfind('/')); }
 
 bool all_zero(ByteView bytes) {
   static const std::array<std::byte, SimDisk::kPage> zeros{};
@@ -28,7 +28,7 @@ struct SimDisk::Inode {
     uint64_t write;  // Number of the write that created this version, or 0 for the durable one.
     Page bytes;
   };
-  bool is_folder = false;
+  bool is_dir = false;
   uint64_t size = 0, durable_size = 0;
   std::map<uint64_t, Page> pages;                     // The content that reads see. Missing pages are zero.
   std::map<uint64_t, std::vector<Version>> unsynced;  // Per page: the durable version, then the written ones.
@@ -53,19 +53,19 @@ SimDisk::InodePtr SimDisk::find(const std::string& path) const {
   return found == names_.end() ? nullptr : found->second;
 }
 
-bool SimDisk::step(uint64_t life) {
-  if (!alive(life)) return false;
+bool SimDisk::step(uint64_t run_number) {
+  if (!alive(run_number)) return false;
   const uint64_t number = operations_++;
   if (full_at_ && number >= *full_at_) full_ = true;
   if (kill_at_ && number >= *kill_at_) {
     kill_process();
-    if (quiet_cuts_) return false;
+    if (suppress_throw_) return false;
     throw PowerCut{};
   }
   const bool cut = (cut_at_ && number >= *cut_at_) || (cut_one_in_ != 0 && random_.one_in(cut_one_in_));
   if (!cut) return true;
   cut_power();
-  if (quiet_cuts_) return false;
+  if (suppress_throw_) return false;
   throw PowerCut{};
 }
 
@@ -105,7 +105,7 @@ void SimDisk::sync(Inode& inode) {
   inode.durable_size = inode.size;
 }
 
-void SimDisk::decide_content(Inode& inode, int mode) {
+void SimDisk::choose_surviving_content(Inode& inode, int mode) {
   if (inode.size != inode.durable_size && mode != kKeepAll) {
     inode.size = mode == kLoseAll ? inode.durable_size : random_.between(inode.durable_size, inode.size);
   }
@@ -147,38 +147,38 @@ void SimDisk::decide_content(Inode& inode, int mode) {
   inode.durable_size = inode.size;
 }
 
-void SimDisk::decide_names() {
+void SimDisk::choose_surviving_entries() {
   size_t prefix = pending_.size();  // A journal preserves the order, but not every file system has one.
   const uint64_t mode = random_.below(4);
   if (mode == 0) prefix = 0;
   if (mode == 1) prefix = random_.below(pending_.size() + 1);
   for (size_t i = 0; i < pending_.size(); ++i) {
-    const bool kept = i < prefix && (mode != 2 || random_.chance(50));
-    if (kept) apply(durable_names_, pending_[i]);
-    else ++stats_.lost_names;
+    const bool survives = i < prefix && (mode != 2 || random_.chance(50));
+    if (survives) apply(durable_names_, pending_[i]);
+    else ++stats_.lost_dir_entries;
   }
   pending_.clear();
   // A file is lost if its directory is lost.
   for (auto name = durable_names_.begin(); name != durable_names_.end();) {
-    const std::string folder = folder_of(name->first);
-    name = folder != "/" && !durable_names_.contains(folder) ? durable_names_.erase(name) : std::next(name);
+    const std::string dir = parent_dir(name->first);
+    name = dir != "/" && !durable_names_.contains(dir) ? durable_names_.erase(name) : std::next(name);
   }
   names_ = durable_names_;
 }
 
 void SimDisk::cut_power() {
-  ++life_;
+  ++run_number_;
   ++stats_.power_cuts;
   cut_at_.reset();
   const int mode = static_cast<int>(random_.below(kModes));
-  decide_names();
+  choose_surviving_entries();
   for (auto& [path, inode] : names_) {
-    if (!inode->is_folder) decide_content(*inode, mode);
+    if (!inode->is_dir) choose_surviving_content(*inode, mode);
   }
 }
 
 void SimDisk::lose_everything() {
-  ++life_;
+  ++run_number_;
   names_.clear();
   durable_names_.clear();
   pending_.clear();
@@ -194,14 +194,14 @@ Bytes SimDisk::peek(const std::string& path, uint64_t offset, size_t size) const
 
 std::optional<uint64_t> SimDisk::size_of(const std::string& path) const {
   const InodePtr inode = find(path);
-  if (!inode || inode->is_folder) return std::nullopt;
+  if (!inode || inode->is_dir) return std::nullopt;
   return inode->size;
 }
 
 std::vector<std::string> SimDisk::files() const {
   std::vector<std::string> all;
   for (const auto& [path, inode] : names_) {
-    if (!inode->is_folder) all.push_back(path);
+    if (!inode->is_dir) all.push_back(path);
   }
   return all;
 }
@@ -231,15 +231,15 @@ std::unexpected<Error> no_space(const std::string& path) {
 // One process's handle to an open file.
 class SimDisk::Handle {
  public:
-  Handle(SimDisk& disk, uint64_t life, std::string path, InodePtr inode)
-      : disk_(disk), life_(life), path_(std::move(path)), inode_(std::move(inode)) {}
+  Handle(SimDisk& disk, uint64_t run_number, std::string path, InodePtr inode)
+      : disk_(disk), run_number_(run_number), path_(std::move(path)), inode_(std::move(inode)) {}
 
   uint64_t size() const { return inode_->size; }
   Status put(uint64_t offset, ByteView bytes) {
-    if (!disk_.alive(life_)) return power_is_off();
+    if (!disk_.alive(run_number_)) return power_is_off();
     // The power may fail in the middle of a write.
     if (disk_.cut_one_in_ != 0 || disk_.cut_at_) disk_.write(*inode_, offset, bytes.first(bytes.size() / 2));
-    if (!disk_.step(life_)) return power_is_off();
+    if (!disk_.step(run_number_)) return power_is_off();
     if (disk_.full_) {
       ++disk_.stats_.refused_writes;
       disk_.write(*inode_, offset, bytes.first(disk_.random_.below(bytes.size() + 1)));
@@ -249,7 +249,7 @@ class SimDisk::Handle {
     return {};
   }
   Status get(uint64_t offset, MutableByteView to) const {
-    if (!disk_.alive(life_)) return power_is_off();
+    if (!disk_.alive(run_number_)) return power_is_off();
     if (offset + to.size() > inode_->size) {
       return fail(ErrorCode::kTruncated, fmt::format("read {} bytes at {}: the file ends after {}", to.size(), offset,
                                                      inode_->size));
@@ -258,51 +258,51 @@ class SimDisk::Handle {
     return {};
   }
   void make_durable() {
-    if (!disk_.step(life_)) return;
+    if (!disk_.step(run_number_)) return;
     if (!disk_.skip(Operation::kSync, path_)) disk_.sync(*inode_);
   }
 
  private:
   SimDisk& disk_;
-  const uint64_t life_;
+  const uint64_t run_number_;
   const std::string path_;
   const InodePtr inode_;
 };
 
 class SimDisk::Mount : public Disk {
  public:
-  explicit Mount(SimDisk& disk) : disk_(disk), life_(disk.life_) {}
+  explicit Mount(SimDisk& disk) : disk_(disk), run_number_(disk.run_number_) {}
 
   Result<std::unique_ptr<WritableFile>> create_file(const std::filesystem::path& path) override {
-    if (!disk_.step(life_)) return power_is_off();
-    return std::unique_ptr<WritableFile>(std::make_unique<Created>(Handle(disk_, life_, path.string(), create(path))));
+    if (!disk_.step(run_number_)) return power_is_off();
+    return std::unique_ptr<WritableFile>(std::make_unique<Created>(Handle(disk_, run_number_, path.string(), create(path))));
   }
   Status rename(const std::filesystem::path& from, const std::filesystem::path& to) override {
-    if (!disk_.step(life_)) return power_is_off();
+    if (!disk_.step(run_number_)) return power_is_off();
     const InodePtr inode = disk_.find(from.string());
     if (!inode) return no_file(from);
-    disk_.change_names({.folder = folder_of(to.string()), .removed = from.string(), .added = to.string(), .inode = inode});
+    disk_.change_names({.dir = parent_dir(to.string()), .removed = from.string(), .added = to.string(), .inode = inode});
     return {};
   }
   Status remove_file(const std::filesystem::path& path) override {
-    if (!disk_.step(life_)) return power_is_off();
+    if (!disk_.step(run_number_)) return power_is_off();
     if (!disk_.find(path.string())) return no_file(path);
-    disk_.change_names({.folder = folder_of(path.string()), .removed = path.string(), .added = {}, .inode = nullptr});
+    disk_.change_names({.dir = parent_dir(path.string()), .removed = path.string(), .added = {}, .inode = nullptr});
     return {};
   }
-  Status make_folder(const std::filesystem::path& path) override {
-    if (!disk_.step(life_)) return power_is_off();
+  Status make_dir(const std::filesystem::path& path) override {
+    if (!disk_.step(run_number_)) return power_is_off();
     if (disk_.find(path.string())) return {};
     auto inode = std::make_shared<Inode>();
-    inode->is_folder = true;
-    disk_.change_names({.folder = folder_of(path.string()), .removed = {}, .added = path.string(), .inode = inode});
+    inode->is_dir = true;
+    disk_.change_names({.dir = parent_dir(path.string()), .removed = {}, .added = path.string(), .inode = inode});
     return {};
   }
-  Status sync_folder(const std::filesystem::path& path) override {
-    if (!disk_.step(life_)) return power_is_off();
-    if (disk_.skip(Operation::kSyncFolder, path.string())) return {};
+  Status sync_dir(const std::filesystem::path& path) override {
+    if (!disk_.step(run_number_)) return power_is_off();
+    if (disk_.skip(Operation::kSyncDir, path.string())) return {};
     std::erase_if(disk_.pending_, [&](const NameChange& change) {
-      if (change.folder != path.string()) return false;
+      if (change.dir != path.string()) return false;
       apply(disk_.durable_names_, change);
       return true;
     });
@@ -310,30 +310,30 @@ class SimDisk::Mount : public Disk {
   }
   uint64_t free_bytes(const std::filesystem::path&) override { return std::numeric_limits<uint64_t>::max(); }
   Status create_filled(const std::filesystem::path& path, std::span<const Piece> pieces, uint64_t size, uint64_t) override {
-    if (!disk_.step(life_)) return power_is_off();
+    if (!disk_.step(run_number_)) return power_is_off();
     const InodePtr inode = create(path);
     if (disk_.full_) {
       ++disk_.stats_.refused_writes;
-      disk_.change_names({.folder = folder_of(path.string()), .removed = path.string(), .added = {}, .inode = nullptr});
+      disk_.change_names({.dir = parent_dir(path.string()), .removed = path.string(), .added = {}, .inode = nullptr});
       return no_space(path.string());
     }
     inode->size = size;
     for (const Piece& piece : pieces) disk_.write(*inode, piece.offset, piece.bytes);
     if (!disk_.find(path.string())) {
-      disk_.change_names({.folder = folder_of(path.string()), .removed = {}, .added = path.string(), .inode = inode});
+      disk_.change_names({.dir = parent_dir(path.string()), .removed = {}, .added = path.string(), .inode = inode});
     }
-    if (!disk_.step(life_)) return power_is_off();
+    if (!disk_.step(run_number_)) return power_is_off();
     disk_.sync(*inode);
     return {};
   }
   Result<std::unique_ptr<OpenFile>> open_file(const std::filesystem::path& path, Access) override {
-    if (!disk_.alive(life_)) return power_is_off();
+    if (!disk_.alive(run_number_)) return power_is_off();
     const InodePtr inode = disk_.find(path.string());
-    if (!inode || inode->is_folder) return no_file(path);
-    return std::unique_ptr<OpenFile>(std::make_unique<Opened>(Handle(disk_, life_, path.string(), inode)));
+    if (!inode || inode->is_dir) return no_file(path);
+    return std::unique_ptr<OpenFile>(std::make_unique<Opened>(Handle(disk_, run_number_, path.string(), inode)));
   }
   Status remove_tree(const std::filesystem::path& path) override {
-    if (!disk_.alive(life_)) return power_is_off();
+    if (!disk_.alive(run_number_)) return power_is_off();
     std::vector<std::string> below;
     for (const auto& [name, inode] : disk_.names_) {
       if (name == path.string() || name.starts_with(path.string() + "/")) below.push_back(name);
@@ -341,41 +341,41 @@ class SimDisk::Mount : public Disk {
     for (auto name = below.rbegin(); name != below.rend(); ++name) HELIUM_TRY(remove_file(*name));
     return {};
   }
-  Status make_folders(const std::filesystem::path& path) override {
-    if (!disk_.alive(life_)) return power_is_off();
+  Status make_dirs(const std::filesystem::path& path) override {
+    if (!disk_.alive(run_number_)) return power_is_off();
     if (path.empty() || path == "/" || disk_.find(path.string())) return {};
-    HELIUM_TRY(make_folders(path.parent_path()));
-    HELIUM_TRY(make_folder(path));
-    return sync_folder(path.parent_path());
+    HELIUM_TRY(make_dirs(path.parent_path()));
+    HELIUM_TRY(make_dir(path));
+    return sync_dir(path.parent_path());
   }
   Result<std::shared_ptr<void>> lock_file(const std::filesystem::path& path) override {
     if (!disk_.find(path.string())) return no_file(path);
     return std::shared_ptr<void>(std::make_shared<int>());
   }
   bool exists(const std::filesystem::path& path) override {
-    return disk_.alive(life_) && disk_.find(path.string()) != nullptr;
+    return disk_.alive(run_number_) && disk_.find(path.string()) != nullptr;
   }
   Status read(const std::filesystem::path& path, uint64_t offset, MutableByteView to) override {
     HELIUM_ASSIGN(const auto file, open_file(path, Access::kRead));
     return file->read_at(offset, to);
   }
   Result<Bytes> read_all(const std::filesystem::path& path) override {
-    if (!disk_.alive(life_)) return power_is_off();
+    if (!disk_.alive(run_number_)) return power_is_off();
     const auto size = disk_.size_of(path.string());
     if (!size) return no_file(path);
     return disk_.peek(path.string(), 0, *size);
   }
-  Result<std::vector<Entry>> list_folder(const std::filesystem::path& path) override {
+  Result<std::vector<Entry>> list_dir(const std::filesystem::path& path) override {
     std::vector<Entry> found;
-    HELIUM_TRY(each(path, [&](const std::string& name, const Inode& inode) {
-      if (!inode.is_folder) found.push_back({name, inode.size});
+    HELIUM_TRY(for_each_entry(path, [&](const std::string& name, const Inode& inode) {
+      if (!inode.is_dir) found.push_back({name, inode.size});
     }));
     return found;
   }
-  Result<std::vector<std::string>> list_folders(const std::filesystem::path& path) override {
+  Result<std::vector<std::string>> list_dirs(const std::filesystem::path& path) override {
     std::vector<std::string> found;
-    HELIUM_TRY(each(path, [&](const std::string& name, const Inode& inode) {
-      if (inode.is_folder) found.push_back(name);
+    HELIUM_TRY(for_each_entry(path, [&](const std::string& name, const Inode& inode) {
+      if (inode.is_dir) found.push_back(name);
     }));
     return found;
   }
@@ -407,28 +407,28 @@ class SimDisk::Mount : public Disk {
 
   InodePtr create(const std::filesystem::path& path) {
     auto inode = std::make_shared<Inode>();
-    disk_.change_names({.folder = folder_of(path.string()), .removed = {}, .added = path.string(), .inode = inode});
+    disk_.change_names({.dir = parent_dir(path.string()), .removed = {}, .added = path.string(), .inode = inode});
     return inode;
   }
   template <typename Visit>
-  Status each(const std::filesystem::path& folder, const Visit& visit) {
-    if (!disk_.alive(life_)) return power_is_off();
-    if (!disk_.find(folder.string())) return no_file(folder);
-    const std::string prefix = folder.string() + "/";
+  Status for_each_entry(const std::filesystem::path& dir, const Visit& visit) {
+    if (!disk_.alive(run_number_)) return power_is_off();
+    if (!disk_.find(dir.string())) return no_file(dir);
+    const std::string prefix = dir.string() + "/";
     for (auto name = disk_.names_.lower_bound(prefix); name != disk_.names_.end() && name->first.starts_with(prefix); ++name) {
-      const std::string rest = name->first.substr(prefix.size());
-      if (rest.find('/') == std::string::npos) visit(rest, *name->second);
+      const std::string relative_path = name->first.substr(prefix.size());
+      if (relative_path.find('/') == std::string::npos) visit(relative_path, *name->second);
     }
     return {};
   }
 
   SimDisk& disk_;
-  const uint64_t life_;
+  const uint64_t run_number_;
 };
 
 std::shared_ptr<Disk> SimDisk::mount() {
-  ++life_;
-  quiet_cuts_ = false;
+  ++run_number_;
+  suppress_throw_ = false;
   kill_at_.reset();
   return std::make_shared<Mount>(*this);
 }

@@ -44,14 +44,14 @@ class SimDisk {
   // PowerCut.
   void cut_power();
   // Simulates the death of the process. The page cache survives, so nothing is lost.
-  void kill_process() { ++life_; }
+  void kill_process() { ++run_number_; }
   // From now on a power failure only makes the mount dead and does not throw. Call it before running destructors.
-  void closing() { quiet_cuts_ = true; }
+  void stop_throwing() { suppress_throw_ = true; }
   void lose_everything();  // Replaces the disk with an empty one.
 
   // Schedules a power failure at the n-th operation from now, where 0 is the next one. nullopt cancels it.
-  void cut_at(std::optional<uint64_t> operation) { cut_at_ = operation ? std::optional(operations_ + *operation) : operation; }
-  // Like cut_at(), but kills only the process.
+  void cut_power_at(std::optional<uint64_t> operation) { cut_at_ = operation ? std::optional(operations_ + *operation) : operation; }
+  // Like cut_power_at(), but kills only the process.
   void kill_at(uint64_t operation) { kill_at_ = operations_ + operation; }
   void set_cut_chance(uint64_t one_in) { cut_one_in_ = one_in; }  // Odds per operation. 0 means never.
   void set_full(bool full) {
@@ -68,10 +68,10 @@ class SimDisk {
   }
   uint64_t operations() const { return operations_; }
 
-  // Hook for bugs planted below the Disk interface. If `skips` returns true, the operation on that path does nothing
+  // Hook for bugs planted below the Disk interface. If `should_skip` returns true, the operation on that path does nothing
   // and reports success.
-  enum class Operation { kSync, kSyncFolder };
-  std::function<bool(Operation, const std::string& path)> skips;
+  enum class Operation { kSync, kSyncDir };
+  std::function<bool(Operation, const std::string& path)> should_skip;
 
   // Reads a file's current content for the checkers, without injecting faults. Returns no bytes if the file does not
   // exist.
@@ -81,7 +81,7 @@ class SimDisk {
   void flip_bit(const std::string& path, uint64_t offset, int bit);
 
   struct Stats {
-    uint64_t power_cuts = 0, lost_pages = 0, torn_pages = 0, lost_names = 0, refused_writes = 0, flipped_bits = 0;
+    uint64_t power_cuts = 0, lost_pages = 0, torn_pages = 0, lost_dir_entries = 0, refused_writes = 0, flipped_bits = 0;
   };
   const Stats& stats() const { return stats_; }
 
@@ -92,28 +92,28 @@ class SimDisk {
   struct Inode;
   using InodePtr = std::shared_ptr<Inode>;
   struct NameChange {
-    std::string folder;
+    std::string dir;
     std::string removed;  // The name that is removed, if any.
     std::string added;    // The name that is added for `inode`, if any.
     InodePtr inode;
   };
   using Names = std::map<std::string, InodePtr>;
 
-  bool alive(uint64_t life) const { return life == life_; }
-  bool step(uint64_t life);  // Counts an operation and injects faults. False if the mount is dead.
-  bool skip(Operation operation, const std::string& path) const { return skips && skips(operation, path); }
+  bool alive(uint64_t run_number) const { return run_number == run_number_; }
+  bool step(uint64_t run_number);  // Counts an operation and injects faults. False if the mount is dead.
+  bool skip(Operation operation, const std::string& path) const { return should_skip && should_skip(operation, path); }
   InodePtr find(const std::string& path) const;
   void change_names(NameChange change);
   static void copy_out(const Inode& inode, uint64_t offset, MutableByteView to);
   static void apply(Names& names, const NameChange& change);
   void write(Inode& inode, uint64_t offset, ByteView bytes);
   void sync(Inode& inode);
-  void decide_content(Inode& inode, int mode);
-  void decide_names();
+  void choose_surviving_content(Inode& inode, int mode);
+  void choose_surviving_entries();
 
   Random& random_;
-  uint64_t life_ = 0;
-  bool quiet_cuts_ = false;
+  uint64_t run_number_ = 0;
+  bool suppress_throw_ = false;
   uint64_t operations_ = 0;
   std::optional<uint64_t> cut_at_, kill_at_;
   uint64_t cut_one_in_ = 0;

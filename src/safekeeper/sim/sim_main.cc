@@ -12,7 +12,7 @@
 #include "common/base/testing/check_handler.h"
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
-#include "safekeeper/sim/planted.h"
+#include "safekeeper/sim/planted_bug_list.h"
 
 namespace helium::sim {
 namespace {
@@ -42,43 +42,43 @@ class Campaign {
  private:
   using Clock = std::chrono::steady_clock;
 
-  bool is_over(uint64_t seed) const {
+  bool is_finished(uint64_t seed) const {
     if (arguments_.count != 0) return seed - arguments_.first_seed >= arguments_.count;
     return Clock::now() - begin_ > std::chrono::duration<double, std::ratio<3600>>(arguments_.hours);
   }
   void work() {
-    for (uint64_t seed = next_++; !is_over(seed); seed = next_++) {
+    for (uint64_t seed = next_++; !is_finished(seed); seed = next_++) {
       if (bug_ != nullptr && profile_of(seed) != bug_->profile) continue;
       const Outcome outcome = helium::sim::run(seed, bug_ != nullptr ? bug_->bug : Bug::kNone);
       const MutexLock lock(mutex_);
-      sum_.add(outcome.figures);
+      total_.add(outcome.stats);
       if (outcome.violation) {
         ++failed_;
         std::printf("seed %llu: %s\n", static_cast<unsigned long long>(seed), outcome.violation->c_str());
         if (bug_ == nullptr) std::ofstream(arguments_.failures, std::ios::app) << seed << "  # " << *outcome.violation << "\n";
       }
-      if (Clock::now() - told_ > std::chrono::seconds(30)) report();
+      if (Clock::now() - last_report_ > std::chrono::seconds(30)) report();
     }
   }
   void report() REQUIRES(mutex_) {
-    told_ = Clock::now();
-    std::printf("%.0f s, %llu failed: %s\n", std::chrono::duration<double>(told_ - begin_).count(),
-                static_cast<unsigned long long>(failed_), to_string(sum_).c_str());
+    last_report_ = Clock::now();
+    std::printf("%.0f s, %llu failed: %s\n", std::chrono::duration<double>(last_report_ - begin_).count(),
+                static_cast<unsigned long long>(failed_), to_string(total_).c_str());
     std::fflush(stdout);
   }
 
-  static const Planted* planted_by_name(const std::string& name) {
-    const auto found = std::ranges::find(kPlanted, name, [](const Planted& one) { return std::string(one.name); });
-    return found == std::end(kPlanted) ? nullptr : found;
+  static const PlantedBug* planted_by_name(const std::string& name) {
+    const auto found = std::ranges::find(kPlantedBugs, name, [](const PlantedBug& one) { return std::string(one.name); });
+    return found == std::end(kPlantedBugs) ? nullptr : found;
   }
 
   const Arguments arguments_;
-  const Planted* const bug_ = planted_by_name(arguments_.bug);
+  const PlantedBug* const bug_ = planted_by_name(arguments_.bug);
   const Clock::time_point begin_ = Clock::now();
   std::atomic<uint64_t> next_;
   Mutex mutex_;
-  Clock::time_point told_ GUARDED_BY(mutex_) = Clock::now();
-  Figures sum_ GUARDED_BY(mutex_);
+  Clock::time_point last_report_ GUARDED_BY(mutex_) = Clock::now();
+  Stats total_ GUARDED_BY(mutex_);
   uint64_t failed_ GUARDED_BY(mutex_) = 0;
 };
 
@@ -95,7 +95,7 @@ int main(int argc, char** argv) {
   app.add_option("--threads", arguments.threads, "Number of schedules to run in parallel")->capture_default_str();
   app.add_option("--failures", arguments.failures, "File to append failing seeds to")->capture_default_str();
   std::vector<std::string> names;
-  for (const sim::Planted& bug : sim::kPlanted) names.emplace_back(bug.name);
+  for (const sim::PlantedBug& bug : sim::kPlantedBugs) names.emplace_back(bug.name);
   app.add_option("--bug", arguments.bug, "Enable a planted bug, and run only the schedules that target it")
       ->check(CLI::IsMember(names));
   CLI11_PARSE(app, argc, argv);

@@ -36,24 +36,24 @@ class WalSim : public testing::Test {
   }
   void TearDown() override { log::set_level(log::Level::kInfo); }
 
-  Figures run_all(uint64_t first, uint64_t count) {
-    Figures sum;
+  Stats run_all(uint64_t first, uint64_t count) {
+    Stats sum;
     for (uint64_t seed = first; seed < first + count; ++seed) {
       const Outcome outcome = run(seed);
       EXPECT_FALSE(outcome.violation.has_value()) << "HELIUM_SIM_SEED=" << seed << ": " << *outcome.violation;
-      sum.add(outcome.figures);
+      sum.add(outcome.stats);
       if (HasFailure()) break;
     }
     return sum;
   }
 };
 
-TEST_F(WalSim, FixedSchedulesKeepEveryPromise) {
+TEST_F(WalSim, FixedSchedulesViolateNoInvariant) {
   if (const uint64_t seed = number_from("HELIUM_SIM_SEED", 0); seed != 0) {
     run_all(seed, 1);
     return;
   }
-  const Figures sum = run_all(1, number_from("HELIUM_SIM_SCHEDULES", kFixedSchedules));
+  const Stats sum = run_all(1, number_from("HELIUM_SIM_SCHEDULES", kFixedSchedules));
   std::printf("%s\n", to_string(sum).c_str());
   if (kSanitized) return;
   // Check that the schedules exercise every kind of event often enough.
@@ -62,27 +62,27 @@ TEST_F(WalSim, FixedSchedulesKeepEveryPromise) {
   EXPECT_GT(sum.crashes, 4 * sum.schedules);
   EXPECT_GT(sum.truncations, sum.schedules / 4);
   EXPECT_GT(sum.torn_pages, sum.schedules / 50);
-  EXPECT_GT(sum.lost_names, sum.schedules);
+  EXPECT_GT(sum.lost_dir_entries, sum.schedules);
   EXPECT_GT(sum.changes_done, sum.schedules / 10);
   EXPECT_GT(sum.skips, sum.schedules / 20);
   EXPECT_GT(sum.lagging_histories, sum.schedules / 50);
   EXPECT_GT(sum.records_read, 10 * sum.schedules);
 }
 
-TEST_F(WalSim, SchedulesWithTokensKeepEveryPromise) {
+TEST_F(WalSim, SchedulesWithTokensViolateNoInvariant) {
   if (std::getenv("HELIUM_SIM_SEED") != nullptr) return;
-  const Figures sum = run_all(kSeedsWithTokens, number_from("HELIUM_SIM_SCHEDULES", kFixedSchedules / 5));
+  const Stats sum = run_all(kSeedsWithTokens, number_from("HELIUM_SIM_SCHEDULES", kFixedSchedules / 5));
   EXPECT_GT(sum.commits, 2 * sum.schedules);
 }
 
-TEST_F(WalSim, NewSchedulesKeepEveryPromise) {
+TEST_F(WalSim, NewSchedulesViolateNoInvariant) {
   if (std::getenv("HELIUM_SIM_SEED") != nullptr) return;
   const uint64_t first = uint64_t{std::random_device()()} * 1000 + 1000;
   std::printf("from HELIUM_SIM_SEED=%llu on\n", static_cast<unsigned long long>(first));
   run_all(first, kNewSchedules);
 }
 
-TEST_F(WalSim, SchedulesThatOnceFailedKeepEveryPromise) {
+TEST_F(WalSim, SchedulesThatOnceFailedViolateNoInvariant) {
   std::ifstream seeds(source_path("src/safekeeper/sim/seeds.txt"));
   ASSERT_TRUE(seeds.is_open());
   for (std::string line; std::getline(seeds, line);) {
@@ -92,7 +92,7 @@ TEST_F(WalSim, SchedulesThatOnceFailedKeepEveryPromise) {
   }
 }
 
-TEST_F(WalSim, OneSeedIsOneSchedule) {
+TEST_F(WalSim, SameSeedGivesTheSameRun) {
   for (uint64_t seed = 1; seed <= (kSanitized ? 2 : 5); ++seed) EXPECT_EQ(run(seed).fingerprint, run(seed).fingerprint);
 }
 

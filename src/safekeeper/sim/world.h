@@ -24,33 +24,33 @@
 #include "safekeeper/sim/network.h"
 #include "safekeeper/sim/node.h"
 #include "safekeeper/sim/reader.h"
-#include "safekeeper/sim/truth.h"
+#include "safekeeper/sim/oracle.h"
 #include "common/object_store/memory_store.h"
 
 namespace helium::sim {
 
 // Event counts, which can be summed over schedules.
-struct Figures {
+struct Stats {
   uint64_t schedules = 0, events = 0, elections = 0, records = 0, commits = 0, records_read = 0;
   uint64_t crashes = 0, truncations = 0, catch_ups = 0, full_disks = 0, lost_disks = 0, damaged = 0;
-  uint64_t lost_pages = 0, torn_pages = 0, lost_names = 0;
-  uint64_t forgotten = 0;  // Times that the start of a term history was trimmed.
+  uint64_t lost_pages = 0, torn_pages = 0, lost_dir_entries = 0;
+  uint64_t history_trims = 0;  // Times that the start of a term history was trimmed.
   uint64_t skips = 0;      // Times that a member skipped expired WAL.
   uint64_t lagging_histories = 0;  // Histories sent to a reader that differ from its own only after commit_lsn.
   uint64_t partitions = 0, changes_started = 0, changes_done = 0, changers_died = 0;
-  void add(const Figures& other);
+  void add(const Stats& other);
 };
-std::string to_string(const Figures& figures);
+std::string to_string(const Stats& stats);
 
 struct Outcome {
   std::optional<std::string> violation;
-  bool stood_still = false;  // True if the violation is a lack of progress.
-  Figures figures;
+  bool stalled = false;  // True if the violation is a lack of progress.
+  Stats stats;
   uint64_t fingerprint = 0;  // Equal for identical runs.
 };
 
 inline constexpr int kSteps = 2000;
-inline constexpr size_t kComputesAlive = 3;
+inline constexpr size_t kMaxRunningComputes = 3;
 
 // The kind of faults that a schedule focuses on. Three in eight seeds are kChanges and one in eight is kDisks. A seed's
 // profile never changes.
@@ -95,13 +95,13 @@ class World {
   // Returns the terms that the compute's token allows it to use.
   wire::TermRange terms_of(Address compute) const;
   // Returns true if some compute's token covers `term`.
-  bool was_given_out(uint64_t term) const { return term < terms_of(computes_.back()->address()).end; }
-  bool faulty() const { return !quiet_; }
-  bool is_slow(uint64_t node) const { return !quiet_ && slow_node_ == node; }
+  bool is_term_issued(uint64_t term) const { return term < terms_of(computes_.back()->address()).end; }
+  bool has_faults() const { return !faults_stopped_; }
+  bool is_slow(uint64_t node) const { return !faults_stopped_ && slow_node_ == node; }
   // May schedule a crash among the next operations of a disk that is about to truncate WAL.
-  void aim_at_truncation(SimDisk& disk);
-  void note_vote(uint64_t node, const wire::VoteRequest& request, uint64_t log_term, Bytes log);
-  Lsn durable_at_readers() const;  // The lowest durable position, as if they were one pageserver.
+  void inject_fault_into_truncation(SimDisk& disk);
+  void record_vote(uint64_t node, const wire::VoteRequest& request, uint64_t log_term, Bytes log);
+  Lsn min_reader_durable_lsn() const;  // The lowest durable position, as if they were one pageserver.
   const Vote* vote_of(uint64_t node, uint64_t term, const ProposerId& proposer) const;  // Null if there is none.
 
   template <typename... Args>
@@ -110,11 +110,11 @@ class World {
   }
 
   Random random;
-  JumpingTime time;
+  ManualTime time;
   Network network;
   const wire::Membership* newest_membership() const;  // Null if no node has reported one yet.
-  uint64_t send_size() { return quiet_ ? wire::kMaxAppendBytes : random.between(1, send_bytes_max); }  // Per append.
-  uint64_t record_bytes_max = 0;  // Maximum size of a long record.
+  uint64_t send_size() { return faults_stopped_ ? wire::kMaxAppendBytes : random.between(1, max_send_bytes); }  // Per append.
+  uint64_t max_record_bytes = 0;  // Maximum size of a long record.
 
  private:
   Lsn choose_start();
@@ -124,8 +124,8 @@ class World {
 
  public:
   const Lsn start_;
-  Truth truth;
-  Figures figures;
+  Oracle oracle;
+  Stats stats;
   std::shared_ptr<MemoryStore> store;  // If null, WAL never expires.
 
  private:
@@ -133,10 +133,10 @@ class World {
   void new_compute();
   Compute& newest_compute() { return *computes_.back(); }
   Compute& any_live_compute();
-  void work();
+  void run_event();
   void deliver_one();
-  void fault();
-  void hurt_a_node();
+  void inject_fault();
+  void crash_a_node();
   void cut_links();
   bool can_lose(const Node& victim) const;
   void add_changer(walclient::MembershipChange::Config config);
@@ -144,40 +144,40 @@ class World {
   void resume_change();
   void drop_changer(Changer* changer);
   Changer* live_changer();  // A random running changer, or null.
-  void fall_apart();
+  void partition_network();
   // -- scenarios.cc
-  void hold_apart(Address one, Address other);
-  void begin_plot();
-  void continue_plot();
-  void work_between(Compute& compute, const std::set<uint64_t>& nodes);
+  void hold_links_between(Address one, Address other);
+  void begin_scenario();
+  void continue_scenario();
+  void exchange_messages(Compute& compute, const std::set<uint64_t>& nodes);
   void expire_wal();
-  void leave_one_behind();
-  void kill_and_cut(Node& node);
+  void run_lagging_member_scenario();
+  void kill_then_cut_power(Node& node);
   void stop_faults();
-  Compute& compute_that_tries(int round);
-  void prove_progress();
-  void prove_following();
-  void prove_coming_back();
-  bool everybody_is_there(Lsn target);
-  void collect_disk_figures();
+  Compute& active_compute(int round);
+  void check_progress();
+  void check_peer_catch_up();
+  void check_abandoned_vote();
+  bool have_all_reached(Lsn target);
+  void collect_disk_stats();
 
   const bool tracing_;
   int step_ = 0;
-  bool quiet_ = false;
+  bool faults_stopped_ = false;
   size_t member_count_ = 3;
-  uint64_t cut_one_in_ = 0;
+  uint64_t power_cut_one_in_ = 0;
   bool has_damage_ = false, has_full_disks_ = false, has_changes_ = false, has_kills_ = false;
-  bool is_calm_ = false;  // Few faults apart from the scenarios.
-  uint64_t send_bytes_max = 0;
+  bool has_few_faults_ = false;  // Few faults apart from the scenarios.
+  uint64_t max_send_bytes = 0;
   uint64_t slow_node_ = 0;
-  int plot_stage_ = 0, plot_until_ = 0;  // Stage 0: no scenario. 1: during a change. 2: after it.
-  Address plot_compute_ = 0;             // The compute that ran when the scenario began.
-  std::set<uint64_t> plot_side_, plot_rest_;  // The members that only the new compute, or only the old ones, reach.
+  int scenario_stage_ = 0, scenario_end_step_ = 0;  // Stage 0: no scenario. 1: during a change. 2: after it.
+  Address scenario_compute_ = 0;             // The compute that ran when the scenario began.
+  std::set<uint64_t> new_compute_side_, old_compute_side_;  // The members that only the new compute, or only the old ones, reach.
   std::map<uint64_t, std::unique_ptr<Node>> nodes_;
-  std::deque<std::unique_ptr<Compute>> computes_;  // Only the last kComputesAlive are running.
+  std::deque<std::unique_ptr<Compute>> computes_;  // Only the last kMaxRunningComputes are running.
   std::deque<std::unique_ptr<Changer>> changers_;
   std::vector<Changer*> live_changers_;
-  bool stood_still_ = false;
+  bool stalled_ = false;
   std::deque<std::unique_ptr<Reader>> readers_;
   std::map<std::tuple<uint64_t, uint64_t, ProposerId>, Vote> votes_;
 };

@@ -12,7 +12,7 @@ namespace helium::safekeeper {
 
 // -- election ---------------------------------------------------------------------------------------------------------
 
-Result<wire::GreetingReply> AcceptorHost::greet(const wire::Greeting& greeting) {
+Result<wire::GreetingReply> AcceptorHost::on_greeting(const wire::Greeting& greeting) {
   const TimelineConstants& constants = context_.constants;
   HELIUM_TRY(state_.check_running());
   if (greeting.timeline != constants.id) return fail(ErrorCode::kInvalid, "the proposer's greeting names a different timeline than its connection");
@@ -37,7 +37,7 @@ Result<wire::GreetingReply> AcceptorHost::greet(const wire::Greeting& greeting) 
                              .membership = state.membership};
 }
 
-Result<wire::VoteReply> AcceptorHost::vote(const wire::VoteRequest& request) {
+Result<wire::VoteReply> AcceptorHost::on_vote_request(const wire::VoteRequest& request) {
   Acceptor::VoteDecision decision;
   {
     const MutexLock write_lock(wal_.write_mutex);
@@ -62,7 +62,7 @@ Result<wire::VoteReply> AcceptorHost::vote(const wire::VoteRequest& request) {
   return decision.reply;
 }
 
-Result<wire::AppendReply> AcceptorHost::elected(const wire::Elected& message) {
+Result<wire::AppendReply> AcceptorHost::on_elected(const wire::Elected& message) {
   Result<wire::AppendReply> reply;
   {
     const MutexLock write_lock(wal_.write_mutex);
@@ -83,8 +83,8 @@ Result<wire::AppendReply> AcceptorHost::truncate_and_adopt(const Acceptor::Elect
   const TimelineState::Snapshot before = state_.snapshot();
   const Lsn to = decision.truncate_to;
   const Lsn verify_lsn = std::min(storage.verify_lsn(), to);
-  if (planted(Bug::kHistoryFirst)) HELIUM_TRY(control_file_.save(decision.persist, to, verify_lsn));
-  if (to < control_file_.saved().flushed_lsn && !planted(Bug::kFlushedStays)) {
+  if (planted(Bug::kHistoryBeforeTruncation)) HELIUM_TRY(control_file_.save(decision.persist, to, verify_lsn));
+  if (to < control_file_.saved().flushed_lsn && !planted(Bug::kFlushLsnNotLowered)) {
     // Lower flushed_lsn first, or recovery would mistake the truncation for damage.
     HELIUM_TRY(control_file_.save(before.acceptor, to, verify_lsn));
   }
@@ -131,7 +131,7 @@ Status AcceptorHost::write(const wire::Append& append) {
   WalStorage& storage = *wal_.storage();
   HELIUM_ASSIGN(const Acceptor::AppendDecision decision, state_.on_append(append, storage.end_of_bytes()));
   bool commit_advanced = false;
-  const ByteView new_wal = append.wal.subspan(decision.skip);
+  const ByteView new_wal = append.wal.subspan(decision.bytes_to_skip);
   if (!new_wal.empty()) {
     if (storage.unsynced_bytes() + new_wal.size() > kMaxUnsyncedBytes) commit_advanced = wal_.flush_locked();
     const Status written = storage.write(new_wal);
@@ -141,7 +141,7 @@ Status AcceptorHost::write(const wire::Append& append) {
       return written;
     }
     context_.metrics.observe_append(context_.now() - start_time, new_wal.size());
-    if (storage.wants_next_segment()) listeners_.request_housekeeping();
+    if (storage.should_prepare_next_segment()) listeners_.request_housekeeping();
   }
   if (storage.unsynced_bytes() == 0 && state_.apply_proposer_commit()) commit_advanced = true;
   if (commit_advanced) listeners_.notify_all();
@@ -184,7 +184,7 @@ Status AcceptorHost::catch_up(const HostPort& peer, uint32_t generation, uint64_
   listeners_.notify_all();
   if (from >= upto_lsn) return {};
   const auto consume = [&](Lsn start, ByteView bytes) -> Status {
-    return write({.generation = generation, .term = log_term, .wants_reply = false, .start_lsn = start,
+    return write({.generation = generation, .term = log_term, .reply_requested = false, .start_lsn = start,
                   .commit_lsn = Lsn(), .wal = bytes});
   };
   const Status fetched = context_.environment.read_peer_wal(
@@ -201,7 +201,7 @@ Status AcceptorHost::catch_up(const HostPort& peer, uint32_t generation, uint64_
   return {};
 }
 
-Status AcceptorHost::follow(const MemberProgress& donor, const HostPort& peer) {
+Status AcceptorHost::catch_up_with(const MemberProgress& donor, const HostPort& peer) {
   const TimelineView view = state_.view();
   TermHistory history = view.history;
   // A term has only one history, so the peer's is needed only if the log terms differ.

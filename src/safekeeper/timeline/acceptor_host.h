@@ -30,11 +30,11 @@ class AcceptorHost {
 
   // -- the proposer's messages ----------------------------------------------------------------------------------------
   // Checks that the proposer belongs to this timeline, and returns the promised term and the membership.
-  Result<wire::GreetingReply> greet(const wire::Greeting& greeting);
+  Result<wire::GreetingReply> on_greeting(const wire::Greeting& greeting);
   // Syncs all WAL, and durably promises the requested term if it is the highest so far.
-  Result<wire::VoteReply> vote(const wire::VoteRequest& request);
+  Result<wire::VoteReply> on_vote_request(const wire::VoteRequest& request);
   // Truncates the WAL where it diverges from the winner's log, and durably adopts the winner's term history.
-  Result<wire::AppendReply> elected(const wire::Elected& message);
+  Result<wire::AppendReply> on_elected(const wire::Elected& message);
   // Writes WAL without syncing it. Returns kUnavailable if the append leaves a gap that reaches into a later segment.
   // Any expired WAL in the gap has then been skipped, and the proposer must query the end of the log again.
   Status append(const wire::Append& append);
@@ -47,7 +47,7 @@ class AcceptorHost {
                   Lsn upto_lsn);
   // Catches up with the position that `donor` reported. Errors are those of catch_up(). Returns kUnavailable if the
   // peer is unreachable or does not know yet that the start of its log term is committed.
-  Status follow(const MemberProgress& donor, const HostPort& peer);
+  Status catch_up_with(const MemberProgress& donor, const HostPort& peer);
   // Checks that a peer or proposer may read uncommitted WAL up to `end` from this member. Returns kFenced unless
   // `term` is the acceptor's term or log term, and kLsnInFuture if `end` is after flush_lsn.
   Status check_uncommitted_read(uint64_t term, Lsn end) const;

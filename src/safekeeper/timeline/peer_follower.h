@@ -1,10 +1,10 @@
 // PeerFollower lets a member that missed WAL fetch it from a peer while no compute is running.
 //
 // It acts when the member lags a peer, has no connected proposer, and has not advanced for a while. It then fetches the
-// rest of the log from the most advanced peer that Acceptor::donor() allows (rule 7). A peer that cannot be read is
+// rest of the log from the most advanced peer that Acceptor::choose_donor() allows (rule 7). A peer that cannot be read is
 // retried with a backoff of up to a minute. Meanwhile the next best peer is used, because the most advanced one may be
 // gone for good.
-// Only one thread, owned by Safekeeper, calls round().
+// Only one thread, owned by Safekeeper, calls catch_up_if_lagging().
 
 #pragma once
 
@@ -23,31 +23,31 @@ namespace helium::safekeeper {
 class PeerFollower {
  public:
   // Wait before fetching. A proposer that is just leaving or starting acts sooner.
-  static constexpr Age kPatience{3000};
+  static constexpr Age kCatchUpDelay{3000};
 
   // Returns a member's address, or nullopt if it is unknown.
-  using AddressOf = std::function<std::optional<HostPort>(uint64_t safekeeper_id)>;
-  PeerFollower(AddressOf address_of, const TimeSource& time) : address_of_(std::move(address_of)), time_(time) {}
+  using AddressLookup = std::function<std::optional<HostPort>(uint64_t safekeeper_id)>;
+  PeerFollower(AddressLookup lookup_address, const TimeSource& time) : lookup_address_(std::move(lookup_address)), time_(time) {}
 
   // Blocks while WAL is being fetched. Returns true if it fetched any.
-  bool round(Timeline& timeline);
+  bool catch_up_if_lagging(Timeline& timeline);
   // Drops the state of a deleted timeline.
-  void forget(const TenantTimelineId& id) { states_.erase(id); }
+  void remove_timeline(const TenantTimelineId& id) { states_.erase(id); }
 
  private:
   using TimePoint = TimeSource::TimePoint;
   struct Failure {
     TimePoint retry_at;
-    Age pause{0};
+    Age backoff{0};
     std::string error;
   };
   struct State {
     Lsn flush_lsn;
-    TimePoint since;  // Since when the member has lagged a peer at this flush_lsn.
+    TimePoint lagging_since;  // Since when the member has lagged a peer at this flush_lsn.
     std::map<uint64_t, Failure> failures;  // By safekeeper id.
   };
 
-  const AddressOf address_of_;
+  const AddressLookup lookup_address_;
   const TimeSource& time_;
   std::map<TenantTimelineId, State> states_;  // Only for timelines that lag a peer.
 };

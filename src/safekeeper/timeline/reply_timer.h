@@ -17,35 +17,35 @@ class ReplyTimer {
  public:
   using Clock = std::chrono::steady_clock;
   using Milliseconds = std::chrono::milliseconds;
-  static constexpr Milliseconds kDefault = std::chrono::minutes(1);
+  static constexpr Milliseconds kDefaultTimeout = std::chrono::minutes(1);
 
   ReplyTimer(Milliseconds timeout, Clock::time_point now) : timeout_(timeout), last_reply_(now) {}
 
   void on_reply(Clock::time_point now) {
     last_reply_ = now;
-    asked_ = false;
+    reply_requested_ = false;
   }
 
-  enum class Due { kNothing, kAsk, kGiveUp };
-  // Returns kAsk only once per period of silence. The caller then sends the reply request.
-  Due check(Clock::time_point now) {
-    if (timeout_ == Milliseconds::zero()) return Due::kNothing;
-    if (now >= last_reply_ + timeout_) return Due::kGiveUp;
-    if (asked_ || now < last_reply_ + timeout_ / 2) return Due::kNothing;
-    asked_ = true;
-    return Due::kAsk;
+  enum class Action { kNone, kRequestReply, kDisconnect };
+  // Returns kRequestReply only once per period of silence. The caller then sends the reply request.
+  Action check(Clock::time_point now) {
+    if (timeout_ == Milliseconds::zero()) return Action::kNone;
+    if (now >= last_reply_ + timeout_) return Action::kDisconnect;
+    if (reply_requested_ || now < last_reply_ + timeout_ / 2) return Action::kNone;
+    reply_requested_ = true;
+    return Action::kRequestReply;
   }
 
   // Returns when check() will next require an action if the client stays silent.
-  Clock::time_point next() const {
+  Clock::time_point next_deadline() const {
     if (timeout_ == Milliseconds::zero()) return Clock::time_point::max();
-    return last_reply_ + (asked_ ? timeout_ : timeout_ / 2);
+    return last_reply_ + (reply_requested_ ? timeout_ : timeout_ / 2);
   }
 
  private:
   const Milliseconds timeout_;
   Clock::time_point last_reply_;
-  bool asked_ = false;
+  bool reply_requested_ = false;
 };
 
 // Parses a duration setting as PostgreSQL does: "5000" (milliseconds), "500ms", "60s", "1min", "1h", "1d". Returns

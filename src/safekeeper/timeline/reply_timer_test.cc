@@ -6,35 +6,35 @@ namespace helium::safekeeper {
 namespace {
 
 using namespace std::chrono_literals;
-using Due = ReplyTimer::Due;
+using Action = ReplyTimer::Action;
 
-TEST(ReplyTimer, AsksOnceAfterHalfTheTimeAndGivesUpAfterAllOfIt) {
+TEST(ReplyTimer, RequestsOneReplyAtHalfTheTimeoutAndThenDisconnects) {
   const ReplyTimer::Clock::time_point start{};
   ReplyTimer timer(10s, start);
-  EXPECT_EQ(timer.next(), start + 5s);
-  EXPECT_EQ(timer.check(start + 4999ms), Due::kNothing);
-  EXPECT_EQ(timer.check(start + 5s), Due::kAsk);
-  EXPECT_EQ(timer.check(start + 6s), Due::kNothing);
-  EXPECT_EQ(timer.next(), start + 10s);
-  EXPECT_EQ(timer.check(start + 10s), Due::kGiveUp);
+  EXPECT_EQ(timer.next_deadline(), start + 5s);
+  EXPECT_EQ(timer.check(start + 4999ms), Action::kNone);
+  EXPECT_EQ(timer.check(start + 5s), Action::kRequestReply);
+  EXPECT_EQ(timer.check(start + 6s), Action::kNone);
+  EXPECT_EQ(timer.next_deadline(), start + 10s);
+  EXPECT_EQ(timer.check(start + 10s), Action::kDisconnect);
 }
 
-TEST(ReplyTimer, EachReplyStartsTheTimeAnew) {
+TEST(ReplyTimer, EachReplyRestartsTheTimeout) {
   const ReplyTimer::Clock::time_point start{};
   ReplyTimer timer(10s, start);
-  EXPECT_EQ(timer.check(start + 7s), Due::kAsk);
+  EXPECT_EQ(timer.check(start + 7s), Action::kRequestReply);
   timer.on_reply(start + 8s);
-  EXPECT_EQ(timer.next(), start + 13s);
-  EXPECT_EQ(timer.check(start + 12s), Due::kNothing);
-  EXPECT_EQ(timer.check(start + 13s), Due::kAsk);
-  EXPECT_EQ(timer.check(start + 18s), Due::kGiveUp);
+  EXPECT_EQ(timer.next_deadline(), start + 13s);
+  EXPECT_EQ(timer.check(start + 12s), Action::kNone);
+  EXPECT_EQ(timer.check(start + 13s), Action::kRequestReply);
+  EXPECT_EQ(timer.check(start + 18s), Action::kDisconnect);
 }
 
-TEST(ReplyTimer, ZeroWaitsForEver) {
+TEST(ReplyTimer, ZeroDisablesTheTimeout) {
   const ReplyTimer::Clock::time_point start{};
   ReplyTimer timer(0ms, start);
-  EXPECT_EQ(timer.check(start + 1000h), Due::kNothing);
-  EXPECT_EQ(timer.next(), ReplyTimer::Clock::time_point::max());
+  EXPECT_EQ(timer.check(start + 1000h), Action::kNone);
+  EXPECT_EQ(timer.next_deadline(), ReplyTimer::Clock::time_point::max());
 }
 
 TEST(ParseDuration, ReadsPostgresUnits) {

@@ -21,15 +21,15 @@ namespace {
 
 namespace fs = std::filesystem;
 using test::kStart;
-using test::WalMaker;
+using test::WalGenerator;
 
 constexpr uint64_t kSegment = pg::kWalSegmentSize;
 constexpr uint64_t kNever = std::numeric_limits<uint64_t>::max();
 
 // Wraps the real disk and simulates a power failure before the n-th change. All later changes fail.
-class CutDisk : public Disk {
+class PowerFailureDisk : public Disk {
  public:
-  explicit CutDisk(uint64_t changes = kNever) : left_(changes) {}
+  explicit PowerFailureDisk(uint64_t changes = kNever) : left_(changes) {}
   bool is_cut() const { return cut_; }
 
   Result<std::unique_ptr<WritableFile>> create_file(const fs::path& path) override {
@@ -44,10 +44,10 @@ class CutDisk : public Disk {
     HELIUM_TRY(step());
     return real_->remove_file(path);
   }
-  Status make_folder(const fs::path& path) override { return real_->make_folder(path); }
-  Status sync_folder(const fs::path& path) override {
+  Status make_dir(const fs::path& path) override { return real_->make_dir(path); }
+  Status sync_dir(const fs::path& path) override {
     HELIUM_TRY(step());
-    return real_->sync_folder(path);
+    return real_->sync_dir(path);
   }
   Status create_filled(const fs::path& path, std::span<const Piece> pieces, uint64_t size, uint64_t room) override {
     HELIUM_TRY(step());
@@ -68,9 +68,9 @@ class CutDisk : public Disk {
 };
 
 // One timeline at one safekeeper, with a record of the WAL written to it and the terms it promised.
-class Box {
+class TestTimeline {
  public:
-  explicit Box(bool is_newcomer = false, bool has_peer = false) {
+  explicit TestTimeline(bool is_newcomer = false, bool has_peer = false) {
     control_.acceptor.filling = is_newcomer;
     control_.safekeeper_id = 1;
     control_.id = {random_id<TenantId>(), random_id<TimelineId>()};
@@ -81,39 +81,39 @@ class Box {
     if (has_peer) control_.acceptor.membership.members.push_back({2, "127.0.0.1", 3, 4});
     control_.acceptor.start_lsn = control_.acceptor.commit_lsn = kStart;
     control_.flushed_lsn = control_.verify_lsn = control_.local_start_lsn = kStart;
-    EXPECT_TRUE(Timeline::create({}, folder(), control_));
+    EXPECT_TRUE(Timeline::create({}, dir(), control_));
   }
 
-  fs::path folder() const { return temp_.path() / "tl"; }
+  fs::path dir() const { return temp_.path() / "tl"; }
   Status open(std::shared_ptr<Disk> disk = real_disk(), const TimeSource& time = real_time()) {
     timeline.reset();
-    HELIUM_ASSIGN(timeline, Timeline::open({.disk = std::move(disk), .time = &time, .store = store}, folder(), 1, metrics));
+    HELIUM_ASSIGN(timeline, Timeline::open({.disk = std::move(disk), .time = &time, .store = store}, dir(), 1, metrics));
     return {};
   }
   // Reopens the timeline as after a crash, discarding what its destructor writes.
   Status reopen_after_crash() {
     const fs::path copy = temp_.path() / "copy";
     fs::remove_all(copy);
-    fs::copy(folder(), copy, fs::copy_options::recursive);
+    fs::copy(dir(), copy, fs::copy_options::recursive);
     timeline.reset();
-    fs::remove_all(folder());
-    fs::rename(copy, folder());
+    fs::remove_all(dir());
+    fs::rename(copy, dir());
     return open();
   }
 
   // Starts a new term as a proposer would.
   Status elect() {
     const uint64_t term = promised_term + 1;
-    HELIUM_ASSIGN(const wire::VoteReply vote, timeline->acceptor().vote({.generation = 1, .term = term, .proposer = proposer_}));
+    HELIUM_ASSIGN(const wire::VoteReply vote, timeline->acceptor().on_vote_request({.generation = 1, .term = term, .proposer = proposer_}));
     promised_term = term;
     EXPECT_EQ(vote.flush_lsn, acknowledged) << "the vote reports exactly the acknowledged WAL";
     history = vote.history;
     history.push_back({term, vote.flush_lsn});
     HELIUM_ASSIGN(const wire::AppendReply adopted,
-                  timeline->acceptor().elected({.generation = 1, .term = term, .proposer = proposer_, .history = history}));
+                  timeline->acceptor().on_elected({.generation = 1, .term = term, .proposer = proposer_, .history = history}));
     EXPECT_EQ(adopted.flush_lsn, acknowledged);
     // The only member is a majority, so the start of the term is committed.
-    HELIUM_TRY(timeline->acceptor().append({.generation = 1, .term = term, .wants_reply = true, .start_lsn = acknowledged,
+    HELIUM_TRY(timeline->acceptor().append({.generation = 1, .term = term, .reply_requested = true, .start_lsn = acknowledged,
                                  .commit_lsn = acknowledged, .wal = {}}));
     // Discard the WAL that was not acknowledged.
     wal.resize(acknowledged - kStart);
@@ -127,7 +127,7 @@ class Box {
     wal.insert(wal.end(), made.begin(), made.end());
     for (uint64_t at = 0; at < made.size();) {
       const ByteView part = ByteView(made).subspan(at, std::min<uint64_t>(wire::kMaxAppendBytes, made.size() - at));
-      HELIUM_TRY(timeline->acceptor().append({.generation = 1, .term = promised_term, .wants_reply = true, .start_lsn = start + at,
+      HELIUM_TRY(timeline->acceptor().append({.generation = 1, .term = promised_term, .reply_requested = true, .start_lsn = start + at,
                                    .commit_lsn = at + part.size() == made.size() ? maker.end() : Lsn(), .wal = part}));
       at += part.size();
     }
@@ -140,14 +140,14 @@ class Box {
   }
 
   // Runs the offloader until it has no more work.
-  void rounds(Age idle_after = Age(1'000'000), uint64_t keep_bytes = 0) {
+  void run_offloader(Age idle_after = Age(1'000'000), uint64_t keep_bytes = 0) {
     Offloader offloader({.safekeeper_id = 1, .keep_bytes = keep_bytes, .idle_after = idle_after}, real_time(), metrics);
-    while (offloader.round(*timeline, {})) {
+    while (offloader.run_round(*timeline, {})) {
     }
   }
   size_t segments_on_disk() const {
     size_t count = 0;
-    for (const auto& file : fs::directory_iterator(folder())) count += parse_segment_name(file.path().filename().string()).has_value();
+    for (const auto& file : fs::directory_iterator(dir())) count += parse_segment_name(file.path().filename().string()).has_value();
     return count;
   }
   // Reads all WAL from the first LSN through a TimelineReader.
@@ -161,7 +161,7 @@ class Box {
     }
     return all;
   }
-  void check_all_is_there() {
+  void check_nothing_is_lost() {
     EXPECT_GE(timeline->view().term, promised_term);
     EXPECT_EQ(timeline->view().flush_lsn, acknowledged);
     const Bytes all = read_all();
@@ -174,94 +174,94 @@ class Box {
   uint64_t promised_term = 0;
   TermHistory history;
   Lsn acknowledged = kStart;
-  WalMaker maker{kStart}, acknowledged_maker{kStart};
+  WalGenerator maker{kStart}, acknowledged_maker{kStart};
   Bytes wal;  // Starts at kStart.
 
  private:
-  test::TempFolder temp_;
+  test::TempDir temp_;
   ControlFile control_;
   const ProposerId proposer_ = random_id<ProposerId>();
 };
 
-TEST(TimelineResidency, ANewTimelineIsAControlFileUntilSomebodyNeedsItsWal) {
-  Box box;
-  ASSERT_TRUE(box.open());
-  EXPECT_EQ(box.timeline->view().residency, Residency::kEvicted);
-  EXPECT_EQ(box.timeline->view().flush_lsn, kStart);
-  EXPECT_EQ(box.segments_on_disk(), 0u);
+TEST(TimelineResidency, NewTimelineHasOnlyAControlFileUntilItsWalIsNeeded) {
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open());
+  EXPECT_EQ(fixture.timeline->view().residency, Residency::kEvicted);
+  EXPECT_EQ(fixture.timeline->view().flush_lsn, kStart);
+  EXPECT_EQ(fixture.segments_on_disk(), 0u);
   // A tool that reads from the start of the first segment gets the page headers.
-  TimelineReader reader(*box.timeline);
+  TimelineReader reader(*fixture.timeline);
   Bytes head(pg::wal_segment_offset(kStart));
   ASSERT_TRUE(reader.read(Lsn(kStart.bytes() - head.size()), head));
   EXPECT_NE(head, Bytes(head.size()));
-  EXPECT_EQ(box.segments_on_disk(), 1u);
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.write(100'000));
-  box.check_all_is_there();
+  EXPECT_EQ(fixture.segments_on_disk(), 1u);
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.write(100'000));
+  fixture.check_nothing_is_lost();
 }
 
 TEST(TimelineResidency, FinishedSegmentsAreOffloadedAndTrimmedAndReadBackFromTheStore) {
-  Box box;
-  ASSERT_TRUE(box.open());
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.write(3 * kSegment));
-  box.rounds();
-  const TimelineView view = box.timeline->view();
-  EXPECT_EQ(view.backup_lsn, pg::wal_segment_start(pg::wal_segment_number(box.acknowledged)));
-  EXPECT_EQ(box.store->list("")->size(), pg::wal_segment_number(box.acknowledged) - pg::wal_segment_number(kStart));
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open());
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.write(3 * kSegment));
+  fixture.run_offloader();
+  const TimelineView view = fixture.timeline->view();
+  EXPECT_EQ(view.backup_lsn, pg::wal_segment_start(pg::wal_segment_number(fixture.acknowledged)));
+  EXPECT_EQ(fixture.store->list("")->size(), pg::wal_segment_number(fixture.acknowledged) - pg::wal_segment_number(kStart));
   // The segment in which recovery starts stays. According to the control file on disk, that may not be the last one.
-  EXPECT_LT(box.segments_on_disk(), 5u);
-  box.check_all_is_there();
+  EXPECT_LT(fixture.segments_on_disk(), 5u);
+  fixture.check_nothing_is_lost();
   // Restart cleanly and then after a crash. The updated control file lets trimming continue.
-  ASSERT_TRUE(box.open());
-  EXPECT_TRUE(box.timeline->view().backup_lsn == view.backup_lsn);
-  box.rounds();
-  EXPECT_EQ(box.segments_on_disk(), 1u);
-  EXPECT_EQ(box.timeline->view().local_start_lsn, view.backup_lsn);
-  box.check_all_is_there();
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.write(1000));
-  ASSERT_TRUE(box.reopen_after_crash());
-  box.check_all_is_there();
+  ASSERT_TRUE(fixture.open());
+  EXPECT_TRUE(fixture.timeline->view().backup_lsn == view.backup_lsn);
+  fixture.run_offloader();
+  EXPECT_EQ(fixture.segments_on_disk(), 1u);
+  EXPECT_EQ(fixture.timeline->view().local_start_lsn, view.backup_lsn);
+  fixture.check_nothing_is_lost();
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.write(1000));
+  ASSERT_TRUE(fixture.reopen_after_crash());
+  fixture.check_nothing_is_lost();
 }
 
 // Otherwise every member would upload every segment during a bulk load.
-TEST(TimelineResidency, APeerLagsByWhatItLaggedWhenItWasHeard) {
-  JumpingTime time;
-  Box box(false, true);
-  ASSERT_TRUE(box.open(real_disk(), time) && box.elect() && box.write(1000));
+TEST(TimelineResidency, PeerLagIsTakenFromItsLastReport) {
+  ManualTime time;
+  TestTimeline fixture(false, true);
+  ASSERT_TRUE(fixture.open(real_disk(), time) && fixture.elect() && fixture.write(1000));
   const MemberProgress news{.safekeeper_id = 2, .generation = 1, .filling = false, .term = 1, .log_term = 1,
-                            .flush_lsn = box.acknowledged, .commit_lsn = box.acknowledged};
-  box.timeline->on_peer(news);
-  ASSERT_TRUE(box.write(100'000));
-  EXPECT_EQ(box.timeline->retention().peers.at(0).commit_lsn, box.acknowledged);
-  time.pass(kNewsAreFresh + Age(1));
-  EXPECT_EQ(box.timeline->retention().peers.at(0).commit_lsn, news.commit_lsn) << "it has left the timeline, perhaps";
-  box.timeline->on_peer(news);
-  EXPECT_EQ(box.timeline->retention().peers.at(0).commit_lsn, news.commit_lsn);
+                            .flush_lsn = fixture.acknowledged, .commit_lsn = fixture.acknowledged};
+  fixture.timeline->on_peer_progress(news);
+  ASSERT_TRUE(fixture.write(100'000));
+  EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, fixture.acknowledged);
+  time.advance(kMaxFreshReportAge + Age(1));
+  EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, news.commit_lsn) << "it has left the timeline, perhaps";
+  fixture.timeline->on_peer_progress(news);
+  EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, news.commit_lsn);
 }
 
 TEST(TimelineResidency, DamageInARecordThatBeganInAnEarlierRoundIsNotOffloaded) {
-  Box box;
-  ASSERT_TRUE(box.open() && box.elect() && box.write(kSegment));
-  Offloader offloader({.safekeeper_id = 1}, real_time(), box.metrics);
-  offloader.round(*box.timeline, {});
-  const Lsn offloaded = box.timeline->view().backup_lsn;
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open() && fixture.elect() && fixture.write(kSegment));
+  Offloader offloader({.safekeeper_id = 1}, real_time(), fixture.metrics);
+  offloader.run_round(*fixture.timeline, {});
+  const Lsn offloaded = fixture.timeline->view().backup_lsn;
   ASSERT_EQ(offloaded, pg::wal_segment_start(pg::wal_segment_number(kStart) + 1));
-  ASSERT_TRUE(box.write(kSegment));
-  const auto file = *real_disk()->open_file(segment_path(box.folder(), pg::wal_segment_number(offloaded)), Disk::Access::kReadWrite);
+  ASSERT_TRUE(fixture.write(kSegment));
+  const auto file = *real_disk()->open_file(segment_path(fixture.dir(), pg::wal_segment_number(offloaded)), Disk::Access::kReadWrite);
   std::array<std::byte, pg::kWalLongPageHeader + 1> head;
   ASSERT_TRUE(file->read_at(0, head));
   ASSERT_GT(load<uint32_t>(&head[16]), 0u) << "a record continues here";
   head.back() ^= std::byte{1};
   ASSERT_TRUE(file->write_at(0, head));
-  offloader.round(*box.timeline, {});
-  EXPECT_EQ(box.timeline->view().backup_lsn, offloaded);
-  box.rounds();  // A new offloader, which has to read the previous segment.
-  EXPECT_EQ(box.timeline->view().backup_lsn, offloaded);
+  offloader.run_round(*fixture.timeline, {});
+  EXPECT_EQ(fixture.timeline->view().backup_lsn, offloaded);
+  fixture.run_offloader();  // A new offloader, which has to read the previous segment.
+  EXPECT_EQ(fixture.timeline->view().backup_lsn, offloaded);
 }
 
-TEST(TimelineResidency, ANewcomerWhichMayCutCommittedWalOffLendsTheStoreNoFile) {
+TEST(TimelineResidency, FillingMemberDoesNotHardLinkSegmentsIntoTheStore) {
   struct LinkCounter : MemoryStore {
     Status put_or_link(std::string_view key, ByteView content, const std::string& file) override {
       links += !file.empty();
@@ -270,258 +270,258 @@ TEST(TimelineResidency, ANewcomerWhichMayCutCommittedWalOffLendsTheStoreNoFile) 
     int links = 0;
   };
   for (const bool is_newcomer : {false, true}) {
-    Box box(is_newcomer);
+    TestTimeline fixture(is_newcomer);
     const auto store = std::make_shared<LinkCounter>();
-    box.store = store;
-    ASSERT_TRUE(box.open());
+    fixture.store = store;
+    ASSERT_TRUE(fixture.open());
     const TermHistory history{{1, kStart}};
-    ASSERT_TRUE(box.timeline->acceptor().elected({.generation = 1, .term = box.promised_term = 1, .history = history}));
-    ASSERT_TRUE(box.write(kSegment));
-    box.rounds();
+    ASSERT_TRUE(fixture.timeline->acceptor().on_elected({.generation = 1, .term = fixture.promised_term = 1, .history = history}));
+    ASSERT_TRUE(fixture.write(kSegment));
+    fixture.run_offloader();
     EXPECT_EQ(store->list("")->size(), 1u);
     EXPECT_EQ(store->links, is_newcomer ? 0 : 1);
   }
 }
 
-TEST(TimelineResidency, WhatHasExpiredIsNotOffloadedAgainAndLeavesTheDisk) {
-  Box box;
-  ASSERT_TRUE(box.open());
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.write(kSegment));
-  const WalFolder folder(*box.store, box.timeline->id());
-  ASSERT_TRUE(folder.put_horizon({box.acknowledged, 1}));
-  box.rounds(Age(0));
-  EXPECT_TRUE(folder.list()->segments.empty());
-  EXPECT_EQ(box.segments_on_disk(), 0u);
-  ASSERT_TRUE(box.elect());
+TEST(TimelineResidency, ExpiredWalIsTrimmedAndNotOffloadedAgain) {
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open());
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.write(kSegment));
+  const WalDir dir(*fixture.store, fixture.timeline->id());
+  ASSERT_TRUE(dir.put_horizon({fixture.acknowledged, 1}));
+  fixture.run_offloader(Age(0));
+  EXPECT_TRUE(dir.list()->segments.empty());
+  EXPECT_EQ(fixture.segments_on_disk(), 0u);
+  ASSERT_TRUE(fixture.elect());
 }
 
-TEST(TimelineResidency, WithoutAStoreNothingEverLeavesTheDisk) {
-  Box box;
-  box.store.reset();
-  ASSERT_TRUE(box.open());
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.write(2 * kSegment));
-  box.rounds();
-  EXPECT_EQ(box.segments_on_disk(), 3u);
-  box.rounds(Age(0));
-  EXPECT_EQ(box.timeline->view().residency, Residency::kClosed) << "but memory";
-  EXPECT_EQ(box.segments_on_disk(), 3u);
-  box.check_all_is_there();
-  EXPECT_EQ(box.timeline->view().residency, Residency::kClosed) << "reading needs no open files for writing";
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.write(1000));
-  box.check_all_is_there();
+TEST(TimelineResidency, WithoutAStoreNoWalIsRemoved) {
+  TestTimeline fixture;
+  fixture.store.reset();
+  ASSERT_TRUE(fixture.open());
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.write(2 * kSegment));
+  fixture.run_offloader();
+  EXPECT_EQ(fixture.segments_on_disk(), 3u);
+  fixture.run_offloader(Age(0));
+  EXPECT_EQ(fixture.timeline->view().residency, Residency::kClosed) << "but memory";
+  EXPECT_EQ(fixture.segments_on_disk(), 3u);
+  fixture.check_nothing_is_lost();
+  EXPECT_EQ(fixture.timeline->view().residency, Residency::kClosed) << "reading needs no open files for writing";
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.write(1000));
+  fixture.check_nothing_is_lost();
 }
 
-TEST(TimelineResidency, AnIdleTimelineLeavesTheDiskAndComesBackByItself) {
-  Box box;
-  ASSERT_TRUE(box.open());
+TEST(TimelineResidency, IdleTimelineIsEvictedAndRestoredOnUse) {
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open());
   for (int life = 0; life < 3; ++life) {
-    ASSERT_TRUE(box.elect());
-    ASSERT_TRUE(box.write(kSegment + 12345));
-    box.rounds(Age(0));
-    EXPECT_EQ(box.timeline->view().residency, Residency::kEvicted);
-    EXPECT_EQ(box.segments_on_disk(), 0u);
-    EXPECT_EQ(box.timeline->view().flush_lsn, box.acknowledged);
+    ASSERT_TRUE(fixture.elect());
+    ASSERT_TRUE(fixture.write(kSegment + 12345));
+    fixture.run_offloader(Age(0));
+    EXPECT_EQ(fixture.timeline->view().residency, Residency::kEvicted);
+    EXPECT_EQ(fixture.segments_on_disk(), 0u);
+    EXPECT_EQ(fixture.timeline->view().flush_lsn, fixture.acknowledged);
     if (life == 1) {
-      ASSERT_TRUE(box.open());  // A restart does not restore the timeline.
-      EXPECT_EQ(box.timeline->view().residency, Residency::kEvicted);
+      ASSERT_TRUE(fixture.open());  // A restart does not restore the timeline.
+      EXPECT_EQ(fixture.timeline->view().residency, Residency::kEvicted);
     }
     if (life == 2) {
-      box.check_all_is_there();  // A reader restores it.
-      EXPECT_EQ(box.timeline->view().residency, Residency::kOpen);
+      fixture.check_nothing_is_lost();  // A reader restores it.
+      EXPECT_EQ(fixture.timeline->view().residency, Residency::kOpen);
     }
     size_t partials = 0;
-    const auto objects = *box.store->list("");
+    const auto objects = *fixture.store->list("");
     for (const ObjectInfo& object : objects) partials += object.key.ends_with(".partial");
     EXPECT_LE(partials, 1u) << "old ones are cleaned up";
   }
 }
 
-TEST(TimelineResidency, NobodyIsPutToSleepWhileSomebodyWrites) {
-  Box box;
-  ASSERT_TRUE(box.open());
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.write(1000));
+TEST(TimelineResidency, TimelineWithAWriterIsNotEvicted) {
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open());
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.write(1000));
   {
-    const TimelineWal::WriterGuard writer(box.timeline->wal());
-    box.rounds(Age(0));
-    EXPECT_EQ(box.timeline->view().residency, Residency::kOpen);
+    const TimelineWal::WriterGuard writer(fixture.timeline->wal());
+    fixture.run_offloader(Age(0));
+    EXPECT_EQ(fixture.timeline->view().residency, Residency::kOpen);
   }
-  box.rounds(Age(0));
-  EXPECT_EQ(box.timeline->view().residency, Residency::kEvicted);
+  fixture.run_offloader(Age(0));
+  EXPECT_EQ(fixture.timeline->view().residency, Residency::kEvicted);
 }
 
-TEST(TimelineResidency, WhatWasClosedCleanlyIsNotReadBeforeItsFirstUse) {
-  Box box;
-  box.store.reset();
-  ASSERT_TRUE(box.open());
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.write(100'000));
-  ASSERT_TRUE(box.open());  // The destructor closed it cleanly.
-  EXPECT_EQ(box.timeline->view().residency, Residency::kClosed);
-  box.check_all_is_there();
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.reopen_after_crash()) << "the first use made it unclean";
-  EXPECT_EQ(box.timeline->view().residency, Residency::kOpen) << "it was read";
-  box.check_all_is_there();
+TEST(TimelineResidency, CleanlyClosedWalIsNotReadBeforeItsFirstUse) {
+  TestTimeline fixture;
+  fixture.store.reset();
+  ASSERT_TRUE(fixture.open());
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.write(100'000));
+  ASSERT_TRUE(fixture.open());  // The destructor closed it cleanly.
+  EXPECT_EQ(fixture.timeline->view().residency, Residency::kClosed);
+  fixture.check_nothing_is_lost();
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.reopen_after_crash()) << "the first use made it unclean";
+  EXPECT_EQ(fixture.timeline->view().residency, Residency::kOpen) << "it was read";
+  fixture.check_nothing_is_lost();
 }
 
 // Goal: an acceptor whose WAL was damaged while it was closed does not vote with it.
 TEST(TimelineResidency, DamageUnderACleanCloseIsFoundAtTheFirstUse) {
-  Box box;
-  box.store.reset();
-  ASSERT_TRUE(box.open());
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.write(300'000));
-  box.rounds(Age(0));
-  ASSERT_EQ(box.timeline->view().residency, Residency::kClosed);
+  TestTimeline fixture;
+  fixture.store.reset();
+  ASSERT_TRUE(fixture.open());
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.write(300'000));
+  fixture.run_offloader(Age(0));
+  ASSERT_EQ(fixture.timeline->view().residency, Residency::kClosed);
   {
-    const auto file = open_file(segment_path(box.folder(), pg::wal_segment_number(kStart)), O_RDWR);
+    const auto file = open_file(segment_path(fixture.dir(), pg::wal_segment_number(kStart)), O_RDWR);
     ASSERT_TRUE(pwrite_all(*file, as_bytes("damage"), pg::wal_segment_offset(kStart) + 100'000));
   }
   const wire::VoteRequest request{.generation = 1, .term = 50, .proposer = random_id<ProposerId>()};
-  EXPECT_EQ(box.timeline->acceptor().vote(request).error().code, ErrorCode::kCorrupt);
-  EXPECT_FALSE(box.timeline->recovered()) << "the timeline is no longer published";
+  EXPECT_EQ(fixture.timeline->acceptor().on_vote_request(request).error().code, ErrorCode::kCorrupt);
+  EXPECT_FALSE(fixture.timeline->recovered()) << "the timeline is no longer published";
 }
 
 // Goal: a member whose files have vanished refuses the timeline instead of starting it from scratch.
 TEST(TimelineResidency, AMissingFirstSegmentIsDamage) {
-  Box box;
-  ASSERT_TRUE(box.open());
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.write(1000));
-  const fs::path copy = box.folder().string() + ".copy";
-  fs::copy(box.folder(), copy, fs::copy_options::recursive);
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open());
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.write(1000));
+  const fs::path copy = fixture.dir().string() + ".copy";
+  fs::copy(fixture.dir(), copy, fs::copy_options::recursive);
   fs::remove(segment_path(copy, pg::wal_segment_number(kStart)));
-  box.timeline.reset();
-  fs::remove_all(box.folder());
-  fs::rename(copy, box.folder());
-  EXPECT_EQ(box.open().error().code, ErrorCode::kCorrupt);
+  fixture.timeline.reset();
+  fs::remove_all(fixture.dir());
+  fs::rename(copy, fixture.dir());
+  EXPECT_EQ(fixture.open().error().code, ErrorCode::kCorrupt);
 }
 
-TEST(TimelineResidency, WhatIsSaidToBeInTheStoreIsLookedForBeforeItLeaves) {
-  Box box;
-  ASSERT_TRUE(box.open());
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.write(3 * kSegment));
-  box.timeline->note_backup(Lsn(kNever));
-  EXPECT_LE(box.timeline->view().backup_lsn, box.acknowledged) << "never above what is committed";
-  box.rounds();
-  box.rounds(Age(0));
-  ASSERT_TRUE(box.open());
-  box.rounds(Age(0));
-  EXPECT_EQ(box.segments_on_disk(), 4u);
-  box.check_all_is_there();
+TEST(TimelineResidency, StoreIsCheckedBeforeWalIsRemoved) {
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open());
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.write(3 * kSegment));
+  fixture.timeline->advance_backup_lsn(Lsn(kNever));
+  EXPECT_LE(fixture.timeline->view().backup_lsn, fixture.acknowledged) << "never above what is committed";
+  fixture.run_offloader();
+  fixture.run_offloader(Age(0));
+  ASSERT_TRUE(fixture.open());
+  fixture.run_offloader(Age(0));
+  EXPECT_EQ(fixture.segments_on_disk(), 4u);
+  fixture.check_nothing_is_lost();
 }
 
 TEST(TimelineResidency, OtherBytesInTheStoreAreNeitherOverwrittenNorTrusted) {
-  Box box;
+  TestTimeline fixture;
   const Bytes others(kSegment, std::byte{'x'});
-  ASSERT_TRUE(box.open());
-  const std::string key = fmt::format("wal/{}/{}/{}", to_string(box.timeline->id().tenant),
-                                      to_string(box.timeline->id().timeline),
+  ASSERT_TRUE(fixture.open());
+  const std::string key = fmt::format("wal/{}/{}/{}", to_string(fixture.timeline->id().tenant),
+                                      to_string(fixture.timeline->id().timeline),
                                       pg::wal_segment_name(1, pg::wal_segment_number(kStart)));
-  ASSERT_TRUE(box.store->put(key, others, PutMode::kReplace));
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.write(2 * kSegment));
-  box.rounds();
-  EXPECT_FALSE(box.timeline->view().backup_lsn.is_valid());
-  EXPECT_EQ(box.segments_on_disk(), 3u);
-  EXPECT_EQ(*box.store->get(key), others);
+  ASSERT_TRUE(fixture.store->put(key, others, PutMode::kReplace));
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.write(2 * kSegment));
+  fixture.run_offloader();
+  EXPECT_FALSE(fixture.timeline->view().backup_lsn.is_valid());
+  EXPECT_EQ(fixture.segments_on_disk(), 3u);
+  EXPECT_EQ(*fixture.store->get(key), others);
 }
 
-TEST(TimelineResidency, AnAcceptorWhosePartIsDamagedInTheStoreDoesNotAnswer) {
-  Box box;
-  ASSERT_TRUE(box.open());
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.write(100'000));
-  box.rounds(Age(0));
-  const auto objects = box.store->list("");
+TEST(TimelineResidency, AcceptorWithADamagedPartialSegmentDoesNotVote) {
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open());
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.write(100'000));
+  fixture.run_offloader(Age(0));
+  const auto objects = fixture.store->list("");
   ASSERT_EQ(objects->size(), 1u);
-  const Bytes good = *box.store->get(objects->front().key);
+  const Bytes good = *fixture.store->get(objects->front().key);
   Bytes damaged = good;
   damaged[good.size() - 100] ^= std::byte{1};
   const wire::VoteRequest request{.generation = 1, .term = 50, .proposer = random_id<ProposerId>()};
 
-  ASSERT_TRUE(box.store->put(objects->front().key, damaged, PutMode::kReplace));
-  EXPECT_EQ(box.timeline->acceptor().vote(request).error().code, ErrorCode::kCorrupt);
-  ASSERT_TRUE(box.store->remove(objects->front().key));
-  EXPECT_EQ(box.timeline->acceptor().vote(request).error().code, ErrorCode::kUnavailable);
-  EXPECT_EQ(box.timeline->view().term, box.promised_term) << "nothing was promised";
-  ASSERT_TRUE(box.store->put(objects->front().key, good, PutMode::kReplace));
-  ASSERT_TRUE(box.elect());
-  box.check_all_is_there();
+  ASSERT_TRUE(fixture.store->put(objects->front().key, damaged, PutMode::kReplace));
+  EXPECT_EQ(fixture.timeline->acceptor().on_vote_request(request).error().code, ErrorCode::kCorrupt);
+  ASSERT_TRUE(fixture.store->remove(objects->front().key));
+  EXPECT_EQ(fixture.timeline->acceptor().on_vote_request(request).error().code, ErrorCode::kUnavailable);
+  EXPECT_EQ(fixture.timeline->view().term, fixture.promised_term) << "nothing was promised";
+  ASSERT_TRUE(fixture.store->put(objects->front().key, good, PutMode::kReplace));
+  ASSERT_TRUE(fixture.elect());
+  fixture.check_nothing_is_lost();
 }
 
 // Goal: a reader gets every byte while segments are removed concurrently.
-TEST(TimelineResidency, AReaderGoesOnWhileWalIsTrimmedUnderIt) {
-  Box box;
-  ASSERT_TRUE(box.open());
-  ASSERT_TRUE(box.elect());
-  ASSERT_TRUE(box.write(4 * kSegment));
-  ASSERT_TRUE(box.open());
+TEST(TimelineResidency, ReaderContinuesWhileWalIsTrimmed) {
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open());
+  ASSERT_TRUE(fixture.elect());
+  ASSERT_TRUE(fixture.write(4 * kSegment));
+  ASSERT_TRUE(fixture.open());
   std::atomic<bool> stop = false;
   std::thread reader([&] {
     while (!stop) {
-      const Bytes all = box.read_all(100'000);
-      EXPECT_TRUE(as_text(box.wal).starts_with(as_text(all)));
+      const Bytes all = fixture.read_all(100'000);
+      EXPECT_TRUE(as_text(fixture.wal).starts_with(as_text(all)));
     }
   });
   for (int i = 0; i < 4; ++i) {
-    box.rounds(Age(0));
+    fixture.run_offloader(Age(0));
     std::this_thread::sleep_for(std::chrono::milliseconds(20));
   }
   stop = true;
   reader.join();
-  box.rounds(Age(0));
-  EXPECT_EQ(box.segments_on_disk(), 0u);
-  box.check_all_is_there();
+  fixture.run_offloader(Age(0));
+  EXPECT_EQ(fixture.segments_on_disk(), 0u);
+  fixture.check_nothing_is_lost();
 }
 
 // Takes a timeline through all residency transitions. Returns at the first error.
-void live(Box& box, const std::shared_ptr<Disk>& disk) {
-  if (!box.open(disk)) return;
-  if (!box.elect()) return;
-  if (!box.write(kSegment + 500'000)) return;
-  box.rounds();           // offload
-  box.rounds(Age(0));     // trim, evict
-  box.check_all_is_there();  // wake
-  if (!box.elect()) return;
-  if (!box.write(100'000)) return;
-  box.rounds(Age(0));
+void run_lifecycle(TestTimeline& fixture, const std::shared_ptr<Disk>& disk) {
+  if (!fixture.open(disk)) return;
+  if (!fixture.elect()) return;
+  if (!fixture.write(kSegment + 500'000)) return;
+  fixture.run_offloader();           // offload
+  fixture.run_offloader(Age(0));     // trim, evict
+  fixture.check_nothing_is_lost();  // wake
+  if (!fixture.elect()) return;
+  if (!fixture.write(100'000)) return;
+  fixture.run_offloader(Age(0));
 }
 
 TEST(TimelineResidency, ACrashAtAnyStepLosesNothingAndForgetsNoPromise) {
   uint64_t steps = 0;
   for (bool finished = false; !finished; ++steps) {
     SCOPED_TRACE(testing::Message() << "power cut before disk change " << steps);
-    Box box;
-    const auto disk = std::make_shared<CutDisk>(steps);
+    TestTimeline fixture;
+    const auto disk = std::make_shared<PowerFailureDisk>(steps);
     {
       // Ignore failed expectations in this run, since they do not hold after the power failure.
       testing::TestPartResultArray ignored;
       const testing::ScopedFakeTestPartResultReporter reporter(
           testing::ScopedFakeTestPartResultReporter::INTERCEPT_ONLY_CURRENT_THREAD, &ignored);
-      live(box, disk);
+      run_lifecycle(fixture, disk);
     }
     finished = !disk->is_cut();
-    const Status opened = box.open();
+    const Status opened = fixture.open();
     ASSERT_TRUE(opened) << opened.error().message;
-    EXPECT_GE(box.timeline->view().flush_lsn, box.acknowledged);
-    box.acknowledged = box.timeline->view().flush_lsn;
-    box.acknowledged_maker = box.maker;
-    box.check_all_is_there();
+    EXPECT_GE(fixture.timeline->view().flush_lsn, fixture.acknowledged);
+    fixture.acknowledged = fixture.timeline->view().flush_lsn;
+    fixture.acknowledged_maker = fixture.maker;
+    fixture.check_nothing_is_lost();
     // The timeline still works afterwards.
-    box.promised_term = box.timeline->view().term;
-    box.wal.resize(box.acknowledged - kStart);
-    ASSERT_TRUE(box.elect());
-    box.rounds(Age(0));
-    ASSERT_TRUE(box.open());
-    box.rounds(Age(0));
-    EXPECT_EQ(box.segments_on_disk(), 0u);
-    box.check_all_is_there();
+    fixture.promised_term = fixture.timeline->view().term;
+    fixture.wal.resize(fixture.acknowledged - kStart);
+    ASSERT_TRUE(fixture.elect());
+    fixture.run_offloader(Age(0));
+    ASSERT_TRUE(fixture.open());
+    fixture.run_offloader(Age(0));
+    EXPECT_EQ(fixture.segments_on_disk(), 0u);
+    fixture.check_nothing_is_lost();
   }
   EXPECT_GT(steps, 20u);
 }
@@ -530,10 +530,10 @@ TEST(TimelineResidency, AStoreThatFailsAtAnyStepLosesNothing) {
   uint64_t steps = 0;
   for (bool finished = false; !finished; ++steps) {
     SCOPED_TRACE(testing::Message() << "the store fails from operation " << steps << " on");
-    Box box;
+    TestTimeline fixture;
     uint64_t left = steps;
     bool failed = false;
-    box.store->before = [&](MemoryStore::Operation, std::string_view) -> Status {
+    fixture.store->before = [&](MemoryStore::Operation, std::string_view) -> Status {
       if (left == 0) {
         failed = true;
         return fail(ErrorCode::kUnavailable, "the store is away");
@@ -542,7 +542,7 @@ TEST(TimelineResidency, AStoreThatFailsAtAnyStepLosesNothing) {
       return {};
     };
     // Every third response is lost, although the object was stored.
-    box.store->after_put = [&](std::string_view) -> Status {
+    fixture.store->after_put = [&](std::string_view) -> Status {
       if (left % 3 == 1) return fail(ErrorCode::kTimeout, "the answer was lost");
       return {};
     };
@@ -550,18 +550,18 @@ TEST(TimelineResidency, AStoreThatFailsAtAnyStepLosesNothing) {
       testing::TestPartResultArray ignored;
       const testing::ScopedFakeTestPartResultReporter reporter(
           testing::ScopedFakeTestPartResultReporter::INTERCEPT_ONLY_CURRENT_THREAD, &ignored);
-      live(box, real_disk());
+      run_lifecycle(fixture, real_disk());
     }
     finished = !failed;
-    box.store->before = nullptr;
-    box.store->after_put = nullptr;
-    ASSERT_TRUE(box.open());
-    box.check_all_is_there();
-    box.rounds(Age(0));
-    ASSERT_TRUE(box.open());
-    box.rounds(Age(0));
-    EXPECT_EQ(box.segments_on_disk(), 0u);
-    box.check_all_is_there();
+    fixture.store->before = nullptr;
+    fixture.store->after_put = nullptr;
+    ASSERT_TRUE(fixture.open());
+    fixture.check_nothing_is_lost();
+    fixture.run_offloader(Age(0));
+    ASSERT_TRUE(fixture.open());
+    fixture.run_offloader(Age(0));
+    EXPECT_EQ(fixture.segments_on_disk(), 0u);
+    fixture.check_nothing_is_lost();
   }
   EXPECT_GT(steps, 8u);
 }

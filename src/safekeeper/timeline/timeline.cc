@@ -4,40 +4,40 @@
 
 namespace helium::safekeeper {
 
-Status Timeline::create(const Environment& environment, const std::filesystem::path& folder,
+Status Timeline::create(const Environment& environment, const std::filesystem::path& dir,
                         const ControlFile& initial) {
   Disk& disk = *environment.disk;
-  HELIUM_TRY(disk.make_folders(folder));
-  ControlFile first = initial;
-  if (first.flushed_lsn == first.acceptor.start_lsn) {
+  HELIUM_TRY(disk.make_dirs(dir));
+  ControlFile control = initial;
+  if (control.flushed_lsn == control.acceptor.start_lsn) {
     // An empty timeline starts as evicted. Its first segment is created on first use.
-    first.evicted = true;
-    first.clean_close = true;
-    first.local_start_lsn = first.acceptor.start_lsn;
+    control.evicted = true;
+    control.clean_close = true;
+    control.local_start_lsn = control.acceptor.start_lsn;
   }
-  return disk.replace_file(folder / kControlFileName, encode_control_file(first));
+  return disk.replace_file(dir / kControlFileName, encode_control_file(control));
 }
 
-Result<std::shared_ptr<Timeline>> Timeline::load(const Environment& environment, const std::filesystem::path& folder,
+Result<std::shared_ptr<Timeline>> Timeline::load(const Environment& environment, const std::filesystem::path& dir,
                                                  uint64_t safekeeper_id, Metrics& metrics) {
-  HELIUM_ASSIGN(const Bytes file, environment.disk->read_all(folder / kControlFileName));
+  HELIUM_ASSIGN(const Bytes file, environment.disk->read_all(dir / kControlFileName));
   Result<ControlFile> control = decode_control_file(file);
-  if (!control) return fail(std::move(control).error().context(fmt::format("open timeline '{}'", folder.string())));
+  if (!control) return fail(std::move(control).error().context(fmt::format("open timeline '{}'", dir.string())));
   if (control->safekeeper_id != safekeeper_id) {
     return fail(ErrorCode::kInvalid,
                 fmt::format("timeline '{}' belongs to safekeeper {} and cannot be used by safekeeper {}",
-                            folder.string(), control->safekeeper_id, safekeeper_id));
+                            dir.string(), control->safekeeper_id, safekeeper_id));
   }
   // If the process was killed while skipping expired WAL, the rename of the control file may not be durable yet.
-  if (!control->partial_object.empty() && environment.disk->exists(folder / control->partial_object)) {
-    HELIUM_TRY(environment.disk->sync_folder(folder));
+  if (!control->partial_object.empty() && environment.disk->exists(dir / control->partial_object)) {
+    HELIUM_TRY(environment.disk->sync_dir(dir));
   }
-  return std::shared_ptr<Timeline>(new Timeline(environment, folder, *control, metrics));
+  return std::shared_ptr<Timeline>(new Timeline(environment, dir, *control, metrics));
 }
 
-Result<std::shared_ptr<Timeline>> Timeline::open(const Environment& environment, const std::filesystem::path& folder,
+Result<std::shared_ptr<Timeline>> Timeline::open(const Environment& environment, const std::filesystem::path& dir,
                                                  uint64_t safekeeper_id, Metrics& metrics) {
-  HELIUM_ASSIGN(auto timeline, load(environment, folder, safekeeper_id, metrics));
+  HELIUM_ASSIGN(auto timeline, load(environment, dir, safekeeper_id, metrics));
   HELIUM_TRY(timeline->ensure_recovered());
   return timeline;
 }
@@ -59,25 +59,25 @@ Timeline::Timeline(const Environment& environment, std::filesystem::path dir, co
       evictor_(context_, state_, control_file_, wal_),
       acceptor_(context_, state_, control_file_, wal_, evictor_, listeners_) {}
 
-RetentionInputs Timeline::retention() const {
-  RetentionInputs inputs = state_.retention();
-  for (const ReaderStatus& reader : listeners_.readers()) inputs.wanted_from.push_back(reader.received);
+RetentionInputs Timeline::retention_inputs() const {
+  RetentionInputs inputs = state_.retention_inputs();
+  for (const ReaderStatus& reader : listeners_.readers()) inputs.needed_lsns.push_back(reader.received);
   inputs.has_writers = wal_.has_writers();
   inputs.idle_for = wal_.idle_time();
   return inputs;
 }
 
-void Timeline::on_peer(const MemberProgress& progress) {
+void Timeline::on_peer_progress(const MemberProgress& progress) {
   if (state_.on_peer_progress(progress)) listeners_.notify_all();
 }
 
-bool Timeline::note_backup(Lsn backup_lsn) {
+bool Timeline::advance_backup_lsn(Lsn backup_lsn) {
   if (!state_.advance_backup_lsn(backup_lsn)) return false;
   listeners_.notify_progress();
   return true;
 }
 
-void Timeline::note_remote_consistent(Lsn lsn) {
+void Timeline::advance_remote_consistent_lsn(Lsn lsn) {
   if (state_.advance_remote_consistent_lsn(lsn)) listeners_.notify_progress();
 }
 
@@ -86,7 +86,7 @@ void Timeline::stop() {
   listeners_.notify_all();
 }
 
-Status Timeline::stop_unless_later_than(uint64_t generation) {
+Status Timeline::stop_unless_generation_is_newer(uint64_t generation) {
   {
     const MutexLock write_lock(wal_.write_mutex);  // Excludes a concurrent AcceptorHost::accept().
     if (const uint32_t current = current_generation(); current > generation) {

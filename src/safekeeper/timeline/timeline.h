@@ -34,14 +34,14 @@ namespace helium::safekeeper {
 class Timeline {
  public:
   // Durably creates the directory and the control file. The first segment is created on first use.
-  static Status create(const Environment& environment, const std::filesystem::path& folder, const ControlFile& initial);
+  static Status create(const Environment& environment, const std::filesystem::path& dir, const ControlFile& initial);
   // Loads a timeline by reading only its control file. Returns kNotFound if the file is missing, kCorrupt if it is
   // damaged, and kInvalid if it belongs to another safekeeper. Unless recovered() is true, call ensure_recovered()
   // before anything else. `metrics` must outlive the timeline. The destructor saves the current positions.
-  static Result<std::shared_ptr<Timeline>> load(const Environment& environment, const std::filesystem::path& folder,
+  static Result<std::shared_ptr<Timeline>> load(const Environment& environment, const std::filesystem::path& dir,
                                                 uint64_t safekeeper_id, Metrics& metrics);
   // Calls load() and then ensure_recovered().
-  static Result<std::shared_ptr<Timeline>> open(const Environment& environment, const std::filesystem::path& folder,
+  static Result<std::shared_ptr<Timeline>> open(const Environment& environment, const std::filesystem::path& dir,
                                                 uint64_t safekeeper_id, Metrics& metrics);
   bool recovered() const { return wal_.recovered(); }
   // Finds the end of WAL if a crash left it unknown. Returns kCorrupt or a disk error on failure.
@@ -56,36 +56,36 @@ class Timeline {
 
   const TenantTimelineId& id() const { return context_.id(); }
   const TimelineConstants& constants() const { return context_.constants; }
-  const std::filesystem::path& folder() const { return context_.dir; }
+  const std::filesystem::path& dir() const { return context_.dir; }
   const Environment& environment() const { return context_.environment; }
   WalArchive* archive() const { return context_.archive.get(); }  // Null without an object store.
 
   // -- the current state ----------------------------------------------------------------------------------------------
   TimelineView view() const { return state_.view(); }
-  RetentionInputs retention() const;
+  RetentionInputs retention_inputs() const;
   // The promised term and the membership generation. They are read without a lock, so a listener may call them.
   uint64_t current_term() const { return state_.current_term(); }
   uint32_t current_generation() const { return state_.current_generation(); }
 
   // -- the progress of other members, the object store and the pageserver ---------------------------------------------
   // Records the progress that another member reported, which may advance commit_lsn (rule 7).
-  void on_peer(const MemberProgress& progress);
+  void on_peer_progress(const MemberProgress& progress);
   std::vector<PeerStatus> peers() const { return state_.peers(); }
   // Returns the best peer for an automatic catch-up (rule 7, peer_follower.h), ignoring the ids in `excluded`. Returns
   // nullopt if no peer has reported more WAL that this member may take.
-  std::optional<MemberProgress> donor(const std::set<uint64_t>& excluded = {}) const {
+  std::optional<MemberProgress> choose_donor(const std::set<uint64_t>& excluded = {}) const {
     return state_.choose_donor(excluded);
   }
   // These calls record how much WAL is in the object store or durable at a pageserver. The values only increase, are
-  // capped at the local commit_lsn, and are saved soon. note_backup() returns true if the value increased.
-  bool note_backup(Lsn backup_lsn);
-  void note_remote_consistent(Lsn lsn);
+  // capped at the local commit_lsn, and are saved soon. advance_backup_lsn() returns true if the value increased.
+  bool advance_backup_lsn(Lsn backup_lsn);
+  void advance_remote_consistent_lsn(Lsn lsn);
 
   // -- shutdown -------------------------------------------------------------------------------------------------------
   // Stops readers and writers. Every later call that can fail returns kCanceled.
   void stop();
   // Like stop(), but returns kFenced without stopping if this member has accepted a later membership generation.
-  Status stop_unless_later_than(uint64_t generation);
+  Status stop_unless_generation_is_newer(uint64_t generation);
   bool stopping() const { return state_.stopping(); }
 
  private:

@@ -33,11 +33,11 @@ void TimelineListeners::notify_all() {
 }
 
 void TimelineListeners::notify_progress() const {
-  if (hooks_.progressed) hooks_.progressed();
+  if (hooks_.on_progress) hooks_.on_progress();
 }
 
 void TimelineListeners::request_housekeeping() const {
-  if (hooks_.wants_housekeeping) hooks_.wants_housekeeping();
+  if (hooks_.on_housekeeping_needed) hooks_.on_housekeeping_needed();
 }
 
 }  // namespace helium::safekeeper

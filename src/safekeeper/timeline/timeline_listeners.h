@@ -24,8 +24,8 @@ struct ReaderStatus {
 
 // Callbacks into the Safekeeper. Writers call them, so they must be quick.
 struct TimelineHooks {
-  std::function<void()> wants_housekeeping;  // Called when the next WAL segment should be prepared.
-  std::function<void()> progressed;          // Called when a value that is published to the broker changes.
+  std::function<void()> on_housekeeping_needed;  // Called when the next WAL segment should be prepared.
+  std::function<void()> on_progress;          // Called when a value that is published to the broker changes.
 };
 
 class TimelineListeners {
@@ -44,9 +44,9 @@ class TimelineListeners {
   // Must be called before another thread uses the timeline.
   void set_hooks(TimelineHooks hooks) { hooks_ = std::move(hooks); }
 
-  // Calls the `progressed` hook and then all listeners.
+  // Calls the `on_progress` hook and then all listeners.
   void notify_all();
-  // Calls only the `progressed` hook, for a change that no session waits for.
+  // Calls only the `on_progress` hook, for a change that no session waits for.
   void notify_progress() const;
   void request_housekeeping() const;
 

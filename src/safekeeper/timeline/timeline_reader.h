@@ -23,7 +23,7 @@ class TimelineReader {
   // this range is written.
   Status read(Lsn start, MutableByteView bytes);
   // Releases buffers and open files. The next read reopens them.
-  void rest();
+  void release_buffers();
 
  private:
   Status read_in_segment(Lsn start, MutableByteView bytes);
@@ -31,11 +31,11 @@ class TimelineReader {
   Status read_from_store(Lsn start, MutableByteView bytes);
 
   Timeline& timeline_;
-  WalReader local_;
-  uint64_t epoch_;  // The timeline's files_epoch() that local_ belongs to.
+  WalReader local_reader_;
+  uint64_t epoch_;  // The timeline's files_epoch() that local_reader_ belongs to.
   // Read-ahead buffer for a segment in the store.
-  Lsn window_start_;
-  Bytes window_;
+  Lsn read_ahead_start_;
+  Bytes read_ahead_;
 };
 
 }  // namespace helium::safekeeper

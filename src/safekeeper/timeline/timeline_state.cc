@@ -67,7 +67,7 @@ TimelineView TimelineState::view() const {
           .remote_consistent_lsn = location_.remote_consistent_lsn};
 }
 
-RetentionInputs TimelineState::retention() const {
+RetentionInputs TimelineState::retention_inputs() const {
   const MutexLock lock(mutex_);
   RetentionInputs inputs{.residency = location_.residency,
                          .start_lsn = acceptor_.state().start_lsn,
@@ -79,12 +79,12 @@ RetentionInputs TimelineState::retention() const {
                          .commit_lsn = acceptor_.commit_lsn(),
                          .is_filling = acceptor_.state().filling};
   for (const auto& [id, report] : peers_) {
-    const Lsn estimate = presumed_commit_lsn(report.progress.commit_lsn, age_of(report.received_at),
+    const Lsn estimate = estimate_peer_commit_lsn(report.progress.commit_lsn, age_of(report.received_at),
                                              report.own_commit_lsn, inputs.commit_lsn);
     inputs.peers.push_back({.safekeeper_id = id, .commit_lsn = estimate});
-    inputs.wanted_from.push_back(report.progress.flush_lsn);
+    inputs.needed_lsns.push_back(report.progress.flush_lsn);
   }
-  if (inputs.remote_consistent_lsn.is_valid()) inputs.wanted_from.push_back(inputs.remote_consistent_lsn);
+  if (inputs.remote_consistent_lsn.is_valid()) inputs.needed_lsns.push_back(inputs.remote_consistent_lsn);
   return inputs;
 }
 
@@ -110,7 +110,7 @@ TimelineState::Snapshot TimelineState::snapshot() const {
 
 TimelineState::Snapshot TimelineState::snapshot_with_trimmed_history() const {
   const MutexLock lock(mutex_);
-  return {acceptor_.forget_history(peer_progress(), location_.remote_consistent_lsn).value_or(acceptor_.state()),
+  return {acceptor_.trim_history(peer_progress(), location_.remote_consistent_lsn).value_or(acceptor_.state()),
           acceptor_.flush_lsn(), location_};
 }
 
@@ -143,7 +143,7 @@ TimelineState::FlushResult TimelineState::on_flushed(std::optional<Lsn> record_e
     }
   }
   result.commit_advanced = apply_proposer_commit_locked();
-  result.reply = acceptor_.progress();
+  result.reply = acceptor_.make_append_reply();
   return result;
 }
 
@@ -180,7 +180,7 @@ wire::AppendReply TimelineState::install(AcceptorState persisted, Lsn truncated_
   acceptor_.install(std::move(persisted), truncated_to);
   current_term_ = acceptor_.state().term;
   std::erase_if(uncommitted_batches_, [&](const SyncedBatch& batch) { return batch.end_lsn > truncated_to; });
-  return acceptor_.progress();
+  return acceptor_.make_append_reply();
 }
 
 void TimelineState::on_control_file_saved(const ControlFile& control) {
@@ -228,7 +228,7 @@ bool TimelineState::on_peer_progress(const MemberProgress& progress) {
   const bool is_member = wire::is_member(acceptor_.state().membership, progress.safekeeper_id);
   if (!is_member || progress.safekeeper_id == context_.constants.safekeeper_id) return false;
   PeerReport& report = peers_[progress.safekeeper_id] = {progress, context_.now(), {}};
-  const bool advanced = acceptor_.on_peers(peer_progress());
+  const bool advanced = acceptor_.on_peer_progress(peer_progress());
   report.own_commit_lsn = acceptor_.commit_lsn();
   if (advanced) observe_commit_latency();
   return advanced;
@@ -251,7 +251,7 @@ std::optional<MemberProgress> TimelineState::choose_donor(const std::set<uint64_
   const MutexLock lock(mutex_);
   std::vector<MemberProgress> candidates = peer_progress();
   std::erase_if(candidates, [&](const MemberProgress& peer) { return excluded.contains(peer.safekeeper_id); });
-  return acceptor_.donor(candidates);
+  return acceptor_.choose_donor(candidates);
 }
 
 bool TimelineState::advance_backup_lsn(Lsn lsn) {

@@ -53,7 +53,7 @@ struct RetentionInputs {
   Lsn verify_lsn;  // The value in the control file.
   Lsn flush_lsn, commit_lsn;
   std::vector<UploaderCandidate> peers;  // silent_for is not filled in.
-  std::vector<Lsn> wanted_from;          // Positions of readers, other members and the pageserver's durable state.
+  std::vector<Lsn> needed_lsns;          // Positions of readers, other members and the pageserver's durable state.
   bool has_writers = false;
   bool is_filling = false;
   Age idle_for{0};
@@ -72,7 +72,7 @@ class TimelineState {
   // -- reading --------------------------------------------------------------------------------------------------------
   TimelineView view() const;
   // Fills in all fields except those that depend on the timeline's readers and writers.
-  RetentionInputs retention() const;
+  RetentionInputs retention_inputs() const;
   // These two values are read without the lock, so a listener may call them.
   uint64_t current_term() const { return current_term_; }
   uint32_t current_generation() const { return current_generation_; }
@@ -140,7 +140,7 @@ class TimelineState {
   // Records another member's report (rule 7). Returns true if commit_lsn advanced.
   bool on_peer_progress(const MemberProgress& progress);
   std::vector<PeerStatus> peers() const;
-  // Calls Acceptor::donor() with the reports of all peers except `excluded`.
+  // Calls Acceptor::choose_donor() with the reports of all peers except `excluded`.
   std::optional<MemberProgress> choose_donor(const std::set<uint64_t>& excluded) const;
   // These values only increase, and are capped at commit_lsn. The calls return true if the value increased.
   bool advance_backup_lsn(Lsn lsn);

@@ -64,7 +64,7 @@ void TimelineWal::run_sync(WalStorage& storage, const WalStorage::PendingSync& p
   context_.metrics.observe_fsync(context_.now() - start_time);
 }
 
-void TimelineWal::housekeep() {
+void TimelineWal::run_housekeeping() {
   if (!recovered_) return;
   std::shared_ptr<WalStorage> storage;
   uint64_t open_count = 0;
@@ -189,14 +189,14 @@ Status TimelineWal::restore(const ControlFile& control) {
 
 // Reads the partial segment from the object store or, after a skip, from the timeline's directory.
 Result<Bytes> TimelineWal::read_partial_segment(const ControlFile& control) const {
-  HELIUM_ASSIGN(const PartialName name, parse_partial_name(control.partial_object));
+  HELIUM_ASSIGN(const PartialSegmentName name, parse_partial_name(control.partial_object));
   if (name.flush_lsn != control.flushed_lsn || name.safekeeper_id != control.safekeeper_id) {
     return fail(ErrorCode::kCorrupt, fmt::format("partial WAL segment '{}' does not match the control file, whose flush_lsn is {}", control.partial_object,
                                                  to_string(control.flushed_lsn)));
   }
   if (const std::filesystem::path file = context_.dir / control.partial_object; context_.disk().exists(file)) {
     HELIUM_ASSIGN(Bytes content, context_.disk().read_all(file));
-    if (!fits(name, content)) {
+    if (!matches_name(name, content)) {
       return fail(ErrorCode::kCorrupt, fmt::format("partial WAL segment '{}' has a wrong size or checksum", file.string()));
     }
     return content;
@@ -219,14 +219,14 @@ Result<Bytes> TimelineWal::read_partial_segment(const ControlFile& control) cons
 // file that cannot be removed is retried on the next call.
 void TimelineWal::remove_local_partial_segments() {
   Disk& disk = context_.disk();
-  for (const Disk::Entry& file : disk.list_folder(context_.dir).value_or(std::vector<Disk::Entry>())) {
+  for (const Disk::Entry& file : disk.list_dir(context_.dir).value_or(std::vector<Disk::Entry>())) {
     if (file.name.contains(".partial")) (void)disk.remove_file(context_.dir / file.name);
   }
 }
 
 Result<size_t> TimelineWal::remove_segments(const std::function<bool(uint64_t segno)>& should_remove) {
   Disk& disk = context_.disk();
-  HELIUM_ASSIGN(const auto files, disk.list_folder(context_.dir));
+  HELIUM_ASSIGN(const auto files, disk.list_dir(context_.dir));
   size_t removed = 0;
   for (const Disk::Entry& file : files) {
     const auto segno = parse_segment_name(file.name);
@@ -234,7 +234,7 @@ Result<size_t> TimelineWal::remove_segments(const std::function<bool(uint64_t se
     HELIUM_TRY(disk.remove_file(context_.dir / file.name));
     ++removed;
   }
-  if (removed > 0) HELIUM_TRY(disk.sync_folder(context_.dir));
+  if (removed > 0) HELIUM_TRY(disk.sync_dir(context_.dir));
   return removed;
 }
 

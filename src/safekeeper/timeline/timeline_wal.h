@@ -46,7 +46,7 @@ class TimelineWal {
   TimelineState::FlushResult flush() EXCLUDES(write_mutex);
   // Prepares the next segment if needed, and periodically saves changed positions in the control file. Only one
   // thread may call it.
-  void housekeep() EXCLUDES(write_mutex);
+  void run_housekeeping() EXCLUDES(write_mutex);
 
   // -- idle tracking --------------------------------------------------------------------------------------------------
   // Prevents unloading and eviction while it exists.

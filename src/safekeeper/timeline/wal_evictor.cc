@@ -75,7 +75,7 @@ Status WalEvictor::evict() {
     Bytes content(pg::wal_segment_offset(flush_lsn));
     HELIUM_TRY(WalReader(context_.environment.disk, context_.dir).read(segment_begin(flush_lsn), content));
     HELIUM_TRY(check_partial_segment(content, closed.start_lsn, flush_lsn));
-    const PartialName name{.segno = pg::wal_segment_number(flush_lsn),
+    const PartialSegmentName name{.segno = pg::wal_segment_number(flush_lsn),
                            .log_term = closed.log_term,
                            .flush_lsn = flush_lsn,
                            .commit_lsn = closed.commit_lsn,
@@ -155,15 +155,15 @@ Status WalEvictor::trim(Lsn to) {
 Result<bool> WalEvictor::skip_expired() {
   if (!context_.archive) return false;
   HELIUM_ASSIGN(const WalHorizon horizon, context_.archive->horizon());
-  if (state_.flush_lsn() >= horizon.kept_from_lsn()) return false;
+  if (state_.flush_lsn() >= horizon.retained_from_lsn()) return false;
   Bytes partial_segment(pg::wal_segment_offset(horizon.lsn));
-  HELIUM_TRY(context_.archive->read(horizon.kept_from_lsn(), partial_segment));
+  HELIUM_TRY(context_.archive->read(horizon.retained_from_lsn(), partial_segment));
 
   const MutexLock write_lock(wal_.write_mutex);
   HELIUM_TRY(wal_.begin_write());
   wal_.flush_locked();
   const bool may_skip = state_.with_acceptor([&](const Acceptor& acceptor) {
-    return acceptor.flush_lsn() < horizon.kept_from_lsn() && acceptor.may_skip_to(horizon.lsn, horizon.term);
+    return acceptor.flush_lsn() < horizon.retained_from_lsn() && acceptor.may_skip_to(horizon.lsn, horizon.term);
   });
   if (!may_skip) return false;
   // This also cancels the preparation of the next segment, which could overwrite the horizon's segment.
@@ -181,7 +181,7 @@ Status WalEvictor::mark_evicted_at(const WalHorizon& horizon, ByteView partial_s
   state.commit_lsn = horizon.lsn;
   const Acceptor skipped(safekeeper_id, state, horizon.lsn, context_.environment.term_step);
   // Step 1: write the partial segment to the timeline's directory.
-  const std::string name = to_string(PartialName{.segno = pg::wal_segment_number(horizon.lsn),
+  const std::string name = to_string(PartialSegmentName{.segno = pg::wal_segment_number(horizon.lsn),
                                                  .log_term = skipped.log_term(),
                                                  .flush_lsn = horizon.lsn,
                                                  .commit_lsn = horizon.lsn,
@@ -192,12 +192,12 @@ Status WalEvictor::mark_evicted_at(const WalHorizon& horizon, ByteView partial_s
   HELIUM_TRY(control_file_.save(state, horizon.lsn, horizon.lsn, [&](ControlFile& next) {
     next.evicted = true;
     next.partial_object = name;
-    next.local_start_lsn = next.backup_lsn = horizon.kept_from_lsn();
+    next.local_start_lsn = next.backup_lsn = horizon.retained_from_lsn();
   }));
   wal_.advance_files_epoch();
   log::info("skipped missing WAL that has expired",
             {{"timeline", to_string(context_.id())}, {"flush_lsn", state_.flush_lsn()}, {"horizon_lsn", horizon.lsn}});
-  state_.on_skipped(skipped, horizon.kept_from_lsn());
+  state_.on_skipped(skipped, horizon.retained_from_lsn());
   return {};
 }
 

@@ -8,14 +8,14 @@
 namespace helium::safekeeper {
 namespace {
 
-constexpr uint64_t kFeedChunk = 128 * 1024;
-constexpr size_t kReadChunk = 512 * 1024;
+constexpr uint64_t kFeedChunkBytes = 128 * 1024;
+constexpr size_t kReadChunkBytes = 512 * 1024;
 
 }  // namespace
 
 Lsn feed_chunk_end(Lsn start, Lsn end) {
-  if (end - start <= kFeedChunk) return end;
-  const Lsn cut = start + kFeedChunk;
+  if (end - start <= kFeedChunkBytes) return end;
+  const Lsn cut = start + kFeedChunkBytes;
   return Lsn(cut.bytes() - pg::wal_page_offset(cut));
 }
 
@@ -43,7 +43,7 @@ Status read_uncommitted(Timeline& timeline, uint64_t term, Lsn start, Lsn end,
   Bytes chunk;
   for (Lsn at = start; at < end; at = at + chunk.size()) {
     timeline.wal().touch();
-    chunk.resize(std::min<uint64_t>(kReadChunk, end - at));
+    chunk.resize(std::min<uint64_t>(kReadChunkBytes, end - at));
     HELIUM_TRY(reader.read(at, chunk));
     // The WAL may have been truncated during the read. In that case the term has changed, so check it again.
     HELIUM_TRY(timeline.acceptor().check_uncommitted_read(term, end));

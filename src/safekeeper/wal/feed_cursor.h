@@ -34,9 +34,9 @@ class FeedCursor {
   };
   Result<Item> next();
   // Releases buffers and open files. Call it when the stream is idle.
-  void rest() {
+  void release_buffers() {
     chunk_ = Bytes();
-    reader_.rest();
+    reader_.release_buffers();
   }
 
  private:

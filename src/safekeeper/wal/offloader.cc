@@ -12,147 +12,147 @@ namespace helium::safekeeper {
 namespace {
 
 constexpr Backoff kOffloadBackoff{Age(1000), Age(60'000)};
-// An unused SegmentCheck is freed after this time, since it may buffer part of a long record.
-constexpr Age kCheckKept{60'000};
+// An unused SegmentVerifier is freed after this time, since it may buffer part of a long record.
+constexpr Age kVerifierIdleTimeout{60'000};
 constexpr int kSegmentsPerRound = 8;  // Limits one timeline's uploads so that others are not starved.
 
 }  // namespace
 
-bool Offloader::round(Timeline& timeline, const Silence& silence) {
+bool Offloader::run_round(Timeline& timeline, const PeerSilence& silence) {
   if (timeline.stopping() || !timeline.recovered()) return false;
-  RetentionInputs known = timeline.retention();
+  RetentionInputs inputs = timeline.retention_inputs();
   State& state = states_[timeline.id()];
   if (state.retry_at > time_.now()) return false;
-  bool more = false;
+  bool has_more_work = false;
   if (timeline.archive() != nullptr) {
-    more = offload(timeline, known, silence, state);
-    known = timeline.retention();
-    trim(timeline, known, state);
+    has_more_work = offload(timeline, inputs, silence, state);
+    inputs = timeline.retention_inputs();
+    trim(timeline, inputs, state);
   }
-  if (!more) sleep_if_idle(timeline, timeline.retention(), state);
-  return more;
+  if (!has_more_work) unload_if_idle(timeline, timeline.retention_inputs(), state);
+  return has_more_work;
 }
 
-bool Offloader::offload(Timeline& timeline, const RetentionInputs& known, const Silence& silence, State& state) {
+bool Offloader::offload(Timeline& timeline, const RetentionInputs& inputs, const PeerSilence& silence, State& state) {
   const TimePoint now = time_.now();
-  if (now - state.checked_at > kCheckKept) state.check.reset();
-  if (!segment_to_offload(known.start_lsn, known.backup_lsn, known.commit_lsn)) {
+  if (now - state.verifier_used_at > kVerifierIdleTimeout) state.verifier.reset();
+  if (!segment_to_offload(inputs.start_lsn, inputs.backup_lsn, inputs.commit_lsn)) {
     state.waiting_since = {};
     return false;
   }
-  if (state.waiting_since == TimePoint() || known.backup_lsn != state.backup_lsn) state.waiting_since = now;
-  state.backup_lsn = known.backup_lsn;
-  std::vector<UploaderCandidate> members{{.safekeeper_id = options_.safekeeper_id, .commit_lsn = known.commit_lsn}};
-  for (UploaderCandidate peer : known.peers) {
-    const auto heard = silence.find(peer.safekeeper_id);
-    peer.silent_for = heard == silence.end() ? Age::max() : heard->second;
+  if (state.waiting_since == TimePoint() || inputs.backup_lsn != state.backup_lsn) state.waiting_since = now;
+  state.backup_lsn = inputs.backup_lsn;
+  std::vector<UploaderCandidate> members{{.safekeeper_id = options_.safekeeper_id, .commit_lsn = inputs.commit_lsn}};
+  for (UploaderCandidate peer : inputs.peers) {
+    const auto found = silence.find(peer.safekeeper_id);
+    peer.silent_for = found == silence.end() ? Age::max() : found->second;
     members.push_back(peer);
   }
   const Age stuck_for = std::chrono::duration_cast<Age>(now - state.waiting_since);
   if (!should_offload(options_.safekeeper_id, members, timeline.id().timeline, stuck_for)) return false;
-  bool more = false;
-  if (!state.check) state.check.emplace(known.start_lsn);
-  state.checked_at = now;
-  if (const Status done = offload_segments(timeline, known, *state.check, more); !done) {
-    if (done.error().code != ErrorCode::kCanceled) {
+  bool has_more_work = false;
+  if (!state.verifier) state.verifier.emplace(inputs.start_lsn);
+  state.verifier_used_at = now;
+  if (const Status status = offload_segments(timeline, inputs, *state.verifier, has_more_work); !status) {
+    if (status.error().code != ErrorCode::kCanceled) {
       metrics_.count_offload_error();
-      failed(timeline, "could not offload WAL", done.error(), state);
+      on_failure(timeline, "could not offload WAL", status.error(), state);
     }
     return false;
   }
-  succeeded(state);
-  return more;
+  on_success(state);
+  return has_more_work;
 }
 
-Status Offloader::offload_segments(Timeline& timeline, const RetentionInputs& known, SegmentCheck& check, bool& more) {
+Status Offloader::offload_segments(Timeline& timeline, const RetentionInputs& inputs, SegmentVerifier& verifier, bool& has_more_work) {
   WalArchive& archive = *timeline.archive();
-  WalReader local(timeline.environment().disk, timeline.folder());
+  WalReader local_reader(timeline.environment().disk, timeline.dir());
   segment_.resize(pg::kWalSegmentSize);
   const MutableByteView segment = segment_;
   // A member that was offline must not upload expired WAL again.
   HELIUM_ASSIGN(const WalHorizon horizon, archive.horizon());
-  timeline.note_backup(horizon.kept_from_lsn());
-  Lsn backup = std::max(known.backup_lsn, horizon.kept_from_lsn());
-  if (backup > std::max(backup_start(known.start_lsn), horizon.kept_from_lsn()) && !check.stands_before(pg::wal_segment_number(backup))) {
+  timeline.advance_backup_lsn(horizon.retained_from_lsn());
+  Lsn backup_lsn = std::max(inputs.backup_lsn, horizon.retained_from_lsn());
+  if (backup_lsn > std::max(backup_start(inputs.start_lsn), horizon.retained_from_lsn()) && !verifier.is_positioned_at(pg::wal_segment_number(backup_lsn))) {
     // Feed the previous segment first, so that a record that spans the boundary is checked as a whole.
-    const uint64_t before = pg::wal_segment_number(backup) - 1;
-    Status got = local.read(pg::wal_segment_start(before), segment);
-    if (!got && got.error().code == ErrorCode::kLsnTooOld) got = archive.read(pg::wal_segment_start(before), segment);
-    if (got) HELIUM_TRY(check.check(before, segment));
+    const uint64_t previous_segno = pg::wal_segment_number(backup_lsn) - 1;
+    Status status = local_reader.read(pg::wal_segment_start(previous_segno), segment);
+    if (!status && status.error().code == ErrorCode::kLsnTooOld) status = archive.read(pg::wal_segment_start(previous_segno), segment);
+    if (status) HELIUM_TRY(verifier.check(previous_segno, segment));
   }
   for (int i = 0; i < kSegmentsPerRound; ++i) {
-    const auto segno = segment_to_offload(known.start_lsn, backup, known.commit_lsn);
+    const auto segno = segment_to_offload(inputs.start_lsn, backup_lsn, inputs.commit_lsn);
     if (!segno) return {};
     if (timeline.stopping()) return fail(ErrorCode::kCanceled, "the timeline is stopping");
     const Lsn start = pg::wal_segment_start(*segno);
-    if (start < pg::wal_segment_start(pg::wal_segment_number(known.local_start_lsn))) {
+    if (start < pg::wal_segment_start(pg::wal_segment_number(inputs.local_start_lsn))) {
       // The segment was already removed locally, so it was uploaded. Recover backup_lsn from the object store.
-      HELIUM_ASSIGN(backup, archive.end_of_segments(start));
-      if (backup == start) {
+      HELIUM_ASSIGN(backup_lsn, archive.end_of_segments(start));
+      if (backup_lsn == start) {
         return fail(ErrorCode::kCorrupt, fmt::format("WAL segment {} is neither on the local disk nor in the object store ({})",
                                                      pg::wal_segment_name(1, *segno), archive.describe()));
       }
-      timeline.note_backup(backup);
+      timeline.advance_backup_lsn(backup_lsn);
       continue;
     }
     const TimePoint begin = time_.now();
-    HELIUM_TRY(local.read(start, segment));
-    HELIUM_TRY(check.check(*segno, segment));
+    HELIUM_TRY(local_reader.read(start, segment));
+    HELIUM_TRY(verifier.check(*segno, segment));
     // Do not hard-link a filling member's file. After a crash that member may have to truncate committed WAL, which
     // would also change the object.
-    HELIUM_TRY(archive.put_segment(*segno, segment, known.is_filling ? "" : segment_path(timeline.folder(), *segno).string()));
+    HELIUM_TRY(archive.put_segment(*segno, segment, inputs.is_filling ? "" : segment_path(timeline.dir(), *segno).string()));
     metrics_.observe_offload(time_.now() - begin, segment.size());
-    backup = pg::wal_segment_start(*segno + 1);
-    timeline.note_backup(backup);
+    backup_lsn = pg::wal_segment_start(*segno + 1);
+    timeline.advance_backup_lsn(backup_lsn);
     log::info("WAL segment offloaded", {{"timeline", to_string(timeline.id())},
                                         {"segment", pg::wal_segment_name(1, *segno)},
-                                        {"backup_lsn", backup}});
+                                        {"backup_lsn", backup_lsn}});
   }
-  more = segment_to_offload(known.start_lsn, backup, known.commit_lsn).has_value();
+  has_more_work = segment_to_offload(inputs.start_lsn, backup_lsn, inputs.commit_lsn).has_value();
   return {};
 }
 
-void Offloader::trim(Timeline& timeline, const RetentionInputs& known, State& state) {
-  if (known.residency == Residency::kEvicted) return;
-  const Lsn to = trim_to({.local_start_lsn = known.local_start_lsn,
-                          .backup_lsn = known.backup_lsn,
-                          .commit_lsn = known.commit_lsn,
-                          .verify_lsn = known.verify_lsn,
-                          .wanted_from = known.wanted_from,
+void Offloader::trim(Timeline& timeline, const RetentionInputs& inputs, State& state) {
+  if (inputs.residency == Residency::kEvicted) return;
+  const Lsn to = trim_to({.local_start_lsn = inputs.local_start_lsn,
+                          .backup_lsn = inputs.backup_lsn,
+                          .commit_lsn = inputs.commit_lsn,
+                          .verify_lsn = inputs.verify_lsn,
+                          .needed_lsns = inputs.needed_lsns,
                           .keep_bytes = options_.keep_bytes});
-  if (to <= known.local_start_lsn) return;
-  const Status done = timeline.evictor().trim(to);
-  if (!done && done.error().code != ErrorCode::kCanceled) failed(timeline, "could not trim WAL", done.error(), state);
+  if (to <= inputs.local_start_lsn) return;
+  const Status status = timeline.evictor().trim(to);
+  if (!status && status.error().code != ErrorCode::kCanceled) on_failure(timeline, "could not trim WAL", status.error(), state);
 }
 
-void Offloader::sleep_if_idle(Timeline& timeline, const RetentionInputs& known, State& state) {
+void Offloader::unload_if_idle(Timeline& timeline, const RetentionInputs& inputs, State& state) {
   const IdleAction action = idle_action({.has_store = timeline.archive() != nullptr,
-                                         .is_open = known.residency == Residency::kOpen,
-                                         .is_evicted = known.residency == Residency::kEvicted,
-                                         .has_writers = known.has_writers,
-                                         .idle_for = known.idle_for,
-                                         .idle_after = options_.idle_after,
-                                         .start_lsn = known.start_lsn,
-                                         .backup_lsn = known.backup_lsn,
-                                         .flush_lsn = known.flush_lsn});
+                                         .is_open = inputs.residency == Residency::kOpen,
+                                         .is_evicted = inputs.residency == Residency::kEvicted,
+                                         .has_writers = inputs.has_writers,
+                                         .idle_for = inputs.idle_for,
+                                         .idle_timeout = options_.idle_after,
+                                         .start_lsn = inputs.start_lsn,
+                                         .backup_lsn = inputs.backup_lsn,
+                                         .flush_lsn = inputs.flush_lsn});
   if (action == IdleAction::kNone) return;
-  const Status done = action == IdleAction::kEvict ? timeline.evictor().evict() : timeline.wal().unload();
-  if (!done && done.error().code != ErrorCode::kCanceled) failed(timeline, "could not unload or evict an idle timeline", done.error(), state);
+  const Status status = action == IdleAction::kEvict ? timeline.evictor().evict() : timeline.wal().unload();
+  if (!status && status.error().code != ErrorCode::kCanceled) on_failure(timeline, "could not unload or evict an idle timeline", status.error(), state);
 }
 
-void Offloader::failed(const Timeline& timeline, const char* what, const Error& error, State& state) {
-  const bool is_for_good = error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kInvalid;
-  state.pause = is_for_good ? kOffloadBackoff.max : kOffloadBackoff.next(state.pause);
-  state.retry_at = time_.now() + state.pause;
+void Offloader::on_failure(const Timeline& timeline, const char* log_message, const Error& error, State& state) {
+  const bool is_permanent = error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kInvalid;
+  state.backoff = is_permanent ? kOffloadBackoff.max : kOffloadBackoff.next(state.backoff);
+  state.retry_at = time_.now() + state.backoff;
   if (state.last_error == error.message) return;
   state.last_error = error.message;
-  log::write(is_for_good ? log::Level::kError : log::Level::kWarn, what,
-             {{"timeline", to_string(timeline.id())}, {"error", error}, {"retry_in_ms", state.pause.count()}});
+  log::write(is_permanent ? log::Level::kError : log::Level::kWarn, log_message,
+             {{"timeline", to_string(timeline.id())}, {"error", error}, {"retry_in_ms", state.backoff.count()}});
 }
 
-void Offloader::succeeded(State& state) {
+void Offloader::on_success(State& state) {
   state.waiting_since = {};
-  state.pause = Age(0);
+  state.backoff = Age(0);
   state.last_error.clear();
 }
 

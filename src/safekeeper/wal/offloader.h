@@ -3,7 +3,7 @@
 //
 // After an object store error it retries with a backoff of up to a minute, and trims nothing meanwhile. A content error
 // (other bytes under a segment's name, or damage in the local segment) is logged as an error and retried every minute.
-// Only one thread, owned by Safekeeper, calls round().
+// Only one thread, owned by Safekeeper, calls run_round().
 
 #pragma once
 
@@ -30,11 +30,11 @@ class Offloader {
       : options_(options), time_(time), metrics_(metrics) {}
 
   // Time since the last message from each other safekeeper. A safekeeper that never sent one has no entry.
-  using Silence = std::map<uint64_t, Age>;
+  using PeerSilence = std::map<uint64_t, Age>;
   // Runs one round for one timeline. Returns true if more work is ready.
-  bool round(Timeline& timeline, const Silence& silence);
+  bool run_round(Timeline& timeline, const PeerSilence& silence);
   // Drops the state of a deleted timeline.
-  void forget(const TenantTimelineId& id) { states_.erase(id); }
+  void remove_timeline(const TenantTimelineId& id) { states_.erase(id); }
 
  private:
   using TimePoint = TimeSource::TimePoint;
@@ -42,17 +42,17 @@ class Offloader {
     TimePoint waiting_since{};  // Since when an upload has been due without backup_lsn advancing. Zero if none is due.
     Lsn backup_lsn;             // The value at waiting_since.
     TimePoint retry_at{};
-    Age pause{0};
+    Age backoff{0};
     std::string last_error;     // The error that was last logged.
-    std::optional<SegmentCheck> check;  // Carried over between rounds.
-    TimePoint checked_at{};
+    std::optional<SegmentVerifier> verifier;  // Carried over between rounds.
+    TimePoint verifier_used_at{};
   };
-  bool offload(Timeline& timeline, const RetentionInputs& known, const Silence& silence, State& state);
-  Status offload_segments(Timeline& timeline, const RetentionInputs& known, SegmentCheck& check, bool& more);
-  void trim(Timeline& timeline, const RetentionInputs& known, State& state);
-  void sleep_if_idle(Timeline& timeline, const RetentionInputs& known, State& state);
-  void failed(const Timeline& timeline, const char* what, const Error& error, State& state);
-  void succeeded(State& state);
+  bool offload(Timeline& timeline, const RetentionInputs& inputs, const PeerSilence& silence, State& state);
+  Status offload_segments(Timeline& timeline, const RetentionInputs& inputs, SegmentVerifier& verifier, bool& has_more_work);
+  void trim(Timeline& timeline, const RetentionInputs& inputs, State& state);
+  void unload_if_idle(Timeline& timeline, const RetentionInputs& inputs, State& state);
+  void on_failure(const Timeline& timeline, const char* log_message, const Error& error, State& state);
+  void on_success(State& state);
 
   const Options options_;
   const TimeSource& time_;

@@ -12,7 +12,7 @@ namespace {
 Lsn segment_floor(Lsn lsn) { return pg::wal_segment_start(pg::wal_segment_number(lsn)); }
 
 // Hashes both ids, which ranks the members differently for each timeline (highest random weight hashing).
-uint64_t weight(uint64_t safekeeper_id, const TimelineId& timeline) {
+uint64_t uploader_weight(uint64_t safekeeper_id, const TimelineId& timeline) {
   uint64_t mixed = load<uint64_t>(timeline.bytes.data()) ^ (safekeeper_id * 0x9E3779B97F4A7C15ull);
   for (int i = 0; i < 2; ++i) {
     mixed = (mixed ^ (mixed >> 31)) * 0xBF58476D1CE4E5B9ull;
@@ -31,40 +31,40 @@ std::optional<uint64_t> segment_to_offload(Lsn start_lsn, Lsn backup_lsn, Lsn co
   return segno;
 }
 
-Lsn presumed_commit_lsn(Lsn reported, Age report_age, Lsn own_at_report, Lsn own_now) {
-  return report_age <= kNewsAreFresh && own_now > own_at_report ? reported + (own_now - own_at_report) : reported;
+Lsn estimate_peer_commit_lsn(Lsn reported, Age report_age, Lsn own_at_report, Lsn own_now) {
+  return report_age <= kMaxFreshReportAge && own_now > own_at_report ? reported + (own_now - own_at_report) : reported;
 }
 
 bool should_offload(uint64_t self, std::span<const UploaderCandidate> members, const TimelineId& timeline,
                     Age stuck_for) {
   Lsn newest;
   for (const UploaderCandidate& member : members) {
-    if (member.silent_for <= kPeerIsGone) newest = std::max(newest, member.commit_lsn);
+    if (member.silent_for <= kPeerSilenceTimeout) newest = std::max(newest, member.commit_lsn);
   }
-  int before_us = 0;  // Number of eligible members that rank before this one.
-  bool able = false;
+  int rank = 0;  // Number of eligible members that rank before this one.
+  bool is_self_eligible = false;
   for (const UploaderCandidate& member : members) {
-    const bool is_able = member.safekeeper_id == self || (member.silent_for <= kPeerIsGone &&
+    const bool is_eligible = member.safekeeper_id == self || (member.silent_for <= kPeerSilenceTimeout &&
                                                           newest - member.commit_lsn <= kUploaderMaxLag);
-    if (!is_able) continue;
+    if (!is_eligible) continue;
     if (member.safekeeper_id == self) {
-      able = newest <= member.commit_lsn || newest - member.commit_lsn <= kUploaderMaxLag;
-    } else if (weight(member.safekeeper_id, timeline) > weight(self, timeline)) {
-      ++before_us;
+      is_self_eligible = newest <= member.commit_lsn || newest - member.commit_lsn <= kUploaderMaxLag;
+    } else if (uploader_weight(member.safekeeper_id, timeline) > uploader_weight(self, timeline)) {
+      ++rank;
     }
   }
-  if (!able) ++before_us;  // A lagging member waits longer, but uploads if no other member does.
-  return stuck_for >= before_us * kUploaderIsStuck;
+  if (!is_self_eligible) ++rank;  // A lagging member waits longer, but uploads if no other member does.
+  return stuck_for >= rank * kUploaderStallTimeout;
 }
 
-Lsn trim_to(const LocalWal& wal) {
+Lsn trim_to(const TrimInputs& wal) {
   // WAL from here on must stay.
-  const Lsn bound = segment_floor(std::min({wal.backup_lsn, wal.commit_lsn, wal.verify_lsn}));
+  const Lsn safe_limit = segment_floor(std::min({wal.backup_lsn, wal.commit_lsn, wal.verify_lsn}));
   // WAL that readers may need also stays, up to keep_bytes.
-  Lsn wanted = bound;
-  for (const Lsn lsn : wal.wanted_from) wanted = std::min(wanted, segment_floor(lsn));
-  const Lsn furthest = wal.commit_lsn.bytes() > wal.keep_bytes ? segment_floor(Lsn(wal.commit_lsn.bytes() - wal.keep_bytes)) : Lsn();
-  return std::max(wal.local_start_lsn, std::min(bound, std::max(wanted, furthest)));
+  Lsn oldest_needed = safe_limit;
+  for (const Lsn lsn : wal.needed_lsns) oldest_needed = std::min(oldest_needed, segment_floor(lsn));
+  const Lsn keep_limit = wal.commit_lsn.bytes() > wal.keep_bytes ? segment_floor(Lsn(wal.commit_lsn.bytes() - wal.keep_bytes)) : Lsn();
+  return std::max(wal.local_start_lsn, std::min(safe_limit, std::max(oldest_needed, keep_limit)));
 }
 
 // The first matching row applies:
@@ -73,13 +73,13 @@ Lsn trim_to(const LocalWal& wal) {
 //   3 all finished segments are in the store   evict
 //   4 open                                     unload
 //   5 otherwise                                nothing
-IdleAction idle_action(const Idleness& idleness) {
-  const bool in_use = idleness.has_writers || idleness.has_readers || idleness.idle_for < idleness.idle_after;
+IdleAction idle_action(const IdleInputs& inputs) {
+  const bool in_use = inputs.has_writers || inputs.has_readers || inputs.idle_for < inputs.idle_timeout;
   if (in_use) return IdleAction::kNone;               // 1
-  if (idleness.is_evicted) return IdleAction::kNone;  // 2
-  const Lsn in_store = std::max(idleness.backup_lsn, backup_start(idleness.start_lsn));
-  if (idleness.has_store && segment_floor(idleness.flush_lsn) <= in_store) return IdleAction::kEvict;  // 3
-  return idleness.is_open ? IdleAction::kUnload : IdleAction::kNone;                                  // 4, 5
+  if (inputs.is_evicted) return IdleAction::kNone;  // 2
+  const Lsn in_store = std::max(inputs.backup_lsn, backup_start(inputs.start_lsn));
+  if (inputs.has_store && segment_floor(inputs.flush_lsn) <= in_store) return IdleAction::kEvict;  // 3
+  return inputs.is_open ? IdleAction::kUnload : IdleAction::kNone;                                  // 4, 5
 }
 
 }  // namespace helium::safekeeper

@@ -35,12 +35,12 @@ std::optional<uint64_t> segment_to_offload(Lsn start_lsn, Lsn backup_lsn, Lsn co
 // Returns the position where uploads begin, which is the start of the segment that contains start_lsn.
 Lsn backup_start(Lsn start_lsn);
 
-// presumed_commit_lsn() estimates a peer's current commit_lsn. The peer reported `reported` `report_age` ago, when ours
+// estimate_peer_commit_lsn() estimates a peer's current commit_lsn. The peer reported `reported` `report_age` ago, when ours
 // was `own_at_report`, and is assumed to have advanced as much as we did. Reports come only once per second, so without this
-// every member would consider the others lagging during a bulk load. A report older than kNewsAreFresh is not
+// every member would consider the others lagging during a bulk load. A report older than kMaxFreshReportAge is not
 // extrapolated, because that peer has left the timeline or cannot open it.
-inline constexpr Age kNewsAreFresh{3000};
-Lsn presumed_commit_lsn(Lsn reported, Age report_age, Lsn own_at_report, Lsn own_now);
+inline constexpr Age kMaxFreshReportAge{3000};
+Lsn estimate_peer_commit_lsn(Lsn reported, Age report_age, Lsn own_at_report, Lsn own_now);
 
 // What this member knows about one member, which may be itself.
 struct UploaderCandidate {
@@ -49,8 +49,8 @@ struct UploaderCandidate {
   Age silent_for{0};  // Time since its last message.
 };
 
-inline constexpr Age kPeerIsGone{10'000};        // Members that are silent for longer do not offload.
-inline constexpr Age kUploaderIsStuck{20'000};   // After this long without progress, the next member also uploads.
+inline constexpr Age kPeerSilenceTimeout{10'000};        // Members that are silent for longer do not offload.
+inline constexpr Age kUploaderStallTimeout{20'000};   // After this long without progress, the next member also uploads.
 inline constexpr uint64_t kUploaderMaxLag = 64ull * 1024 * 1024;  // Members that lag by more bytes do not offload.
 
 // Returns true if `self` should offload now. Members with the same information choose the same uploader, and the choice
@@ -61,19 +61,19 @@ bool should_offload(uint64_t self, std::span<const UploaderCandidate> members, c
 
 // -- local disk -------------------------------------------------------------------------------------------------------
 
-struct LocalWal {
+struct TrimInputs {
   Lsn local_start_lsn;  // Start of the first segment on disk.
   Lsn backup_lsn;
   Lsn commit_lsn;
   Lsn verify_lsn;       // Where recovery begins, according to the control file on disk.
   // Positions that may be read soon: those of connected feeds and replicas, of lagging members, and of the pageserver's
   // durable state.
-  std::vector<Lsn> wanted_from;
-  uint64_t keep_bytes = 0;  // At most this much WAL is kept for wanted_from.
+  std::vector<Lsn> needed_lsns;
+  uint64_t keep_bytes = 0;  // At most this much WAL is kept for needed_lsns.
 };
 
 // Returns the LSN before which local WAL may be removed. It is a segment start, but never below local_start_lsn.
-Lsn trim_to(const LocalWal& wal);
+Lsn trim_to(const TrimInputs& wal);
 
 // -- idle timelines ---------------------------------------------------------------------------------------------------
 
@@ -83,19 +83,19 @@ enum class IdleAction {
   kEvict,   // Free the memory and remove the local WAL.
 };
 
-struct Idleness {
+struct IdleInputs {
   bool has_store = false;
   bool is_open = false;      // WAL files are open for writing.
   bool is_evicted = false;
   bool has_writers = false;  // A proposer is connected, or a catch-up is running.
   bool has_readers = false;  // A feed has WAL to send.
   Age idle_for{0};           // Time since the last write, vote or read of WAL.
-  Age idle_after{0};
+  Age idle_timeout{0};
   Lsn start_lsn;             // The timeline's first LSN.
   Lsn backup_lsn;
   Lsn flush_lsn;
 };
 // Decides whether a timeline is unloaded or evicted now.
-IdleAction idle_action(const Idleness& idleness);
+IdleAction idle_action(const IdleInputs& inputs);
 
 }  // namespace helium::safekeeper

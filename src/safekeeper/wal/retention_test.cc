@@ -26,7 +26,7 @@ TEST(Retention, OnlyWholeCommittedSegmentsAreOffloaded) {
 
 // Goal: all members agree on one uploader, and timelines are spread over the members.
 // Method: each member decides from the same information.
-TEST(Retention, AllMembersAgreeOnOneWhoOffloads) {
+TEST(Retention, AllMembersChooseTheSameUploader) {
   std::map<uint64_t, int> chosen;
   for (int i = 0; i < 300; ++i) {
     const TimelineId timeline = random_id<TimelineId>();
@@ -52,7 +52,7 @@ TEST(Retention, ASilentOrLaggingMemberIsNotWaitedFor) {
       if (should_offload(id, members, timeline, Age(0))) first = id;
     }
     auto gone = members, lags = members;
-    gone[first - 1].silent_for = kPeerIsGone + Age(1);
+    gone[first - 1].silent_for = kPeerSilenceTimeout + Age(1);
     lags[first - 1].commit_lsn = seg(95);
     int after_gone = 0, after_lag = 0;
     for (uint64_t id = 1; id <= 3; ++id) {
@@ -66,12 +66,12 @@ TEST(Retention, ASilentOrLaggingMemberIsNotWaitedFor) {
   }
 }
 
-TEST(Retention, APeerIsTakenToKeepPaceOnlyWhileItsNewsAreFresh) {
-  EXPECT_EQ(presumed_commit_lsn(seg(9), kNewsAreFresh, seg(10), seg(20)), seg(19));
-  EXPECT_EQ(presumed_commit_lsn(seg(9), kNewsAreFresh + Age(1), seg(10), seg(20)), seg(9));
+TEST(Retention, PeerPositionIsExtrapolatedOnlyFromAFreshReport) {
+  EXPECT_EQ(estimate_peer_commit_lsn(seg(9), kMaxFreshReportAge, seg(10), seg(20)), seg(19));
+  EXPECT_EQ(estimate_peer_commit_lsn(seg(9), kMaxFreshReportAge + Age(1), seg(10), seg(20)), seg(9));
 }
 
-TEST(Retention, WhenNothingGetsDoneTheOthersHelpOneAfterAnother) {
+TEST(Retention, OtherMembersUploadInOrderWhenTheUploaderStalls) {
   const TimelineId timeline = random_id<TimelineId>();
   std::vector<UploaderCandidate> members;
   for (uint64_t id = 1; id <= 3; ++id) members.push_back({id, seg(100), Age(0)});
@@ -81,29 +81,29 @@ TEST(Retention, WhenNothingGetsDoneTheOthersHelpOneAfterAnother) {
     return count;
   };
   EXPECT_EQ(helpers(Age(0)), 1);
-  EXPECT_EQ(helpers(kUploaderIsStuck), 2);
-  EXPECT_EQ(helpers(2 * kUploaderIsStuck), 3);
+  EXPECT_EQ(helpers(kUploaderStallTimeout), 2);
+  EXPECT_EQ(helpers(2 * kUploaderStallTimeout), 3);
   // A member that knows no peers also uploads, and so does, eventually, one that lags all others.
   EXPECT_TRUE(should_offload(1, std::vector<UploaderCandidate>{{1, seg(1), Age(0)}}, timeline, Age(0)));
   members[0].commit_lsn = seg(1);
   EXPECT_FALSE(should_offload(1, members, timeline, Age(0)));
-  EXPECT_TRUE(should_offload(1, members, timeline, 3 * kUploaderIsStuck));
+  EXPECT_TRUE(should_offload(1, members, timeline, 3 * kUploaderStallTimeout));
 }
 
 // Checks over many combinations that WAL required by rules 2 and 3 of retention.h is never trimmed.
-TEST(Retention, WhatMustStayStays) {
+TEST(Retention, RequiredWalIsNeverTrimmed) {
   for (uint64_t seed = 0; seed < 20000; ++seed) {
     uint64_t state = seed * 0x9E3779B97F4A7C15ull + 1;
     const auto pick = [&](uint64_t limit) {
       state = state * 6364136223846793005ull + 1442695040888963407ull;
       return (state >> 33) % limit;
     };
-    LocalWal wal;
+    TrimInputs wal;
     wal.local_start_lsn = seg(pick(5));
     wal.backup_lsn = pick(4) == 0 ? Lsn() : seg(pick(12));
     wal.commit_lsn = seg(5 + pick(8), pick(kRetentionSegment));
     wal.verify_lsn = seg(4 + pick(8), pick(kRetentionSegment));
-    for (uint64_t i = pick(4); i > 0; --i) wal.wanted_from.push_back(seg(pick(14), pick(kRetentionSegment)));
+    for (uint64_t i = pick(4); i > 0; --i) wal.needed_lsns.push_back(seg(pick(14), pick(kRetentionSegment)));
     wal.keep_bytes = pick(10) * kRetentionSegment;
     const Lsn to = trim_to(wal);
     EXPECT_EQ(to.bytes() % kRetentionSegment, 0u);
@@ -112,49 +112,49 @@ TEST(Retention, WhatMustStayStays) {
     EXPECT_LE(to, wal.backup_lsn) << seed;
     EXPECT_LE(to, wal.verify_lsn) << seed;
     EXPECT_LE(to, wal.commit_lsn) << seed;
-    for (const Lsn wanted : wal.wanted_from) {
+    for (const Lsn wanted : wal.needed_lsns) {
       EXPECT_TRUE(to <= wanted || to + wal.keep_bytes <= wal.commit_lsn) << seed;
     }
   }
 }
 
-TEST(Retention, WithoutAStoreNothingLeaves) {
+TEST(Retention, WithoutAStoreNothingIsTrimmed) {
   EXPECT_EQ(trim_to({.local_start_lsn = seg(1), .backup_lsn = Lsn(), .commit_lsn = seg(50, 5), .verify_lsn = seg(50),
-                     .wanted_from = {}, .keep_bytes = 0}),
+                     .needed_lsns = {}, .keep_bytes = 0}),
             seg(1));
 }
 
-TEST(Retention, WalThatSomebodyReadsStaysForAWhile) {
-  LocalWal wal{.local_start_lsn = seg(1), .backup_lsn = seg(9), .commit_lsn = seg(9, 100), .verify_lsn = seg(9, 50),
-               .wanted_from = {}, .keep_bytes = 64 * kMiB};
+TEST(Retention, WalNeededByReadersStaysUpToTheLimit) {
+  TrimInputs wal{.local_start_lsn = seg(1), .backup_lsn = seg(9), .commit_lsn = seg(9, 100), .verify_lsn = seg(9, 50),
+               .needed_lsns = {}, .keep_bytes = 64 * kMiB};
   EXPECT_EQ(trim_to(wal), seg(9));
-  wal.wanted_from = {seg(7, 5), seg(8)};
+  wal.needed_lsns = {seg(7, 5), seg(8)};
   EXPECT_EQ(trim_to(wal), seg(7));
-  wal.wanted_from = {seg(2)};
+  wal.needed_lsns = {seg(2)};
   EXPECT_EQ(trim_to(wal), seg(5)) << "at most keep_bytes";
   wal.local_start_lsn = seg(8);
   EXPECT_EQ(trim_to(wal), seg(8)) << "never below local_start_lsn";
 }
 
-TEST(Retention, AnIdleTimelineLeavesMemoryAndWithAStoreTheDisk) {
-  const Idleness idle{.has_store = true, .is_open = true, .idle_for = Age(1000), .idle_after = Age(1000),
+TEST(Retention, IdleTimelineIsUnloadedOrWithAStoreEvicted) {
+  const IdleInputs idle{.has_store = true, .is_open = true, .idle_for = Age(1000), .idle_timeout = Age(1000),
                       .start_lsn = seg(1, 40), .backup_lsn = seg(3), .flush_lsn = seg(3, 500)};
   EXPECT_EQ(idle_action(idle), IdleAction::kEvict);
   auto changed = [&](auto change) {
-    Idleness other = idle;
+    IdleInputs other = idle;
     change(other);
     return idle_action(other);
   };
-  EXPECT_EQ(changed([](Idleness& i) { i.idle_for = Age(999); }), IdleAction::kNone);
-  EXPECT_EQ(changed([](Idleness& i) { i.has_writers = true; }), IdleAction::kNone);
-  EXPECT_EQ(changed([](Idleness& i) { i.has_readers = true; }), IdleAction::kNone);
-  EXPECT_EQ(changed([](Idleness& i) { i.is_evicted = true; }), IdleAction::kNone);
-  EXPECT_EQ(changed([](Idleness& i) { i.has_store = false; }), IdleAction::kUnload);
-  EXPECT_EQ(changed([](Idleness& i) { i.backup_lsn = seg(2); }), IdleAction::kUnload) << "not all is offloaded";
-  EXPECT_EQ(changed([](Idleness& i) { i.backup_lsn = Lsn(), i.flush_lsn = seg(1, 90); }), IdleAction::kEvict)
+  EXPECT_EQ(changed([](IdleInputs& i) { i.idle_for = Age(999); }), IdleAction::kNone);
+  EXPECT_EQ(changed([](IdleInputs& i) { i.has_writers = true; }), IdleAction::kNone);
+  EXPECT_EQ(changed([](IdleInputs& i) { i.has_readers = true; }), IdleAction::kNone);
+  EXPECT_EQ(changed([](IdleInputs& i) { i.is_evicted = true; }), IdleAction::kNone);
+  EXPECT_EQ(changed([](IdleInputs& i) { i.has_store = false; }), IdleAction::kUnload);
+  EXPECT_EQ(changed([](IdleInputs& i) { i.backup_lsn = seg(2); }), IdleAction::kUnload) << "not all is offloaded";
+  EXPECT_EQ(changed([](IdleInputs& i) { i.backup_lsn = Lsn(), i.flush_lsn = seg(1, 90); }), IdleAction::kEvict)
       << "in its first segment";
-  EXPECT_EQ(changed([](Idleness& i) { i.has_store = i.is_open = false; }), IdleAction::kNone);
-  EXPECT_EQ(changed([](Idleness& i) { i.is_open = false; }), IdleAction::kEvict) << "unloaded, but not evicted";
+  EXPECT_EQ(changed([](IdleInputs& i) { i.has_store = i.is_open = false; }), IdleAction::kNone);
+  EXPECT_EQ(changed([](IdleInputs& i) { i.is_open = false; }), IdleAction::kEvict) << "unloaded, but not evicted";
 }
 
 }  // namespace

@@ -35,57 +35,57 @@ std::vector<std::string_view> split(std::string_view text, char separator) {
 
 }  // namespace
 
-std::string to_string(const PartialName& name) {
+std::string to_string(const PartialSegmentName& name) {
   return fmt::format("{}_{}_{:016X}_{:016X}_{:08X}_sk{}{}", pg::wal_segment_name(kArchivePgTimeline, name.segno), name.log_term,
                      name.flush_lsn.bytes(), name.commit_lsn.bytes(), name.crc, name.safekeeper_id, kPartialSuffix);
 }
 
-Result<PartialName> parse_partial_name(std::string_view text) {
-  const auto wrong = [&] { return fail(ErrorCode::kCorrupt, fmt::format("'{}' is not a valid name of a partial WAL segment", text)); };
-  if (!text.ends_with(kPartialSuffix)) return wrong();
+Result<PartialSegmentName> parse_partial_name(std::string_view text) {
+  const auto invalid_name = [&] { return fail(ErrorCode::kCorrupt, fmt::format("'{}' is not a valid name of a partial WAL segment", text)); };
+  if (!text.ends_with(kPartialSuffix)) return invalid_name();
   const auto parts = split(text.substr(0, text.size() - kPartialSuffix.size()), '_');
-  if (parts.size() != 6 || !parts[5].starts_with("sk")) return wrong();
-  PartialName name;
+  if (parts.size() != 6 || !parts[5].starts_with("sk")) return invalid_name();
+  PartialSegmentName name;
   const auto segno = parse_segment_name(parts[0]);
   uint64_t flush = 0, commit = 0;
   if (!segno || !parse_number(parts[1], 10, name.log_term) || !parse_number(parts[2], 16, flush) ||
       !parse_number(parts[3], 16, commit) || !parse_number(parts[4], 16, name.crc) ||
       !parse_number(parts[5].substr(2), 10, name.safekeeper_id)) {
-    return wrong();
+    return invalid_name();
   }
   name.segno = *segno;
   name.flush_lsn = Lsn(flush);
   name.commit_lsn = Lsn(commit);
-  if (pg::wal_segment_number(name.flush_lsn) != name.segno || to_string(name) != text) return wrong();
+  if (pg::wal_segment_number(name.flush_lsn) != name.segno || to_string(name) != text) return invalid_name();
   return name;
 }
 
-bool fits(const PartialName& name, ByteView content) {
+bool matches_name(const PartialSegmentName& name, ByteView content) {
   return content.size() == pg::wal_segment_offset(name.flush_lsn) && crc32c(content) == name.crc;
 }
 
 WalArchive::WalArchive(std::shared_ptr<ObjectStore> store, const TenantTimelineId& timeline)
-    : store_(std::move(store)), folder_(*store_, timeline) {}
+    : store_(std::move(store)), wal_dir_(*store_, timeline) {}
 
-std::string WalArchive::describe() const { return fmt::format("{} in {}", folder_.prefix(), store_->describe()); }
+std::string WalArchive::describe() const { return fmt::format("{} in {}", wal_dir_.prefix(), store_->describe()); }
 
 Status WalArchive::put_segment(uint64_t segno, ByteView segment, const std::string& file) {
   CHECK(segment.size() == pg::kWalSegmentSize);
-  const std::string key = folder_.segment_key(segno);
+  const std::string key = wal_dir_.segment_key(segno);
   const Status put = store_->put_or_link(key, segment, file);
   if (put || put.error().code != ErrorCode::kExists) return put;
-  HELIUM_ASSIGN(const Bytes there, store_->get(key));
-  if (std::ranges::equal(there, segment)) return {};
-  const auto differs = std::ranges::mismatch(there, segment);
+  HELIUM_ASSIGN(const Bytes existing, store_->get(key));
+  if (std::ranges::equal(existing, segment)) return {};
+  const auto difference = std::ranges::mismatch(existing, segment);
   return fail(ErrorCode::kCorrupt,
               fmt::format("object '{}' in {} differs from this safekeeper's committed WAL at offset {} (the object has "
                           "{} bytes)",
-                          key, store_->describe(), differs.in1 - there.begin(), there.size()),
+                          key, store_->describe(), difference.in1 - existing.begin(), existing.size()),
               "Compare both copies with pg_waldump, and move the wrong one away.");
 }
 
 Result<bool> WalArchive::has_segment(uint64_t segno) const {
-  const Result<uint64_t> size = store_->size(folder_.segment_key(segno));
+  const Result<uint64_t> size = store_->size(wal_dir_.segment_key(segno));
   if (!size && size.error().code == ErrorCode::kNotFound) return false;
   if (!size) return fail(size.error());
   return *size == pg::kWalSegmentSize;
@@ -95,9 +95,9 @@ Status WalArchive::read(Lsn start, MutableByteView bytes) const {
   while (!bytes.empty()) {
     const uint32_t offset = pg::wal_segment_offset(start);
     const MutableByteView part = bytes.first(std::min<uint64_t>(bytes.size(), pg::kWalSegmentSize - offset));
-    if (Status got = store_->get_range(folder_.segment_key(pg::wal_segment_number(start)), offset, part); !got) {
-      Error error = std::move(got).error();
-      if (error.code == ErrorCode::kNotFound) error = explain_missing(start, std::move(error));
+    if (Status status = store_->get_range(wal_dir_.segment_key(pg::wal_segment_number(start)), offset, part); !status) {
+      Error error = std::move(status).error();
+      if (error.code == ErrorCode::kNotFound) error = missing_segment_error(start, std::move(error));
       return fail(std::move(error).context(fmt::format("read WAL at {} from the object store", helium::to_string(start))));
     }
     start = start + part.size();
@@ -106,64 +106,64 @@ Status WalArchive::read(Lsn start, MutableByteView bytes) const {
   return {};
 }
 
-Error WalArchive::explain_missing(Lsn at, Error error) const {
-  const Lsn kept_from = horizon().value_or(WalHorizon()).kept_from_lsn();
-  if (at >= kept_from) return {ErrorCode::kLsnTooOld, std::move(error.message)};
+Error WalArchive::missing_segment_error(Lsn at, Error error) const {
+  const Lsn first_retained_lsn = horizon().value_or(WalHorizon()).retained_from_lsn();
+  if (at >= first_retained_lsn) return {ErrorCode::kLsnTooOld, std::move(error.message)};
   return {.code = ErrorCode::kLsnTooOld,
           .message = fmt::format("WAL before {} has expired because it is older than the retention period",
-                                 helium::to_string(kept_from)),
+                                 helium::to_string(first_retained_lsn)),
           .hint = "Recreate a standby that needs this WAL from a new base backup."};
 }
 
 Result<Lsn> WalArchive::end_of_segments(Lsn from) const {
-  HELIUM_ASSIGN(const WalFolder::Content content, folder_.list());
+  HELIUM_ASSIGN(const WalDir::Content content, wal_dir_.list());
   uint64_t next = pg::wal_segment_number(from);
   while (content.segments.contains(next)) ++next;
   return pg::wal_segment_start(next);
 }
 
-Result<std::string> WalArchive::put_partial(PartialName name, ByteView content) {
+Result<std::string> WalArchive::put_partial(PartialSegmentName name, ByteView content) {
   CHECK(content.size() == pg::wal_segment_offset(name.flush_lsn));
   name.crc = crc32c(content);
   const std::string text = to_string(name);
-  HELIUM_TRY(store_->put(folder_.prefix() + text, content, PutMode::kReplace));
+  HELIUM_TRY(store_->put(wal_dir_.prefix() + text, content, PutMode::kReplace));
   HELIUM_TRY(get_partial(text));
   return text;
 }
 
 Result<Bytes> WalArchive::get_partial(std::string_view text) const {
-  HELIUM_ASSIGN(const PartialName name, parse_partial_name(text));
-  HELIUM_ASSIGN(Bytes content, store_->get(folder_.prefix() + std::string(text)));
-  if (!fits(name, content)) {
+  HELIUM_ASSIGN(const PartialSegmentName name, parse_partial_name(text));
+  HELIUM_ASSIGN(Bytes content, store_->get(wal_dir_.prefix() + std::string(text)));
+  if (!matches_name(name, content)) {
     return fail(ErrorCode::kCorrupt, fmt::format("object '{}{}' in {} does not match the size and checksum in its name: it has {} bytes and CRC {:08X}",
-                                                 folder_.prefix(), text, store_->describe(), content.size(), crc32c(content)));
+                                                 wal_dir_.prefix(), text, store_->describe(), content.size(), crc32c(content)));
   }
   return content;
 }
 
 Status WalArchive::remove_partials(uint64_t safekeeper_id, std::string_view keep) {
-  HELIUM_ASSIGN(const auto objects, store_->list(folder_.prefix()));
+  HELIUM_ASSIGN(const auto objects, store_->list(wal_dir_.prefix()));
   for (const ObjectInfo& object : objects) {
-    const std::string_view text = std::string_view(object.key).substr(folder_.prefix().size());
+    const std::string_view text = std::string_view(object.key).substr(wal_dir_.prefix().size());
     const auto name = parse_partial_name(text);
     if (name && name->safekeeper_id == safekeeper_id && text != keep) HELIUM_TRY(store_->remove(object.key));
   }
   return {};
 }
 
-struct SegmentCheck::State {
+struct SegmentVerifier::State {
   pg::WalStreamDecoder decoder;
 };
 
-SegmentCheck::SegmentCheck(Lsn timeline_start) : timeline_start_(timeline_start) {}
-SegmentCheck::~SegmentCheck() = default;
+SegmentVerifier::SegmentVerifier(Lsn timeline_start) : timeline_start_(timeline_start) {}
+SegmentVerifier::~SegmentVerifier() = default;
 
-bool SegmentCheck::stands_before(uint64_t segno) const { return state_ && state_->decoder.fed_lsn() == pg::wal_segment_start(segno); }
+bool SegmentVerifier::is_positioned_at(uint64_t segno) const { return state_ && state_->decoder.fed_lsn() == pg::wal_segment_start(segno); }
 
-Status SegmentCheck::check(uint64_t segno, ByteView segment) {
+Status SegmentVerifier::check(uint64_t segno, ByteView segment) {
   CHECK(segment.size() == pg::kWalSegmentSize);
   const Lsn start = pg::wal_segment_start(segno);
-  if (!stands_before(segno)) {
+  if (!is_positioned_at(segno)) {
     state_.reset();
     Lsn first = timeline_start_;
     if (pg::wal_segment_number(timeline_start_) != segno) {

@@ -15,25 +15,25 @@
 #include "common/base/ids.h"
 #include "common/base/lsn.h"
 #include "common/base/result.h"
-#include "common/object_store/wal_folder.h"
+#include "common/object_store/wal_dir.h"
 
 namespace helium::safekeeper {
 
 // Identifies a partial segment, which holds a safekeeper's last segment up to flush_lsn at the time of eviction.
-struct PartialName {
+struct PartialSegmentName {
   uint64_t segno = 0;
   uint64_t log_term = 0;
   Lsn flush_lsn;
   Lsn commit_lsn;
   uint32_t crc = 0;  // CRC-32C of the content.
   uint64_t safekeeper_id = 0;
-  friend bool operator==(const PartialName&, const PartialName&) = default;
+  friend bool operator==(const PartialSegmentName&, const PartialSegmentName&) = default;
 };
 // Returns the object's name without the key prefix.
-std::string to_string(const PartialName& name);
-Result<PartialName> parse_partial_name(std::string_view text);
+std::string to_string(const PartialSegmentName& name);
+Result<PartialSegmentName> parse_partial_name(std::string_view text);
 // Returns true if the size and checksum of `content` match the name.
-bool fits(const PartialName& name, ByteView content);
+bool matches_name(const PartialSegmentName& name, ByteView content);
 
 class WalArchive {
  public:
@@ -50,11 +50,11 @@ class WalArchive {
   // Returns the end of the contiguous run of stored segments that begins at the segment start `from`.
   Result<Lsn> end_of_segments(Lsn from) const;
   // Returns the expiry horizon. Segments before it have expired.
-  Result<WalHorizon> horizon() const { return folder_.horizon(); }
+  Result<WalHorizon> horizon() const { return wal_dir_.horizon(); }
 
   // Uploads a partial segment, verifies it by reading it back, and returns its name. `content` is the segment up to
   // name.flush_lsn. This function sets name.crc.
-  Result<std::string> put_partial(PartialName name, ByteView content);
+  Result<std::string> put_partial(PartialSegmentName name, ByteView content);
   // Downloads a partial segment and verifies it against its name.
   Result<Bytes> get_partial(std::string_view name) const;
   // Removes this safekeeper's partial segments except the one named `keep`, which may be empty.
@@ -64,23 +64,23 @@ class WalArchive {
   std::string describe() const;
 
  private:
-  Error explain_missing(Lsn at, Error error) const;
+  Error missing_segment_error(Lsn at, Error error) const;
 
   const std::shared_ptr<ObjectStore> store_;
-  const WalFolder folder_;
+  const WalDir wal_dir_;
 };
 
 // Validates the pages and records of segments before they are uploaded. Pass the segments in order. To check a record
 // that crosses into the first segment, pass the preceding segment to check() first. A new instance knows no earlier
 // segments.
-class SegmentCheck {
+class SegmentVerifier {
  public:
-  explicit SegmentCheck(Lsn timeline_start);
-  ~SegmentCheck();
+  explicit SegmentVerifier(Lsn timeline_start);
+  ~SegmentVerifier();
   // Returns kCorrupt, with the position, if the segment is damaged.
   Status check(uint64_t segno, ByteView segment);
   // Returns true if the last segment that passed check() is the one before `segno`.
-  bool stands_before(uint64_t segno) const;
+  bool is_positioned_at(uint64_t segno) const;
 
  private:
   const Lsn timeline_start_;

@@ -9,7 +9,7 @@ namespace helium::safekeeper {
 namespace {
 
 using test::kStart;
-using test::WalMaker;
+using test::WalGenerator;
 
 constexpr uint64_t kArchiveSegment = pg::kWalSegmentSize;
 
@@ -24,7 +24,7 @@ class Archive : public ::testing::Test {
   WalArchive archive_{store_, id_};
 };
 
-TEST_F(Archive, SegmentsAreReadBackAcrossTheirBorders) {
+TEST_F(Archive, SegmentsAreReadBackAcrossBoundaries) {
   ASSERT_TRUE(archive_.put_segment(2, segment('b')));
   ASSERT_TRUE(archive_.put_segment(3, segment('c')));
   Bytes bytes(20);
@@ -35,7 +35,7 @@ TEST_F(Archive, SegmentsAreReadBackAcrossTheirBorders) {
 }
 
 // Two safekeepers may upload the same segment. An upload with different bytes is refused and the object stays.
-TEST_F(Archive, TheSameSegmentAgainIsFineAnotherOneIsRefused) {
+TEST_F(Archive, RepeatedUploadSucceedsOnlyWithTheSameBytes) {
   ASSERT_TRUE(archive_.put_segment(2, segment('b')));
   EXPECT_TRUE(archive_.put_segment(2, segment('b')));
   Bytes other = segment('b');
@@ -48,7 +48,7 @@ TEST_F(Archive, TheSameSegmentAgainIsFineAnotherOneIsRefused) {
 }
 
 // The names are spelled out because they are part of the storage format.
-TEST_F(Archive, TheHighestHorizonTellsWhatHasExpiredFromWhatIsLost) {
+TEST_F(Archive, HighestHorizonDistinguishesExpiredFromLostWal) {
   for (const char* name : {"horizon/0000000003000A28_12", "horizon/0000000002000000_9"}) {
     ASSERT_TRUE(store_->put(key(name), {}, PutMode::kIfAbsent));
   }
@@ -60,7 +60,7 @@ TEST_F(Archive, TheHighestHorizonTellsWhatHasExpiredFromWhatIsLost) {
   EXPECT_EQ(archive_.horizon().error().code, ErrorCode::kCorrupt);
 }
 
-TEST_F(Archive, KnowsHowFarItReachesWithoutAGap) {
+TEST_F(Archive, FindsTheEndOfContiguousSegments) {
   const auto end = [&](uint64_t from) { return *archive_.end_of_segments(Lsn(from * kArchiveSegment)); };
   EXPECT_EQ(end(2), Lsn(2 * kArchiveSegment));
   for (const uint64_t segno : {2, 3, 5, 255, 256, 257}) ASSERT_TRUE(archive_.put_segment(segno, segment('x')));
@@ -74,7 +74,7 @@ TEST_F(Archive, KnowsHowFarItReachesWithoutAGap) {
 }
 
 TEST(PartialNames, RoundTripAndEveryDamagedName) {
-  const PartialName name{.segno = 3, .log_term = 12, .flush_lsn = Lsn(0x3A1B2C8), .commit_lsn = Lsn(0x3A1B200),
+  const PartialSegmentName name{.segno = 3, .log_term = 12, .flush_lsn = Lsn(0x3A1B2C8), .commit_lsn = Lsn(0x3A1B200),
                          .crc = 0x5F3A0C11, .safekeeper_id = 2};
   const std::string text = to_string(name);
   EXPECT_EQ(text, "000000010000000000000003_12_0000000003A1B2C8_0000000003A1B200_5F3A0C11_sk2.partial");
@@ -124,7 +124,7 @@ TEST_F(Archive, OldPartialsOfThisSafekeeperAreRemovedAndNothingElse) {
 // Goal: damage anywhere in a segment is detected before the upload, including in a record that spans two segments.
 // Method: flip bits at many positions in two segments of real WAL, and check the segments in order.
 TEST(SegmentChecks, DamageIsFoundAnywhere) {
-  WalMaker maker(kStart);
+  WalGenerator maker(kStart);
   const uint64_t first = pg::wal_segment_number(kStart);
   const std::vector<Bytes> made = pg::build_sparse_segments(kStart, {}, test::kSystemId, test::kPgVersion);
   Bytes wal = made.at(0);
@@ -133,14 +133,14 @@ TEST(SegmentChecks, DamageIsFoundAnywhere) {
   wal.resize(3 * kArchiveSegment);
   std::ranges::copy(ByteView(records).first(2 * kArchiveSegment - offset), wal.begin() + static_cast<ptrdiff_t>(offset));
   const auto check = [&]() -> Status {
-    SegmentCheck checker(kStart);
+    SegmentVerifier checker(kStart);
     HELIUM_TRY(checker.check(first, ByteView(wal).first(kArchiveSegment)));
     return checker.check(first + 1, ByteView(wal).subspan(kArchiveSegment, kArchiveSegment));
   };
   const Status good = check();
   ASSERT_TRUE(good) << good.error().message;
   {
-    SegmentCheck alone(kStart);
+    SegmentVerifier alone(kStart);
     EXPECT_TRUE(alone.check(first + 1, ByteView(wal).subspan(kArchiveSegment, kArchiveSegment))) << "begins in the midst of a record";
   }
   for (const uint64_t at : {offset + 30, uint64_t{1'000'000}, kArchiveSegment - 5, kArchiveSegment + 45, kArchiveSegment + 5'000'000, 2 * kArchiveSegment - 40'000}) {

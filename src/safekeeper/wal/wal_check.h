@@ -25,15 +25,15 @@ using ReadWal = std::function<Status(Lsn start, MutableByteView bytes)>;
 struct WalToCheck {
   // Either a record end (the timeline's start) or a segment start. In the second case, the check starts with the first
   // record that begins in that segment.
-  Lsn first;
-  Lsn synced;  // WAL up to here must exist.
+  Lsn start_lsn;
+  Lsn synced_lsn;  // WAL up to here must exist.
   int pg_version = 0;
   uint64_t system_id = 0;
 };
 
 struct WalDamage {
   Lsn lsn;           // Start of the first bad record, or of the segment with a bad header.
-  std::string what;  // Description of the damage.
+  std::string description;  // Description of the damage.
   friend bool operator==(const WalDamage&, const WalDamage&) = default;
 };
 
@@ -45,16 +45,16 @@ struct WalCheckResult {
   std::optional<WalDamage> damage;
 };
 
-// Checks the WAL, and calls `seen` for each valid record in order.
+// Checks the WAL, and calls `on_record` for each valid record in order.
 WalCheckResult check_wal(const WalToCheck& wal, const ReadWal& read,
-                         const std::function<void(const pg::WalRecordView&)>& seen = {});
+                         const std::function<void(const pg::WalRecordView&)>& on_record = {});
 
 // Distinguishes damage from a torn tail when no valid record begins at `record_end`. Returns a WAL page so far after
 // `record_end` that the bytes between must have been synced, which proves damage. Returns nullopt if there is no such
 // page, so `record_end` is the true end.
-std::optional<Lsn> find_wal_behind(Lsn record_end, const ReadWal& read);
+std::optional<Lsn> find_wal_after(Lsn record_end, const ReadWal& read);
 
 // Formats an LSN like "segment 000000010000000000000001 offset 24".
-std::string wal_place_name(Lsn lsn);
+std::string format_wal_location(Lsn lsn);
 
 }  // namespace helium::safekeeper

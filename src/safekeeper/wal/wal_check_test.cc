@@ -16,7 +16,7 @@ namespace helium::safekeeper {
 namespace {
 
 using test::kStart;
-using test::WalMaker;
+using test::WalGenerator;
 
 // A timeline's segments in memory.
 class Segments {
@@ -41,7 +41,7 @@ class Segments {
   void cut(uint64_t segno, size_t size) { segments_.at(segno).resize(size); }
 
   WalCheckResult check(Lsn first, Lsn synced, uint64_t system_id = test::kSystemId) const {
-    return check_wal({.first = first, .synced = synced, .pg_version = test::kPgVersion, .system_id = system_id},
+    return check_wal({.start_lsn = first, .synced_lsn = synced, .pg_version = test::kPgVersion, .system_id = system_id},
                      [this](Lsn at, MutableByteView bytes) { return read(at, bytes); });
   }
 
@@ -61,7 +61,7 @@ struct Sample {
   Segments segments{kStart};
   std::vector<Lsn> ends{kStart};
   explicit Sample(size_t bytes, size_t data_size = 5000) {
-    WalMaker maker(kStart);
+    WalGenerator maker(kStart);
     while (maker.end() < kStart + bytes) {
       const Lsn at = maker.end();
       segments.put(at, maker.record(data_size));
@@ -71,34 +71,34 @@ struct Sample {
   Lsn end() const { return ends.back(); }
 };
 
-TEST(WalCheck, SoundWalIsGoodFromTheTimelinesStartAndFromEachSegmentsStart) {
+TEST(WalCheck, ValidWalPassesFromTheTimelineStartAndEachSegmentStart) {
   const Sample sample(40 << 20, 900'000);
   const WalCheckResult all = sample.segments.check(kStart, sample.end());
-  EXPECT_FALSE(all.damage) << all.damage->what;
+  EXPECT_FALSE(all.damage) << all.damage->description;
   EXPECT_EQ(all.records, sample.ends.size() - 1);
   EXPECT_EQ(all.end, sample.end());
   for (uint64_t segno = pg::wal_segment_number(kStart) + 1; segno <= pg::wal_segment_number(sample.end()); ++segno) {
     const WalCheckResult part = sample.segments.check(pg::wal_segment_start(segno), sample.end());
-    EXPECT_FALSE(part.damage) << part.damage->what;
+    EXPECT_FALSE(part.damage) << part.damage->description;
     EXPECT_EQ(part.end, sample.end());
     EXPECT_LT(part.records, all.records);
     EXPECT_GT(part.records, 0u);
   }
 }
 
-TEST(WalCheck, ATornTailBehindWhatWasSyncedIsNoDamageAndASyncedOneIs) {
+TEST(WalCheck, TornTailIsDamageOnlyIfItWasSynced) {
   const Sample whole(100'000);
   for (const size_t torn : {1, 24, 4000}) {
     Sample sample(100'000);
     const Lsn last = sample.ends[sample.ends.size() - 2];
     sample.segments.put(last + torn, Bytes(sample.end() - last - torn));
     const WalCheckResult tail = sample.segments.check(kStart, last);
-    EXPECT_FALSE(tail.damage) << tail.damage->what;
+    EXPECT_FALSE(tail.damage) << tail.damage->description;
     EXPECT_EQ(tail.end, last);
     const WalCheckResult damaged = sample.segments.check(kStart, sample.end());
     ASSERT_TRUE(damaged.damage.has_value()) << torn;
     EXPECT_EQ(damaged.damage->lsn, last);
-    EXPECT_NE(damaged.damage->what.find("synced"), std::string::npos) << damaged.damage->what;
+    EXPECT_NE(damaged.damage->description.find("synced"), std::string::npos) << damaged.damage->description;
   }
 }
 
@@ -115,7 +115,7 @@ TEST(WalCheck, EveryFlippedBitInSyncedWalIsFoundInItsRecord) {
     // Readers ignore xlp_tli and the page header's padding, and no checksum covers the padding after a record.
     const bool unchecked = (on_page >= 4 && on_page < 8) || (on_page >= 20 && on_page < 24) || !result.damage;
     if (!unchecked) {
-      EXPECT_EQ(result.damage->lsn, record) << to_string(at) << ": " << result.damage->what;
+      EXPECT_EQ(result.damage->lsn, record) << to_string(at) << ": " << result.damage->description;
     } else if (on_page >= 24) {
       const Lsn next = *std::upper_bound(sample.ends.begin(), sample.ends.end(), at);
       EXPECT_LT(next - at, 8u) << "not seen at " << to_string(at);
@@ -133,7 +133,7 @@ TEST(WalCheck, MissingShortAndForeignSegments) {
     const auto damage = sample.segments.check(kStart, sample.end()).damage;
     ASSERT_TRUE(damage.has_value());
     EXPECT_EQ(damage->lsn, pg::wal_segment_start(second));
-    EXPECT_NE(damage->what.find("missing"), std::string::npos) << damage->what;
+    EXPECT_NE(damage->description.find("missing"), std::string::npos) << damage->description;
   }
   {
     Sample sample(40 << 20, 900'000);
@@ -144,18 +144,18 @@ TEST(WalCheck, MissingShortAndForeignSegments) {
     const Sample sample(1 << 20);
     const auto damage = sample.segments.check(kStart, sample.end(), 42).damage;
     ASSERT_TRUE(damage.has_value());
-    EXPECT_NE(damage->what.find("system identifier"), std::string::npos) << damage->what;
+    EXPECT_NE(damage->description.find("system identifier"), std::string::npos) << damage->description;
   }
 }
 
-TEST(WalCheck, WalFarBehindABadRecordProvesDamageAlsoBehindWhatTheControlFileKnows) {
+TEST(WalCheck, WalFarAfterABadRecordProvesDamageEvenAfterFlushedLsn) {
   Sample sample(10 << 20, 100'000);
   const Lsn bad = sample.ends[5];
   sample.segments.at(bad + 40) ^= std::byte{1};
   const auto damage = sample.segments.check(kStart, kStart).damage;
   ASSERT_TRUE(damage.has_value());
   EXPECT_EQ(damage->lsn, bad);
-  EXPECT_NE(damage->what.find("there is WAL at"), std::string::npos) << damage->what;
+  EXPECT_NE(damage->description.find("there is WAL at"), std::string::npos) << damage->description;
 }
 
 TEST(WalCheck, AnUnusedSegmentPreparedAheadIsNoDamage) {
@@ -166,13 +166,13 @@ TEST(WalCheck, AnUnusedSegmentPreparedAheadIsNoDamage) {
 
 // --- a data directory, as `safekeeper dump` and `safekeeper verify` see it
 
-struct Folder {
-  test::TempFolder datadir;
+struct Dir {
+  test::TempDir datadir;
   TenantTimelineId id{random_id<TenantId>(), random_id<TimelineId>()};
   Lsn end;
 
-  Folder() {
-    const auto folder = datadir.path() / to_string(id.tenant) / to_string(id.timeline);
+  Dir() {
+    const auto dir = datadir.path() / to_string(id.tenant) / to_string(id.timeline);
     ControlFile control;
     control.safekeeper_id = 1;
     control.id = id;
@@ -181,23 +181,23 @@ struct Folder {
     control.acceptor.membership.members = {{1, "h", 1, 2}};
     control.acceptor.start_lsn = control.acceptor.commit_lsn = control.verify_lsn = control.local_start_lsn = kStart;
     control.flushed_lsn = kStart;
-    EXPECT_TRUE(real_disk()->make_folders(folder));
-    EXPECT_TRUE(WalStorage::create(*real_disk(), folder, kStart, test::kSystemId, test::kPgVersion));
-    auto storage = WalStorage::open(real_disk(), folder, {kStart, kStart});
-    WalMaker maker(kStart);
+    EXPECT_TRUE(real_disk()->make_dirs(dir));
+    EXPECT_TRUE(WalStorage::create(*real_disk(), dir, kStart, test::kSystemId, test::kPgVersion));
+    auto storage = WalStorage::open(real_disk(), dir, {kStart, kStart});
+    WalGenerator maker(kStart);
     EXPECT_TRUE((*storage)->write(maker.records(100'000, 3000)));
     (*storage)->sync();
     control.flushed_lsn = end = maker.end();
-    EXPECT_TRUE(real_disk()->replace_file(folder / kControlFileName, encode_control_file(control)));
+    EXPECT_TRUE(real_disk()->replace_file(dir / kControlFileName, encode_control_file(control)));
   }
-  std::filesystem::path folder() const { return datadir.path() / to_string(id.tenant) / to_string(id.timeline); }
+  std::filesystem::path dir() const { return datadir.path() / to_string(id.tenant) / to_string(id.timeline); }
 };
 
-TEST(Inspect, ASoundTimelineIsGoodAndAllItsPartsAreNamed) {
-  const Folder made;
+TEST(Inspect, ValidTimelineIsReportedWithAllItsFiles) {
+  const Dir made;
   ASSERT_EQ(*list_timelines(made.datadir.path()), std::vector{made.id});
-  const TimelineReport report = inspect_timeline(made.datadir.path(), made.id, {.with_sums = true});
-  EXPECT_TRUE(report.is_good());
+  const TimelineReport report = inspect_timeline(made.datadir.path(), made.id, {.with_checksums = true});
+  EXPECT_TRUE(report.is_valid());
   EXPECT_EQ(report.wal.end, made.end);
   ASSERT_EQ(report.segments.size(), 1u);
   EXPECT_EQ(report.segments[0].records, report.wal.records);
@@ -209,10 +209,10 @@ TEST(Inspect, ASoundTimelineIsGoodAndAllItsPartsAreNamed) {
 }
 
 TEST(Inspect, DamageIsNamedWithSegmentOffsetAndPosition) {
-  const Folder made;
+  const Dir made;
   const Lsn bad = kStart + 10'000;
   {
-    auto file = real_disk()->open_file(segment_path(made.folder(), 1), Disk::Access::kReadWrite);
+    auto file = real_disk()->open_file(segment_path(made.dir(), 1), Disk::Access::kReadWrite);
     const Bytes junk(16, std::byte{0xAA});
     ASSERT_TRUE((*file)->write_at(pg::wal_segment_offset(bad), junk));
   }
@@ -226,11 +226,11 @@ TEST(Inspect, DamageIsNamedWithSegmentOffsetAndPosition) {
   EXPECT_NE(verdicts_json({report}).find("\"damaged\""), std::string::npos);
 }
 
-TEST(Inspect, AControlFileThatCannotBeReadIsSaidSo) {
-  const Folder made;
-  ASSERT_TRUE(real_disk()->replace_file(made.folder() / kControlFileName, as_bytes("nonsense, all of it")));
+TEST(Inspect, UnreadableControlFileIsReported) {
+  const Dir made;
+  ASSERT_TRUE(real_disk()->replace_file(made.dir() / kControlFileName, as_bytes("nonsense, all of it")));
   const TimelineReport report = inspect_timeline(made.datadir.path(), made.id, {});
-  EXPECT_FALSE(report.is_good());
+  EXPECT_FALSE(report.is_valid());
   EXPECT_NE(to_verdict(report).find("UNREADABLE"), std::string::npos);
   EXPECT_NE(to_text(report).find("magic"), std::string::npos);
 }

@@ -16,14 +16,14 @@ namespace {
 
 constexpr uint32_t kPgTimeline = 1;
 constexpr size_t kChunk = 1024 * 1024;
-constexpr uint64_t kLeastRoom = 64 * 1024;  // Minimum allocation step.
+constexpr uint64_t kMinPreallocateBytes = 64 * 1024;  // Minimum allocation step.
 // At this much WAL per sync, zero-filling ahead costs more than it saves, because each byte is written twice.
 constexpr uint64_t kBulkBytesPerSync = 128 * 1024;
 // Segments of a bulk load that stay in the page cache for the feed and the offloader. More would evict data that is
 // read again.
 constexpr uint64_t kSegmentsInMemory = 4;
 // WAL writes leave this much disk space free, because voting and removing old WAL must first write a new control file.
-constexpr uint64_t kFreeForOthers = pg::kWalSegmentSize;
+constexpr uint64_t kReservedFreeBytes = pg::kWalSegmentSize;
 
 const Bytes& zero_chunk() {
   static const Bytes zeros(kChunk);
@@ -50,36 +50,36 @@ Result<uint64_t> last_nonzero(const OpenFile& file, uint64_t from, uint64_t end)
 
 }  // namespace
 
-std::filesystem::path segment_path(const std::filesystem::path& folder, uint64_t segno) {
-  return folder / pg::wal_segment_name(kPgTimeline, segno);
+std::filesystem::path segment_path(const std::filesystem::path& dir, uint64_t segno) {
+  return dir / pg::wal_segment_name(kPgTimeline, segno);
 }
 
 Lsn segment_begin(Lsn lsn) { return pg::wal_segment_start(pg::wal_segment_number(lsn)); }
 
-Status WalStorage::create(Disk& disk, const std::filesystem::path& folder, Lsn start, uint64_t system_id,
+Status WalStorage::create(Disk& disk, const std::filesystem::path& dir, Lsn start, uint64_t system_id,
                           int pg_version) {
   const std::vector<pg::WalPiece> headers = pg::build_sparse_pieces(start, {}, system_id, pg_version);
   std::vector<Disk::Piece> pieces;
-  for (const pg::WalPiece& header : headers) pieces.push_back({pg::wal_segment_offset(header.at), header.bytes});
-  return create_segment(disk, folder, pg::wal_segment_number(start), pieces);
+  for (const pg::WalPiece& header : headers) pieces.push_back({pg::wal_segment_offset(header.lsn), header.bytes});
+  return create_segment(disk, dir, pg::wal_segment_number(start), pieces);
 }
 
 // Writes and syncs a temporary file, then renames it.
-Status WalStorage::create_segment(Disk& disk, const std::filesystem::path& folder, uint64_t segno,
-                                  std::span<const Disk::Piece> pieces, uint64_t room) {
-  const std::filesystem::path path = segment_path(folder, segno);
+Status WalStorage::create_segment(Disk& disk, const std::filesystem::path& dir, uint64_t segno,
+                                  std::span<const Disk::Piece> pieces, uint64_t preallocate_bytes) {
+  const std::filesystem::path path = segment_path(dir, segno);
   std::filesystem::path temporary = path;
   temporary += ".tmp";
-  if (Status filled = disk.create_filled(temporary, pieces, pg::kWalSegmentSize, room); !filled) {
+  if (Status filled = disk.create_filled(temporary, pieces, pg::kWalSegmentSize, preallocate_bytes); !filled) {
     return fail(std::move(filled).error().context(fmt::format("create WAL segment '{}'", path.string())));
   }
   HELIUM_TRY(disk.rename(temporary, path));
-  return disk.sync_folder(folder);
+  return disk.sync_dir(dir);
 }
 
-Result<std::unique_ptr<WalStorage>> WalStorage::open(std::shared_ptr<Disk> disk, const std::filesystem::path& folder,
+Result<std::unique_ptr<WalStorage>> WalStorage::open(std::shared_ptr<Disk> disk, const std::filesystem::path& dir,
                                                      const Recovery& recovery) {
-  std::unique_ptr<WalStorage> storage(new WalStorage(std::move(disk), folder, recovery.verify_lsn, recovery.pg_version));
+  std::unique_ptr<WalStorage> storage(new WalStorage(std::move(disk), dir, recovery.verify_lsn, recovery.pg_version));
   if (recovery.is_exact) {
     storage->decoder_ = pg::WalStreamDecoder(recovery.flushed_lsn, recovery.pg_version);
     storage->end_of_bytes_ = recovery.flushed_lsn;
@@ -94,29 +94,29 @@ Result<std::unique_ptr<WalStorage>> WalStorage::open(std::shared_ptr<Disk> disk,
 Status WalStorage::recover(const Recovery& recovery) {
   verify_lsn_ = recovery.verify_lsn;
   Bytes chunk(kChunk);
-  std::string stopped_by = "end of file";
+  std::string stop_reason = "end of file";
   for (bool more = true; more;) {
     const Lsn at = decoder_.fed_lsn();
-    const auto file = disk_->open_file(segment_path(folder_, pg::wal_segment_number(at)), Disk::Access::kRead);
+    const auto file = disk_->open_file(segment_path(dir_, pg::wal_segment_number(at)), Disk::Access::kRead);
     if (!file) {
       if (file.error().code != ErrorCode::kNotFound) return fail(file.error());
       if (at == recovery.verify_lsn && pg::wal_segment_offset(at) != 0) {
-        return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL in '{}': {} is missing", folder_.string(),
-                                                     wal_place_name(at)));
+        return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL in '{}': {} is missing", dir_.string(),
+                                                     format_wal_location(at)));
       }
       break;
     }
     const uint32_t offset = pg::wal_segment_offset(at);
     const MutableByteView part(chunk.data(), std::min<uint64_t>(kChunk, pg::kWalSegmentSize - offset));
-    if (Status got = (*file)->read_at(offset, part); !got) {
-      return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL in '{}': {}: {}", folder_.string(), wal_place_name(at),
-                                                   got.error().message));
+    if (Status status = (*file)->read_at(offset, part); !status) {
+      return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL in '{}': {}: {}", dir_.string(), format_wal_location(at),
+                                                   status.error().message));
     }
     decoder_.feed(part);
     while (true) {
       const auto record = decoder_.next();
       if (!record) {
-        stopped_by = record.error().message;
+        stop_reason = record.error().message;
         more = false;
         break;
       }
@@ -127,13 +127,13 @@ Status WalStorage::recover(const Recovery& recovery) {
   }
   decoder_.rewind();
   end_of_bytes_ = decoder_.record_end_lsn();
-  if (end_of_bytes_ < recovery.flushed_lsn && !planted(Bug::kDamageIsATear)) {
+  if (end_of_bytes_ < recovery.flushed_lsn && !planted(Bug::kDamageTakenForTornWrite)) {
     return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL in '{}': {}: no valid record at {}, though WAL was synced "
                                                  "up to {} ({})",
-                                                 folder_.string(), wal_place_name(end_of_bytes_), to_string(end_of_bytes_),
-                                                 to_string(recovery.flushed_lsn), stopped_by));
+                                                 dir_.string(), format_wal_location(end_of_bytes_), to_string(end_of_bytes_),
+                                                 to_string(recovery.flushed_lsn), stop_reason));
   }
-  return check_no_wal_behind(end_of_bytes_);
+  return check_no_wal_after(end_of_bytes_);
 }
 
 // Syncs what recovery found, because it is reported as flushed from now on. A killed process may have left WAL and
@@ -143,38 +143,38 @@ Status WalStorage::sync_recovered(Lsn flushed_lsn) {
   if (end_of_bytes_ > flushed_lsn) {
     const uint64_t last = pg::wal_segment_number(Lsn(end_of_bytes_.bytes() - 1));
     for (uint64_t segno = pg::wal_segment_number(flushed_lsn); segno <= last; ++segno) {
-      HELIUM_ASSIGN(const auto segment, disk_->open_file(segment_path(folder_, segno), Disk::Access::kReadWrite));
+      HELIUM_ASSIGN(const auto segment, disk_->open_file(segment_path(dir_, segno), Disk::Access::kReadWrite));
       segment->sync();
     }
   }
-  return disk_->sync_folder(folder_);
+  return disk_->sync_dir(dir_);
 }
 
-Status WalStorage::check_no_wal_behind(Lsn record_end) const {
-  WalReader reader(disk_, folder_);
-  const auto behind = find_wal_behind(record_end, [&](Lsn at, MutableByteView bytes) { return reader.read(at, bytes); });
-  if (!behind) return {};
+Status WalStorage::check_no_wal_after(Lsn record_end) const {
+  WalReader reader(disk_, dir_);
+  const auto later_wal = find_wal_after(record_end, [&](Lsn at, MutableByteView bytes) { return reader.read(at, bytes); });
+  if (!later_wal) return {};
   return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL in '{}': {}: no valid record at {}, though there is WAL at {}",
-                                               folder_.string(), wal_place_name(record_end), to_string(record_end),
-                                               to_string(*behind)));
+                                               dir_.string(), format_wal_location(record_end), to_string(record_end),
+                                               to_string(*later_wal)));
 }
 
 Status WalStorage::open_segment(uint64_t segno) {
   if (segment_number_ == segno) return {};
   if (segment_number_) sync();  // Sync the previous segment.
   segment_number_.reset();
-  if (is_bulk() && segno > kSegmentsInMemory) disk_->let_go_of_memory(segment_path(folder_, segno - kSegmentsInMemory));
-  const std::filesystem::path path = segment_path(folder_, segno);
+  if (is_bulk() && segno > kSegmentsInMemory) disk_->drop_from_page_cache(segment_path(dir_, segno - kSegmentsInMemory));
+  const std::filesystem::path path = segment_path(dir_, segno);
   auto file = disk_->open_file(path, Disk::Access::kReadWrite);
   if (!file && file.error().code == ErrorCode::kNotFound) {
     const MutexLock lock(create_mutex_);
-    if (!disk_->exists(path)) HELIUM_TRY(create_segment(*disk_, folder_, segno, {}, kLeastRoom));
+    if (!disk_->exists(path)) HELIUM_TRY(create_segment(*disk_, dir_, segno, {}, kMinPreallocateBytes));
     file = disk_->open_file(path, Disk::Access::kReadWrite);
   }
   if (!file) return fail(std::move(file).error());
   segment_ = std::move(*file);
   segment_number_ = segno;
-  room_end_ = prepared_segment_ == segno ? pg::kWalSegmentSize : 0;
+  allocated_end_ = prepared_segment_ == segno ? pg::kWalSegmentSize : 0;
   return {};
 }
 
@@ -183,26 +183,26 @@ Status WalStorage::write(ByteView bytes) {
     const uint64_t segno = pg::wal_segment_number(end_of_bytes_);
     const uint32_t offset = pg::wal_segment_offset(end_of_bytes_);
     const ByteView part = bytes.first(std::min<uint64_t>(bytes.size(), pg::kWalSegmentSize - offset));
-    const uint64_t room = segment_number_ == segno ? room_end_ : prepared_segment_ == segno ? pg::kWalSegmentSize : 0;
-    if (offset + part.size() > room && disk_->free_bytes(folder_) < kFreeForOthers) {
-      const std::string place = wal_place_name(end_of_bytes_);
+    const uint64_t allocated_end = segment_number_ == segno ? allocated_end_ : prepared_segment_ == segno ? pg::kWalSegmentSize : 0;
+    if (offset + part.size() > allocated_end && disk_->free_bytes(dir_) < kReservedFreeBytes) {
+      const std::string location = format_wal_location(end_of_bytes_);
       drop_tail();
-      return fail(ErrorCode::kNoSpace, fmt::format("write WAL at {}: the disk of '{}' is full: less than {} MB are free", place,
-                                                   folder_.string(), kFreeForOthers >> 20));
+      return fail(ErrorCode::kNoSpace, fmt::format("write WAL at {}: the disk of '{}' is full: less than {} MB are free", location,
+                                                   dir_.string(), kReservedFreeBytes >> 20));
     }
     if (Status opened = open_segment(segno); !opened) {
       drop_tail();
       return opened;
     }
     if (Status written = segment_->write_at(offset, part); !written) {
-      const std::string place = wal_place_name(end_of_bytes_);
+      const std::string location = format_wal_location(end_of_bytes_);
       // Part of it may have been written.
       if (dirty_end_) dirty_end_ = std::max(*dirty_end_, end_of_bytes_ + part.size());
       drop_tail();
-      return fail(std::move(written).error().context(fmt::format("write WAL at {}", place)));
+      return fail(std::move(written).error().context(fmt::format("write WAL at {}", location)));
     }
-    take_room(offset + part.size());
-    written_ += part.size();
+    preallocate(offset + part.size());
+    written_bytes_ += part.size();
     end_of_bytes_ = end_of_bytes_ + part.size();
     if (dirty_end_) dirty_end_ = std::max(*dirty_end_, end_of_bytes_);
     HELIUM_TRY(parse(part));
@@ -214,13 +214,13 @@ Status WalStorage::write(ByteView bytes) {
 // Allocates disk space ahead of the WAL by writing zeros after `end`, which can only overwrite a dropped tail. A sync
 // of newly allocated blocks must also write the file's block map, so blocks are allocated in steps. The steps grow with
 // the amount of WAL written.
-void WalStorage::take_room(uint64_t end) {
-  if (end <= room_end_) return;
-  const uint64_t step = is_bulk() ? 0 : std::clamp<uint64_t>(written_, kLeastRoom, kChunk);
-  room_end_ = std::min<uint64_t>(pg::kWalSegmentSize, end + step);
+void WalStorage::preallocate(uint64_t end) {
+  if (end <= allocated_end_) return;
+  const uint64_t step = is_bulk() ? 0 : std::clamp<uint64_t>(written_bytes_, kMinPreallocateBytes, kChunk);
+  allocated_end_ = std::min<uint64_t>(pg::kWalSegmentSize, end + step);
   // Errors are ignored. On a full disk, the WAL write fails when it reaches this position.
-  for (uint64_t at = end; at < room_end_; at += kLeastRoom) {  // Small writes, for the reason given in common/io/disk.cc.
-    if (!segment_->write_at(at, ByteView(zero_chunk()).first(std::min(kLeastRoom, room_end_ - at)))) return;
+  for (uint64_t at = end; at < allocated_end_; at += kMinPreallocateBytes) {  // Small writes, for the reason given in common/io/disk.cc.
+    if (!segment_->write_at(at, ByteView(zero_chunk()).first(std::min(kMinPreallocateBytes, allocated_end_ - at)))) return;
   }
 }
 
@@ -249,7 +249,7 @@ void WalStorage::sync() {
 WalStorage::PendingSync WalStorage::begin_sync() const {
   return {.segment = unsynced_bytes() > 0 ? segment_ : nullptr,
           .record_end = record_end(),
-          .written = written_,
+          .written = written_bytes_,
           .truncations = truncations_};
 }
 
@@ -260,8 +260,8 @@ void WalStorage::run_sync(const PendingSync& pending) {
 }
 
 std::optional<Lsn> WalStorage::finish_sync(const PendingSync& pending) {
-  if (pending.written > synced_) bytes_per_sync_ = (7 * bytes_per_sync_ + pending.written - synced_) / 8;
-  synced_ = std::max(synced_, pending.written);
+  if (pending.written > synced_bytes_) bytes_per_sync_ = (7 * bytes_per_sync_ + pending.written - synced_bytes_) / 8;
+  synced_bytes_ = std::max(synced_bytes_, pending.written);
   if (pending.truncations != truncations_) return std::nullopt;
   return pending.record_end;
 }
@@ -282,8 +282,8 @@ Status WalStorage::truncate(Lsn to) {
   }
   drop_tail();
   dirty_end_.reset();  // If a step below fails, the state is unknown and the next attempt scans the file.
-  HELIUM_TRY(remove_segments_behind(pg::wal_segment_number(to)));
-  HELIUM_TRY(zero_behind(to, dirty_end));
+  HELIUM_TRY(remove_segments_after(pg::wal_segment_number(to)));
+  HELIUM_TRY(zero_after(to, dirty_end));
   dirty_end_ = to;
   return {};
 }
@@ -295,27 +295,27 @@ Status WalStorage::erase_tail() {
 
 // Durably removes all segments after `segno`, before anything can be appended again. It lists the directory, because an
 // earlier attempt may have left a gap in the numbers.
-Status WalStorage::remove_segments_behind(uint64_t segno) {
+Status WalStorage::remove_segments_after(uint64_t segno) {
   const MutexLock lock(create_mutex_);
-  HELIUM_ASSIGN(const auto files, disk_->list_folder(folder_));
+  HELIUM_ASSIGN(const auto files, disk_->list_dir(dir_));
   bool removed = false;
   for (const Disk::Entry& file : files) {
-    const auto behind = parse_segment_name(file.name);
-    if (!behind || *behind <= segno) continue;
-    HELIUM_TRY(disk_->remove_file(folder_ / file.name));
+    const auto file_segno = parse_segment_name(file.name);
+    if (!file_segno || *file_segno <= segno) continue;
+    HELIUM_TRY(disk_->remove_file(dir_ / file.name));
     removed = true;
   }
-  if (removed) HELIUM_TRY(disk_->sync_folder(folder_));
+  if (removed) HELIUM_TRY(disk_->sync_dir(dir_));
   prepared_segment_ = 0;
-  wanted_segment_ = 0;
+  requested_segment_ = 0;
   return {};
 }
 
 // Zeroes the segment backwards from the end, with frequent syncs. A power failure then leaves old WAL, a torn range too
 // short for recovery to treat as damage, and zeros.
-Status WalStorage::zero_behind(Lsn to, std::optional<Lsn> dirty_end) {
+Status WalStorage::zero_after(Lsn to, std::optional<Lsn> dirty_end) {
   const uint64_t segno = pg::wal_segment_number(to);
-  if (!disk_->exists(segment_path(folder_, segno))) return {};
+  if (!disk_->exists(segment_path(dir_, segno))) return {};
   HELIUM_TRY(open_segment(segno));
   const uint64_t from = pg::wal_segment_offset(to);
   uint64_t end = pg::kWalSegmentSize;
@@ -339,21 +339,21 @@ Status WalStorage::zero_behind(Lsn to, std::optional<Lsn> dirty_end) {
   return {};
 }
 
-bool WalStorage::wants_next_segment() {
-  if (is_bulk() || std::min<uint64_t>(pg::wal_segment_offset(end_of_bytes_), written_) < pg::kWalSegmentSize / 2) return false;
+bool WalStorage::should_prepare_next_segment() {
+  if (is_bulk() || std::min<uint64_t>(pg::wal_segment_offset(end_of_bytes_), written_bytes_) < pg::kWalSegmentSize / 2) return false;
   const uint64_t next = pg::wal_segment_number(end_of_bytes_) + 1;
-  return wanted_segment_.exchange(next) != next;
+  return requested_segment_.exchange(next) != next;
 }
 
 Status WalStorage::prepare_next_segment() {
-  const uint64_t next = wanted_segment_;
+  const uint64_t next = requested_segment_;
   if (next == 0 || prepared_segment_ == next) return {};
   const MutexLock lock(create_mutex_);
-  if (wanted_segment_ != next) return {};
-  const bool exists = disk_->exists(segment_path(folder_, next));
+  if (requested_segment_ != next) return {};
+  const bool exists = disk_->exists(segment_path(dir_, next));
   // If there is no space for the whole segment, it is created when WAL reaches it.
-  if (!exists && disk_->free_bytes(folder_) < kFreeForOthers + pg::kWalSegmentSize) return {};
-  if (!exists) HELIUM_TRY(create_segment(*disk_, folder_, next, {}, pg::kWalSegmentSize));
+  if (!exists && disk_->free_bytes(dir_) < kReservedFreeBytes + pg::kWalSegmentSize) return {};
+  if (!exists) HELIUM_TRY(create_segment(*disk_, dir_, next, {}, pg::kWalSegmentSize));
   prepared_segment_ = next;
   return {};
 }
@@ -368,7 +368,7 @@ Status WalReader::read(Lsn start, MutableByteView bytes) {
     const uint64_t segno = pg::wal_segment_number(start);
     if (segment_number_ != segno) {
       segment_number_.reset();
-      auto file = disk_->open_file(segment_path(folder_, segno), Disk::Access::kRead);
+      auto file = disk_->open_file(segment_path(dir_, segno), Disk::Access::kRead);
       if (!file) {
         Error error = std::move(file).error();
         if (error.code == ErrorCode::kNotFound) error.code = ErrorCode::kLsnTooOld;

@@ -3,7 +3,7 @@
 //
 // Segments are 16 MiB files with PostgreSQL's names. They are created zeroed and never recycled. Bytes after the last
 // complete record are the "tail", which is never reported to other processes (rule 3). The files are sparse, so a
-// timeline uses little more disk space than its WAL. See take_room() and prepare_next_segment().
+// timeline uses little more disk space than its WAL. See preallocate() and prepare_next_segment().
 //
 // Errors:
 // - kNoSpace: nothing was lost. Retry when there is free space.
@@ -40,12 +40,12 @@ inline constexpr uint64_t kMaxUnsyncedBytes = 4 * 1024 * 1024;
 class WalStorage {
  public:
   // Durably creates the first segment of a timeline that starts at `start` (rule 10).
-  static Status create(Disk& disk, const std::filesystem::path& folder, Lsn start, uint64_t system_id, int pg_version);
+  static Status create(Disk& disk, const std::filesystem::path& dir, Lsn start, uint64_t system_id, int pg_version);
 
   // Durably creates or replaces a segment that holds `pieces` and zeros elsewhere. Disk space is allocated for the
-  // first `room` bytes, and later zeros are holes.
-  static Status create_segment(Disk& disk, const std::filesystem::path& folder, uint64_t segno,
-                               std::span<const Disk::Piece> pieces, uint64_t room = 0);
+  // first `preallocate_bytes` bytes, and later zeros are holes.
+  static Status create_segment(Disk& disk, const std::filesystem::path& dir, uint64_t segno,
+                               std::span<const Disk::Piece> pieces, uint64_t preallocate_bytes = 0);
 
   struct Recovery {
     Lsn verify_lsn;   // The record end at which reading starts.
@@ -54,12 +54,12 @@ class WalStorage {
     int pg_version = 0;     // WAL of another major version is refused. 0 accepts the first version seen.
   };
   // Finds the end of the last complete record, and syncs all WAL up to it.
-  static Result<std::unique_ptr<WalStorage>> open(std::shared_ptr<Disk> disk, const std::filesystem::path& folder,
+  static Result<std::unique_ptr<WalStorage>> open(std::shared_ptr<Disk> disk, const std::filesystem::path& dir,
                                                   const Recovery& recovery);
 
   Lsn end_of_bytes() const { return end_of_bytes_; }  // Position of the next byte to write.
-  Lsn record_end() const { return planted(Bug::kTailCounts) ? end_of_bytes_ : decoder_.record_end_lsn(); }
-  uint64_t unsynced_bytes() const { return written_ - synced_; }
+  Lsn record_end() const { return planted(Bug::kPartialRecordCounts) ? end_of_bytes_ : decoder_.record_end_lsn(); }
+  uint64_t unsynced_bytes() const { return written_bytes_ - synced_bytes_; }
   // Returns a record end near the start of the current segment, at which recovery may begin.
   Lsn verify_lsn() const { return verify_lsn_; }  // Thread safe.
 
@@ -95,51 +95,51 @@ class WalStorage {
   Status prepare_next_segment();
   // Returns true once during the second half of a segment, if the next segment is missing and many small commits would
   // have to wait for it.
-  bool wants_next_segment();
+  bool should_prepare_next_segment();
 
-  const std::filesystem::path& folder() const { return folder_; }
+  const std::filesystem::path& dir() const { return dir_; }
 
  private:
-  WalStorage(std::shared_ptr<Disk> disk, std::filesystem::path folder, Lsn verify_lsn, int pg_version)
-      : disk_(std::move(disk)), folder_(std::move(folder)), pg_version_(pg_version), decoder_(verify_lsn, pg_version) {}
+  WalStorage(std::shared_ptr<Disk> disk, std::filesystem::path dir, Lsn verify_lsn, int pg_version)
+      : disk_(std::move(disk)), dir_(std::move(dir)), pg_version_(pg_version), decoder_(verify_lsn, pg_version) {}
   Status recover(const Recovery& recovery);
   Status sync_recovered(Lsn flushed_lsn);
-  Status remove_segments_behind(uint64_t segno);
-  Status zero_behind(Lsn to, std::optional<Lsn> dirty_end);
-  Status check_no_wal_behind(Lsn record_end) const;
+  Status remove_segments_after(uint64_t segno);
+  Status zero_after(Lsn to, std::optional<Lsn> dirty_end);
+  Status check_no_wal_after(Lsn record_end) const;
   Status open_segment(uint64_t segno);
-  void take_room(uint64_t end);
+  void preallocate(uint64_t end);
   bool is_bulk() const;
   Status parse(ByteView bytes);
 
   const std::shared_ptr<Disk> disk_;
-  const std::filesystem::path folder_;
+  const std::filesystem::path dir_;
   const int pg_version_;
   pg::WalStreamDecoder decoder_;
   Lsn end_of_bytes_;
   std::atomic<Lsn> verify_lsn_;
-  uint64_t written_ = 0;          // Bytes written since opening.
-  uint64_t synced_ = 0;           // How many of those bytes are synced.
+  uint64_t written_bytes_ = 0;          // Bytes written since opening.
+  uint64_t synced_bytes_ = 0;           // How many of those bytes are synced.
   uint64_t bytes_per_sync_ = 0;   // Moving average.
   uint64_t truncations_ = 0;
   std::optional<Lsn> dirty_end_;  // All bytes from here on are zero. Unknown after recovery.
   std::shared_ptr<OpenFile> segment_;
   std::optional<uint64_t> segment_number_;
-  uint64_t room_end_ = 0;  // Offset in segment_ up to which disk space is known to be allocated.
+  uint64_t allocated_end_ = 0;  // Offset in segment_ up to which disk space is known to be allocated.
 
   // Serializes fsyncs, because only one of two concurrent calls would report a failed write.
   Mutex sync_mutex_;
 
   Mutex create_mutex_;  // Serializes the creation and removal of segment files.
-  std::atomic<uint64_t> wanted_segment_{0};    // The segment to prepare next.
+  std::atomic<uint64_t> requested_segment_{0};    // The segment to prepare next.
   std::atomic<uint64_t> prepared_segment_{0};
 };
 
 // Reads WAL from segment files, keeping one file open. It is not thread safe, so each reader needs its own instance.
 class WalReader {
  public:
-  WalReader(std::shared_ptr<Disk> disk, std::filesystem::path folder)
-      : disk_(std::move(disk)), folder_(std::move(folder)) {}
+  WalReader(std::shared_ptr<Disk> disk, std::filesystem::path dir)
+      : disk_(std::move(disk)), dir_(std::move(dir)) {}
   // Fills `bytes` with WAL from `start`. Returns kLsnTooOld if a segment is missing, kIo, or kTruncated.
   Status read(Lsn start, MutableByteView bytes);
   // Closes the open file.
@@ -147,13 +147,13 @@ class WalReader {
 
  private:
   const std::shared_ptr<Disk> disk_;
-  const std::filesystem::path folder_;
+  const std::filesystem::path dir_;
   std::unique_ptr<OpenFile> segment_;
   std::optional<uint64_t> segment_number_;
 };
 
 // Returns the path of a segment file in a timeline's directory.
-std::filesystem::path segment_path(const std::filesystem::path& folder, uint64_t segno);
+std::filesystem::path segment_path(const std::filesystem::path& dir, uint64_t segno);
 // Returns the start of the segment that contains `lsn`.
 Lsn segment_begin(Lsn lsn);
 

@@ -16,24 +16,24 @@ namespace helium::safekeeper {
 namespace {
 
 using test::kStart;
-using test::WalMaker;
+using test::WalGenerator;
 
-std::unique_ptr<WalStorage> open(const test::TempFolder& folder, Lsn verify = kStart, Lsn flushed = kStart) {
-  auto storage = WalStorage::open(real_disk(), folder.path(), {verify, flushed});
+std::unique_ptr<WalStorage> open(const test::TempDir& dir, Lsn verify = kStart, Lsn flushed = kStart) {
+  auto storage = WalStorage::open(real_disk(), dir.path(), {verify, flushed});
   EXPECT_TRUE(storage.has_value()) << storage.error().message;
   return storage ? std::move(*storage) : nullptr;
 }
-void create(const test::TempFolder& folder, Lsn start = kStart) {
-  ASSERT_TRUE(WalStorage::create(*real_disk(), folder.path(), start, test::kSystemId, test::kPgVersion).has_value());
+void create(const test::TempDir& dir, Lsn start = kStart) {
+  ASSERT_TRUE(WalStorage::create(*real_disk(), dir.path(), start, test::kSystemId, test::kPgVersion).has_value());
 }
-Bytes segment(const test::TempFolder& folder, uint64_t segno) { return *read_file(segment_path(folder.path(), segno)); }
-void patch(const test::TempFolder& folder, Lsn at, ByteView bytes) {
-  const auto file = open_file(segment_path(folder.path(), pg::wal_segment_number(at)), O_RDWR);
+Bytes segment(const test::TempDir& dir, uint64_t segno) { return *read_file(segment_path(dir.path(), segno)); }
+void patch(const test::TempDir& dir, Lsn at, ByteView bytes) {
+  const auto file = open_file(segment_path(dir.path(), pg::wal_segment_number(at)), O_RDWR);
   ASSERT_TRUE(pwrite_all(*file, bytes, pg::wal_segment_offset(at)));
 }
 
 TEST(WalStorage, FindsTheLastCompleteRecordWhereverTheWritingStopped) {
-  WalMaker maker(kStart);
+  WalGenerator maker(kStart);
   std::vector<Lsn> ends{kStart};
   Bytes wal;
   for (const size_t size : {10, 300, 9000, 1, 20000}) {
@@ -44,15 +44,15 @@ TEST(WalStorage, FindsTheLastCompleteRecordWhereverTheWritingStopped) {
   std::mt19937 random(7);
   for (int round = 0; round < 30; ++round) {
     const size_t cut = round == 0 ? wal.size() : random() % wal.size();
-    test::TempFolder folder;
-    create(folder);
+    test::TempDir dir;
+    create(dir);
     {
-      auto storage = open(folder);
+      auto storage = open(dir);
       ASSERT_TRUE(storage->write(ByteView(wal).first(cut)));
       storage->sync();
     }
     const Lsn expected = *std::prev(std::upper_bound(ends.begin(), ends.end(), kStart + cut));
-    auto storage = open(folder);
+    auto storage = open(dir);
     EXPECT_EQ(storage->record_end(), expected) << "cut at " << cut;
     EXPECT_EQ(storage->end_of_bytes(), expected);
     // Writing continues from there.
@@ -62,12 +62,12 @@ TEST(WalStorage, FindsTheLastCompleteRecordWhereverTheWritingStopped) {
 }
 
 TEST(WalStorage, WalOfAnotherVersionIsRefusedAtItsFirstPage) {
-  WalMaker maker(kStart);
+  WalGenerator maker(kStart);
   const Bytes wal = maker.record(20000);
   for (const int wanted : {15, 17}) {
-    test::TempFolder folder;
-    create(folder);
-    auto storage = WalStorage::open(real_disk(), folder.path(),
+    test::TempDir dir;
+    create(dir);
+    auto storage = WalStorage::open(real_disk(), dir.path(),
                                     {.verify_lsn = kStart, .flushed_lsn = kStart, .is_exact = true, .pg_version = wanted});
     ASSERT_TRUE(storage.has_value());
     const Status written = (*storage)->write(wal);
@@ -94,8 +94,8 @@ class CountingDisk : public Disk {
     return disk_->rename(from, to);
   }
   Status remove_file(const std::filesystem::path& path) override { return disk_->remove_file(path); }
-  Status make_folder(const std::filesystem::path& path) override { return disk_->make_folder(path); }
-  Status sync_folder(const std::filesystem::path& path) override { return disk_->sync_folder(path); }
+  Status make_dir(const std::filesystem::path& path) override { return disk_->make_dir(path); }
+  Status sync_dir(const std::filesystem::path& path) override { return disk_->sync_dir(path); }
   Result<std::unique_ptr<OpenFile>> open_file(const std::filesystem::path& path, Access access) override {
     HELIUM_ASSIGN(auto file, disk_->open_file(path, access));
     return std::make_unique<File>(std::move(file), *this);
@@ -121,32 +121,32 @@ class CountingDisk : public Disk {
 
 // A process killed between a write and its sync leaves WAL in the page cache. The next process reads that WAL and
 // reports it as flushed in votes and replies, so it must survive a later power failure.
-TEST(WalStorage, WhatRecoveryFindsBehindTheSyncedPositionIsSyncedBeforeItCounts) {
-  test::TempFolder folder;
-  create(folder);
-  WalMaker maker(kStart);
+TEST(WalStorage, RecoverySyncsWalFoundAfterFlushedLsn) {
+  test::TempDir dir;
+  create(dir);
+  WalGenerator maker(kStart);
   const auto disk = std::make_shared<CountingDisk>();
   {
-    auto storage = open(folder);
+    auto storage = open(dir);
     // Spans two segments. The switch syncs the first.
     ASSERT_TRUE(storage->write(maker.records(20'000'000, 1'000'000)));
   }
-  auto storage = WalStorage::open(disk, folder.path(), {kStart, kStart});
+  auto storage = WalStorage::open(disk, dir.path(), {kStart, kStart});
   ASSERT_TRUE(storage.has_value());
   EXPECT_EQ((*storage)->record_end(), maker.end());
   EXPECT_EQ(disk->syncs, 2);
   disk->syncs = 0;
-  storage = WalStorage::open(disk, folder.path(), {kStart, maker.end()});
+  storage = WalStorage::open(disk, dir.path(), {kStart, maker.end()});
   ASSERT_TRUE(storage.has_value());
   EXPECT_EQ(disk->syncs, 0) << "it was synced before for sure";
 }
 
 // A second batch is written while the first is synced. Only the first counts as durable afterwards.
-TEST(WalStorage, ASyncBesideWritesCoversWhatWasWrittenBeforeItAndIsVoidAfterATruncation) {
-  test::TempFolder folder;
-  create(folder);
-  WalMaker maker(kStart);
-  auto storage = open(folder);
+TEST(WalStorage, ConcurrentSyncCoversEarlierWritesAndIsVoidAfterATruncation) {
+  test::TempDir dir;
+  create(dir);
+  WalGenerator maker(kStart);
+  auto storage = open(dir);
   ASSERT_TRUE(storage->write(maker.records(1000, 100)));
   const Lsn first = maker.end();
   const auto pending = storage->begin_sync();
@@ -166,47 +166,47 @@ TEST(WalStorage, ASyncBesideWritesCoversWhatWasWrittenBeforeItAndIsVoidAfterATru
 
 TEST(WalStorage, TruncationLeavesZerosUpToTheEndOfAllThatWasWrittenAlsoInLaterSegments) {
   for (const bool reopened : {false, true}) {
-    test::TempFolder folder;
-    create(folder);
-    WalMaker maker(kStart);
-    auto storage = open(folder);
+    test::TempDir dir;
+    create(dir);
+    WalGenerator maker(kStart);
+    auto storage = open(dir);
     ASSERT_TRUE(storage->write(maker.records(1000, 100)));
     const Lsn fork = maker.end();
-    WalMaker old = maker.fork('o');
+    WalGenerator old = maker.fork('o');
     const Bytes tail = old.records(33 * 1024 * 1024, 1'000'000);
     for (size_t at = 0; at < tail.size(); at += 1 << 20) {
       ASSERT_TRUE(storage->write(ByteView(tail).subspan(at, std::min<size_t>(1 << 20, tail.size() - at))));
       storage->sync();
     }
-    if (reopened) storage = open(folder);
+    if (reopened) storage = open(dir);
     ASSERT_TRUE(storage->truncate(fork));
     EXPECT_EQ(storage->record_end(), fork);
-    const Bytes first = segment(folder, 1);
+    const Bytes first = segment(dir, 1);
     const std::string_view behind = as_text(first).substr(pg::wal_segment_offset(fork));
     EXPECT_TRUE(behind == std::string(behind.size(), '\0'));
-    EXPECT_FALSE(std::filesystem::exists(segment_path(folder.path(), 2)));
-    EXPECT_FALSE(std::filesystem::exists(segment_path(folder.path(), 3)));
+    EXPECT_FALSE(std::filesystem::exists(segment_path(dir.path(), 2)));
+    EXPECT_FALSE(std::filesystem::exists(segment_path(dir.path(), 3)));
     // After an equally long record of the new term, recovery must not find any old record.
-    WalMaker fresh = maker.fork('n');
+    WalGenerator fresh = maker.fork('n');
     ASSERT_TRUE(storage->write(fresh.record(1'000'000)));
     storage->sync();
     storage.reset();
-    EXPECT_EQ(open(folder)->record_end(), fresh.end());
+    EXPECT_EQ(open(dir)->record_end(), fresh.end());
   }
 }
 
-TEST(WalStorage, DamageInSyncedWalIsToldWithSegmentAndOffset) {
-  test::TempFolder folder;
-  create(folder);
-  WalMaker maker(kStart);
-  auto storage = open(folder);
+TEST(WalStorage, DamageInSyncedWalIsReportedWithSegmentAndOffset) {
+  test::TempDir dir;
+  create(dir);
+  WalGenerator maker(kStart);
+  auto storage = open(dir);
   ASSERT_TRUE(storage->write(maker.records(100'000, 100)));
   const Lsn broken = maker.end();
   ASSERT_TRUE(storage->write(maker.records(100'000, 100)));
   storage->sync();
   storage.reset();
-  patch(folder, broken + 40, as_bytes("damage"));
-  const auto opened = WalStorage::open(real_disk(), folder.path(), {kStart, maker.end()});
+  patch(dir, broken + 40, as_bytes("damage"));
+  const auto opened = WalStorage::open(real_disk(), dir.path(), {kStart, maker.end()});
   ASSERT_FALSE(opened.has_value());
   EXPECT_EQ(opened.error().code, ErrorCode::kCorrupt);
   EXPECT_NE(opened.error().message.find(
@@ -214,14 +214,14 @@ TEST(WalStorage, DamageInSyncedWalIsToldWithSegmentAndOffset) {
             std::string::npos)
       << opened.error().message;
   // After the position known to be synced, the same damage counts as a torn tail.
-  EXPECT_EQ(open(folder, kStart, broken)->record_end(), broken);
+  EXPECT_EQ(open(dir, kStart, broken)->record_end(), broken);
 }
 
 TEST(WalStorage, DamageIsFoundWithoutAHintIfMoreThanABatchFollows) {
-  test::TempFolder folder;
-  create(folder);
-  WalMaker maker(kStart);
-  auto storage = open(folder);
+  test::TempDir dir;
+  create(dir);
+  WalGenerator maker(kStart);
+  auto storage = open(dir);
   ASSERT_TRUE(storage->write(maker.records(1000, 100)));
   const Lsn broken = maker.end();
   for (int i = 0; i < 6; ++i) {
@@ -229,15 +229,15 @@ TEST(WalStorage, DamageIsFoundWithoutAHintIfMoreThanABatchFollows) {
     storage->sync();
   }
   storage.reset();
-  patch(folder, broken + 40, as_bytes("damage"));
-  EXPECT_EQ(WalStorage::open(real_disk(), folder.path(), {kStart, kStart}).error().code, ErrorCode::kCorrupt);
+  patch(dir, broken + 40, as_bytes("damage"));
+  EXPECT_EQ(WalStorage::open(real_disk(), dir.path(), {kStart, kStart}).error().code, ErrorCode::kCorrupt);
 }
 
 TEST(WalStorage, ALongTornRecordIsNoDamage) {
-  test::TempFolder folder;
-  create(folder);
-  WalMaker maker(kStart);
-  auto storage = open(folder);
+  test::TempDir dir;
+  create(dir);
+  WalGenerator maker(kStart);
+  auto storage = open(dir);
   ASSERT_TRUE(storage->write(maker.record(10)));
   const Lsn before = maker.end();
   const Bytes huge = maker.record(12 << 20);
@@ -246,14 +246,14 @@ TEST(WalStorage, ALongTornRecordIsNoDamage) {
     storage->sync();
   }
   storage.reset();
-  EXPECT_EQ(open(folder)->record_end(), before);
+  EXPECT_EQ(open(dir)->record_end(), before);
 }
 
 TEST(WalStorage, RecoveryMayBeginNearTheLastSegment) {
-  test::TempFolder folder;
-  create(folder);
-  WalMaker maker(kStart);
-  auto storage = open(folder);
+  test::TempDir dir;
+  create(dir);
+  WalGenerator maker(kStart);
+  auto storage = open(dir);
   const Bytes wal = maker.records(20 * 1024 * 1024, 100'000);
   for (size_t at = 0; at < wal.size(); at += 1 << 20) {
     ASSERT_TRUE(storage->write(ByteView(wal).subspan(at, std::min<size_t>(1 << 20, wal.size() - at))));
@@ -262,14 +262,14 @@ TEST(WalStorage, RecoveryMayBeginNearTheLastSegment) {
   const Lsn verify = storage->verify_lsn();
   EXPECT_EQ(pg::wal_segment_number(verify), 2u);
   storage.reset();
-  EXPECT_EQ(open(folder, verify, maker.end())->record_end(), maker.end());
+  EXPECT_EQ(open(dir, verify, maker.end())->record_end(), maker.end());
 }
 
-TEST(WalStorage, WhatIsNoWalIsRefusedAndForgotten) {
-  test::TempFolder folder;
-  create(folder);
-  WalMaker maker(kStart);
-  auto storage = open(folder);
+TEST(WalStorage, InvalidWalIsRefusedAndDropped) {
+  test::TempDir dir;
+  create(dir);
+  WalGenerator maker(kStart);
+  auto storage = open(dir);
   ASSERT_TRUE(storage->write(maker.record(100)));
   const Lsn end = maker.end();
   EXPECT_EQ(storage->write(Bytes(500, std::byte{0x77})).error().code, ErrorCode::kCorrupt);
@@ -279,29 +279,29 @@ TEST(WalStorage, WhatIsNoWalIsRefusedAndForgotten) {
   EXPECT_EQ(storage->record_end(), maker.end());
 }
 
-TEST(WalStorage, EveryPlaceOfAPageCanBeTheStart) {
+TEST(WalStorage, TimelineCanStartAtEveryPageOffset) {
   for (const uint64_t at : {0x1000000u + 40u, 0x1002000u, 0x1002018u, 0x1003ff8u, 0x2000000u, 0x1ffe000u}) {
-    test::TempFolder folder;
-    create(folder, Lsn(at));
-    WalMaker maker{Lsn(at)};
+    test::TempDir dir;
+    create(dir, Lsn(at));
+    WalGenerator maker{Lsn(at)};
     {
-      auto storage = open(folder, Lsn(at), Lsn(at));
+      auto storage = open(dir, Lsn(at), Lsn(at));
       EXPECT_EQ(storage->record_end(), Lsn(at));
       ASSERT_TRUE(storage->truncate(Lsn(at)));
       ASSERT_TRUE(storage->write(maker.records(20000, 50)));
       storage->sync();
     }
-    EXPECT_EQ(open(folder, Lsn(at), Lsn(at))->record_end(), maker.end()) << to_string(Lsn(at));
+    EXPECT_EQ(open(dir, Lsn(at), Lsn(at))->record_end(), maker.end()) << to_string(Lsn(at));
   }
 }
 
 // Method: the next segment's temporary name is a symlink to /dev/full until the first attempt removes it.
-TEST(WalStorage, AFullDiskIsAnOrdinaryErrorAndWritingGoesOnWhenThereIsRoom) {
-  test::TempFolder folder;
-  create(folder);
-  WalMaker maker(kStart);
-  auto storage = open(folder);
-  std::filesystem::create_symlink("/dev/full", segment_path(folder.path(), 2).string() + ".tmp");
+TEST(WalStorage, WritingResumesAfterAFullDiskHasFreeSpace) {
+  test::TempDir dir;
+  create(dir);
+  WalGenerator maker(kStart);
+  auto storage = open(dir);
+  std::filesystem::create_symlink("/dev/full", segment_path(dir.path(), 2).string() + ".tmp");
   Status written;
   Lsn before;
   Bytes record;
@@ -319,7 +319,7 @@ TEST(WalStorage, AFullDiskIsAnOrdinaryErrorAndWritingGoesOnWhenThereIsRoom) {
   EXPECT_EQ(storage->record_end(), maker.end());
   storage->sync();
   storage.reset();
-  EXPECT_EQ(open(folder)->record_end(), maker.end());
+  EXPECT_EQ(open(dir)->record_end(), maker.end());
 }
 
 class SmallDisk : public Disk {
@@ -330,20 +330,20 @@ class SmallDisk : public Disk {
   Result<std::unique_ptr<WritableFile>> create_file(const std::filesystem::path& path) override { return real_->create_file(path); }
   Status rename(const std::filesystem::path& from, const std::filesystem::path& to) override { return real_->rename(from, to); }
   Status remove_file(const std::filesystem::path& path) override { return real_->remove_file(path); }
-  Status make_folder(const std::filesystem::path& path) override { return real_->make_folder(path); }
-  Status sync_folder(const std::filesystem::path& path) override { return real_->sync_folder(path); }
+  Status make_dir(const std::filesystem::path& path) override { return real_->make_dir(path); }
+  Status sync_dir(const std::filesystem::path& path) override { return real_->sync_dir(path); }
 
  private:
   const std::shared_ptr<Disk> real_ = real_disk();
 };
 
 // Sparse files would let WAL fill the disk completely. Then no control file could be written, and no old WAL removed.
-TEST(WalStorage, WalLeavesRoomForControlFiles) {
-  test::TempFolder folder;
-  create(folder);
+TEST(WalStorage, WalLeavesFreeSpaceForControlFiles) {
+  test::TempDir dir;
+  create(dir);
   const auto disk = std::make_shared<SmallDisk>();
-  auto storage = std::move(*WalStorage::open(disk, folder.path(), {kStart, kStart}));
-  WalMaker maker(kStart);
+  auto storage = std::move(*WalStorage::open(disk, dir.path(), {kStart, kStart}));
+  WalGenerator maker(kStart);
   ASSERT_TRUE(storage->write(maker.record(500)));
   disk->free = pg::kWalSegmentSize - 1;
   ASSERT_TRUE(storage->write(maker.record(500))) << "its space is already allocated";
@@ -359,12 +359,12 @@ TEST(WalStorage, WalLeavesRoomForControlFiles) {
   ASSERT_TRUE(storage->write(record));
   storage->sync();
   storage.reset();
-  EXPECT_EQ(open(folder)->record_end(), maker.end());
+  EXPECT_EQ(open(dir)->record_end(), maker.end());
 }
 
-uint64_t bytes_on_disk(const std::filesystem::path& folder) {
+uint64_t bytes_on_disk(const std::filesystem::path& dir) {
   uint64_t blocks = 0;
-  for (const auto& file : std::filesystem::directory_iterator(folder)) {
+  for (const auto& file : std::filesystem::directory_iterator(dir)) {
     struct stat info {};
     EXPECT_EQ(stat(file.path().c_str(), &info), 0);
     EXPECT_EQ(info.st_size, pg::kWalSegmentSize);
@@ -377,74 +377,74 @@ uint64_t bytes_on_disk(const std::filesystem::path& folder) {
 TEST(WalStorage, SevenBranchesWithAFewKilobytesTakeLittleOfTheDisk) {
   uint64_t all = 0;
   for (const uint64_t begin : {0x28ull, 0x1000ull, 0x7ff000ull, 0x900000ull, 0xf00000ull, 0xffe000ull, 0xffff00ull}) {
-    test::TempFolder folder;
+    test::TempDir dir;
     const Lsn start(pg::kWalSegmentSize + begin);
-    create(folder, start);
-    auto storage = open(folder, start, start);
-    WalMaker maker(start);
+    create(dir, start);
+    auto storage = open(dir, start, start);
+    WalGenerator maker(start);
     for (int i = 0; i < 10; ++i) {
       ASSERT_TRUE(storage->write(maker.record(500)));
       storage->sync();
-      EXPECT_FALSE(storage->wants_next_segment());
+      EXPECT_FALSE(storage->should_prepare_next_segment());
     }
-    EXPECT_LT(bytes_on_disk(folder.path()), 256u * 1024) << to_string(start);
-    all += bytes_on_disk(folder.path());
+    EXPECT_LT(bytes_on_disk(dir.path()), 256u * 1024) << to_string(start);
+    all += bytes_on_disk(dir.path());
     storage.reset();
-    EXPECT_EQ(open(folder, start, start)->record_end(), maker.end()) << to_string(start);
+    EXPECT_EQ(open(dir, start, start)->record_end(), maker.end()) << to_string(start);
   }
   EXPECT_LT(all, 1024u * 1024);
 }
 
-TEST(WalStorage, TheLookForATailReadsNoHolesAndMissesNothingBetweenThem) {
+TEST(WalStorage, TailScanSkipsHolesAndFindsDataBetweenThem) {
   const auto bytes_read = [] {
     std::string name;
     uint64_t bytes = 0;
     std::ifstream("/proc/thread-self/io") >> name >> bytes;
     return bytes;
   };
-  test::TempFolder folder;
-  create(folder);
-  auto storage = open(folder);
+  test::TempDir dir;
+  create(dir);
+  auto storage = open(dir);
   const uint64_t before = bytes_read();
   ASSERT_TRUE(storage->erase_tail());
   EXPECT_LT(bytes_read() - before, 4u << 20);
 
-  const Bytes clean = segment(folder, 1);
-  const auto file = real_disk()->open_file(segment_path(folder.path(), 1), Disk::Access::kReadWrite).value();
+  const Bytes clean = segment(dir, 1);
+  const auto file = real_disk()->open_file(segment_path(dir.path(), 1), Disk::Access::kReadWrite).value();
   for (const uint64_t offset : {5u << 20, 13u << 20}) ASSERT_TRUE(file->write_at(offset + 100, as_bytes("not synced")));
-  ASSERT_TRUE(open(folder)->erase_tail());
-  EXPECT_TRUE(as_text(segment(folder, 1)) == as_text(clean));
+  ASSERT_TRUE(open(dir)->erase_tail());
+  EXPECT_TRUE(as_text(segment(dir, 1)) == as_text(clean));
 }
 
 TEST(WalStorage, ABulkLoadWritesNoZerosAheadOfItself) {
-  test::TempFolder folder;
-  create(folder);
-  WalMaker maker(kStart);
-  auto storage = open(folder);
+  test::TempDir dir;
+  create(dir);
+  WalGenerator maker(kStart);
+  auto storage = open(dir);
   for (int i = 0; i < 9; ++i) {
     ASSERT_TRUE(storage->write(maker.records(1 << 20, 5000)));
     storage->sync();
   }
-  EXPECT_FALSE(storage->wants_next_segment());
+  EXPECT_FALSE(storage->should_prepare_next_segment());
   for (int i = 0; i < 20; ++i) {
     ASSERT_TRUE(storage->write(maker.record(100)));
     storage->sync();
   }
-  EXPECT_TRUE(storage->wants_next_segment()) << "small commits again";
+  EXPECT_TRUE(storage->should_prepare_next_segment()) << "small commits again";
 }
 
 TEST(WalStorage, TheNextSegmentIsPreparedOnceHalfOfOneIsWritten) {
-  test::TempFolder folder;
-  create(folder);
-  WalMaker maker(kStart);
-  auto storage = open(folder);
+  test::TempDir dir;
+  create(dir);
+  WalGenerator maker(kStart);
+  auto storage = open(dir);
   ASSERT_TRUE(storage->write(maker.record(100)));
-  EXPECT_FALSE(storage->wants_next_segment());
+  EXPECT_FALSE(storage->should_prepare_next_segment());
   for (int i = 0; i < 9; ++i) ASSERT_TRUE(storage->write(maker.records(1 << 20, 5000)));
-  EXPECT_TRUE(storage->wants_next_segment());
-  EXPECT_FALSE(storage->wants_next_segment()) << "asked once";
+  EXPECT_TRUE(storage->should_prepare_next_segment());
+  EXPECT_FALSE(storage->should_prepare_next_segment()) << "asked once";
   ASSERT_TRUE(storage->prepare_next_segment());
-  EXPECT_GE(bytes_on_disk(folder.path()), pg::kWalSegmentSize + (9u << 20)) << "all of its space is allocated";
+  EXPECT_GE(bytes_on_disk(dir.path()), pg::kWalSegmentSize + (9u << 20)) << "all of its space is allocated";
 }
 
 }  // namespace

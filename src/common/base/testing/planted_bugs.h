@@ -9,44 +9,44 @@ namespace helium {
 
 enum class Bug {
   kNone,
-  kUncutHistory,            // Rule 1: an acceptor votes with the last term it adopted, not the term of its WAL.
+  kVotesWithAdoptedTerm,            // Rule 1: an acceptor votes with the last term it adopted, not the term of its WAL.
   kStartCommittedByVote,    // Rule 2: the start position counts as committed as soon as the votes arrive.
-  kTailCounts,              // Rule 3: the bytes of an incomplete record count as flushed.
+  kPartialRecordCounts,              // Rule 3: the bytes of an incomplete record count as flushed.
   kNoTruncation,            // Rule 4: WAL after the point where the logs diverge is not truncated.
-  kHistoryFirst,            // Rule 4: the term history is persisted before the truncation.
+  kHistoryBeforeTruncation,            // Rule 4: the term history is persisted before the truncation.
   // Rule 5: a vote does not wait for accepted WAL to be flushed, and late responses carry the old term.
   kVoteBeforeFlush,
   kVoteNotPersisted,        // Rule 5: a vote is lost in a crash.
-  kTermForTwo,              // Rule 5: a second proposer is granted the same term.
-  kPromiseEnds,             // Rule 5: a compute stops when an acceptor promises a later term, which may never be won.
+  kTermGrantedTwice,              // Rule 5: a second proposer is granted the same term.
+  kPromiseStopsCompute,             // Rule 5: a compute stops when an acceptor promises a later term, which may never be won.
   // Rule 5: a reconnecting compute mistakes a term that no proposer won for that of a conflicting primary.
-  kRefusalEnds,
+  kRefusalStopsCompute,
   kPeersOfAnyTerm,          // Rule 6: positions from other log terms are counted.
   kCommitOfAnyTerm,         // Rule 6: a peer's commit_lsn is trusted regardless of the term it was computed in.
-  kPromisedCounts,          // Rule 7: members that have promised a later term still count each other's positions.
+  kCountsAfterLaterPromise,          // Rule 7: members that have promised a later term still count each other's positions.
   // Rule 7: a member that catches up from a peer keeps WAL that the peer's log lacks, and appends after it.
   kCatchUpKeepsTail,
   // Rule 7: a member drops the beginning of its term history before all members know where that part ends.
-  kForgetsAlone,
+  kTrimsHistoryBeforePeers,
   // Rule 6: a member drops the beginning of its term history before the pageserver knows where that part ends.
-  kForgetsAheadOfReaders,
-  kAmnesia,                 // Rule 8: an acceptor that lost its disk rejoins under its old identity.
+  kTrimsHistoryBeforeReaders,
+  kRejoinsAfterDiskLoss,                 // Rule 8: an acceptor that lost its disk rejoins under its old identity.
   kOldGenerationAccepted,   // Rule 9: a proposer with an outdated membership is still accepted.
-  kJointNeedsOneHalf,       // Rule 9: in a joint membership, a majority of the old members decides alone.
-  kNewcomerVotesEmpty,      // Rules 8 and 9: a new member counts before it has the old members' WAL.
+  kJointIgnoresNewMembers,       // Rule 9: in a joint membership, a majority of the old members decides alone.
+  kNewMemberVotesEmpty,      // Rules 8 and 9: a new member counts before it has the old members' WAL.
   kChangerSkipsPrepare,     // Rule 9: a membership change does not request promises.
-  kVoteOfAnyStart,          // A compute gets a vote for a term that its token does not own.
-  kElectedOfAnyStart,       // A compute can claim to have won a term that its token does not own.
-  kAppendOfAnyStart,        // A compute can append WAL in a term that its token does not own.
+  kVoteInUnownedTerm,          // A compute gets a vote for a term that its token does not own.
+  kElectedInUnownedTerm,       // A compute can claim to have won a term that its token does not own.
+  kAppendInUnownedTerm,        // A compute can append WAL in a term that its token does not own.
   kSkipsInAnyTerm,          // A member skips expired WAL in a term whose log does not contain that WAL.
   kServesSkippedFiles,      // A reader is served files from before the horizon that a crash left on disk.
   kAckBeforeFsync,          // An acknowledgement is sent before the WAL is synced to disk.
   kServeUncommitted,        // A reader is served all flushed WAL, including uncommitted WAL.
   kControlNotSynced,        // The control file is renamed into place without being synced.
-  kFolderNotSynced,         // The control file is renamed into place without syncing its directory.
-  kFlushedStays,            // A truncation does not lower the flush position that recovery relies on.
+  kDirNotSynced,         // The control file is renamed into place without syncing its directory.
+  kFlushLsnNotLowered,            // A truncation does not lower the flush position that recovery relies on.
   kRecoveryNotSynced,       // Recovery counts WAL that a killed process wrote, without syncing it.
-  kDamageIsATear,           // Recovery mistakes damage in synced WAL for the end of the log.
+  kDamageTakenForTornWrite,           // Recovery mistakes damage in synced WAL for the end of the log.
 };
 
 #ifdef HELIUM_PLANTED_BUGS

@@ -14,12 +14,12 @@
 namespace helium {
 
 // Tests set this to make start_thread() fail as if the system had no threads left.
-inline std::atomic<bool> no_threads_left{false};
+inline std::atomic<bool> simulate_thread_limit{false};
 
 // Starts a thread that runs `work`. Returns kUnavailable if the system cannot create one. A retry may succeed.
 template <typename Work>
 Result<std::thread> start_thread(Work work) {
-  if (no_threads_left) return fail(ErrorCode::kUnavailable, "could not start a thread: disabled by a test");
+  if (simulate_thread_limit) return fail(ErrorCode::kUnavailable, "could not start a thread: disabled by a test");
   try {
     return std::thread(std::move(work));
   } catch (const std::system_error& error) {

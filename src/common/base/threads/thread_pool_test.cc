@@ -56,9 +56,9 @@ TEST(ThreadPool, SurplusIdleThreadsExit) {
       });
     }
     while (exited_threads < 4) std::this_thread::yield();
-    no_threads_left = true;
+    simulate_thread_limit = true;
     EXPECT_TRUE(pool.reserve_threads(2)) << "two threads must remain";
-    no_threads_left = false;
+    simulate_thread_limit = false;
   }
   while (exited_threads < 6) std::this_thread::yield();
 }
@@ -67,11 +67,11 @@ TEST(ThreadPool, ReservedThreadsRunAllTasksWhenTheSystemHasNoThreads) {
   std::latch done(20);
   ThreadPool pool(8, 2), empty_pool(8);
   ASSERT_TRUE(pool.reserve_threads(2));
-  no_threads_left = true;
+  simulate_thread_limit = true;
   const Status reserved = empty_pool.reserve_threads(1);
   for (int i = 0; i < 20; ++i) pool.submit([&] { done.count_down(); });
   done.wait();
-  no_threads_left = false;
+  simulate_thread_limit = false;
   ASSERT_FALSE(reserved);
   EXPECT_EQ(reserved.error().code, ErrorCode::kUnavailable);
 }
@@ -79,9 +79,9 @@ TEST(ThreadPool, ReservedThreadsRunAllTasksWhenTheSystemHasNoThreads) {
 TEST(ThreadPool, ATaskWithoutAThreadRunsAfterTheNextSubmit) {
   std::latch done(2);
   ThreadPool pool(8);
-  no_threads_left = true;
+  simulate_thread_limit = true;
   pool.submit([&] { done.count_down(); });
-  no_threads_left = false;
+  simulate_thread_limit = false;
   pool.submit([&] { done.count_down(); });
   done.wait();
 }

@@ -7,7 +7,7 @@
 #include <algorithm>
 #include <cstring>
 
-#include "common/object_store/s3/s3_answers.h"
+#include "common/object_store/s3/s3_responses.h"
 
 namespace helium::s3 {
 namespace {
@@ -53,22 +53,22 @@ const Curl& curl() {
 // The state of one request and its response, for libcurl's callbacks.
 struct Transfer {
   const Request& request;
-  Answer answer;
+  Response response;
   Status status;  // The reason why this side aborted the transfer.
   uint64_t body_offset = 0;
   uint64_t header_bytes = 0;
-  uint64_t moved_bytes = 0;
+  uint64_t transferred_bytes = 0;
 
-  size_t too_long() {
+  size_t abort_as_too_long() {
     status = fail(ErrorCode::kUnavailable, "the S3 server's response is too long");
     return 0;
   }
-  static size_t send(char* to, size_t, size_t room, void* self) {
+  static size_t send(char* to, size_t, size_t capacity, void* self) {
     Transfer& transfer = *static_cast<Transfer*>(self);
-    const size_t size = std::min<uint64_t>(room, transfer.request.body.size - transfer.body_offset);
+    const size_t size = std::min<uint64_t>(capacity, transfer.request.body.size - transfer.body_offset);
     if (size > 0) transfer.status = transfer.request.body.read(transfer.body_offset, {reinterpret_cast<std::byte*>(to), size});
     transfer.body_offset += size;
-    transfer.moved_bytes += size;
+    transfer.transferred_bytes += size;
     return transfer.status ? size : CURL_READFUNC_ABORT;
   }
   static int seek(void* self, curl_off_t offset, int /* always SEEK_SET */) {
@@ -78,18 +78,18 @@ struct Transfer {
   static size_t receive_header(char* line, size_t, size_t size, void* self) {
     Transfer& transfer = *static_cast<Transfer*>(self);
     transfer.header_bytes += size;
-    if (transfer.header_bytes > kHeaderBytesMax) return transfer.too_long();
-    if (auto header = parse_header({line, size})) transfer.answer.headers[header->first] = std::move(header->second);
-    transfer.moved_bytes += size;
+    if (transfer.header_bytes > kHeaderBytesMax) return transfer.abort_as_too_long();
+    if (auto header = parse_header({line, size})) transfer.response.headers[header->first] = std::move(header->second);
+    transfer.transferred_bytes += size;
     return size;
   }
   static size_t receive(char* from, size_t, size_t size, void* self) {
     Transfer& transfer = *static_cast<Transfer*>(self);
-    Bytes& body = transfer.answer.body;
-    if (body.size() + size > transfer.request.answer_max_bytes) return transfer.too_long();
+    Bytes& body = transfer.response.body;
+    if (body.size() + size > transfer.request.response_max_bytes) return transfer.abort_as_too_long();
     const ByteView bytes = as_bytes(std::string_view(from, size));
     body.insert(body.end(), bytes.begin(), bytes.end());
-    transfer.moved_bytes += size;
+    transfer.transferred_bytes += size;
     return size;
   }
 };
@@ -114,7 +114,7 @@ Body Body::of(ByteView bytes) {
           }};
 }
 
-std::string_view Answer::header(std::string_view name) const {
+std::string_view Response::header(std::string_view name) const {
   const auto found = headers.find(name);
   return found == headers.end() ? std::string_view() : found->second;
 }
@@ -134,7 +134,7 @@ HttpConnection::~HttpConnection() {
   curl().multi_cleanup(multi_);
 }
 
-Result<Answer> HttpConnection::exchange(const Request& request, const std::function<Status(uint64_t)>& go_on) {
+Result<Response> HttpConnection::exchange(const Request& request, const std::function<Status(uint64_t)>& on_progress) {
   Transfer transfer{request};
   // Disabling "Expect: 100-continue" saves a round trip.
   curl_slist* headers = curl().slist_append(nullptr, "Expect:");
@@ -147,8 +147,8 @@ Result<Answer> HttpConnection::exchange(const Request& request, const std::funct
   set(CURLOPT_HTTP_VERSION, static_cast<long>(CURL_HTTP_VERSION_1_1));
   set(CURLOPT_USERAGENT, "helium");
   set(CURLOPT_NOSIGNAL, 1L);
-  for (const char* here : {"//127.", "//localhost:", "//[::1]"}) {
-    if ((endpoint_ + ":").contains(here)) set(CURLOPT_PROXY, "");
+  for (const char* local_host : {"//127.", "//localhost:", "//[::1]"}) {
+    if ((endpoint_ + ":").contains(local_host)) set(CURLOPT_PROXY, "");
   }
   if (!ca_file_.empty()) {
     set(CURLOPT_CAINFO, ca_file_.c_str());
@@ -167,15 +167,15 @@ Result<Answer> HttpConnection::exchange(const Request& request, const std::funct
   }
 
   CURLcode code = CURLE_FAILED_INIT;
-  CURLMcode driven = curl().multi_add_handle(multi_, easy_);
-  for (int count = 0; driven == CURLM_OK && curl().multi_perform(multi_, &count) == CURLM_OK;) {
+  CURLMcode multi_code = curl().multi_add_handle(multi_, easy_);
+  for (int count = 0; multi_code == CURLM_OK && curl().multi_perform(multi_, &count) == CURLM_OK;) {
     if (const CURLMsg* done = curl().multi_info_read(multi_, &count)) {
       code = done->data.result;
       break;
     }
-    if (transfer.status) transfer.status = go_on(transfer.moved_bytes);
+    if (transfer.status) transfer.status = on_progress(transfer.transferred_bytes);
     if (!transfer.status) break;
-    driven = curl().multi_poll(multi_, nullptr, 0, kPollMs, nullptr);
+    multi_code = curl().multi_poll(multi_, nullptr, 0, kPollMs, nullptr);
   }
   long status = 0;
   curl().easy_getinfo(easy_, CURLINFO_RESPONSE_CODE, &status);
@@ -185,8 +185,8 @@ Result<Answer> HttpConnection::exchange(const Request& request, const std::funct
 
   HELIUM_TRY(transfer.status);
   if (code != CURLE_OK) return transfer_failed(code);
-  transfer.answer.status = static_cast<int>(status);
-  return std::move(transfer.answer);
+  transfer.response.status = static_cast<int>(status);
+  return std::move(transfer.response);
 }
 
 }  // namespace helium::s3

@@ -33,10 +33,10 @@ struct Request {
   std::string query;  // Already percent-encoded.
   Fields headers;
   Body body;                             // Used for PUT and POST.
-  uint64_t answer_max_bytes = 16 << 20;  // A longer response body is an error.
+  uint64_t response_max_bytes = 16 << 20;  // A longer response body is an error.
 };
 
-struct Answer {
+struct Response {
   int status = 0;
   Fields headers;
   Bytes body;
@@ -53,10 +53,10 @@ class HttpConnection {
   HttpConnection(const HttpConnection&) = delete;
   HttpConnection& operator=(const HttpConnection&) = delete;
 
-  // Sends a request and returns the response. Calls `go_on` at least ten times per second with the number of bytes sent
-  // and received so far. An error from `go_on` or from the body's reader aborts the request and is returned. Returns
+  // Sends a request and returns the response. Calls `on_progress` at least ten times per second with the number of bytes sent
+  // and received so far. An error from `on_progress` or from the body's reader aborts the request and is returned. Returns
   // kUnavailable if no complete response arrived, and kIo if the server's certificate is not trusted.
-  Result<Answer> exchange(const Request& request, const std::function<Status(uint64_t moved_bytes)>& go_on);
+  Result<Response> exchange(const Request& request, const std::function<Status(uint64_t transferred_bytes)>& on_progress);
 
  private:
   HttpConnection(std::string endpoint, std::string ca_file) : endpoint_(std::move(endpoint)), ca_file_(std::move(ca_file)) {}

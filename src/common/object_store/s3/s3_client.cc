@@ -5,7 +5,7 @@
 #include "common/base/ids.h"
 #include "common/base/threads/backoff.h"
 #include "common/base/threads/mutex.h"
-#include "common/object_store/s3/s3_answers.h"
+#include "common/object_store/s3/s3_responses.h"
 #include "common/object_store/s3/s3_signature.h"
 
 namespace helium::s3 {
@@ -15,17 +15,17 @@ constexpr uint64_t kLargeBodyBytes = 1 << 20;
 
 std::unexpected<Error> canceled() { return fail(ErrorCode::kCanceled, "canceled because the process is shutting down"); }
 
-bool may_pass(const Answer& refused) {
-  if (refused.status >= 500) return refused.status != 501 && refused.status != 507;
-  const std::string code = parse_refusal(as_text(refused.body)).code;
-  return refused.status == 408 || refused.status == 429 || code == "RequestTimeout" || code == "IncompleteBody" ||
+bool is_retryable(const Response& response) {
+  if (response.status >= 500) return response.status != 501 && response.status != 507;
+  const std::string code = parse_error_response(as_text(response.body)).code;
+  return response.status == 408 || response.status == 429 || code == "RequestTimeout" || code == "IncompleteBody" ||
          code == "BadDigest" || code == "XAmzContentSHA256Mismatch" || code == "ConditionalRequestConflict" ||
          code == "OperationAborted";
 }
 
 }  // namespace
 
-Result<Answer> Client::send(Request request, const Accept& accept, std::optional<Duration> deadline) {
+Result<Response> Client::send(Request request, const Accept& accept, std::optional<Duration> deadline) {
   const Result<Keys> keys = load_keys(access_.keys_file);
   if (!keys) return fail(ErrorCode::kIo, keys.error().message, keys.error().hint);
   request.headers["host"] = bucket_.host;
@@ -33,52 +33,52 @@ Result<Answer> Client::send(Request request, const Accept& accept, std::optional
     HELIUM_ASSIGN(const Digests digests, digest(request.body));
     request.headers["x-amz-content-sha256"] = digests.sha256;
   }
-  const auto try_once = [&](Clock::time_point end) -> Result<Answer> {
-    HELIUM_ASSIGN(Answer answer, attempt(request, *keys, end));
-    if (!answer.ok() && may_pass(answer)) {
-      const Error error = error_of(answer);
+  const auto try_once = [&](Clock::time_point end) -> Result<Response> {
+    HELIUM_ASSIGN(Response response, attempt(request, *keys, end));
+    if (!response.ok() && is_retryable(response)) {
+      const Error error = error_of(response);
       return fail(ErrorCode::kUnavailable, error.message, error.hint);
     }
-    if (answer.ok() && accept) HELIUM_TRY(accept(answer));
-    return answer;
+    if (response.ok() && accept) HELIUM_TRY(accept(response));
+    return response;
   };
   const Clock::time_point end = Clock::now() + deadline.value_or(limits_.deadline);
   const Backoff<Duration> backoff(limits_.first_pause, std::chrono::hours(24));  // The deadline is the real limit.
   Duration pause = backoff.first;
   for (int attempts = 1;; ++attempts, pause = backoff.next(pause)) {
-    Result<Answer> answer = try_once(end);
-    if (answer || answer.error().code != ErrorCode::kUnavailable) return answer;
+    Result<Response> response = try_once(end);
+    if (response || response.error().code != ErrorCode::kUnavailable) return response;
     const Clock::time_point next = Clock::now() + pause - pause * random_id_bytes()[0] / 512;
-    if (attempts >= limits_.attempts || next >= end) return answer;
+    if (attempts >= limits_.attempts || next >= end) return response;
     MutexLock lock(mutex_);
     if (changed_.wait_until(lock, next, [&] { return canceled_.load(); })) return canceled();
   }
 }
 
-Result<Answer> Client::demand(Request request, const Accept& accept, std::optional<Duration> deadline) {
-  HELIUM_ASSIGN(Answer answer, send(std::move(request), accept, deadline));
-  if (!answer.ok()) return fail(error_of(answer));
-  return answer;
+Result<Response> Client::send_checked(Request request, const Accept& accept, std::optional<Duration> deadline) {
+  HELIUM_ASSIGN(Response response, send(std::move(request), accept, deadline));
+  if (!response.ok()) return fail(error_of(response));
+  return response;
 }
 
-Result<Answer> Client::attempt(Request request, const Keys& keys, Clock::time_point deadline) {
+Result<Response> Client::attempt(Request request, const Keys& keys, Clock::time_point deadline) {
   const bool is_large = request.body.size >= kLargeBodyBytes;
-  HELIUM_ASSIGN(std::unique_ptr<HttpConnection> connection, borrow(is_large, deadline));
+  HELIUM_ASSIGN(std::unique_ptr<HttpConnection> connection, acquire_connection(is_large, deadline));
   sign(request, keys, bucket_.region, std::time(nullptr));
   uint64_t seen_bytes = 0;
-  Clock::time_point moved_at = Clock::now();
-  Result<Answer> answer = connection->exchange(request, [&](uint64_t moved_bytes) -> Status {
+  Clock::time_point last_progress_at = Clock::now();
+  Result<Response> response = connection->exchange(request, [&](uint64_t transferred_bytes) -> Status {
     if (canceled_) return canceled();
     const Clock::time_point now = Clock::now();
-    if (std::exchange(seen_bytes, moved_bytes) != moved_bytes) moved_at = now;
-    if (now - moved_at < limits_.stall && now < deadline + std::chrono::seconds(moved_bytes / limits_.slowest_bytes_per_s)) return {};
+    if (std::exchange(seen_bytes, transferred_bytes) != transferred_bytes) last_progress_at = now;
+    if (now - last_progress_at < limits_.stall_timeout && now < deadline + std::chrono::seconds(transferred_bytes / limits_.slowest_bytes_per_s)) return {};
     return fail(ErrorCode::kUnavailable, "timed out waiting for the S3 server");
   });
-  give_back(std::move(connection), is_large);
-  return answer;
+  release_connection(std::move(connection), is_large);
+  return response;
 }
 
-Result<std::unique_ptr<HttpConnection>> Client::borrow(bool is_large, Clock::time_point deadline) {
+Result<std::unique_ptr<HttpConnection>> Client::acquire_connection(bool is_large, Clock::time_point deadline) {
   MutexLock lock(mutex_);
   const bool is_free = changed_.wait_until(lock, deadline, [&]() REQUIRES(mutex_) {
     return canceled_ || (busy_ < limits_.connections && (!is_large || 2 * busy_large_ < limits_.connections));
@@ -97,7 +97,7 @@ Result<std::unique_ptr<HttpConnection>> Client::borrow(bool is_large, Clock::tim
   return connection;
 }
 
-void Client::give_back(std::unique_ptr<HttpConnection> connection, bool is_large) {
+void Client::release_connection(std::unique_ptr<HttpConnection> connection, bool is_large) {
   const MutexLock lock(mutex_);
   idle_.push_back(std::move(connection));
   --busy_;
@@ -111,31 +111,31 @@ void Client::cancel() {
   changed_.notify_all();
 }
 
-Error Client::error_of(const Answer& refused) const {
-  const Refusal refusal = parse_refusal(as_text(refused.body));
-  const std::string& code = refusal.code;
-  const auto says = [&](ErrorCode ours, std::string_view text, std::string hint = {}) {
-    return Error{.code = ours,
-                 .message = fmt::format("{} (HTTP {}{}{})", text, refused.status, code.empty() ? "" : " ", code),
+Error Client::error_of(const Response& response) const {
+  const ErrorResponse parsed = parse_error_response(as_text(response.body));
+  const std::string& code = parsed.code;
+  const auto make_error = [&](ErrorCode error_code, std::string_view text, std::string hint = {}) {
+    return Error{.code = error_code,
+                 .message = fmt::format("{} (HTTP {}{}{})", text, response.status, code.empty() ? "" : " ", code),
                  .hint = std::move(hint)};
   };
   using enum ErrorCode;
-  if (code == "NoSuchKey") return says(kNotFound, "the object does not exist");
-  if (refused.status == 416) return says(kTruncated, "the range extends past the end of the object");
-  if (refused.status == 507 || code == "QuotaExceeded") return says(kNoSpace, "the object store is full");
-  if (code == "NoSuchBucket") return says(kUnavailable, fmt::format("bucket '{}' does not exist", bucket_.name), "Create the bucket, or check its name.");
-  if (code == "InvalidAccessKeyId") return says(kIo, "the S3 server does not know the access key", "Check AWS_ACCESS_KEY_ID.");
-  if (code == "SignatureDoesNotMatch") return says(kIo, "the secret key does not match the access key", "Check AWS_SECRET_ACCESS_KEY.");
-  if (code == "ExpiredToken" || code == "InvalidToken") return says(kIo, "the session token is invalid or has expired", "Check AWS_SESSION_TOKEN.");
-  if (code == "RequestTimeTooSkewed") return says(kIo, "this machine's clock differs too much from the S3 server's", "Synchronize the clock.");
-  if (code == "AccessDenied") return says(kIo, "the S3 server denied access", "The keys must be allowed to list the bucket, and to get, put and delete objects.");
-  if (!refusal.region.empty() && refusal.region != bucket_.region) {
-    return says(kIo, "the bucket is in another region", fmt::format("Use --s3-region {}.", refusal.region));
+  if (code == "NoSuchKey") return make_error(kNotFound, "the object does not exist");
+  if (response.status == 416) return make_error(kTruncated, "the range extends past the end of the object");
+  if (response.status == 507 || code == "QuotaExceeded") return make_error(kNoSpace, "the object store is full");
+  if (code == "NoSuchBucket") return make_error(kUnavailable, fmt::format("bucket '{}' does not exist", bucket_.name), "Create the bucket, or check its name.");
+  if (code == "InvalidAccessKeyId") return make_error(kIo, "the S3 server does not know the access key", "Check AWS_ACCESS_KEY_ID.");
+  if (code == "SignatureDoesNotMatch") return make_error(kIo, "the secret key does not match the access key", "Check AWS_SECRET_ACCESS_KEY.");
+  if (code == "ExpiredToken" || code == "InvalidToken") return make_error(kIo, "the session token is invalid or has expired", "Check AWS_SESSION_TOKEN.");
+  if (code == "RequestTimeTooSkewed") return make_error(kIo, "this machine's clock differs too much from the S3 server's", "Synchronize the clock.");
+  if (code == "AccessDenied") return make_error(kIo, "the S3 server denied access", "The keys must be allowed to list the bucket, and to get, put and delete objects.");
+  if (!parsed.region.empty() && parsed.region != bucket_.region) {
+    return make_error(kIo, "the bucket is in another region", fmt::format("Use --s3-region {}.", parsed.region));
   }
-  if (refused.status / 100 == 3) return says(kIo, "the S3 server redirected the request", "Check --s3-endpoint and --s3-region.");
-  if (refused.status >= 500 && refused.status != 501) return says(kUnavailable, "the S3 server reported an error");
-  if (code.empty()) return says(kIo, "invalid S3 response", "Check --s3-endpoint.");
-  return says(kIo, "the S3 server refused the request");
+  if (response.status / 100 == 3) return make_error(kIo, "the S3 server redirected the request", "Check --s3-endpoint and --s3-region.");
+  if (response.status >= 500 && response.status != 501) return make_error(kUnavailable, "the S3 server reported an error");
+  if (code.empty()) return make_error(kIo, "invalid S3 response", "Check --s3-endpoint.");
+  return make_error(kIo, "the S3 server refused the request");
 }
 
 }  // namespace helium::s3

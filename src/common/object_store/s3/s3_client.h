@@ -32,7 +32,7 @@ struct Limits {
   int attempts = 6;
   // The first backoff. It doubles with each retry, and jitter shortens each wait by up to half.
   Duration first_pause{50};
-  Duration stall{10'000};     // An attempt is aborted if no byte is transferred for this long.
+  Duration stall_timeout{10'000};     // An attempt is aborted if no byte is transferred for this long.
   // The time limit for a request, including all attempts. It is extended by one second for every slowest_bytes_per_s
   // bytes that the current attempt has transferred.
   Duration deadline{30'000};
@@ -47,15 +47,15 @@ class Client {
   Client(Bucket bucket, S3Access access, Limits limits) : bucket_(std::move(bucket)), access_(std::move(access)), limits_(limits) {}
 
   // Validates each 2xx response. Returning kUnavailable causes a retry, and any other error fails the request.
-  using Accept = std::function<Status(const Answer&)>;
+  using Accept = std::function<Status(const Response&)>;
   // Sends a request and returns the final response, which may have an error status. Returns kUnavailable if the
   // attempts or the time run out. Can also return kCanceled, kIo, or an error from the body's reader or from `accept`.
-  Result<Answer> send(Request request, const Accept& accept = nullptr, std::optional<Duration> deadline = {});
+  Result<Response> send(Request request, const Accept& accept = nullptr, std::optional<Duration> deadline = {});
   // Like send(), but converts an error status into an error with error_of().
-  Result<Answer> demand(Request request, const Accept& accept = nullptr, std::optional<Duration> deadline = {});
+  Result<Response> send_checked(Request request, const Accept& accept = nullptr, std::optional<Duration> deadline = {});
   // Converts an error response into kNotFound, kTruncated, kNoSpace, kIo or kUnavailable. The result is kNotFound only
   // if the server reports that the object itself is missing.
-  Error error_of(const Answer& refused) const;
+  Error error_of(const Response& response) const;
   void cancel();
 
   const Bucket& bucket() const { return bucket_; }
@@ -63,9 +63,9 @@ class Client {
 
  private:
   using Clock = std::chrono::steady_clock;
-  Result<Answer> attempt(Request request, const Keys& keys, Clock::time_point deadline);
-  Result<std::unique_ptr<HttpConnection>> borrow(bool is_large, Clock::time_point deadline);
-  void give_back(std::unique_ptr<HttpConnection> connection, bool is_large);
+  Result<Response> attempt(Request request, const Keys& keys, Clock::time_point deadline);
+  Result<std::unique_ptr<HttpConnection>> acquire_connection(bool is_large, Clock::time_point deadline);
+  void release_connection(std::unique_ptr<HttpConnection> connection, bool is_large);
 
   const Bucket bucket_;
   const S3Access access_;

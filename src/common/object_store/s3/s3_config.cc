@@ -28,10 +28,10 @@ bool is_word(std::string_view text, std::string_view others) {
          std::ranges::all_of(text, [&](char c) { return std::isalnum(static_cast<unsigned char>(c)) || others.contains(c); });
 }
 
-// Returns the part before the first `separator`, and leaves the part after it in `rest`.
-std::string_view take_until(std::string_view& rest, std::string_view separator) {
-  const std::string_view first = rest.substr(0, rest.find(separator));
-  rest.remove_prefix(std::min(rest.size(), first.size() + separator.size()));
+// Returns the part before the first `separator`, and leaves the part after it in `remaining`.
+std::string_view take_until(std::string_view& remaining, std::string_view separator) {
+  const std::string_view first = remaining.substr(0, remaining.find(separator));
+  remaining.remove_prefix(std::min(remaining.size(), first.size() + separator.size()));
   return first;
 }
 
@@ -52,8 +52,8 @@ Result<Keys> read_keys(const std::string& file) {
   const Result<std::string> text = read_text_file(file);
   if (!text) return invalid("could not read the S3 keys file: " + text.error().message);
   Keys keys;
-  for (std::string_view rest = *text; !rest.empty();) {
-    std::string_view line = take_until(rest, "\n");
+  for (std::string_view remaining = *text; !remaining.empty();) {
+    std::string_view line = take_until(remaining, "\n");
     const std::string found = trimmed(take_until(line, "="));
     for (const auto& [name, member] : kKeyNames) {
       if (::strcasecmp(found.c_str(), name) != 0) continue;
@@ -68,27 +68,27 @@ Result<Keys> read_keys(const std::string& file) {
 
 Result<Bucket> parse_bucket(const StoreLocation& location) {
   Bucket bucket;
-  std::string_view rest = location.text;
-  if (take_until(rest, "://") != "s3") return invalid("--object-store must be a directory or s3://BUCKET/PREFIX", "Pass the server's URL with --s3-endpoint.");
-  bucket.name = take_until(rest, "/");
+  std::string_view remaining = location.text;
+  if (take_until(remaining, "://") != "s3") return invalid("--object-store must be a directory or s3://BUCKET/PREFIX", "Pass the server's URL with --s3-endpoint.");
+  bucket.name = take_until(remaining, "/");
   if (!is_word(bucket.name, "._-") || bucket.name.size() < 3 || bucket.name.size() > 63) {
     return invalid("invalid bucket name in --object-store", "A bucket name consists of 3 to 63 letters, digits, '.', '_' and '-'.");
   }
-  if (rest.ends_with('/')) rest.remove_suffix(1);
-  if (!rest.empty()) {
-    if (!check_object_key(rest)) {
+  if (remaining.ends_with('/')) remaining.remove_suffix(1);
+  if (!remaining.empty()) {
+    if (!check_object_key(remaining)) {
       return invalid("invalid prefix in --object-store",
                      "A prefix consists of components that are separated by a single '/'. A component may contain "
                      "letters, digits and '_.=-', and must not begin with '.'.");
     }
-    bucket.prefix = std::string(rest) + "/";
+    bucket.prefix = std::string(remaining) + "/";
   }
 
-  rest = location.s3.endpoint;
-  if (rest.empty()) return invalid("an s3:// object store requires --s3-endpoint", "Pass the server's URL, such as https://s3.eu-west-1.amazonaws.com.");
-  const std::string_view scheme = take_until(rest, "://");
-  bucket.host = take_until(rest, "/");
-  if ((scheme != "http" && scheme != "https") || !is_word(bucket.host, "._-:[]") || !rest.empty()) {
+  remaining = location.s3.endpoint;
+  if (remaining.empty()) return invalid("an s3:// object store requires --s3-endpoint", "Pass the server's URL, such as https://s3.eu-west-1.amazonaws.com.");
+  const std::string_view scheme = take_until(remaining, "://");
+  bucket.host = take_until(remaining, "/");
+  if ((scheme != "http" && scheme != "https") || !is_word(bucket.host, "._-:[]") || !remaining.empty()) {
     return invalid("--s3-endpoint must be https://HOST[:PORT] or http://HOST[:PORT], without a user, bucket or path");
   }
   bucket.endpoint = fmt::format("{}://{}", scheme, bucket.host);

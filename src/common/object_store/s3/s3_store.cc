@@ -7,7 +7,7 @@
 
 #include "common/base/crc32c.h"
 #include "common/base/ids.h"
-#include "common/object_store/s3/s3_answers.h"
+#include "common/object_store/s3/s3_responses.h"
 #include "common/object_store/s3/s3_signature.h"
 
 namespace helium {
@@ -18,15 +18,15 @@ constexpr const char* kPutIdHeader = "x-amz-meta-helium-put";
 constexpr const char* kCrcHeader = "x-amz-meta-helium-crc32c";
 
 constexpr uint64_t kPartsMax = 10'000;           // S3's limit. Larger objects use larger parts.
-constexpr uint64_t kWholeMaxBytes = 5ull << 30;  // Larger objects can be read only by range.
+constexpr uint64_t kMaxGetBytes = 5ull << 30;  // Larger objects can be read only by range.
 constexpr int kEmptyPagesMax = 1000;             // A listing fails after this many consecutive empty pages.
-constexpr s3::Duration kAbortPatience{2000};
+constexpr s3::Duration kAbortTimeout{2000};
 
 std::string crc_text(uint32_t crc) { return fmt::format("{:08x}", crc); }
 
 // Checks that the response has an ETag. Status 200 alone could come from any web server.
-Status has_etag(const s3::Answer& answer) {
-  if (answer.header("etag").empty()) return fail(ErrorCode::kUnavailable, "invalid S3 response: the ETag header is missing");
+Status has_etag(const s3::Response& response) {
+  if (response.header("etag").empty()) return fail(ErrorCode::kUnavailable, "invalid S3 response: the ETag header is missing");
   return {};
 }
 
@@ -55,40 +55,40 @@ std::unexpected<Error> S3Store::failed(std::string_view verb, std::string_view k
 
 // -- checking the server ----------------------------------------------------------------------------------------------
 
-Status S3Store::check(s3::Duration patience) {
-  if (Status fit = probe(patience); !fit) return fail(std::move(fit).error().context("object store " + describe()));
+Status S3Store::check(s3::Duration timeout) {
+  if (Status checked = probe(timeout); !checked) return fail(std::move(checked).error().context("object store " + describe()));
   return {};
 }
 
-Status S3Store::probe(s3::Duration patience) {
-  const auto end = std::chrono::steady_clock::now() + patience;
-  const auto left = [&] { return std::chrono::duration_cast<s3::Duration>(end - std::chrono::steady_clock::now()); };
+Status S3Store::probe(s3::Duration timeout) {
+  const auto end = std::chrono::steady_clock::now() + timeout;
+  const auto time_left = [&] { return std::chrono::duration_cast<s3::Duration>(end - std::chrono::steady_clock::now()); };
   const std::string key = ".probe-" + hex(random_id_bytes());  // This is not a valid object key, so list() omits it.
   // List first, so that a response that is not from S3 at all, such as a proxy's temporary error page, is not mistaken
   // for an unsuitable server.
-  HELIUM_TRY(list_all(key, left()));
-  const auto examine = [&]() -> Status {
+  HELIUM_TRY(list_all(key, time_left()));
+  const auto test_puts_and_listing = [&]() -> Status {
     s3::Request put = request("PUT", key);
     put.headers["if-none-match"] = "*";
     put.body = s3::Body::of(as_bytes(key));
-    for (const bool is_there : {false, true}) {
-      HELIUM_ASSIGN(const s3::Answer answer, client_.send(put, nullptr, left()));
-      if (answer.status == 501 || (is_there && answer.ok())) {
+    for (const bool already_exists : {false, true}) {
+      HELIUM_ASSIGN(const s3::Response response, client_.send(put, nullptr, time_left()));
+      if (response.status == 501 || (already_exists && response.ok())) {
         return fail(ErrorCode::kInvalid, "the S3 server does not support conditional puts (If-None-Match: *)",
                     "Without them, two writers could overwrite each other. Use another S3 server, or a directory.");
       }
-      if (!answer.ok() && answer.status != 412) return fail(client_.error_of(answer));
+      if (!response.ok() && response.status != 412) return fail(client_.error_of(response));
     }
-    HELIUM_ASSIGN(const auto listed, list_all(key, left()));
+    HELIUM_ASSIGN(const auto listed, list_all(key, time_left()));
     if (!listed.empty()) return {};
     return fail(ErrorCode::kInvalid, "the S3 server's listings do not show new objects immediately",
                 "Helium needs consistent listings to detect a newer writer. Use another S3 server, or a directory.");
   };
-  const Status examined = examine();
-  const Result<s3::Answer> removed = client_.demand(request("DELETE", key), nullptr, left());
-  HELIUM_TRY(examined);
+  const Status test_status = test_puts_and_listing();
+  const Result<s3::Response> removed = client_.send_checked(request("DELETE", key), nullptr, time_left());
+  HELIUM_TRY(test_status);
   if (!removed && removed.error().code != ErrorCode::kNotFound) return fail(removed.error());
-  is_fit_ = true;
+  is_checked_ = true;
   return {};
 }
 
@@ -102,37 +102,37 @@ Status S3Store::put_from(std::string_view key, uint64_t size, const ContentReade
 
 Status S3Store::put_body(std::string_view key, const s3::Body& body, PutMode mode) {
   HELIUM_TRY(check_object_key(key));
-  if (!is_fit_) HELIUM_TRY(check(client_.limits().deadline));
+  if (!is_checked_) HELIUM_TRY(check(client_.limits().deadline));
   const std::string put_id = hex(random_id_bytes());
-  const bool in_parts = mode == PutMode::kReplace && body.size >= client_.limits().multipart_from_bytes;
-  const Status done = in_parts ? put_in_parts(key, body, put_id) : put_whole(key, body, mode, put_id);
+  const bool is_multipart = mode == PutMode::kReplace && body.size >= client_.limits().multipart_from_bytes;
+  const Status done = is_multipart ? put_multipart(key, body, put_id) : put_single_part(key, body, mode, put_id);
   return done ? done : failed("put object", key, done.error());
 }
 
-Status S3Store::put_whole(std::string_view key, const s3::Body& body, PutMode mode, const std::string& put_id) {
+Status S3Store::put_single_part(std::string_view key, const s3::Body& body, PutMode mode, const std::string& put_id) {
   HELIUM_ASSIGN(const s3::Digests digests, s3::digest(body));
   s3::Request put = request("PUT", key);
   put.body = body;
   put.headers = {{"x-amz-content-sha256", digests.sha256}, {kCrcHeader, crc_text(digests.crc32c)}, {kPutIdHeader, put_id}};
   if (mode == PutMode::kIfAbsent) put.headers["if-none-match"] = "*";
-  HELIUM_ASSIGN(const s3::Answer answer, client_.send(std::move(put), has_etag));
-  if (answer.ok()) return {};
-  if (answer.status != 412) return fail(client_.error_of(answer));
+  HELIUM_ASSIGN(const s3::Response response, client_.send(std::move(put), has_etag));
+  if (response.ok()) return {};
+  if (response.status != 412) return fail(client_.error_of(response));
   HELIUM_ASSIGN(const bool is_ours, was_put_by(key, put_id));
   return is_ours ? Status() : fail(ErrorCode::kExists, "the object already exists");
 }
 
-Status S3Store::put_in_parts(std::string_view key, const s3::Body& body, const std::string& put_id) {
+Status S3Store::put_multipart(std::string_view key, const s3::Body& body, const std::string& put_id) {
   s3::Request begin = request("POST", key, {{"uploads", ""}});
   begin.headers[kPutIdHeader] = put_id;
   std::string upload_id;
-  HELIUM_TRY(client_.demand(std::move(begin), [&](const s3::Answer& answer) -> Status {
-    HELIUM_ASSIGN(upload_id, s3::parse_upload_id(as_text(answer.body)));
+  HELIUM_TRY(client_.send_checked(std::move(begin), [&](const s3::Response& response) -> Status {
+    HELIUM_ASSIGN(upload_id, s3::parse_upload_id(as_text(response.body)));
     return {};
   }));
   const Status sent = send_parts(key, body, put_id, upload_id);
   // If the abort also fails, the bucket's lifecycle rule has to remove the parts.
-  if (!sent) (void)client_.send(request("DELETE", key, {{"uploadId", upload_id}}), nullptr, kAbortPatience);
+  if (!sent) (void)client_.send(request("DELETE", key, {{"uploadId", upload_id}}), nullptr, kAbortTimeout);
   return sent;
 }
 
@@ -142,14 +142,14 @@ Status S3Store::send_parts(std::string_view key, const s3::Body& body, const std
   for (uint64_t start = 0, number = 1; start < body.size; start += part_bytes, ++number) {
     s3::Request part = request("PUT", key, {{"partNumber", std::to_string(number)}, {"uploadId", upload_id}});
     part.body = {std::min(part_bytes, body.size - start), [&](uint64_t offset, MutableByteView to) { return body.read(start + offset, to); }};
-    HELIUM_ASSIGN(const s3::Answer answer, client_.demand(std::move(part), has_etag));
-    xml += fmt::format("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", number, answer.header("etag"));
+    HELIUM_ASSIGN(const s3::Response response, client_.send_checked(std::move(part), has_etag));
+    xml += fmt::format("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", number, response.header("etag"));
   }
   xml += "</CompleteMultipartUpload>";
   s3::Request complete = request("POST", key, {{"uploadId", upload_id}});
   complete.headers["content-type"] = "application/xml";
   complete.body = s3::Body::of(as_bytes(xml));
-  const auto completed = client_.demand(std::move(complete), [](const s3::Answer& answer) { return s3::parse_completion(as_text(answer.body)); });
+  const auto completed = client_.send_checked(std::move(complete), [](const s3::Response& response) { return s3::parse_completion(as_text(response.body)); });
   // If the response to a successful completion was lost, the retry fails because the upload no longer exists.
   if (completed || was_put_by(key, put_id).value_or(false)) return {};
   return fail(completed.error());
@@ -161,49 +161,49 @@ Status S3Store::copy(std::string_view from, std::string_view to) {
   s3::Request copy = request("PUT", to);
   copy.headers["x-amz-copy-source"] = request("GET", from).path;
   const auto copied =
-      client_.demand(std::move(copy), [](const s3::Answer& answer) { return s3::parse_copy(as_text(answer.body)); });
+      client_.send_checked(std::move(copy), [](const s3::Response& response) { return s3::parse_copy(as_text(response.body)); });
   return copied ? Status() : failed("copy object", from, copied.error());
 }
 
 Result<bool> S3Store::was_put_by(std::string_view key, const std::string& put_id) {
-  const Result<s3::Answer> there = head(key);
-  if (!there && there.error().code != ErrorCode::kNotFound) return fail(there.error());
-  return there && there->header(kPutIdHeader) == put_id;
+  const Result<s3::Response> existing = head(key);
+  if (!existing && existing.error().code != ErrorCode::kNotFound) return fail(existing.error());
+  return existing && existing->header(kPutIdHeader) == put_id;
 }
 
 // -- reading ----------------------------------------------------------------------------------------------------------
 
-Result<s3::Answer> S3Store::head(std::string_view key) {
-  HELIUM_ASSIGN(s3::Answer answer, client_.send(request("HEAD", key), has_etag));
-  if (answer.ok()) return answer;
+Result<s3::Response> S3Store::head(std::string_view key) {
+  HELIUM_ASSIGN(s3::Response response, client_.send(request("HEAD", key), has_etag));
+  if (response.ok()) return response;
   // A HEAD response has no body, so a GET is needed to find out whether the object or the bucket is missing.
   s3::Request first_byte = request("GET", key);
   first_byte.headers["range"] = "bytes=0-0";
-  HELIUM_ASSIGN(const s3::Answer reason, client_.send(std::move(first_byte)));
+  HELIUM_ASSIGN(const s3::Response reason, client_.send(std::move(first_byte)));
   if (!reason.ok() && reason.status != 416) return fail(client_.error_of(reason));
-  return client_.demand(request("HEAD", key), has_etag);  // The object was created in the meantime.
+  return client_.send_checked(request("HEAD", key), has_etag);  // The object was created in the meantime.
 }
 
 Result<uint64_t> S3Store::size(std::string_view key) {
   HELIUM_TRY(check_object_key(key));
-  const Result<s3::Answer> answer = head(key);
-  if (!answer) return failed("get the size of object", key, answer.error());
-  return s3::parse_size(answer->header("content-length"));
+  const Result<s3::Response> response = head(key);
+  if (!response) return failed("get the size of object", key, response.error());
+  return s3::parse_size(response->header("content-length"));
 }
 
 Result<Bytes> S3Store::get(std::string_view key) {
   HELIUM_TRY(check_object_key(key));
   s3::Request get = request("GET", key);
-  get.answer_max_bytes = kWholeMaxBytes;
-  int damaged = 0;
-  Result<s3::Answer> got = client_.demand(std::move(get), [&](const s3::Answer& answer) -> Status {
-    HELIUM_TRY(has_etag(answer));
-    const std::string_view crc = answer.header(kCrcHeader);
-    if (crc.empty() || crc == crc_text(crc32c(answer.body))) return {};
-    return fail(++damaged < client_.limits().attempts ? ErrorCode::kUnavailable : ErrorCode::kCorrupt, "checksum mismatch");
+  get.response_max_bytes = kMaxGetBytes;
+  int checksum_failures = 0;
+  Result<s3::Response> result = client_.send_checked(std::move(get), [&](const s3::Response& response) -> Status {
+    HELIUM_TRY(has_etag(response));
+    const std::string_view crc = response.header(kCrcHeader);
+    if (crc.empty() || crc == crc_text(crc32c(response.body))) return {};
+    return fail(++checksum_failures < client_.limits().attempts ? ErrorCode::kUnavailable : ErrorCode::kCorrupt, "checksum mismatch");
   });
-  if (!got) return failed("get object", key, got.error());
-  return std::move(got->body);
+  if (!result) return failed("get object", key, result.error());
+  return std::move(result->body);
 }
 
 Status S3Store::get_range(std::string_view key, uint64_t offset, MutableByteView to) {
@@ -216,23 +216,23 @@ Status S3Store::get_range(std::string_view key, uint64_t offset, MutableByteView
   const uint64_t end = offset + to.size();
   s3::Request get = request("GET", key);
   get.headers["range"] = fmt::format("bytes={}-{}", offset, end - 1);
-  get.answer_max_bytes += to.size();
-  const auto got = client_.demand(std::move(get), [&](const s3::Answer& answer) -> Status {
+  get.response_max_bytes += to.size();
+  const auto result = client_.send_checked(std::move(get), [&](const s3::Response& response) -> Status {
     // A server may ignore the range and send the whole object.
-    s3::ContentRange range{0, answer.body.size(), answer.body.size()};
-    if (answer.status == 206) {
-      HELIUM_ASSIGN(range, s3::parse_content_range(answer.header("content-range")));
+    s3::ContentRange range{0, response.body.size(), response.body.size()};
+    if (response.status == 206) {
+      HELIUM_ASSIGN(range, s3::parse_content_range(response.header("content-range")));
     } else {
-      HELIUM_TRY(has_etag(answer));
+      HELIUM_TRY(has_etag(response));
     }
     if (end > range.object_size) return past_end();
-    if (range.begin > offset || range.end < end || answer.body.size() != range.end - range.begin) {
+    if (range.begin > offset || range.end < end || response.body.size() != range.end - range.begin) {
       return fail(ErrorCode::kUnavailable, "the S3 server sent a different range than requested");
     }
-    std::memcpy(to.data(), answer.body.data() + (offset - range.begin), to.size());
+    std::memcpy(to.data(), response.body.data() + (offset - range.begin), to.size());
     return {};
   });
-  return got ? Status() : failed("read object", key, got.error());
+  return result ? Status() : failed("read object", key, result.error());
 }
 
 Result<std::vector<ObjectInfo>> S3Store::list(std::string_view prefix) {
@@ -244,18 +244,18 @@ Result<std::vector<ObjectInfo>> S3Store::list(std::string_view prefix) {
 
 Result<std::vector<ObjectInfo>> S3Store::list_all(std::string_view prefix, s3::Duration page_deadline) {
   const std::string& root = client_.bucket().prefix;
-  const std::string wanted = root + std::string(prefix);
-  s3::Fields query{{"list-type", "2"}, {"max-keys", std::to_string(client_.limits().keys_per_request)}, {"prefix", wanted}};
+  const std::string full_prefix = root + std::string(prefix);
+  s3::Fields query{{"list-type", "2"}, {"max-keys", std::to_string(client_.limits().keys_per_request)}, {"prefix", full_prefix}};
   std::vector<ObjectInfo> objects;
   for (int empty_pages = 0; empty_pages < kEmptyPagesMax;) {
     s3::ListPage page;
-    const auto read_page = [&](const s3::Answer& answer) -> Status {
-      HELIUM_ASSIGN(page, s3::parse_list_page(as_text(answer.body)));
+    const auto read_page = [&](const s3::Response& response) -> Status {
+      HELIUM_ASSIGN(page, s3::parse_list_page(as_text(response.body)));
       return {};
     };
-    HELIUM_TRY(client_.demand(request("GET", "", query), read_page, page_deadline));
+    HELIUM_TRY(client_.send_checked(request("GET", "", query), read_page, page_deadline));
     for (ObjectInfo& object : page.objects) {
-      if (!object.key.starts_with(wanted)) return fail(ErrorCode::kIo, "the S3 server listed an object outside the requested prefix");
+      if (!object.key.starts_with(full_prefix)) return fail(ErrorCode::kIo, "the S3 server listed an object outside the requested prefix");
       object.key.erase(0, root.size());
       if (!objects.empty() && object.key <= objects.back().key) return fail(ErrorCode::kIo, "the S3 server's listing is not sorted");
       objects.push_back(std::move(object));
@@ -271,7 +271,7 @@ Result<std::vector<ObjectInfo>> S3Store::list_all(std::string_view prefix, s3::D
 
 Status S3Store::remove(std::string_view key) {
   HELIUM_TRY(check_object_key(key));
-  const auto removed = client_.demand(request("DELETE", key));
+  const auto removed = client_.send_checked(request("DELETE", key));
   if (removed || removed.error().code == ErrorCode::kNotFound) return {};
   return failed("remove object", key, removed.error());
 }
@@ -288,7 +288,7 @@ Status S3Store::remove_many(std::span<const std::string> keys) {
     s3::Request remove = request("POST", "", {{"delete", ""}});
     remove.headers = {{"content-md5", s3::content_md5(xml)}, {"content-type", "application/xml"}};
     remove.body = s3::Body::of(as_bytes(xml));
-    const auto removed = client_.demand(std::move(remove), [](const s3::Answer& answer) { return s3::parse_removals(as_text(answer.body)); });
+    const auto removed = client_.send_checked(std::move(remove), [](const s3::Response& response) { return s3::parse_removals(as_text(response.body)); });
     if (!removed) return failed("remove objects starting with", batch.front(), removed.error());
   }
   return {};

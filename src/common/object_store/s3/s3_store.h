@@ -30,7 +30,7 @@ class S3Store : public ObjectStore {
   static Result<std::unique_ptr<S3Store>> create(const StoreLocation& location, const s3::Limits& limits = {});
   // Tests the server by putting, listing and removing a small object. Returns kInvalid, with the reason, if the server
   // is unsuitable.
-  Status check(s3::Duration patience);
+  Status check(s3::Duration timeout);
 
   Status put(std::string_view key, ByteView content, PutMode mode) override;
   Status put_from(std::string_view key, uint64_t size, const ContentReader& read) override;
@@ -50,17 +50,17 @@ class S3Store : public ObjectStore {
   // Builds a request for an object, or for the bucket if `key` is empty.
   s3::Request request(const char* method, std::string_view key, const s3::Fields& query = {}) const;
   std::unexpected<Error> failed(std::string_view verb, std::string_view key, Error error) const;
-  Status probe(s3::Duration patience);
+  Status probe(s3::Duration timeout);
   Status put_body(std::string_view key, const s3::Body& body, PutMode mode);
-  Status put_whole(std::string_view key, const s3::Body& body, PutMode mode, const std::string& put_id);
-  Status put_in_parts(std::string_view key, const s3::Body& body, const std::string& put_id);
+  Status put_single_part(std::string_view key, const s3::Body& body, PutMode mode, const std::string& put_id);
+  Status put_multipart(std::string_view key, const s3::Body& body, const std::string& put_id);
   Status send_parts(std::string_view key, const s3::Body& body, const std::string& put_id, const std::string& upload_id);
   Result<bool> was_put_by(std::string_view key, const std::string& put_id);
-  Result<s3::Answer> head(std::string_view key);
+  Result<s3::Response> head(std::string_view key);
   Result<std::vector<ObjectInfo>> list_all(std::string_view prefix, s3::Duration page_deadline);
 
   s3::Client client_;
-  std::atomic<bool> is_fit_ = false;
+  std::atomic<bool> is_checked_ = false;
 };
 
 }  // namespace helium

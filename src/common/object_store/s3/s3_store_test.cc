@@ -8,7 +8,7 @@
 #include <thread>
 
 #include "common/object_store/open_store.h"
-#include "common/object_store/s3/s3_answers.h"
+#include "common/object_store/s3/s3_responses.h"
 #include "common/object_store/s3/s3_signature.h"
 #include "common/object_store/s3/s3_test_support.h"
 
@@ -24,7 +24,7 @@ TEST(S3Signature, IsThatOfTheExampleInTheSpecification) {
   EXPECT_TRUE(get.headers["authorization"].ends_with("=f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41"));
 }
 
-TEST(S3Answers, AListThatIsCutOffIsNoShorterList) {
+TEST(S3Responses, ATruncatedListingIsAnError) {
   const std::string_view xml = "<ListBucketResult><IsTruncated>false</IsTruncated><Contents><Key>a&amp;</Key><Size>7</Size>"
                                "</Contents></ListBucketResult>";
   EXPECT_EQ(s3::parse_list_page(xml).value().objects, (std::vector<ObjectInfo>{{"a&", 7}}));
@@ -40,7 +40,7 @@ class S3 : public ::testing::Test {
     ASSERT_EQ(error_text(put("a", "0123456789")), "");
   }
   void reopen() { store_ = S3Store::create(location_, limits_).value(); }
-  static std::string ask(const std::string& expression) { return TestS3Server::shared().ask(expression); }
+  static std::string ask(const std::string& expression) { return TestS3Server::shared().eval(expression); }
   Status put(std::string_view key, std::string_view text, PutMode mode = PutMode::kReplace) { return store_->put(key, as_bytes(text), mode); }
   std::string text(std::string_view key) {
     const auto bytes = store_->get(key);
@@ -53,7 +53,7 @@ class S3 : public ::testing::Test {
   const std::string large_ = "three parts: two and a half";
 };
 
-TEST_F(S3, AFaultAtAnyRequestOfALifeIsNotNoticed) {
+TEST_F(S3, AFaultAtAnyRequestIsHiddenByRetries) {
   ask("set(part_min=10)");
   for (const std::string kind : {"503", "lost", "lost_as_500", "cut", "damaged_upload"}) {
     for (int skip = 0;; ++skip) {
@@ -86,13 +86,13 @@ TEST_F(S3, AShortOrShiftedRangeIsNeitherDataNorTheEnd) {
   }
 }
 
-TEST_F(S3, DamagedBytesAreAskedForAgainAndThenAnError) {
+TEST_F(S3, AChecksumMismatchIsRetriedAndThenAnError) {
   ask("inject('damaged_answer', times=7)");
   EXPECT_EQ(code_of(store_->get("a")), ErrorCode::kCorrupt);
   EXPECT_EQ(text("a"), "0123456789");
 }
 
-TEST_F(S3, AFailureUnderStatus200IsOneAndLeavesNoParts) {
+TEST_F(S3, AnErrorWithStatus200FailsAndLeavesNoParts) {
   ask("set(part_min=10), inject('failure_in_200', 'POST .*(uploadId|delete)', times=None)");
   EXPECT_EQ(code_of(put("a", large_)), ErrorCode::kUnavailable);
   EXPECT_EQ(ask("len(uploads)"), "0");
@@ -100,7 +100,7 @@ TEST_F(S3, AFailureUnderStatus200IsOneAndLeavesNoParts) {
   EXPECT_EQ(text("a"), "0123456789");
 }
 
-TEST_F(S3, NeitherAMissingBucketNorAWebServerSaysAnythingOfObjects) {
+TEST_F(S3, AMissingBucketOrAWebServerIsNotAMissingObject) {
   for (const char* change : {"set(bucket='another')", "inject('web_page', times=None)"}) {
     ask(change);
     Bytes part(1);
@@ -118,17 +118,17 @@ TEST_F(S3, ARefusalIsNotTriedAgain) {
 }
 
 TEST_F(S3, AStallEndsTheAttemptAndADeadlineTheCall) {
-  limits_.stall = 300ms;
+  limits_.stall_timeout = 300ms;
   reopen();
   ask("inject('stall')");
   EXPECT_EQ(text("a"), "0123456789");
-  limits_ = {.attempts = 1000, .stall = 1h, .deadline = 100ms};
+  limits_ = {.attempts = 1000, .stall_timeout = 1h, .deadline = 100ms};
   reopen();
   ask("inject('stall', times=None)");
   EXPECT_EQ(code_of(store_->get("a")), ErrorCode::kUnavailable);
 }
 
-TEST_F(S3, ConnectionsAreFewAndKept) {
+TEST_F(S3, ConnectionsAreLimitedAndReused) {
   limits_.connections = 2;
   reopen();
   ask("set(connections=0)");
@@ -138,8 +138,8 @@ TEST_F(S3, ConnectionsAreFewAndKept) {
   EXPECT_LE(std::stoi(ask("connections")), 2);
 }
 
-TEST_F(S3, LargePutsLeaveRoomForReadsAndCancelingEndsThem) {
-  limits_ = {.connections = 2, .stall = 1h, .deadline = 1h};
+TEST_F(S3, LargePutsLeaveConnectionsForReadsAndCanBeCanceled) {
+  limits_ = {.connections = 2, .stall_timeout = 1h, .deadline = 1h};
   reopen();
   ASSERT_TRUE(store_->check(30s));
   ask("inject('stall', 'PUT', times=None)");
@@ -150,7 +150,7 @@ TEST_F(S3, LargePutsLeaveRoomForReadsAndCancelingEndsThem) {
   store_->cancel();
 }
 
-TEST_F(S3, AServerThatWasAwayAtTheStartIsCheckedBeforeTheFirstPut) {
+TEST_F(S3, AServerThatWasUnavailableAtStartIsCheckedBeforeTheFirstPut) {
   int warnings = 0;
   const auto when_away = [&](const Error&) { ++warnings; };
   ask("inject('403', times=None)");

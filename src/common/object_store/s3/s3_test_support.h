@@ -31,14 +31,14 @@ class TestS3Server {
   // Resets the server and returns the location of an empty store without injected faults. Also puts the server's keys
   // into the environment.
   StoreLocation fresh() {
-    ask("reset()");
-    ::setenv("AWS_ACCESS_KEY_ID", ask("key_id").c_str(), 1);
-    ::setenv("AWS_SECRET_ACCESS_KEY", ask("secret").c_str(), 1);
+    eval("reset()");
+    ::setenv("AWS_ACCESS_KEY_ID", eval("key_id").c_str(), 1);
+    ::setenv("AWS_SECRET_ACCESS_KEY", eval("secret").c_str(), 1);
     ::unsetenv("AWS_SESSION_TOKEN");
-    return new_s3_location(ask("endpoint"), ask("bucket"));
+    return new_s3_location(eval("endpoint"), eval("bucket"));
   }
   // Evaluates a Python expression over the members of S3Server and returns its value.
-  std::string ask(std::string expression) {
+  std::string eval(std::string expression) {
     expression += '\n';
     CHECK(::write(socket_.get(), expression.data(), expression.size()) > 0);
     std::string value;
@@ -53,10 +53,10 @@ class TestS3Server {
     int ends[2];
     CHECK(::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) == 0);
     socket_ = Fd(ends[0]);
-    const Fd theirs(ends[1]);
+    const Fd child_end(ends[1]);
     posix_spawn_file_actions_t actions;
     posix_spawn_file_actions_init(&actions);
-    for (const int fd : {STDIN_FILENO, STDOUT_FILENO}) posix_spawn_file_actions_adddup2(&actions, theirs.get(), fd);
+    for (const int fd : {STDIN_FILENO, STDOUT_FILENO}) posix_spawn_file_actions_adddup2(&actions, child_end.get(), fd);
     std::string python = "/usr/bin/python3", script = source_path("tests/integration/s3_server.py");
     char* const argv[] = {python.data(), script.data(), nullptr};
     CHECK(posix_spawn(&pid_, argv[0], &actions, nullptr, argv, environ) == 0);

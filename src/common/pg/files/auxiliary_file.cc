@@ -2,29 +2,29 @@
 
 #include <algorithm>
 
-#include "common/pg/cache_notes.h"
+#include "common/pg/cache_state_files.h"
 
 namespace helium::pg {
 namespace {
 
-constexpr uint8_t kVersionWhole = 1;
+constexpr uint8_t kVersionWholeFile = 1;
 constexpr uint8_t kVersionPiece = 2;
 
 bool is_lower_hex(char c) { return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f'); }
 bool is_upper_hex(char c) { return (c >= '0' && c <= '9') || (c >= 'A' && c <= 'F'); }
 // Returns whether PostgreSQL allows this character in a slot name.
-bool is_name(char c) { return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '_'; }
+bool is_slot_name_char(char c) { return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '_'; }
 
-// Removes the leading run of accepted characters from `text`. Returns false unless it has 1 to `most` characters.
+// Removes the leading run of accepted characters from `text`. Returns false unless it has 1 to `max_count` characters.
 template <typename Accepts>
-bool take(std::string_view& text, Accepts accepts, size_t most) {
+bool consume_prefix(std::string_view& text, Accepts accepts, size_t max_count) {
   size_t count = 0;
   while (count < text.size() && accepts(text[count])) ++count;
-  if (count == 0 || count > most) return false;
+  if (count == 0 || count > max_count) return false;
   text.remove_prefix(count);
   return true;
 }
-bool take(std::string_view& text, std::string_view word) {
+bool consume_prefix(std::string_view& text, std::string_view word) {
   if (!text.starts_with(word)) return false;
   text.remove_prefix(word.size());
   return true;
@@ -32,13 +32,13 @@ bool take(std::string_view& text, std::string_view word) {
 
 // Matches map-DB-REL-HI_LO-XID-XID.
 bool is_mapping_name(std::string_view name) {
-  return take(name, "map-") && take(name, is_lower_hex, 8) && take(name, "-") && take(name, is_lower_hex, 8) &&
-         take(name, "-") && take(name, is_upper_hex, 8) && take(name, "_") && take(name, is_upper_hex, 8) &&
-         take(name, "-") && take(name, is_lower_hex, 8) && take(name, "-") && take(name, is_lower_hex, 8) && name.empty();
+  return consume_prefix(name, "map-") && consume_prefix(name, is_lower_hex, 8) && consume_prefix(name, "-") && consume_prefix(name, is_lower_hex, 8) &&
+         consume_prefix(name, "-") && consume_prefix(name, is_upper_hex, 8) && consume_prefix(name, "_") && consume_prefix(name, is_upper_hex, 8) &&
+         consume_prefix(name, "-") && consume_prefix(name, is_lower_hex, 8) && consume_prefix(name, "-") && consume_prefix(name, is_lower_hex, 8) && name.empty();
 }
 
 // Checks that the piece has an offset and a size that visit_auxiliary_messages() could have produced.
-bool is_good_piece(const AuxiliaryMessage& message) {
+bool is_valid_piece(const AuxiliaryMessage& message) {
   return message.file_size > kAuxiliaryPieceMax && message.file_size <= INT64_MAX && message.offset < message.file_size &&
          message.offset % kAuxiliaryPieceMax == 0 &&
          message.content.size() == std::min(kAuxiliaryPieceMax, message.file_size - message.offset);
@@ -47,19 +47,19 @@ bool is_good_piece(const AuxiliaryMessage& message) {
 }  // namespace
 
 AuxiliaryKind auxiliary_kind(std::string_view path) {
-  if (take(path, "pg_replslot/"))
-    return take(path, is_name, 63) && path == "/state" ? AuxiliaryKind::kSlot : AuxiliaryKind::kNone;
-  if (path == kArchivePositionFile || path == kOwnSubscriptionsFile || path == kAdminPasswordFile) return AuxiliaryKind::kNote;
-  if (path == kCacheTokenFile || path == kHotBlocksFile) return AuxiliaryKind::kNote;
-  if (take(path, "pg_wal/summaries/"))
-    return path.size() == 48 && take(path, is_upper_hex, 40) && path == ".summary" ? AuxiliaryKind::kSummary : AuxiliaryKind::kNone;
-  if (take(path, "pg_stat/"))
-    return take(path, is_name, 63) && path == ".stat" ? AuxiliaryKind::kStatistics : AuxiliaryKind::kNone;
-  if (take(path, "pg_logical/snapshots/"))
-    return take(path, is_upper_hex, 8) && take(path, "-") && take(path, is_upper_hex, 8) && path == ".snap"
+  if (consume_prefix(path, "pg_replslot/"))
+    return consume_prefix(path, is_slot_name_char, 63) && path == "/state" ? AuxiliaryKind::kSlot : AuxiliaryKind::kNone;
+  if (path == kArchivePositionFile || path == kOwnSubscriptionsFile || path == kAdminPasswordFile) return AuxiliaryKind::kAgentState;
+  if (path == kCacheTokenFile || path == kHotBlocksFile) return AuxiliaryKind::kAgentState;
+  if (consume_prefix(path, "pg_wal/summaries/"))
+    return path.size() == 48 && consume_prefix(path, is_upper_hex, 40) && path == ".summary" ? AuxiliaryKind::kSummary : AuxiliaryKind::kNone;
+  if (consume_prefix(path, "pg_stat/"))
+    return consume_prefix(path, is_slot_name_char, 63) && path == ".stat" ? AuxiliaryKind::kStatistics : AuxiliaryKind::kNone;
+  if (consume_prefix(path, "pg_logical/snapshots/"))
+    return consume_prefix(path, is_upper_hex, 8) && consume_prefix(path, "-") && consume_prefix(path, is_upper_hex, 8) && path == ".snap"
                ? AuxiliaryKind::kSnapshot
                : AuxiliaryKind::kNone;
-  if (take(path, "pg_logical/mappings/") && is_mapping_name(path)) return AuxiliaryKind::kMapping;
+  if (consume_prefix(path, "pg_logical/mappings/") && is_mapping_name(path)) return AuxiliaryKind::kMapping;
   return AuxiliaryKind::kNone;
 }
 
@@ -67,7 +67,7 @@ uint64_t auxiliary_size_max(AuxiliaryKind kind) {
   switch (kind) {
     case AuxiliaryKind::kNone: return 0;
     case AuxiliaryKind::kSlot: return 4096;
-    case AuxiliaryKind::kNote: return 1 << 20;
+    case AuxiliaryKind::kAgentState: return 1 << 20;
     case AuxiliaryKind::kSummary:
     case AuxiliaryKind::kSnapshot:
     case AuxiliaryKind::kMapping:
@@ -80,39 +80,39 @@ AuxiliaryKey auxiliary_key(ByteView nonce, ByteView timeline_id) {
   return hmac_sha256(nonce, {as_bytes(kAuxiliaryPrefix), timeline_id});
 }
 
-AuxiliaryHead auxiliary_head(const AuxiliaryMessage& message) {
-  AuxiliaryHead head;
+AuxiliaryHeader auxiliary_header(const AuxiliaryMessage& message) {
+  AuxiliaryHeader header;
   const size_t path_size = std::min(message.path.size(), kAuxiliaryPathMax);
-  const size_t before_path = kAuxiliaryHead + (message.is_piece() ? kAuxiliaryPieceHead : 0);
-  store<uint8_t>(head.bytes.data(), message.is_piece() ? kVersionPiece : kVersionWhole);
-  store<uint8_t>(head.bytes.data() + 1, message.removed ? 1 : 0);
-  store<uint16_t>(head.bytes.data() + 2, static_cast<uint16_t>(path_size));
-  store<uint32_t>(head.bytes.data() + 4, static_cast<uint32_t>(message.content.size()));
+  const size_t path_offset = kAuxiliaryHeaderSize + (message.is_piece() ? kAuxiliaryPieceHeaderSize : 0);
+  store<uint8_t>(header.bytes.data(), message.is_piece() ? kVersionPiece : kVersionWholeFile);
+  store<uint8_t>(header.bytes.data() + 1, message.removed ? 1 : 0);
+  store<uint16_t>(header.bytes.data() + 2, static_cast<uint16_t>(path_size));
+  store<uint32_t>(header.bytes.data() + 4, static_cast<uint32_t>(message.content.size()));
   if (message.is_piece()) {
-    store<uint64_t>(head.bytes.data() + kAuxiliaryHead, message.offset);
-    store<uint64_t>(head.bytes.data() + kAuxiliaryHead + 8, message.file_size);
+    store<uint64_t>(header.bytes.data() + kAuxiliaryHeaderSize, message.offset);
+    store<uint64_t>(header.bytes.data() + kAuxiliaryHeaderSize + 8, message.file_size);
   }
-  std::memcpy(head.bytes.data() + before_path, message.path.data(), path_size);
-  head.size = before_path + path_size;
-  return head;
+  std::memcpy(header.bytes.data() + path_offset, message.path.data(), path_size);
+  header.size = path_offset + path_size;
+  return header;
 }
 
-Sha256::Digest auxiliary_code(const AuxiliaryKey& key, ByteView head, ByteView content) {
-  return hmac_sha256(key, {head, content});
+Sha256::Digest auxiliary_hmac(const AuxiliaryKey& key, ByteView header, ByteView content) {
+  return hmac_sha256(key, {header, content});
 }
 
-std::string_view to_string(AuxiliaryVerdict verdict) {
+std::string_view to_string(AuxiliaryDecodeStatus verdict) {
   switch (verdict) {
-    case AuxiliaryVerdict::kGood: return "good";
-    case AuxiliaryVerdict::kMalformed: return "malformed";
-    case AuxiliaryVerdict::kForged: return "forged";
-    case AuxiliaryVerdict::kUnknownName: return "unknown name";
-    case AuxiliaryVerdict::kTooLarge: return "too large";
+    case AuxiliaryDecodeStatus::kValid: return "good";
+    case AuxiliaryDecodeStatus::kMalformed: return "malformed";
+    case AuxiliaryDecodeStatus::kForged: return "forged";
+    case AuxiliaryDecodeStatus::kUnknownName: return "unknown name";
+    case AuxiliaryDecodeStatus::kTooLarge: return "too large";
   }
   return "unknown";
 }
 
-AuxiliaryVerdict decode_auxiliary_message(ByteView payload, const AuxiliaryKey& key, AuxiliaryMessage& message) {
+AuxiliaryDecodeStatus decode_auxiliary_message(ByteView payload, const AuxiliaryKey& key, AuxiliaryMessage& message) {
   ByteReader reader(payload);
   const uint8_t version = reader.u8();
   const uint8_t removed = reader.u8();
@@ -123,25 +123,25 @@ AuxiliaryVerdict decode_auxiliary_message(ByteView payload, const AuxiliaryKey& 
   message.file_size = piece ? reader.u64() : 0;
   message.path = as_text(reader.raw(path_size));
   message.content = reader.raw(content_size);
-  const ByteView code = reader.raw(Sha256::kSize);
-  if (!reader.done() || (version != kVersionWhole && !piece) || removed > 1 || (removed != 0 && (piece || content_size != 0)))
-    return AuxiliaryVerdict::kMalformed;
-  if (piece && !is_good_piece(message)) return AuxiliaryVerdict::kMalformed;
-  const ByteView head = payload.first(kAuxiliaryHead + (piece ? kAuxiliaryPieceHead : 0) + path_size);
-  if (!equal_secrets(code, auxiliary_code(key, head, message.content))) return AuxiliaryVerdict::kForged;
+  const ByteView hmac = reader.raw(Sha256::kSize);
+  if (!reader.done() || (version != kVersionWholeFile && !piece) || removed > 1 || (removed != 0 && (piece || content_size != 0)))
+    return AuxiliaryDecodeStatus::kMalformed;
+  if (piece && !is_valid_piece(message)) return AuxiliaryDecodeStatus::kMalformed;
+  const ByteView header = payload.first(kAuxiliaryHeaderSize + (piece ? kAuxiliaryPieceHeaderSize : 0) + path_size);
+  if (!equal_secrets(hmac, auxiliary_hmac(key, header, message.content))) return AuxiliaryDecodeStatus::kForged;
   message.removed = removed != 0;
   const AuxiliaryKind kind = auxiliary_kind(message.path);
-  if (kind == AuxiliaryKind::kNone) return AuxiliaryVerdict::kUnknownName;
+  if (kind == AuxiliaryKind::kNone) return AuxiliaryDecodeStatus::kUnknownName;
   if (content_size > kAuxiliaryPieceMax || std::max<uint64_t>(content_size, message.file_size) > auxiliary_size_max(kind))
-    return AuxiliaryVerdict::kTooLarge;
-  return AuxiliaryVerdict::kGood;
+    return AuxiliaryDecodeStatus::kTooLarge;
+  return AuxiliaryDecodeStatus::kValid;
 }
 
-std::array<std::byte, kLogicalMessageHead> logical_message_head(size_t prefix_size, size_t payload_size) {
-  std::array<std::byte, kLogicalMessageHead> head{};  // Zeros mean database 0 and not transactional.
-  store<uint64_t>(head.data() + 8, prefix_size);
-  store<uint64_t>(head.data() + 16, payload_size);
-  return head;
+std::array<std::byte, kLogicalMessageHeaderSize> logical_message_header(size_t prefix_size, size_t payload_size) {
+  std::array<std::byte, kLogicalMessageHeaderSize> header{};  // Zeros mean database 0 and not transactional.
+  store<uint64_t>(header.data() + 8, prefix_size);
+  store<uint64_t>(header.data() + 16, payload_size);
+  return header;
 }
 
 }  // namespace helium::pg

@@ -45,7 +45,7 @@ enum class AuxiliaryKind : uint8_t {
   kMapping,     // pg_logical/mappings/map-…
   kStatistics,  // pg_stat/NAME.stat
   kSummary,     // pg_wal/summaries/HEX.summary
-  kNote,        // State that an agent leaves for the next agent, such as the files below. PostgreSQL never sees it.
+  kAgentState,        // State that an agent leaves for the next agent, such as the files below. PostgreSQL never sees it.
 };
 // Contains a u64, the LSN from which WAL has not been archived yet.
 inline constexpr const char* kArchivePositionFile = "helium/archive_position";
@@ -61,8 +61,8 @@ uint64_t auxiliary_size_max(AuxiliaryKind kind);
 
 inline constexpr std::string_view kAuxiliaryPrefix = "helium/aux";
 inline constexpr size_t kAuxiliaryPathMax = 128;
-inline constexpr size_t kAuxiliaryHead = 8;
-inline constexpr size_t kAuxiliaryPieceHead = 16;  // The additional header bytes of version 2.
+inline constexpr size_t kAuxiliaryHeaderSize = 8;
+inline constexpr size_t kAuxiliaryPieceHeaderSize = 16;  // The additional header bytes of version 2.
 inline constexpr uint64_t kAuxiliaryPieceMax = uint64_t{16} << 20;
 using AuxiliaryKey = Sha256::Digest;
 
@@ -91,21 +91,21 @@ void visit_auxiliary_messages(std::string_view path, ByteView file, Visit visit)
   }
 }
 
-// The bytes of a message that precede its content. auxiliary_head() requires that auxiliary_kind(path) is not kNone.
-struct AuxiliaryHead {
-  std::array<std::byte, kAuxiliaryHead + kAuxiliaryPieceHead + kAuxiliaryPathMax> bytes;
+// The bytes of a message that precede its content. auxiliary_header() requires that auxiliary_kind(path) is not kNone.
+struct AuxiliaryHeader {
+  std::array<std::byte, kAuxiliaryHeaderSize + kAuxiliaryPieceHeaderSize + kAuxiliaryPathMax> bytes;
   size_t size = 0;
   ByteView view() const { return ByteView(bytes).first(size); }
 };
-AuxiliaryHead auxiliary_head(const AuxiliaryMessage& message);
+AuxiliaryHeader auxiliary_header(const AuxiliaryMessage& message);
 // Returns the HMAC that ends a message with this header and content.
-Sha256::Digest auxiliary_code(const AuxiliaryKey& key, ByteView head, ByteView content);
+Sha256::Digest auxiliary_hmac(const AuxiliaryKey& key, ByteView header, ByteView content);
 
 // The result of decoding a message. kForged means that its HMAC is wrong.
-enum class AuxiliaryVerdict : uint8_t { kGood, kMalformed, kForged, kUnknownName, kTooLarge };
-std::string_view to_string(AuxiliaryVerdict verdict);
-// Decodes and authenticates a payload. `message` points into `payload` and is valid only if the result is kGood.
-AuxiliaryVerdict decode_auxiliary_message(ByteView payload, const AuxiliaryKey& key, AuxiliaryMessage& message);
+enum class AuxiliaryDecodeStatus : uint8_t { kValid, kMalformed, kForged, kUnknownName, kTooLarge };
+std::string_view to_string(AuxiliaryDecodeStatus verdict);
+// Decodes and authenticates a payload. `message` points into `payload` and is valid only if the result is kValid.
+AuxiliaryDecodeStatus decode_auxiliary_message(ByteView payload, const AuxiliaryKey& key, AuxiliaryMessage& message);
 
 // A file whose current content is already in the WAL is marked with a special modification time, which also encodes the
 // file's size. Any write to the file removes the mark.
@@ -117,20 +117,20 @@ inline bool is_auxiliary_mark(const timespec& modified, int64_t size) {
 
 // The header of a LOGICALMSG record's main data (xl_logical_message). The NUL-terminated prefix and the payload follow
 // it.
-inline constexpr size_t kLogicalMessageHead = 24;
-std::array<std::byte, kLogicalMessageHead> logical_message_head(size_t prefix_size, size_t payload_size);
+inline constexpr size_t kLogicalMessageHeaderSize = 24;
+std::array<std::byte, kLogicalMessageHeaderSize> logical_message_header(size_t prefix_size, size_t payload_size);
 
 // Returns the complete main data of the LOGICALMSG record for `message`.
 inline Bytes encode_auxiliary_message(const AuxiliaryMessage& message, const AuxiliaryKey& key) {
-  const AuxiliaryHead head = auxiliary_head(message);
+  const AuxiliaryHeader header = auxiliary_header(message);
   ByteWriter out;
-  const size_t payload = head.size + message.content.size() + Sha256::kSize;
-  out.raw(logical_message_head(kAuxiliaryPrefix.size() + 1, payload));
+  const size_t payload = header.size + message.content.size() + Sha256::kSize;
+  out.raw(logical_message_header(kAuxiliaryPrefix.size() + 1, payload));
   out.raw(as_bytes(kAuxiliaryPrefix));
   out.u8(0);
-  out.raw(head.view());
+  out.raw(header.view());
   out.raw(message.content);
-  out.raw(auxiliary_code(key, head.view(), message.content));
+  out.raw(auxiliary_hmac(key, header.view(), message.content));
   return out.take();
 }
 

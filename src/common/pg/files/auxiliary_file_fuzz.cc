@@ -14,11 +14,11 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   (void)pg::auxiliary_kind(as_text(bytes));
   pg::AuxiliaryMessage message;
   (void)pg::decode_auxiliary_message(bytes, key, message);
-  const auto code = pg::auxiliary_code(key, bytes, {});
+  const auto code = pg::auxiliary_hmac(key, bytes, {});
   bytes.insert(bytes.end(), code.begin(), code.end());
-  if (pg::decode_auxiliary_message(bytes, key, message) != pg::AuxiliaryVerdict::kGood) return 0;
+  if (pg::decode_auxiliary_message(bytes, key, message) != pg::AuxiliaryDecodeStatus::kValid) return 0;
   const Bytes again = pg::encode_auxiliary_message(message, key);
-  const ByteView payload = ByteView(again).subspan(pg::kLogicalMessageHead + pg::kAuxiliaryPrefix.size() + 1);
+  const ByteView payload = ByteView(again).subspan(pg::kLogicalMessageHeaderSize + pg::kAuxiliaryPrefix.size() + 1);
   CHECK(std::ranges::equal(payload, bytes));
   return 0;
 }

@@ -21,15 +21,15 @@ const AuxiliaryKey kKey = auxiliary_key(Bytes(32, std::byte{0xAB}), Bytes(16, st
 
 Bytes payload_of(const AuxiliaryMessage& message, const AuxiliaryKey& key = kKey) {
   const Bytes main = encode_auxiliary_message(message, key);
-  const ByteView payload = ByteView(main).subspan(kLogicalMessageHead + kAuxiliaryPrefix.size() + 1);
+  const ByteView payload = ByteView(main).subspan(kLogicalMessageHeaderSize + kAuxiliaryPrefix.size() + 1);
   EXPECT_EQ(load<uint64_t>(main.data() + 16), payload.size());
   return Bytes(payload.begin(), payload.end());
 }
 
-TEST(AuxiliaryFile, TheShortListOfNames) {
+TEST(AuxiliaryFile, OnlyKnownPathsAreAuxiliaryFiles) {
   const std::pair<const char*, AuxiliaryKind> names[] = {
       {"pg_replslot/s/state", AuxiliaryKind::kSlot},
-      {"helium/archive_position", AuxiliaryKind::kNote},
+      {"helium/archive_position", AuxiliaryKind::kAgentState},
       {"helium/other", AuxiliaryKind::kNone},
       {"pg_wal/summaries/00000001000000000100002800000000010B1D78.summary", AuxiliaryKind::kSummary},
       {"pg_wal/summaries/1.summary", AuxiliaryKind::kNone},
@@ -61,50 +61,50 @@ TEST(AuxiliaryFile, TheShortListOfNames) {
   EXPECT_EQ(auxiliary_kind("pg_replslot/" + std::string(64, 'a') + "/state"), AuxiliaryKind::kNone);
 }
 
-TEST(AuxiliaryFile, SurvivesTheTrip) {
+TEST(AuxiliaryFile, MessageRoundTrips) {
   const Bytes content(100, std::byte{5});
   for (const AuxiliaryMessage& sent : {AuxiliaryMessage{"pg_replslot/s/state", false, content},
                                        AuxiliaryMessage{"pg_replslot/s/state", true, {}},
                                        AuxiliaryMessage{"pg_stat/pgstat.stat", false, {}}}) {
     const Bytes payload = payload_of(sent);
     AuxiliaryMessage got;
-    ASSERT_EQ(decode_auxiliary_message(payload, kKey, got), AuxiliaryVerdict::kGood);
+    ASSERT_EQ(decode_auxiliary_message(payload, kKey, got), AuxiliaryDecodeStatus::kValid);
     EXPECT_EQ(got.path, sent.path);
     EXPECT_EQ(got.removed, sent.removed);
     EXPECT_TRUE(std::ranges::equal(got.content, sent.content));
   }
 }
 
-TEST(AuxiliaryFile, SurvivesNoForgery) {
+TEST(AuxiliaryFile, ForgedMessagesAreRejected) {
   const Bytes payload = payload_of({"pg_replslot/s/state", false, Bytes(20, std::byte{5})});
   AuxiliaryMessage got;
   for (size_t size = 0; size < payload.size(); ++size)
-    EXPECT_NE(decode_auxiliary_message(ByteView(payload).first(size), kKey, got), AuxiliaryVerdict::kGood) << size;
+    EXPECT_NE(decode_auxiliary_message(ByteView(payload).first(size), kKey, got), AuxiliaryDecodeStatus::kValid) << size;
   for (size_t bit = 0; bit < payload.size() * 8; ++bit) {
     Bytes forged = payload;
     forged[bit / 8] ^= std::byte(1 << bit % 8);
-    EXPECT_NE(decode_auxiliary_message(forged, kKey, got), AuxiliaryVerdict::kGood) << bit;
+    EXPECT_NE(decode_auxiliary_message(forged, kKey, got), AuxiliaryDecodeStatus::kValid) << bit;
   }
   Bytes longer = payload;
   longer.push_back(std::byte{0});
-  EXPECT_EQ(decode_auxiliary_message(longer, kKey, got), AuxiliaryVerdict::kMalformed);
+  EXPECT_EQ(decode_auxiliary_message(longer, kKey, got), AuxiliaryDecodeStatus::kMalformed);
 }
 
-TEST(AuxiliaryFile, AnotherTimelinesKeyIsAnotherKey) {
+TEST(AuxiliaryFile, EachTimelineHasItsOwnHmacKey) {
   const Bytes payload = payload_of({"pg_replslot/s/state", true, {}});
   AuxiliaryMessage got;
   for (const AuxiliaryKey& other : {auxiliary_key(Bytes(32, std::byte{0xAB}), Bytes(16, std::byte{2})),
                                     auxiliary_key(Bytes(32, std::byte{0xAC}), Bytes(16, std::byte{1}))})
-    EXPECT_EQ(decode_auxiliary_message(payload, other, got), AuxiliaryVerdict::kForged);
+    EXPECT_EQ(decode_auxiliary_message(payload, other, got), AuxiliaryDecodeStatus::kForged);
 }
 
-TEST(AuxiliaryFile, ItsNameAndSizeAreCheckedBehindItsCode) {
+TEST(AuxiliaryFile, PathAndSizeAreCheckedAfterTheHmac) {
   AuxiliaryMessage got;
   EXPECT_EQ(decode_auxiliary_message(payload_of({"global/pg_control", false, Bytes(9)}), kKey, got),
-            AuxiliaryVerdict::kUnknownName);
+            AuxiliaryDecodeStatus::kUnknownName);
   const std::string slot = "pg_replslot/s/state";
-  EXPECT_EQ(decode_auxiliary_message(payload_of({slot, false, Bytes(4096)}), kKey, got), AuxiliaryVerdict::kGood);
-  EXPECT_EQ(decode_auxiliary_message(payload_of({slot, false, Bytes(4097)}), kKey, got), AuxiliaryVerdict::kTooLarge);
+  EXPECT_EQ(decode_auxiliary_message(payload_of({slot, false, Bytes(4096)}), kKey, got), AuxiliaryDecodeStatus::kValid);
+  EXPECT_EQ(decode_auxiliary_message(payload_of({slot, false, Bytes(4097)}), kKey, got), AuxiliaryDecodeStatus::kTooLarge);
 }
 
 TEST(AuxiliaryFile, ALargeFileGoesInPieces) {
@@ -115,7 +115,7 @@ TEST(AuxiliaryFile, ALargeFileGoesInPieces) {
     visit_auxiliary_messages(path, file, [&](const AuxiliaryMessage& sent) {
       AuxiliaryMessage got;
       const Bytes payload = payload_of(sent);
-      ASSERT_EQ(decode_auxiliary_message(payload, kKey, got), AuxiliaryVerdict::kGood);
+      ASSERT_EQ(decode_auxiliary_message(payload, kKey, got), AuxiliaryDecodeStatus::kValid);
       EXPECT_EQ(got.is_piece(), size > kAuxiliaryPieceMax);
       EXPECT_EQ(got.offset, bytes);
       EXPECT_EQ(got.piece_index(), messages++);
@@ -128,19 +128,19 @@ TEST(AuxiliaryFile, ALargeFileGoesInPieces) {
   }
 }
 
-TEST(AuxiliaryFile, APieceLiesWhereItIsCut) {
+TEST(AuxiliaryFile, APieceMustHaveAValidOffsetAndSize) {
   const std::string path = "pg_stat/pgstat.stat";
   AuxiliaryMessage got;
   const auto verdict = [&](uint64_t offset, uint64_t file_size, size_t content, std::string_view name) {
     return decode_auxiliary_message(payload_of({name, false, Bytes(content), offset, file_size}), kKey, got);
   };
-  EXPECT_EQ(verdict(kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 5, path), AuxiliaryVerdict::kGood);
-  EXPECT_EQ(verdict(kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 4, path), AuxiliaryVerdict::kMalformed);
-  EXPECT_EQ(verdict(kAuxiliaryPieceMax + 1, kAuxiliaryPieceMax + 5, 4, path), AuxiliaryVerdict::kMalformed);
-  EXPECT_EQ(verdict(2 * kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 0, path), AuxiliaryVerdict::kMalformed);
-  EXPECT_EQ(verdict(0, 5, 5, path), AuxiliaryVerdict::kMalformed) << "it fits into one message";
-  EXPECT_EQ(verdict(0, UINT64_MAX, 5, path), AuxiliaryVerdict::kMalformed);
-  EXPECT_EQ(verdict(kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 5, "pg_replslot/s/state"), AuxiliaryVerdict::kTooLarge);
+  EXPECT_EQ(verdict(kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 5, path), AuxiliaryDecodeStatus::kValid);
+  EXPECT_EQ(verdict(kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 4, path), AuxiliaryDecodeStatus::kMalformed);
+  EXPECT_EQ(verdict(kAuxiliaryPieceMax + 1, kAuxiliaryPieceMax + 5, 4, path), AuxiliaryDecodeStatus::kMalformed);
+  EXPECT_EQ(verdict(2 * kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 0, path), AuxiliaryDecodeStatus::kMalformed);
+  EXPECT_EQ(verdict(0, 5, 5, path), AuxiliaryDecodeStatus::kMalformed) << "it fits into one message";
+  EXPECT_EQ(verdict(0, UINT64_MAX, 5, path), AuxiliaryDecodeStatus::kMalformed);
+  EXPECT_EQ(verdict(kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 5, "pg_replslot/s/state"), AuxiliaryDecodeStatus::kTooLarge);
 }
 
 // Set HELIUM_WRITE_GOLDEN=DIR to regenerate the golden files.
@@ -150,8 +150,8 @@ TEST(AuxiliaryFile, TheGoldenMessagesAreReadAndWritten) {
        {std::pair{kGolden, AuxiliaryMessage{"pg_replslot/golden/state", false, content}},
         std::pair{kGoldenPiece, AuxiliaryMessage{"pg_stat/golden.stat", false, content, kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5}}}) {
     const Bytes main = encode_auxiliary_message(message, kKey);
-    if (const char* folder = getenv("HELIUM_WRITE_GOLDEN")) {
-      std::ofstream file(std::string(folder) + "/" + golden, std::ios::binary);
+    if (const char* dir = getenv("HELIUM_WRITE_GOLDEN")) {
+      std::ofstream file(std::string(dir) + "/" + golden, std::ios::binary);
       file.write(reinterpret_cast<const char*>(main.data()), static_cast<std::streamsize>(main.size()));
     }
     EXPECT_EQ(testing::read_fixture(golden), main);

@@ -59,7 +59,7 @@ Result<Layout> layout_of(int pg_version) {
     default: return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL {} is not supported", pg_version));
   }
 }
-Layout known_layout(int pg_version) {
+Layout checked_layout(int pg_version) {
   const auto layout = layout_of(pg_version);
   CHECK(layout.has_value());  // parse() rejects unknown versions.
   return *layout;
@@ -240,12 +240,12 @@ Status ControlFile::apply_parameter_change(ByteView main_data) {
 }
 
 ByteView ControlFile::mock_authentication_nonce() const {
-  return ByteView(bytes_).subspan(known_layout(pg_version_).nonce_at, kNonceSize);
+  return ByteView(bytes_).subspan(checked_layout(pg_version_).nonce_at, kNonceSize);
 }
 
 void ControlFile::set_mock_authentication_nonce(std::span<const std::byte, 32> nonce) {
   static_assert(nonce.size() == kNonceSize);
-  std::ranges::copy(nonce, bytes_.begin() + static_cast<ptrdiff_t>(known_layout(pg_version_).nonce_at));
+  std::ranges::copy(nonce, bytes_.begin() + static_cast<ptrdiff_t>(checked_layout(pg_version_).nonce_at));
 }
 
 void ControlFile::set_shutdown_checkpoint(Lsn record_start, const Checkpoint& checkpoint, int64_t now_seconds) {
@@ -270,7 +270,7 @@ void ControlFile::set_restartpoint(Lsn record_start, const Checkpoint& checkpoin
 }
 
 static Bytes with_control_crc(Bytes file, int pg_version) {
-  const size_t crc_at = known_layout(pg_version).crc_at;
+  const size_t crc_at = checked_layout(pg_version).crc_at;
   store(file.data() + crc_at, crc32c(ByteView(file).first(crc_at)));
   return file;
 }

@@ -54,7 +54,7 @@ TEST(ControlFile, ReadsStockFilesOfEveryVersion) {
   }
 }
 
-TEST(ControlFile, ABlankOneIsOfTheSameMakeAsAStockOne) {
+TEST(ControlFile, ABlankFileHasTheSameFormatAsAStockFile) {
   for (const int version : {14, 15, 16, 17, 18}) {
     SCOPED_TRACE(version);
     const auto blank = blank_control_file(version);

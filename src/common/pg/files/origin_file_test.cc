@@ -10,7 +10,7 @@
 namespace helium::pg {
 namespace {
 
-TEST(OriginFile, HasPostgresqlsBytes) {
+TEST(OriginFile, EncodingMatchesPostgres) {
   const Bytes file = encode_origin_file({{1, Lsn(0x16B5A50)}, {0xFFFE, Lsn(0x1'00000002)}});
   const uint8_t wanted[] = {0xDE, 0xDA, 0x57, 0x12, 1,    0,    0, 0, 0, 0, 0, 0, 0x50, 0x5A, 0x6B, 0x01, 0, 0,
                             0,    0,    0xFE, 0xFF, 0,    0,    0, 0, 0, 0, 2, 0, 0,    0,    1,    0,    0, 0};
@@ -19,7 +19,7 @@ TEST(OriginFile, HasPostgresqlsBytes) {
   EXPECT_EQ(load<uint32_t>(file.data() + sizeof wanted), crc32c(ByteView(file).first(sizeof wanted)));
 }
 
-TEST(OriginFile, SurvivesTheTripAndNoDamage) {
+TEST(OriginFile, RoundTripsAndDetectsCorruption) {
   for (const std::vector<OriginProgress>& origins :
        {std::vector<OriginProgress>{}, {{7, Lsn(8)}}, {{1, Lsn(0x100)}, {2, Lsn(0)}, {3, Lsn::max()}}}) {
     const Bytes file = encode_origin_file(origins);

@@ -30,7 +30,7 @@ TEST(SlotFile, IsReadAsEachVersionWritesIt) {
   }
 }
 
-TEST(SlotFile, SurvivesNoDamage) {
+TEST(SlotFile, CorruptSlotFilesAreRejected) {
   const Bytes file = testing::read_fixture("pg15/slot_logical");
   for (size_t size = 0; size < file.size(); ++size) EXPECT_FALSE(decode_slot_file(ByteView(file).first(size))) << size;
   for (size_t bit = 0; bit < file.size() * 8; ++bit) {

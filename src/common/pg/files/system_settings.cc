@@ -10,7 +10,7 @@ namespace {
 constexpr bool is_blank(char c) { return c == ' ' || (c >= '\t' && c <= '\r'); }
 constexpr char lower_ascii(char c) { return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c; }
 
-std::string lower_text(std::string_view text) {
+std::string to_lower_text(std::string_view text) {
   std::string result(text);
   for (char& c : result) c = lower_ascii(c);
   return result;
@@ -23,8 +23,8 @@ std::string_view trim_text(std::string_view text) {
 }
 
 // Parses a boolean as PostgreSQL does. It accepts on, off, true, false, yes, no, 1, 0 and their unique prefixes.
-std::optional<bool> boolean_of(std::string_view value) {
-  const std::string v = lower_text(trim_text(value));
+std::optional<bool> parse_boolean(std::string_view value) {
+  const std::string v = to_lower_text(trim_text(value));
   if (v.empty()) return {};
   const auto prefix_of = [&](std::string_view word) { return word.substr(0, v.size()) == v; };
   if (v == "1" || v == "on" || prefix_of("true") || prefix_of("yes")) return true;
@@ -32,7 +32,7 @@ std::optional<bool> boolean_of(std::string_view value) {
   return {};
 }
 
-enum class GuardRule : uint8_t {
+enum class SettingRule : uint8_t {
   kManaged,   // The user must not set it at all.
   kMustBeOn,  // The value must be a true boolean.
   kMustBeOff,
@@ -40,78 +40,78 @@ enum class GuardRule : uint8_t {
   kMustNotBe,  // The value must differ from `wanted`.
 };
 
-struct Guard {
+struct RestrictedSetting {
   std::string_view name;
-  GuardRule rule;
-  std::string_view wanted;
-  std::string_view why;
+  SettingRule rule;
+  std::string_view value;
+  std::string_view reason;
 };
 
 // Settings that could break the file layer or that belong to compute_ctl.
-constexpr Guard kGuards[] = {
-    {"port", GuardRule::kManaged, "", "the port is set by 'helium endpoint create'"},
-    {"listen_addresses", GuardRule::kManaged, "", "Helium sets the endpoint's listen address"},
-    {"unix_socket_directories", GuardRule::kManaged, "", "Helium puts the socket in the endpoint's directory"},
-    {"data_directory", GuardRule::kManaged, "", "Helium manages the data directory"},
-    {"config_file", GuardRule::kManaged, "", "Helium writes the configuration files at each start"},
-    {"hba_file", GuardRule::kManaged, "", "Helium writes the configuration files at each start"},
-    {"ident_file", GuardRule::kManaged, "", "Helium writes the configuration files at each start"},
-    {"external_pid_file", GuardRule::kManaged, "", "Helium supervises the PostgreSQL process"},
-    {"logging_collector", GuardRule::kManaged, "", "Helium writes the server log to the endpoint's postgres.log"},
-    {"restart_after_crash", GuardRule::kMustBeOff, "", "Helium restarts the endpoint itself after a crash"},
-    {"fsync", GuardRule::kMustBeOn, "", "Helium relies on it to make commits durable on the safekeepers"},
-    {"wal_sync_method", GuardRule::kMustEqual, "fdatasync", "Helium relies on it to make commits durable on the safekeepers"},
-    {"wal_level", GuardRule::kMustNotBe, "minimal", "Helium's storage needs every change to be WAL-logged"},
-    {"debug_io_direct", GuardRule::kMustEqual, "", "direct I/O would bypass Helium's storage"},
-    {"io_method", GuardRule::kMustNotBe, "io_uring", "io_uring would bypass Helium's storage"},
-    {"file_copy_method", GuardRule::kMustNotBe, "clone", "cloning files would bypass Helium's storage"},
-    {"restore_command", GuardRule::kMustEqual, "", "endpoints get their WAL from Helium's storage, not from an archive"},
-    {"primary_conninfo", GuardRule::kMustEqual, "", "endpoints get their WAL from Helium's storage, not from another server"},
-    {"primary_slot_name", GuardRule::kMustEqual, "", "endpoints get their WAL from Helium's storage, not from another server"},
-    {"recovery_target", GuardRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
-    {"recovery_target_lsn", GuardRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
-    {"recovery_target_name", GuardRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
-    {"recovery_target_time", GuardRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
-    {"recovery_target_xid", GuardRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
+constexpr RestrictedSetting kRestrictedSettings[] = {
+    {"port", SettingRule::kManaged, "", "the port is set by 'helium endpoint create'"},
+    {"listen_addresses", SettingRule::kManaged, "", "Helium sets the endpoint's listen address"},
+    {"unix_socket_directories", SettingRule::kManaged, "", "Helium puts the socket in the endpoint's directory"},
+    {"data_directory", SettingRule::kManaged, "", "Helium manages the data directory"},
+    {"config_file", SettingRule::kManaged, "", "Helium writes the configuration files at each start"},
+    {"hba_file", SettingRule::kManaged, "", "Helium writes the configuration files at each start"},
+    {"ident_file", SettingRule::kManaged, "", "Helium writes the configuration files at each start"},
+    {"external_pid_file", SettingRule::kManaged, "", "Helium supervises the PostgreSQL process"},
+    {"logging_collector", SettingRule::kManaged, "", "Helium writes the server log to the endpoint's postgres.log"},
+    {"restart_after_crash", SettingRule::kMustBeOff, "", "Helium restarts the endpoint itself after a crash"},
+    {"fsync", SettingRule::kMustBeOn, "", "Helium relies on it to make commits durable on the safekeepers"},
+    {"wal_sync_method", SettingRule::kMustEqual, "fdatasync", "Helium relies on it to make commits durable on the safekeepers"},
+    {"wal_level", SettingRule::kMustNotBe, "minimal", "Helium's storage needs every change to be WAL-logged"},
+    {"debug_io_direct", SettingRule::kMustEqual, "", "direct I/O would bypass Helium's storage"},
+    {"io_method", SettingRule::kMustNotBe, "io_uring", "io_uring would bypass Helium's storage"},
+    {"file_copy_method", SettingRule::kMustNotBe, "clone", "cloning files would bypass Helium's storage"},
+    {"restore_command", SettingRule::kMustEqual, "", "endpoints get their WAL from Helium's storage, not from an archive"},
+    {"primary_conninfo", SettingRule::kMustEqual, "", "endpoints get their WAL from Helium's storage, not from another server"},
+    {"primary_slot_name", SettingRule::kMustEqual, "", "endpoints get their WAL from Helium's storage, not from another server"},
+    {"recovery_target", SettingRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
+    {"recovery_target_lsn", SettingRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
+    {"recovery_target_name", SettingRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
+    {"recovery_target_time", SettingRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
+    {"recovery_target_xid", SettingRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
 };
 
-std::string describe_refusal(const Guard& guard, std::string_view value, std::string_view what_to_do) {
+std::string describe_refusal(const RestrictedSetting& restriction, std::string_view value, std::string_view advice) {
   std::string text = "setting ";
-  text += guard.name;
-  if (guard.rule != GuardRule::kManaged) {
+  text += restriction.name;
+  if (restriction.rule != SettingRule::kManaged) {
     text += " = '";
     text += value;
     text += '\'';
   }
   text += " is refused: ";
-  text += guard.why;
+  text += restriction.reason;
   text += ". ";
-  text += what_to_do;
+  text += advice;
   return text + '.';
 }
 
-std::string check_guard(const Guard& guard, std::string_view value) {
-  switch (guard.rule) {
-    case GuardRule::kManaged: return describe_refusal(guard, value, "Remove the setting");
-    case GuardRule::kMustBeOn:
-      return boolean_of(value) == true ? "" : describe_refusal(guard, value, "Remove the setting or set it to on");
-    case GuardRule::kMustBeOff:
-      return boolean_of(value) == false ? "" : describe_refusal(guard, value, "Remove the setting or set it to off");
-    case GuardRule::kMustEqual: {
-      if (lower_text(trim_text(value)) == guard.wanted) return "";
-      std::string what_to_do = "Remove the setting";
-      if (!guard.wanted.empty()) (what_to_do += " or set it to ") += guard.wanted;
-      return describe_refusal(guard, value, what_to_do);
+std::string check_restriction(const RestrictedSetting& restriction, std::string_view value) {
+  switch (restriction.rule) {
+    case SettingRule::kManaged: return describe_refusal(restriction, value, "Remove the setting");
+    case SettingRule::kMustBeOn:
+      return parse_boolean(value) == true ? "" : describe_refusal(restriction, value, "Remove the setting or set it to on");
+    case SettingRule::kMustBeOff:
+      return parse_boolean(value) == false ? "" : describe_refusal(restriction, value, "Remove the setting or set it to off");
+    case SettingRule::kMustEqual: {
+      if (to_lower_text(trim_text(value)) == restriction.value) return "";
+      std::string advice = "Remove the setting";
+      if (!restriction.value.empty()) (advice += " or set it to ") += restriction.value;
+      return describe_refusal(restriction, value, advice);
     }
-    case GuardRule::kMustNotBe:
-      return lower_text(trim_text(value)) != guard.wanted ? "" : describe_refusal(guard, value, "Choose another value");
+    case SettingRule::kMustNotBe:
+      return to_lower_text(trim_text(value)) != restriction.value ? "" : describe_refusal(restriction, value, "Choose another value");
   }
   return "";
 }
 
 // Parses the part of a line after the name. It consists of an optional "=", a quoted or bare value, and an optional
 // comment.
-std::optional<std::string> value_of(std::string_view rest) {
+std::optional<std::string> parse_setting_value(std::string_view rest) {
   rest = trim_text(rest);
   if (!rest.empty() && rest.front() == '=') rest = trim_text(rest.substr(1));
   std::string value;
@@ -159,22 +159,22 @@ constexpr bool is_name_character(char c) {
 
 }  // namespace
 
-std::string refuse_setting(std::string_view name, std::string_view value) {
-  const std::string wanted = lower_text(name);
-  for (const Guard& guard : kGuards) {
-    if (guard.name == wanted) return check_guard(guard, value);
+std::string setting_error(std::string_view name, std::string_view value) {
+  const std::string lower_name = to_lower_text(name);
+  for (const RestrictedSetting& restriction : kRestrictedSettings) {
+    if (restriction.name == lower_name) return check_restriction(restriction, value);
   }
   return "";
 }
 
-std::string refuse_system_setting(std::string_view name, std::string_view value) {
-  if (lower_text(name) == "full_page_writes")
+std::string system_setting_error(std::string_view name, std::string_view value) {
+  if (to_lower_text(name) == "full_page_writes")
     return "setting full_page_writes is refused: Helium turns it off because its storage has no torn pages. Remove the "
            "setting, or pass -c full_page_writes=on to 'helium endpoint create'.";
-  return refuse_setting(name, value);
+  return setting_error(name, value);
 }
 
-std::vector<SystemSetting> parse_system_settings(std::string_view text, std::vector<std::string>* unread) {
+std::vector<SystemSetting> parse_system_settings(std::string_view text, std::vector<std::string>* unparsed_lines) {
   std::vector<SystemSetting> settings;
   while (!text.empty()) {
     const size_t newline = text.find('\n');
@@ -184,11 +184,11 @@ std::vector<SystemSetting> parse_system_settings(std::string_view text, std::vec
     size_t name_size = 0;
     while (name_size < line.size() && is_name_character(line[name_size])) ++name_size;
     std::optional<std::string> value;
-    if (name_size > 0) value = value_of(line.substr(name_size));
+    if (name_size > 0) value = parse_setting_value(line.substr(name_size));
     if (value)
-      settings.push_back({lower_text(line.substr(0, name_size)), std::move(*value)});
-    else if (unread != nullptr)
-      unread->emplace_back(line);
+      settings.push_back({to_lower_text(line.substr(0, name_size)), std::move(*value)});
+    else if (unparsed_lines != nullptr)
+      unparsed_lines->emplace_back(line);
   }
   return settings;
 }

@@ -20,18 +20,18 @@ inline constexpr std::string_view kSystemSettingsFile = "postgresql.auto.conf";
 
 // Returns an empty string if an endpoint may use this setting. Otherwise returns one line that explains why not and
 // what to do. `name` is case-insensitive.
-std::string refuse_setting(std::string_view name, std::string_view value);
-// Like refuse_setting(), but for ALTER SYSTEM. It also rejects settings that can only be given to 'endpoint create'.
-std::string refuse_system_setting(std::string_view name, std::string_view value);
+std::string setting_error(std::string_view name, std::string_view value);
+// Like setting_error(), but for ALTER SYSTEM. It also rejects settings that can only be given to 'endpoint create'.
+std::string system_setting_error(std::string_view name, std::string_view value);
 
 struct SystemSetting {
   std::string name;
   std::string value;
   friend bool operator==(const SystemSetting&, const SystemSetting&) = default;
 };
-// Returns the file's settings in file order. If `unread` is not null, it receives the lines that could not be parsed as
+// Returns the file's settings in file order. If `unparsed_lines` is not null, it receives the lines that could not be parsed as
 // settings.
-std::vector<SystemSetting> parse_system_settings(std::string_view text, std::vector<std::string>* unread = nullptr);
+std::vector<SystemSetting> parse_system_settings(std::string_view text, std::vector<std::string>* unparsed_lines = nullptr);
 
 // Returns `value` as a single-quoted string for postgresql.conf.
 std::string quote_setting(std::string_view value);

@@ -48,13 +48,13 @@ enum class PageClass : uint8_t {
   kNeverLogged,
   // The page can differ from what the WAL describes. A sequence logs values in advance, and CREATE DATABASE logs a BRIN
   // revmap page without its content.
-  kBesideItsLog,
+  kMayDifferFromWal,
 };
 inline PageClass page_class(ByteView page, uint32_t blkno) {
   if (load<uint64_t>(page.data()) == 0 && std::memcmp(page.data(), page.data() + 8, kBlockSize - 8) == 0) return PageClass::kZeros;
   const PageKind kind = page_kind(page, blkno);
   if (kind == PageKind::kSequence || (kind == PageKind::kBrin && page_id(page) == kBrinRevmapPageId))
-    return PageClass::kBesideItsLog;
+    return PageClass::kMayDifferFromWal;
   return page_was_never_logged(page) ? PageClass::kNeverLogged : PageClass::kLogged;
 }
 

@@ -28,9 +28,9 @@
 namespace helium::pg {
 
 inline constexpr std::string_view kPageMessagePrefix = "helium/page";
-inline constexpr size_t kPageMessageHead = 42;
+inline constexpr size_t kPageMessageHeaderSize = 42;
 // The payload's offset in the record's main data.
-inline constexpr size_t kPageMessagePayloadAt = kLogicalMessageHead + kPageMessagePrefix.size() + 1;
+inline constexpr size_t kPageMessagePayloadAt = kLogicalMessageHeaderSize + kPageMessagePrefix.size() + 1;
 
 struct PageMessage {
   RelTag rel;
@@ -42,14 +42,14 @@ struct PageMessage {
 
 // The complete main data of a page message's record.
 struct EncodedPageMessage {
-  std::array<std::byte, kPageMessagePayloadAt + kPageMessageHead + kBlockSize + Sha256::kSize> bytes;
+  std::array<std::byte, kPageMessagePayloadAt + kPageMessageHeaderSize + kBlockSize + Sha256::kSize> bytes;
   size_t size = 0;
   ByteView view() const { return ByteView(bytes).first(size); }
   Bytes to_bytes() const { return Bytes(bytes.data(), bytes.data() + size); }
 };
 EncodedPageMessage encode_page_message(const PageMessage& message, const AuxiliaryKey& key);
 
-// Decodes and authenticates a payload. `message` is valid only if the result is kGood.
-AuxiliaryVerdict decode_page_message(ByteView payload, const AuxiliaryKey& key, PageMessage& message);
+// Decodes and authenticates a payload. `message` is valid only if the result is kValid.
+AuxiliaryDecodeStatus decode_page_message(ByteView payload, const AuxiliaryKey& key, PageMessage& message);
 
 }  // namespace helium::pg

@@ -12,11 +12,11 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   Bytes bytes(reinterpret_cast<const std::byte*>(data), reinterpret_cast<const std::byte*>(data) + size);
   pg::PageMessage message, again;
   (void)pg::decode_page_message(bytes, key, message);
-  const auto code = pg::auxiliary_code(key, as_bytes(pg::kPageMessagePrefix), bytes);
+  const auto code = pg::auxiliary_hmac(key, as_bytes(pg::kPageMessagePrefix), bytes);
   bytes.insert(bytes.end(), code.begin(), code.end());
-  if (pg::decode_page_message(bytes, key, message) != pg::AuxiliaryVerdict::kGood) return 0;
+  if (pg::decode_page_message(bytes, key, message) != pg::AuxiliaryDecodeStatus::kValid) return 0;
   const pg::EncodedPageMessage encoded = pg::encode_page_message(message, key);
-  CHECK(pg::decode_page_message(encoded.view().subspan(pg::kPageMessagePayloadAt), key, again) == pg::AuxiliaryVerdict::kGood);
+  CHECK(pg::decode_page_message(encoded.view().subspan(pg::kPageMessagePayloadAt), key, again) == pg::AuxiliaryDecodeStatus::kValid);
   CHECK(again == message);
   pg::clamp_fsm_page(message.page, message.blkno, message.rel.relnode);
   return 0;

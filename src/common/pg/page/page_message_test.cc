@@ -27,41 +27,41 @@ PageMessage sparse_message() {
 // Set HELIUM_WRITE_GOLDEN=DIR to regenerate the golden file.
 TEST(PageMessage, TheGoldenMessageIsWritten) {
   const EncodedPageMessage main = encode_page_message(sparse_message(), kPageKey);
-  if (const char* folder = getenv("HELIUM_WRITE_GOLDEN")) std::ofstream(std::string(folder) + "/page_message_v1.bin") << as_text(main.view());
+  if (const char* dir = getenv("HELIUM_WRITE_GOLDEN")) std::ofstream(std::string(dir) + "/page_message_v1.bin") << as_text(main.view());
   EXPECT_TRUE(std::ranges::equal(testing::read_fixture("page_message_v1.bin"), main.view()));
   EXPECT_EQ(main.size - kPageMessagePayloadAt, 42u + 2 * 64 + 32);
 }
 
-TEST(PageMessage, FullSparseAndEmptyPagesComeBack) {
+TEST(PageMessage, FullSparseAndEmptyPagesRoundTrip) {
   PageMessage full, read;
   for (size_t i = 0; i < kBlockSize; ++i) full.page[i] = static_cast<std::byte>(i % 251);
   for (const PageMessage& message : {full, sparse_message(), PageMessage{}}) {
     const EncodedPageMessage main = encode_page_message(message, kPageKey);
-    ASSERT_EQ(decode_page_message(main.view().subspan(kPageMessagePayloadAt), kPageKey, read), AuxiliaryVerdict::kGood);
+    ASSERT_EQ(decode_page_message(main.view().subspan(kPageMessagePayloadAt), kPageKey, read), AuxiliaryDecodeStatus::kValid);
     EXPECT_TRUE(read == message);
   }
 }
 
-TEST(PageMessage, NoOtherKeyLengthOrBitIsGood) {
+TEST(PageMessage, RejectsAWrongKeyAWrongLengthAndAnyFlippedBit) {
   EncodedPageMessage main = encode_page_message(sparse_message(), kPageKey);
   const MutableByteView payload = MutableByteView(main.bytes).first(main.size).subspan(kPageMessagePayloadAt);
   PageMessage read;
-  EXPECT_EQ(decode_page_message(payload, AuxiliaryKey{}, read), AuxiliaryVerdict::kForged);
+  EXPECT_EQ(decode_page_message(payload, AuxiliaryKey{}, read), AuxiliaryDecodeStatus::kForged);
   for (size_t size = 0; size < payload.size(); ++size)
-    EXPECT_EQ(decode_page_message(payload.first(size), kPageKey, read), AuxiliaryVerdict::kMalformed) << size;
+    EXPECT_EQ(decode_page_message(payload.first(size), kPageKey, read), AuxiliaryDecodeStatus::kMalformed) << size;
   for (size_t bit = 0; bit < payload.size() * 8; ++bit) {
     payload[bit / 8] ^= std::byte{1} << bit % 8;
-    EXPECT_NE(decode_page_message(payload, kPageKey, read), AuxiliaryVerdict::kGood) << bit;
+    EXPECT_NE(decode_page_message(payload, kPageKey, read), AuxiliaryDecodeStatus::kValid) << bit;
     payload[bit / 8] ^= std::byte{1} << bit % 8;
   }
 }
 
-TEST(FreeSpaceMap, IsCutAsPostgresCutsIt) {
+TEST(FreeSpaceMap, TruncatedSizeMatchesPostgres) {
   for (const auto& [main, map] : {std::pair{0u, 2u}, {1, 3}, {4069, 3}, {4070, 4}, {4069 * 4069, 4072}, {4069 * 4069 + 1, 4073}})
     EXPECT_EQ(fsm_nblocks_for(main), map) << main;
 }
 
-TEST(FreeSpaceMap, AClampedPageHasSlotsForWhatExists) {
+TEST(FreeSpaceMap, AClampedPageHasSlotsOnlyForExistingBlocks) {
   const std::array<uint32_t, 3> cases[] = {{0, 0, 0},    {0, 1, 1},    {1, 4069, 1},           {1, 4070, 2},
                                            {2, 7, 7},    {2, 5000, 4069}, {3, 4069, 0},        {3, 4071, 2},
                                            {4071, 4069 * 4069, 0},        {4072, 4069 * 4069 + 5, 5}};

@@ -10,7 +10,7 @@ namespace {
 constexpr size_t kTupleXminAt = 0, kTupleXmaxAt = 4, kTupleCidAt = 8, kTupleCtidNumberAt = 16, kTupleInfomaskAt = 20;
 constexpr size_t kTupleHeaderBytes = 23;
 constexpr uint16_t kComboCid = 0x0020, kXmaxIsMulti = 0x1000, kSpeculativeToken = 0xFFFE;
-constexpr uint16_t kXminEnded = 0x0300, kXmaxEnded = 0x0C00;  // The hint bits "committed" and "invalid".
+constexpr uint16_t kXminHintBits = 0x0300, kXmaxHintBits = 0x0C00;  // The hint bits "committed" and "invalid".
 constexpr size_t kIndexFlagsAt = kBlockSize - 4, kCycleIdAt = kBlockSize - 2;
 constexpr uint16_t kSplitEnd = 0x0020, kEvacuating = 0x0001;
 
@@ -20,7 +20,7 @@ bool is_tuple(ByteView page, ItemId id) {
 
 // Recognizes pgvector's index pages. Outside of an index build, pgvector 0.8 changes them only through generic WAL, so
 // redo loses nothing.
-bool is_of_pgvector(ByteView page) {
+bool is_pgvector_page(ByteView page) {
   constexpr uint16_t kIvfflatId = 0xFF84, kHnswId = 0xFF90;
   return page_special(page) == kBlockSize - 8 && (page_id(page) == kIvfflatId || page_id(page) == kHnswId);
 }
@@ -30,7 +30,7 @@ void set_flag(std::byte* flags, uint16_t flag, bool is_set) {
 }
 
 std::optional<PageResidue> heap_residue(ByteView page, uint32_t oldest_xid) {
-  const auto may_run = [&](uint32_t xid) { return xid != 0 && static_cast<int32_t>(xid - oldest_xid) >= 0; };
+  const auto may_be_running = [&](uint32_t xid) { return xid != 0 && static_cast<int32_t>(xid - oldest_xid) >= 0; };
   PageResidue residue;
   auto& commands = residue.commands;
   const uint16_t count = page_item_count(page);
@@ -40,15 +40,15 @@ std::optional<PageResidue> heap_residue(ByteView page, uint32_t oldest_xid) {
     if (!is_tuple(page, id)) return {};
     const std::byte* tuple = page.data() + id.offset;
     const auto infomask = load<uint16_t>(tuple + kTupleInfomaskAt);
-    const bool maker_may_run = !(infomask & kXminEnded) && may_run(load<uint32_t>(tuple + kTupleXminAt));
-    const bool taker_may_run =
-        !(infomask & kXmaxEnded) && ((infomask & kXmaxIsMulti) || may_run(load<uint32_t>(tuple + kTupleXmaxAt)));
-    if (!maker_may_run && !taker_may_run) continue;
+    const bool xmin_may_be_running = !(infomask & kXminHintBits) && may_be_running(load<uint32_t>(tuple + kTupleXminAt));
+    const bool xmax_may_be_running =
+        !(infomask & kXmaxHintBits) && ((infomask & kXmaxIsMulti) || may_be_running(load<uint32_t>(tuple + kTupleXmaxAt)));
+    if (!xmin_may_be_running && !xmax_may_be_running) continue;
     if (load<uint16_t>(tuple + kTupleCtidNumberAt) == kSpeculativeToken) return {};
-    const PageResidue::Command own{number, number, load<uint32_t>(tuple + kTupleCidAt), (infomask & kComboCid) != 0};
-    const bool goes_on = !commands.empty() && commands.back().last + 1 == number && commands.back().cid == own.cid &&
-                         commands.back().is_combo == own.is_combo;
-    if (!goes_on) commands.push_back(own);
+    const PageResidue::CommandIdRange command{number, number, load<uint32_t>(tuple + kTupleCidAt), (infomask & kComboCid) != 0};
+    const bool extends_last_range = !commands.empty() && commands.back().last + 1 == number && commands.back().cid == command.cid &&
+                         commands.back().is_combo == command.is_combo;
+    if (!extends_last_range) commands.push_back(command);
     commands.back().last = number == count ? UINT16_MAX : number;
   }
   return residue;
@@ -56,7 +56,7 @@ std::optional<PageResidue> heap_residue(ByteView page, uint32_t oldest_xid) {
 
 }  // namespace
 
-std::optional<PageResidue> residue_of(ByteView page, uint32_t blkno, uint32_t oldest_xid) {
+std::optional<PageResidue> extract_residue(ByteView page, uint32_t blkno, uint32_t oldest_xid) {
   if (page_was_never_logged(page)) return PageResidue();  // Such a page is only ever stored as a full image.
   if (!page_header_valid(page)) return {};
   const auto flags = load<uint16_t>(page.data() + kIndexFlagsAt);
@@ -68,15 +68,15 @@ std::optional<PageResidue> residue_of(ByteView page, uint32_t blkno, uint32_t ol
     case PageKind::kGin:
     case PageKind::kGist:
     case PageKind::kSpgist: return PageResidue();
-    case PageKind::kOther: return is_of_pgvector(page) ? std::optional(PageResidue()) : std::nullopt;
+    case PageKind::kOther: return is_pgvector_page(page) ? std::optional(PageResidue()) : std::nullopt;
     case PageKind::kSequence: break;
   }
   return {};
 }
 
-void lay_over(const PageResidue& residue, MutableByteView page, uint32_t blkno) {
+void apply_residue(const PageResidue& residue, MutableByteView page, uint32_t blkno) {
   if (residue.empty() || !page_header_valid(page)) return;
-  for (const PageResidue::Command& command : residue.commands) {
+  for (const PageResidue::CommandIdRange& command : residue.commands) {
     for (uint16_t number = command.first; number <= std::min(command.last, page_item_count(page)); ++number) {
       const ItemId id = page_item_id(page, number);
       if (!is_tuple(page, id)) continue;

@@ -22,13 +22,13 @@
 namespace helium::pg {
 
 struct PageResidue {
-  struct Command {
+  struct CommandIdRange {
     uint16_t first = 0, last = 0;  // A range of item numbers. UINT16_MAX means up to the page's last item.
     uint32_t cid = 0;
     bool is_combo = false;
-    friend auto operator<=>(const Command&, const Command&) = default;
+    friend auto operator<=>(const CommandIdRange&, const CommandIdRange&) = default;
   };
-  std::vector<Command> commands;
+  std::vector<CommandIdRange> commands;
   uint16_t cycle_id = 0;
   bool is_split_end = false;
 
@@ -39,9 +39,9 @@ struct PageResidue {
 // Extracts the residue of a page. No transaction older than `oldest_xid` may be running. Returns nullopt if redo plus a
 // residue cannot restore this page, because a speculative insertion or a BRIN evacuation is in progress or the page is
 // of an unknown kind.
-std::optional<PageResidue> residue_of(ByteView page, uint32_t blkno, uint32_t oldest_xid);
+std::optional<PageResidue> extract_residue(ByteView page, uint32_t blkno, uint32_t oldest_xid);
 
 // Applies `residue` to `page`. If the page has a checksum, it is recomputed.
-void lay_over(const PageResidue& residue, MutableByteView page, uint32_t blkno);
+void apply_residue(const PageResidue& residue, MutableByteView page, uint32_t blkno);
 
 }  // namespace helium::pg

@@ -5,7 +5,7 @@
 namespace helium::pg {
 namespace {
 
-TEST(Page, HeaderFieldsLieWherePostgresqlHasThem) {
+TEST(Page, HeaderFieldOffsetsMatchPostgres) {
   Bytes page(kBlockSize);
   page_init(page, 13);  // The special area is rounded up to 16 bytes.
   EXPECT_TRUE(page_header_valid(page));
@@ -43,7 +43,7 @@ TEST(Page, ItemIdsAreReadAndWritten) {
   }
 }
 
-TEST(Page, HeadersThatLieAreNotValid) {
+TEST(Page, InconsistentHeadersAreInvalid) {
   Bytes good(kBlockSize);
   page_init(good, 16);
   const auto valid_with = [&](size_t at, uint16_t value) {
@@ -63,7 +63,7 @@ TEST(Page, HeadersThatLieAreNotValid) {
 }
 
 // The fixture is the first page of pg_class from a stock cluster with checksums.
-TEST(Page, ChecksumIsPostgresqls) {
+TEST(Page, PageChecksumMatchesPostgres) {
   Bytes page = testing::read_fixture("pg15/checksummed_page.bin");
   ASSERT_EQ(page.size(), kBlockSize);
   EXPECT_NE(page_stored_checksum(page), 0);

@@ -66,7 +66,7 @@ void begin_record(ByteWriter& out, uint8_t rmgr, uint8_t info, uint32_t xid, Lsn
   out.u32(0);  // xl_crc, set by finish_record()
 }
 
-void write_main_head(ByteWriter& out, size_t size) {
+void write_main_data_header(ByteWriter& out, size_t size) {
   if (size > UINT8_MAX) {
     out.u8(kBuiltDataLong);
     out.u32(static_cast<uint32_t>(size));
@@ -90,7 +90,7 @@ Bytes finish_record(ByteWriter& out) {
 Bytes build_record(uint8_t rmgr, uint8_t info, uint32_t xid, Lsn prev, ByteView main_data) {
   ByteWriter out;
   begin_record(out, rmgr, info, xid, prev);
-  write_main_head(out, main_data.size());
+  write_main_data_header(out, main_data.size());
   out.raw(main_data);
   return finish_record(out);
 }
@@ -110,7 +110,7 @@ Bytes build_sequence_record(const RelTag& sequence, ByteView tuple, Lsn prev) {
   out.u16(0);  // no block data
   locator(out);
   out.u32(0);  // block 0
-  write_main_head(out, kLocatorSize + tuple.size());
+  write_main_data_header(out, kLocatorSize + tuple.size());
   locator(out);
   out.raw(tuple);
   return finish_record(out);
@@ -126,8 +126,8 @@ Bytes lay_out_record(Lsn at, ByteView record, uint64_t system_identifier, int pg
       const uint32_t remaining = done == 0 ? 0 : static_cast<uint32_t>(record.size() - done);
       out.raw(encode_wal_page_header({position(), system_identifier, remaining, pg_version}));
     }
-    const size_t room = kWalPageSize - wal_page_offset(position());
-    const size_t part = std::min(room, record.size() - done);
+    const size_t free_bytes = kWalPageSize - wal_page_offset(position());
+    const size_t part = std::min(free_bytes, record.size() - done);
     out.raw(record.subspan(done, part));
     done += part;
   }
@@ -182,9 +182,9 @@ std::vector<Bytes> build_sparse_segments(Lsn x, ByteView wal, uint64_t system_id
   std::vector<Bytes> segments;
   const uint64_t first = wal_segment_number(x);
   for (const WalPiece& piece : build_sparse_pieces(x, wal, system_identifier, pg_version)) {
-    const uint64_t index = wal_segment_number(piece.at) - first;
+    const uint64_t index = wal_segment_number(piece.lsn) - first;
     while (segments.size() <= index) segments.emplace_back(kWalSegmentSize);
-    std::ranges::copy(piece.bytes, segments[index].begin() + wal_segment_offset(piece.at));
+    std::ranges::copy(piece.bytes, segments[index].begin() + wal_segment_offset(piece.lsn));
   }
   return segments;
 }

@@ -41,7 +41,7 @@ SyntheticCheckpoint build_shutdown_checkpoint(Lsn x, Lsn prev_record_start, Chec
 // skip to x), and `wal` starting at x. `wal` may extend into later segments. The pieces are in ascending order, and
 // none crosses a segment boundary.
 struct WalPiece {
-  Lsn at;
+  Lsn lsn;
   Bytes bytes;
 };
 std::vector<WalPiece> build_sparse_pieces(Lsn x, ByteView wal, uint64_t system_identifier, int pg_version);

@@ -73,7 +73,7 @@ TEST(WalBuild, TheSyntheticCheckpointDecodesAtEveryOffset) {
 }
 
 // A reader of a sparse segment must find the record at x, both when it starts at x and when it starts at x's page.
-TEST(WalBuild, SparseSegmentsLeadAReaderToX) {
+TEST(WalBuild, SparseSegmentsLeadAReaderToTheStartLsn) {
   const Lsn segment = wal_segment_start(3);
   for (const Lsn x : {segment, segment + 40, segment + 200, segment + kWalPageSize, segment + (5 * kWalPageSize + 24),
                       segment + (5 * kWalPageSize + 8000), segment + (6 * kWalPageSize - 8),
@@ -122,7 +122,7 @@ TEST(WalBuild, RecordsOfEveryLengthAreReadBack) {
   StreamWriter writer(wal_segment_start(2) + kWalLongPageHeader);
   for (size_t size = 0; size < 600; ++size) writer.append(size);
   WalStreamDecoder decoder(writer.start());
-  testing::expect_same(decode_all(decoder, writer.wal(), 4096), writer.records());
+  testing::expect_same_records(decode_all(decoder, writer.wal(), 4096), writer.records());
   const auto with_short = decode_record(writer.records()[255].bytes, 15);
   const auto with_long = decode_record(writer.records()[256].bytes, 15);
   ASSERT_TRUE(with_short && with_long);
@@ -130,7 +130,7 @@ TEST(WalBuild, RecordsOfEveryLengthAreReadBack) {
   EXPECT_EQ(with_long->main_data.size(), 256u);
 }
 
-TEST(WalSegment, FindsTheFirstRecordBehindAContinuation) {
+TEST(WalSegment, FindsTheFirstRecordAfterAContinuation) {
   StreamWriter writer(Lsn(wal_segment_start(2).bytes() - 504));
   for (const size_t size : {100, 30000, 9}) writer.append(size);
   const size_t skip = wal_segment_start(2) - writer.start();
@@ -145,7 +145,7 @@ TEST(WalSegment, FindsTheFirstRecordBehindAContinuation) {
   EXPECT_EQ(find_first_record(Bytes(kWalPageSize), Lsn(123)).error().code, ErrorCode::kInvalid);
 }
 
-TEST(WalSegment, RefusesWhatIsNoSegment) {
+TEST(WalSegment, RejectsAnInvalidSegmentHeader) {
   const Bytes good = encode_wal_page_header({wal_segment_start(1), kSystemId, 0, 15});
   ASSERT_TRUE(read_segment_info(good));
   for (size_t size = 0; size < good.size(); ++size) {

@@ -29,12 +29,12 @@ constexpr Lsn record_end_of(Lsn record_start, uint32_t total_len) {
     left -= on_first_page;
     while (true) {
       const uint32_t header = wal_page_header_size(at);
-      const uint64_t room = kWalPageSize - header;
-      if (left <= room) {
+      const uint64_t page_capacity = kWalPageSize - header;
+      if (left <= page_capacity) {
         at = at + header;
         break;
       }
-      left -= room;
+      left -= page_capacity;
       at = at + kWalPageSize;
     }
   }

@@ -8,7 +8,7 @@
 namespace helium::pg {
 namespace {
 
-TEST(WalPosition, BehindAPageHeaderIsWhereTheLastPageEnds) {
+TEST(WalPosition, ThePositionAfterAPageHeaderMapsToThePageStart) {
   EXPECT_EQ(as_record_end(Lsn(0x1502018)), Lsn(0x1502000));
   EXPECT_EQ(as_record_end(Lsn(0x1000028)), Lsn(0x1000000)) << "a segment's first page has the long header";
   for (const uint64_t same : {0x1502000, 0x1502010, 0x1502020, 0x1502028, 0x1503FF8, 0x1000000, 0x1000018, 0x1000030})
@@ -16,7 +16,7 @@ TEST(WalPosition, BehindAPageHeaderIsWhereTheLastPageEnds) {
   EXPECT_EQ(as_record_end(Lsn()), Lsn());
 }
 
-TEST(WalPosition, ARecordBehindAnEndAtAPageBeginsWhereTheOtherNamePoints) {
+TEST(WalPosition, RecordEndAndNextRecordStartConvertToEachOther) {
   for (const uint64_t end : {0x1502000, 0x1000000, 0x1502100})
     EXPECT_EQ(as_record_end(wal_record_start_after(Lsn(end))), Lsn(end));
 }

@@ -149,12 +149,12 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
 
   std::array<PendingBlock, kBlockIdMax + 1> pending;  // Indexed like record.blocks, and initialized on use.
   uint32_t main_length = 0;
-  uint64_t promised = 0;  // The total payload size that the headers so far have declared.
-  while (reader.remaining() > promised) {
+  uint64_t declared_size = 0;  // The total payload size that the headers so far have declared.
+  while (reader.remaining() > declared_size) {
     const uint8_t id = reader.u8();
     if (id == kIdDataShort || id == kIdDataLong) {
       main_length = id == kIdDataShort ? reader.u8() : reader.u32();
-      promised += main_length;
+      declared_size += main_length;
       break;  // By convention this is the last header.
     }
     if (id == kIdOrigin) {
@@ -165,14 +165,14 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
       if (record.blocks.size() == pending.size()) return malformed("too many block references");
       PendingBlock& block = pending[record.blocks.size()] = {};
       HELIUM_TRY(decode_block_header(reader, id, pg_version, record, block));
-      promised += block.image_length + block.data_length;
+      declared_size += block.image_length + block.data_length;
     } else {
       return malformed(fmt::format("invalid block reference id {}", id));
     }
     if (reader.failed()) return malformed("headers are truncated");
   }
-  if (reader.failed() || reader.remaining() != promised) {
-    return malformed(fmt::format("headers declare {} bytes of data, but {} bytes follow", promised, reader.remaining()));
+  if (reader.failed() || reader.remaining() != declared_size) {
+    return malformed(fmt::format("headers declare {} bytes of data, but {} bytes follow", declared_size, reader.remaining()));
   }
 
   for (size_t i = 0; i < record.blocks.size(); ++i) {
@@ -185,7 +185,7 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
   return {};
 }
 
-void guess_blocks(ByteView wal, Lsn at, size_t records, const std::function<void(const RelTag&, uint32_t blkno)>& visit) {
+void peek_block_refs(ByteView wal, Lsn at, size_t records, const std::function<void(const RelTag&, uint32_t blkno)>& visit) {
   constexpr size_t kBlockHeaderSize = 20;  // The size without an image: id, flags, length, relation and block number.
   for (Lsn end = at; records > 0; --records) {
     const Lsn start = wal_record_start_after(end);
@@ -212,28 +212,28 @@ Status restore_image(const BlockImage& image, MutableByteView page) {
   std::array<std::byte, kBlockSize> buffer;
   const MutableByteView target = MutableByteView(buffer).first(content_length);
   ByteView content = image.bytes;
-  bool good = true;
+  bool decompressed = true;
   switch (image.compression) {
     case ImageCompression::kNone: break;
-    case ImageCompression::kPglz: good = pglz_decompress(image.bytes, target); break;
+    case ImageCompression::kPglz: decompressed = pglz_decompress(image.bytes, target); break;
     case ImageCompression::kLz4:
-      good = LZ4_decompress_safe(reinterpret_cast<const char*>(image.bytes.data()),
+      decompressed = LZ4_decompress_safe(reinterpret_cast<const char*>(image.bytes.data()),
                                  reinterpret_cast<char*>(target.data()), static_cast<int>(image.bytes.size()),
                                  static_cast<int>(target.size())) == static_cast<int>(target.size());
       break;
     case ImageCompression::kZstd:
-      good = ZSTD_decompress(target.data(), target.size(), image.bytes.data(), image.bytes.size()) == target.size();
+      decompressed = ZSTD_decompress(target.data(), target.size(), image.bytes.data(), image.bytes.size()) == target.size();
       break;
   }
-  if (!good) return malformed("could not decompress the page image");
+  if (!decompressed) return malformed("could not decompress the page image");
   if (image.compression != ImageCompression::kNone) content = target;
   if (content.size() != content_length) {
     return malformed(fmt::format("page image has {} bytes, expected {}", content.size(), content_length));
   }
   // This avoids ranges::copy, which libstdc++ 12 implements byte by byte.
-  const auto cut = content.begin() + static_cast<ptrdiff_t>(std::min<size_t>(image.hole_offset, content_length));
-  const auto hole = std::copy(content.begin(), cut, page.begin());
-  std::copy(cut, content.end(), std::fill_n(hole, image.hole_length, std::byte{0}));
+  const auto hole_start = content.begin() + static_cast<ptrdiff_t>(std::min<size_t>(image.hole_offset, content_length));
+  const auto hole = std::copy(content.begin(), hole_start, page.begin());
+  std::copy(hole_start, content.end(), std::fill_n(hole, image.hole_length, std::byte{0}));
   return {};
 }
 

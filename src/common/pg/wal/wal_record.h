@@ -68,7 +68,7 @@ Status decode_record(ByteView record, int pg_version, DecodedRecord& out);
 // Calls `visit` with the first block reference of each of the next `records` records, so that the caller can prefetch
 // memory. `wal` starts at `at`, which must be a record boundary. Nothing is validated, so some blocks are omitted and
 // some are wrong.
-void guess_blocks(ByteView wal, Lsn at, size_t records, const std::function<void(const RelTag&, uint32_t blkno)>& visit);
+void peek_block_refs(ByteView wal, Lsn at, size_t records, const std::function<void(const RelTag&, uint32_t blkno)>& visit);
 
 // Restores the 8192-byte page from an image and fills the hole with zeros. Returns kCorrupt if the length is wrong or
 // decompression fails.

@@ -20,7 +20,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const int pg_version = 14 + data[0] % 5;
   Bytes record;
   for (const uint8_t b : std::span(data, size).subspan(1)) record.push_back(static_cast<std::byte>(b));
-  guess_blocks(record, Lsn(kWalPageSize - 8 * data[0]), 64, [](const RelTag&, uint32_t) {});
+  peek_block_refs(record, Lsn(kWalPageSize - 8 * data[0]), 64, [](const RelTag&, uint32_t) {});
   store(record.data(), static_cast<uint32_t>(record.size()));  // Otherwise no input would pass the length check.
 
   const auto decoded = decode_record(record, pg_version);

@@ -17,7 +17,7 @@ namespace {
 using testing::read_fixture;
 
 // Builds a record with arbitrary parts by hand, following the layout in PostgreSQL's xlogrecord.h.
-struct HandMade {
+struct RecordBuilder {
   ByteWriter headers;
   ByteWriter payload;
   void block(uint8_t id, uint8_t flags_and_fork, std::string_view data, std::optional<RelTag> rel, uint32_t blkno) {
@@ -67,8 +67,8 @@ struct HandMade {
   }
 };
 
-TEST(WalRecord, TakesApartBlocksDataOriginAndToplevelXid) {
-  HandMade made;
+TEST(WalRecord, DecodesBlocksDataOriginAndToplevelXid) {
+  RecordBuilder made;
   const RelTag rel{1663, 5, 16384, Fork::kMain};
   made.block(0, 0x20 | 0x40, "new tuple", rel, 7);
   made.block(2, 0x80 | 0x02, "", std::nullopt, 0);  // Same relation, VM fork, no data. Id 1 is skipped.
@@ -97,34 +97,34 @@ TEST(WalRecord, TakesApartBlocksDataOriginAndToplevelXid) {
   EXPECT_FALSE(record->block(2)->will_init || record->block(2)->has_data);
 }
 
-TEST(WalRecord, AGlanceFindsTheBlocksOfSmallRecordsAcrossPagesAndSegments) {
+TEST(WalRecord, PeekFindsTheBlocksOfSmallRecordsAcrossPagesAndSegments) {
   const RelTag rel{1663, 5, 16384, Fork::kMain};
   const Lsn start(kWalSegmentSize - 2 * kWalPageSize);
   Bytes wal;
   Lsn end = start;
   for (uint32_t blkno = 0; blkno < 400; ++blkno) {
-    HandMade made;
+    RecordBuilder made;
     made.block(0, 0x20, std::string(blkno % 90 + 1, 'x'), rel, blkno);
     const Bytes more = lay_out_record(end, made.record("main"), 1, 15, &end);
     wal.insert(wal.end(), more.begin(), more.end());
   }
   std::set<uint32_t> right;
-  guess_blocks(wal, start, 300, [&](const RelTag& guessed, uint32_t blkno) {
+  peek_block_refs(wal, start, 300, [&](const RelTag& guessed, uint32_t blkno) {
     if (guessed == rel && blkno < 400) right.insert(blkno);
   });
   ASSERT_GE(right.size(), 297u) << "all but those whose header a page cuts";
   EXPECT_EQ(*right.rbegin(), 299u);
 }
 
-TEST(WalRecord, DecodedIntoAnotherOneNothingOfThatIsLeft) {
-  HandMade rich;
+TEST(WalRecord, ReusingADecodedRecordResetsAllFields) {
+  RecordBuilder rich;
   rich.block(0, 0x20, "data", RelTag{1663, 5, 16384, Fork::kMain}, 7);
   rich.headers.u8(253);
   rich.headers.u16(4);
   rich.headers.u8(252);
   rich.headers.u32(770);
   const Bytes first = rich.record("main", 10, 0x80);
-  const Bytes second = HandMade().record("", 0, 0x10);
+  const Bytes second = RecordBuilder().record("", 0, 0x10);
   DecodedRecord record;
   ASSERT_TRUE(decode_record(first, 15, record));
   ASSERT_TRUE(decode_record(second, 15, record));
@@ -137,7 +137,7 @@ TEST(WalRecord, DecodedIntoAnotherOneNothingOfThatIsLeft) {
 }
 
 TEST(WalRecord, EveryTruncationIsRefused) {
-  HandMade made;
+  RecordBuilder made;
   made.block(0, 0x20, "0123456789", RelTag{1663, 5, 16384, Fork::kMain}, 7);
   made.image_block(1, RelTag{1663, 5, 16385, Fork::kMain}, 9, 0x03, 100, 0, Bytes(8000));
   const Bytes bytes = made.record("main data");
@@ -159,8 +159,8 @@ TEST(WalRecord, EveryTruncationIsRefused) {
 
 TEST(WalRecord, RefusesHeadersThatContradictThemselves) {
   const RelTag rel{1663, 5, 16384, Fork::kMain};
-  const auto refused = [](HandMade made) { return !decode_record(made.record("x"), 15).has_value(); };
-  HandMade order, same_as_none, data_flag, no_data_flag, fork, id, blkno;
+  const auto refused = [](RecordBuilder made) { return !decode_record(made.record("x"), 15).has_value(); };
+  RecordBuilder order, same_as_none, data_flag, no_data_flag, fork, id, blkno;
   order.block(1, 0, "", rel, 1);
   order.block(1, 0, "", rel, 2);
   EXPECT_TRUE(refused(order));
@@ -177,7 +177,7 @@ TEST(WalRecord, RefusesHeadersThatContradictThemselves) {
   blkno.block(0, 0, "", rel, UINT32_MAX);
   EXPECT_TRUE(refused(blkno));
   const auto image_refused = [&](uint8_t info, uint16_t hole_offset, uint16_t hole_length, size_t size) {
-    HandMade made;
+    RecordBuilder made;
     made.image_block(0, rel, 1, info, hole_offset, hole_length, Bytes(size));
     return refused(made);
   };
@@ -194,12 +194,12 @@ TEST(WalRecord, RefusesHeadersThatContradictThemselves) {
   EXPECT_TRUE(image_refused(0x20, 0, 0, 8192)) << "unknown flag";
 }
 
-TEST(WalRecord, OneBlockReferenceMoreThanThereAreIdsIsRefused) {
+TEST(WalRecord, TooManyBlockReferencesAreRejected) {
   const RelTag rel{1663, 5, 16384, Fork::kMain};
-  HandMade made;
+  RecordBuilder made;
   for (uint8_t id = 0; id <= 32; ++id) made.block(id, 0, "", rel, id);
   ASSERT_TRUE(decode_record(made.record("x"), 15).has_value());
-  HandMade too_many;
+  RecordBuilder too_many;
   for (uint8_t id = 0; id <= 33; ++id) too_many.block(std::min<uint8_t>(id, 32), 0, "", rel, id);
   const auto decoded = decode_record(too_many.record("x"), 15);
   ASSERT_FALSE(decoded.has_value());
@@ -207,12 +207,12 @@ TEST(WalRecord, OneBlockReferenceMoreThanThereAreIdsIsRefused) {
 }
 
 TEST(WalRecord, AnUnknownMajorVersionIsRefused) {
-  const Bytes bytes = HandMade().record("x");
+  const Bytes bytes = RecordBuilder().record("x");
   for (const int version : {13, 19, 0}) EXPECT_EQ(decode_record(bytes, version).error().code, ErrorCode::kInvalid);
 }
 
-TEST(WalRecord, ImageFlagsMeanOtherThingsIn14) {
-  HandMade made;
+TEST(WalRecord, ImageFlagsDifferInVersion14) {
+  RecordBuilder made;
   made.headers.u8(0);
   made.headers.u8(0x10);
   made.headers.u16(0);
@@ -228,7 +228,7 @@ TEST(WalRecord, ImageFlagsMeanOtherThingsIn14) {
     EXPECT_EQ(record->blocks[0].image->compression, ImageCompression::kPglz);
     EXPECT_TRUE(record->blocks[0].image->apply);
   }
-  HandMade apply_only;
+  RecordBuilder apply_only;
   apply_only.image_block(0, RelTag{1663, 5, 16384, Fork::kMain}, 1, 0x02, 0, 0, Bytes(8192));
   EXPECT_TRUE(decode_record(apply_only.record("x"), 15)->blocks[0].image->apply);
   EXPECT_FALSE(decode_record(apply_only.record("x"), 14)) << "in 14 that is a compressed image of full length";
@@ -369,7 +369,7 @@ TEST(WalRecord, ReadsStockWalOfTheOtherVersions) {
   }
 }
 
-TEST(WalRecord, TypesHaveTheirVersionsNames) {
+TEST(WalRecord, TypeNamesDependOnTheVersion) {
   EXPECT_EQ(record_type_name(10, 0x80, 15), "HEAP/INSERT+INIT");
   EXPECT_EQ(record_type_name(1, 0x80, 15), "XACT/COMMIT");
   EXPECT_EQ(record_type_name(10, 0x70, 15), "HEAP/INPLACE");

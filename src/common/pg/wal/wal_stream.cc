@@ -18,7 +18,7 @@ constexpr size_t kInfoAt = 16;                     // xl_info
 constexpr size_t kRmgrAt = 17;                     // xl_rmid
 constexpr size_t kCrcAt = 20;                      // xl_crc, the last field of the header
 constexpr uint8_t kXlogSwitch = 0x40;
-constexpr size_t kKeptCapacity = 1 << 20;          // A record buffer larger than this is freed after use.
+constexpr size_t kMaxRetainedCapacity = 1 << 20;          // A record buffer larger than this is freed after use.
 
 constexpr Lsn align8(Lsn lsn) { return Lsn((lsn.bytes() + 7) & ~uint64_t{7}); }
 
@@ -27,7 +27,7 @@ bool is_switch(ByteView record) {
          (load<uint8_t>(record.data() + kInfoAt) & 0xF0) == kXlogSwitch;
 }
 
-bool has_its_checksum(ByteView record) {
+bool has_valid_checksum(ByteView record) {
   return Crc32c().add(record.subspan(kWalRecordHeader)).add(record.first(kCrcAt)).value() == load<uint32_t>(record.data() + kCrcAt);
 }
 
@@ -40,8 +40,8 @@ struct WalStreamDecoder::Impl {
       : cursor(start), record_end(start), magic(pg_version == 0 ? 0 : wal_page_magic(pg_version)) {}
 
   Lsn cursor;        // The next byte to consume.
-  ByteView unread;   // The bytes from `cursor` on, in the caller's buffer or in `kept`.
-  Bytes kept;        // A copy of the bytes that were unread when next() needed more input.
+  ByteView unread;   // The bytes from `cursor` on, in the caller's buffer or in `unread_copy`.
+  Bytes unread_copy;        // A copy of the bytes that were unread when next() needed more input.
 
   Lsn record_end;    // The end of the last record returned.
   Lsn last_start;    // The start of the last record returned.
@@ -62,17 +62,17 @@ struct WalStreamDecoder::Impl {
     cursor = cursor + size;
   }
   // Copies the unread bytes, so that the caller can release its buffer.
-  void keep_unread() {
-    if (unread.empty() || unread.data() + unread.size() == kept.data() + kept.size()) return;
-    kept.assign(unread.begin(), unread.end());
-    unread = kept;
+  void copy_unread() {
+    if (unread.empty() || unread.data() + unread.size() == unread_copy.data() + unread_copy.size()) return;
+    unread_copy.assign(unread.begin(), unread.end());
+    unread = unread_copy;
   }
   void drop_record() {
     in_record = false;
     header_checked = false;
     total_len = 0;
     record.clear();
-    if (record.capacity() > kKeptCapacity) record.shrink_to_fit();
+    if (record.capacity() > kMaxRetainedCapacity) record.shrink_to_fit();
   }
   std::unexpected<Error> corrupt(std::string text) {
     error = Error{ErrorCode::kCorrupt, std::move(text)};
@@ -84,10 +84,10 @@ struct WalStreamDecoder::Impl {
       unread = bytes;
       return;
     }
-    Bytes together(unread.begin(), unread.end());
-    together.insert(together.end(), bytes.begin(), bytes.end());
-    kept = std::move(together);
-    unread = kept;
+    Bytes combined(unread.begin(), unread.end());
+    combined.insert(combined.end(), bytes.begin(), bytes.end());
+    unread_copy = std::move(combined);
+    unread = unread_copy;
   }
   void rewind() {
     unread = {};
@@ -98,9 +98,9 @@ struct WalStreamDecoder::Impl {
 
   Result<std::optional<WalRecordView>> next();
   Result<bool> read_page_header();
-  Result<bool> gather();
-  std::optional<ByteView> whole_record_here() const;
-  ByteView take_plain_record();
+  Result<bool> collect_record_bytes();
+  std::optional<ByteView> complete_record_at_cursor() const;
+  ByteView next_fast_path();
   Status check_record_header(ByteView bytes);
   Result<std::optional<WalRecordView>> finish(ByteView bytes);
 };
@@ -162,7 +162,7 @@ Result<bool> WalStreamDecoder::Impl::read_page_header() {
 }
 
 // Appends the record's bytes on the current page to `record`. Returns true if the record is complete.
-Result<bool> WalStreamDecoder::Impl::gather() {
+Result<bool> WalStreamDecoder::Impl::collect_record_bytes() {
   while (true) {
     const uint32_t left_on_page = kWalPageSize - wal_page_offset(cursor);
     const size_t known_len = total_len != 0 ? total_len : sizeof(uint32_t);
@@ -185,7 +185,7 @@ Result<bool> WalStreamDecoder::Impl::gather() {
 }
 
 // Returns the record at the cursor if all of it, including its padding, has been fed and is on the current page.
-inline std::optional<ByteView> WalStreamDecoder::Impl::whole_record_here() const {
+inline std::optional<ByteView> WalStreamDecoder::Impl::complete_record_at_cursor() const {
   if (unread.size() < kWalRecordHeader) return std::nullopt;
   const auto length = load<uint32_t>(unread.data());
   const uint64_t left_on_page = kWalPageSize - wal_page_offset(cursor);
@@ -199,11 +199,11 @@ inline std::optional<ByteView> WalStreamDecoder::Impl::whole_record_here() const
 
 // The fast path for the common case of a valid record on the same page as the previous one. Returns an empty view if
 // the caller must take the slow path.
-inline ByteView WalStreamDecoder::Impl::take_plain_record() {
+inline ByteView WalStreamDecoder::Impl::next_fast_path() {
   if (error || !record.empty() || cursor != record_end || !last_start.is_valid() || wal_page_offset(cursor) == 0) return {};
-  const ByteView bytes = whole_record_here().value_or(ByteView());
+  const ByteView bytes = complete_record_at_cursor().value_or(ByteView());
   if (bytes.empty() || Lsn(load<uint64_t>(bytes.data() + 8)) != last_start ||
-      load<uint8_t>(bytes.data() + kRmgrAt) > kLastBuiltinRmgr || !has_its_checksum(bytes)) {
+      load<uint8_t>(bytes.data() + kRmgrAt) > kLastBuiltinRmgr || !has_valid_checksum(bytes)) {
     return {};
   }
   last_start = cursor;
@@ -228,7 +228,7 @@ Status WalStreamDecoder::Impl::check_record_header(ByteView bytes) {
 // Verifies the checksum of a fully consumed record, then advances to its aligned end, or to the end of the segment for
 // a switch.
 Result<std::optional<WalRecordView>> WalStreamDecoder::Impl::finish(ByteView bytes) {
-  if (!has_its_checksum(bytes)) {
+  if (!has_valid_checksum(bytes)) {
     return corrupt(fmt::format("WAL record at {} has an incorrect checksum", to_string(record_start)));
   }
   Lsn end = align8(cursor);
@@ -264,15 +264,15 @@ Result<std::optional<WalRecordView>> WalStreamDecoder::Impl::next() {
         return std::nullopt;
       }
       record_start = cursor;
-      if (const std::optional<ByteView> here = whole_record_here()) {
-        HELIUM_TRY(check_record_header(*here));
-        consume(here->size());
-        return finish(*here);
+      if (const std::optional<ByteView> in_place = complete_record_at_cursor()) {
+        HELIUM_TRY(check_record_header(*in_place));
+        consume(in_place->size());
+        return finish(*in_place);
       }
       in_record = true;
     }
-    HELIUM_ASSIGN(const bool whole, gather());
-    if (whole) break;
+    HELIUM_ASSIGN(const bool is_complete, collect_record_bytes());
+    if (is_complete) break;
     if (wal_page_offset(cursor) != 0) return std::nullopt;
   }
   return finish(record);
@@ -285,14 +285,14 @@ WalStreamDecoder& WalStreamDecoder::operator=(WalStreamDecoder&&) noexcept = def
 
 void WalStreamDecoder::feed(ByteView bytes) { impl_->feed(bytes); }
 Result<std::optional<WalRecordView>> WalStreamDecoder::next() {
-  if (const ByteView plain = impl_->take_plain_record(); !plain.empty())
-    return WalRecordView{impl_->last_start, impl_->record_end, plain};
+  if (const ByteView record_bytes = impl_->next_fast_path(); !record_bytes.empty())
+    return WalRecordView{impl_->last_start, impl_->record_end, record_bytes};
   Result<std::optional<WalRecordView>> record = impl_->next();
-  if (!record || !*record) impl_->keep_unread();
+  if (!record || !*record) impl_->copy_unread();
   return record;
 }
 void WalStreamDecoder::rewind() { impl_->rewind(); }
-ByteView WalStreamDecoder::ahead() const { return impl_->cursor == impl_->record_end ? impl_->rest() : ByteView(); }
+ByteView WalStreamDecoder::unread_bytes() const { return impl_->cursor == impl_->record_end ? impl_->rest() : ByteView(); }
 Lsn WalStreamDecoder::fed_lsn() const { return impl_->cursor + impl_->rest().size(); }
 Lsn WalStreamDecoder::record_end_lsn() const { return impl_->record_end; }
 Lsn WalStreamDecoder::last_record_start() const { return impl_->last_start; }

@@ -54,7 +54,7 @@ class WalStreamDecoder {
 
   // Returns the fed bytes after record_end_lsn(), or an empty view if the decoder has already consumed some of them.
   // Valid until the next call.
-  ByteView ahead() const;
+  ByteView unread_bytes() const;
 
   Lsn fed_lsn() const;            // The position after the last byte fed.
   Lsn record_end_lsn() const;     // The end of the last record returned, or `start` if there is none yet.

@@ -6,7 +6,7 @@ namespace helium::pg {
 namespace {
 
 using testing::decode_all;
-using testing::expect_same;
+using testing::expect_same_records;
 using testing::kSystemId;
 using testing::StreamWriter;
 using testing::WrittenRecord;
@@ -19,12 +19,12 @@ StreamWriter four_pages(Lsn start = Lsn(0x1500000 + 8192 + 200)) {
   return writer;
 }
 
-TEST(WalStream, RecordsComeOutWholeHoweverTheBytesArrive) {
+TEST(WalStream, RecordsAreReassembledForAnyChunkSize) {
   const StreamWriter writer = four_pages();
   for (const size_t piece : {size_t{1}, size_t{3}, size_t{8}, size_t{24}, size_t{1000}, size_t{8192}, writer.wal().size()}) {
     SCOPED_TRACE(::testing::Message() << "pieces of " << piece);
     WalStreamDecoder decoder(writer.start());
-    expect_same(decode_all(decoder, writer.wal(), piece), writer.records());
+    expect_same_records(decode_all(decoder, writer.wal(), piece), writer.records());
     EXPECT_EQ(decoder.record_end_lsn(), writer.end());
     EXPECT_EQ(decoder.fed_lsn(), writer.end());
     EXPECT_EQ(decoder.last_record_start(), writer.records().back().start);
@@ -32,7 +32,7 @@ TEST(WalStream, RecordsComeOutWholeHoweverTheBytesArrive) {
 }
 
 // For every prefix of a stream, the decoder must return only complete records.
-TEST(WalStream, EveryTruncationGivesExactlyTheRecordsThatAreWhole) {
+TEST(WalStream, EveryTruncationYieldsExactlyTheCompleteRecords) {
   const StreamWriter writer = four_pages();
   for (size_t size = 0; size <= writer.wal().size(); ++size) {
     WalStreamDecoder decoder(writer.start());
@@ -48,7 +48,7 @@ TEST(WalStream, EveryTruncationGivesExactlyTheRecordsThatAreWhole) {
 // Corruption must never produce a record. After each single bit flip, the decoded records must be a prefix of the
 // original ones. If all of them are decoded, the bit was insignificant (such as the timeline or padding in a page
 // header, or alignment padding).
-TEST(WalStream, EveryFlippedBitIsNoticedOrMeansNothing) {
+TEST(WalStream, EveryFlippedBitIsDetectedOrHarmless) {
   StreamWriter writer(Lsn(0x1500000 + 8192 - 64));
   for (const size_t size : {0, 30, 200, 5}) writer.append(size);
   for (size_t bit = 0; bit < 8 * writer.wal().size(); ++bit) {
@@ -57,18 +57,18 @@ TEST(WalStream, EveryFlippedBitIsNoticedOrMeansNothing) {
     WalStreamDecoder decoder(writer.start());
     const auto found = decode_all(decoder, damaged, SIZE_MAX / 2);
     ASSERT_LE(found.size(), writer.records().size());
-    expect_same(found, std::span(writer.records()).first(found.size()));
+    expect_same_records(found, std::span(writer.records()).first(found.size()));
   }
 }
 
-TEST(WalStream, AnErrorStaysUntilRewindAndTheDecoderGoesOnFromTheLastRecord) {
+TEST(WalStream, AnErrorPersistsUntilRewindResumesAfterTheLastRecord) {
   const StreamWriter writer = four_pages();
   Bytes damaged = writer.wal();
   const WrittenRecord& victim = writer.records()[4];
   damaged[victim.start - writer.start() + 30] ^= std::byte{1};
   WalStreamDecoder decoder(writer.start());
   std::optional<Error> error;
-  expect_same(decode_all(decoder, damaged, 500, &error), std::span(writer.records()).first(4));
+  expect_same_records(decode_all(decoder, damaged, 500, &error), std::span(writer.records()).first(4));
   ASSERT_TRUE(error);
   EXPECT_EQ(error->code, ErrorCode::kCorrupt);
   EXPECT_NE(error->message.find("checksum"), std::string::npos) << error->message;
@@ -78,10 +78,10 @@ TEST(WalStream, AnErrorStaysUntilRewindAndTheDecoderGoesOnFromTheLastRecord) {
   decoder.rewind();
   EXPECT_EQ(decoder.fed_lsn(), decoder.record_end_lsn());
   const ByteView rest = ByteView(writer.wal()).subspan(decoder.record_end_lsn() - writer.start());
-  expect_same(decode_all(decoder, rest, 500), std::span(writer.records()).subspan(4));
+  expect_same_records(decode_all(decoder, rest, 500), std::span(writer.records()).subspan(4));
 }
 
-TEST(WalStream, RewindInTheMiddleOfARecordForgetsItsBeginning) {
+TEST(WalStream, RewindDiscardsAPartialRecord) {
   const StreamWriter writer = four_pages();
   for (size_t cut = 1; cut < writer.wal().size(); cut += 97) {
     WalStreamDecoder decoder(writer.start());
@@ -90,17 +90,17 @@ TEST(WalStream, RewindInTheMiddleOfARecordForgetsItsBeginning) {
     for (auto& record : decode_all(decoder, ByteView(writer.wal()).subspan(decoder.record_end_lsn() - writer.start()), 64)) {
       found.push_back(std::move(record));
     }
-    expect_same(found, writer.records());
+    expect_same_records(found, writer.records());
   }
 }
 
-TEST(WalStream, ZerosBehindTheLastRecordAreTheEndOfWal) {
+TEST(WalStream, ZerosAfterTheLastRecordAreTheEndOfWal) {
   StreamWriter writer = four_pages();
   Bytes wal = writer.wal();
   wal.resize(wal.size() + 20000);
   WalStreamDecoder decoder(writer.start());
   std::optional<Error> error;
-  expect_same(decode_all(decoder, wal, 4096, &error), writer.records());
+  expect_same_records(decode_all(decoder, wal, 4096, &error), writer.records());
   ASSERT_TRUE(error);
   EXPECT_NE(error->message.find("length 0"), std::string::npos) << error->message;
 }
@@ -112,11 +112,11 @@ TEST(WalStream, ARecordThatFillsItsPageEndsAtTheNextPagesStart) {
   EXPECT_EQ(writer.records()[0].end, Lsn(0x1500000 + 2 * 8192));
   EXPECT_EQ(writer.records()[1].start, Lsn(0x1500000 + 2 * 8192 + 24));
   WalStreamDecoder decoder(writer.start());
-  expect_same(decode_all(decoder, writer.wal(), 100), writer.records());
+  expect_same_records(decode_all(decoder, writer.wal(), 100), writer.records());
   // The decoder can start at the end of a record or at the start of the next one.
   for (const Lsn start : {writer.records()[0].end, writer.records()[1].start}) {
     WalStreamDecoder second(start);
-    expect_same(decode_all(second, ByteView(writer.wal()).subspan(start - writer.start()), 100),
+    expect_same_records(decode_all(second, ByteView(writer.wal()).subspan(start - writer.start()), 100),
                 std::span(writer.records()).subspan(1));
   }
 }
@@ -125,15 +125,15 @@ TEST(WalStream, RecordsCrossSegmentsWithTheirLongHeader) {
   StreamWriter writer(Lsn(2 * uint64_t{kWalSegmentSize} - 104));
   for (const size_t size : {10, 500, 20000, 3}) writer.append(size);
   WalStreamDecoder decoder(writer.start());
-  expect_same(decode_all(decoder, writer.wal(), 777), writer.records());
+  expect_same_records(decode_all(decoder, writer.wal(), 777), writer.records());
 }
 
-TEST(WalStream, ARecordLongerThanASegmentIsPutTogether) {
+TEST(WalStream, ARecordLongerThanASegmentIsReassembled) {
   StreamWriter writer(Lsn(3 * uint64_t{kWalSegmentSize} - 4096));
   writer.append(kWalSegmentSize + 12345);
   writer.append(5);
   WalStreamDecoder decoder(writer.start());
-  expect_same(decode_all(decoder, writer.wal(), 1 << 20), writer.records());
+  expect_same_records(decode_all(decoder, writer.wal(), 1 << 20), writer.records());
 }
 
 TEST(WalStream, ASwitchRunsToItsSegmentsEnd) {
@@ -144,7 +144,7 @@ TEST(WalStream, ASwitchRunsToItsSegmentsEnd) {
   EXPECT_EQ(writer.records()[1].end, Lsn(2 * uint64_t{kWalSegmentSize}));
   for (const size_t piece : {size_t{1000}, writer.wal().size()}) {
     WalStreamDecoder decoder(writer.start());
-    expect_same(decode_all(decoder, writer.wal(), piece), writer.records());
+    expect_same_records(decode_all(decoder, writer.wal(), piece), writer.records());
   }
   // The switch is returned only after the whole segment has been fed, because an acknowledged end must be within the
   // received WAL.
@@ -163,7 +163,7 @@ TEST(WalStream, ASwitchThatEndsItsSegmentByItselfSkipsNothing) {
   writer.append(1);
   EXPECT_EQ(writer.records()[0].end, Lsn(2 * uint64_t{kWalSegmentSize}));
   WalStreamDecoder decoder(writer.start());
-  expect_same(decode_all(decoder, writer.wal(), 10), writer.records());
+  expect_same_records(decode_all(decoder, writer.wal(), 10), writer.records());
 }
 
 TEST(WalStream, AnOverwrittenContinuationDropsTheTornRecord) {
@@ -174,12 +174,12 @@ TEST(WalStream, AnOverwrittenContinuationDropsTheTornRecord) {
     writer.append(60);
     for (const size_t piece : {size_t{1}, size_t{500}, writer.wal().size()}) {
       WalStreamDecoder decoder(start);
-      expect_same(decode_all(decoder, writer.wal(), piece), writer.records());
+      expect_same_records(decode_all(decoder, writer.wal(), piece), writer.records());
     }
   }
 }
 
-TEST(WalStream, ATornRecordWithoutTheMarkIsAnError) {
+TEST(WalStream, ATornRecordWithoutTheOverwriteFlagIsAnError) {
   StreamWriter writer(Lsn(0x1500000 + 8192 + 4000));
   writer.append(50);
   const size_t torn_page = 2 * 8192 + 0x1500000 - writer.start().bytes();
@@ -194,7 +194,7 @@ TEST(WalStream, ATornRecordWithoutTheMarkIsAnError) {
 }
 
 // Old but well-formed records in a recycled segment must not be mistaken for new ones.
-TEST(WalStream, ARecordThatDoesNotFollowTheOneBeforeItIsRefused) {
+TEST(WalStream, ARecordWithAnIncorrectPrevLinkIsRejected) {
   StreamWriter writer(Lsn(0x1500000 + 8192 + 200));
   writer.append(10);
   const Bytes stale = build_record(static_cast<uint8_t>(Rmgr::kLogicalMsg), 0, 1, Lsn(0x1500000 + 8192 + 100), Bytes(5));
@@ -206,7 +206,7 @@ TEST(WalStream, ARecordThatDoesNotFollowTheOneBeforeItIsRefused) {
   EXPECT_NE(error->message.find("incorrect prev-link"), std::string::npos) << error->message;
 }
 
-TEST(WalStream, RefusesImpossibleLengthsManagersAndPlaces) {
+TEST(WalStream, RejectsInvalidLengthsResourceManagersAndPositions) {
   const auto error_of = [](Lsn start, ByteView wal) {
     WalStreamDecoder decoder(start);
     std::optional<Error> error;
@@ -229,7 +229,7 @@ TEST(WalStream, RefusesImpossibleLengthsManagersAndPlaces) {
   EXPECT_NE(error_of(Lsn(0x1000000 + 24), record).find("not a valid start position"), std::string::npos);
 }
 
-TEST(WalStream, RefusesPagesOfAnotherPlaceClusterOrVersion) {
+TEST(WalStream, RejectsPagesOfAnotherAddressClusterOrVersion) {
   StreamWriter writer(Lsn(2 * uint64_t{kWalSegmentSize} - 104));
   writer.append(20000);
   const size_t first = 104, second = 104 + 8192;
@@ -256,7 +256,7 @@ TEST(WalStream, RefusesPagesOfAnotherPlaceClusterOrVersion) {
   EXPECT_NE(error->message.find("unexpected record continuation"), std::string::npos) << error->message;
 }
 
-TEST(WalStream, PagesOfAnotherVersionThanTheWantedOneAreRefusedFromTheFirstOn) {
+TEST(WalStream, EvenTheFirstPageMustHaveTheRequestedVersion) {
   StreamWriter writer(Lsn(2 * uint64_t{kWalSegmentSize} - 104));
   writer.append(20000);
   for (const int wanted : {14, 15, 16, 17, 18}) {

@@ -30,7 +30,7 @@ Status change_items(MutableByteView page, const HeapPrune& prune) {
   while (dead.remaining() >= 2) HELIUM_TRY(set_item(page, dead.u16(), 0, ItemFlags::kDead));
   ByteReader unused(prune.unused);
   while (unused.remaining() >= 2) HELIUM_TRY(set_item(page, unused.u16(), 0, ItemFlags::kUnused));
-  if (prune.moves_tuples) return repair_fragmentation(page, prune.cuts_unused);
+  if (prune.moves_tuples) return repair_fragmentation(page, prune.truncates_unused);
   truncate_line_pointers(page);
   return {};
 }
@@ -59,57 +59,57 @@ Status redo_prune(const BlockRedo& redo) {
       HELIUM_TRY(freeze_tuple(redo.page, offset, plan));
     }
   }
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 // Updates block 1, the heap page. redo_vm_block() handles block 0, the visibility map. The page LSN changes only with
 // data checksums or wal_log_hints.
 Status redo_visible(const BlockRedo& redo) {
-  if (redo.ref.id != 1) return bad("unexpected block reference {}", redo.ref.id);
+  if (redo.ref.id != 1) return redo_error("unexpected block reference {}", redo.ref.id);
   HELIUM_TRY(check_page_pointers(redo.page));
   set_all_visible(redo.page);
-  if (redo.context.data_checksums_or_wal_log_hints) redo.stamp();
+  if (redo.context.data_checksums_or_wal_log_hints) redo.set_lsn();
   return {};
 }
 
 Status redo_multi_insert(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(kMultiInsertSize));
-  HELIUM_TRY(init_heap_page_if_told(redo));
-  const auto flags = redo.main<uint8_t>(kMultiInsertFlagsAt);
-  const uint32_t ntuples = redo.main<uint16_t>(2);
+  HELIUM_TRY(redo.check_main_data_size(kMultiInsertSize));
+  HELIUM_TRY(init_heap_page_if_flagged(redo));
+  const auto flags = redo.main_field<uint8_t>(kMultiInsertFlagsAt);
+  const uint32_t ntuples = redo.main_field<uint16_t>(2);
   const bool init = redo.ref.will_init;
-  if (!init) HELIUM_TRY(redo.need_main(kMultiInsertSize + 2 * ntuples));
+  if (!init) HELIUM_TRY(redo.check_main_data_size(kMultiInsertSize + 2 * ntuples));
   const ByteView data = redo.ref.data;
   size_t at = 0;
   for (uint32_t i = 0; i < ntuples; ++i) {
-    const auto offnum = init ? static_cast<uint16_t>(i + 1) : redo.main<uint16_t>(kMultiInsertSize + 2 * i);
+    const auto offnum = init ? static_cast<uint16_t>(i + 1) : redo.main_field<uint16_t>(kMultiInsertSize + 2 * i);
     at += at & 1;  // SHORTALIGN; block data begins on an even address
-    if (at + kMultiInsertTupleSize > data.size()) return bad("tuple {} of {} is truncated", i + 1, ntuples);
+    if (at + kMultiInsertTupleSize > data.size()) return redo_error("tuple {} of {} is truncated", i + 1, ntuples);
     const std::byte* head = data.data() + at;
     const uint32_t size = load<uint16_t>(head);
-    const TupleHeaderInWal header{load<uint16_t>(head + 2), load<uint16_t>(head + 4), load<uint8_t>(head + 6)};
+    const WalTupleHeader header{load<uint16_t>(head + 2), load<uint16_t>(head + 4), load<uint8_t>(head + 6)};
     at += kMultiInsertTupleSize;
-    if (size > data.size() - at) return bad("tuple {} of {} is truncated", i + 1, ntuples);
+    if (size > data.size() - at) return redo_error("tuple {} of {} is truncated", i + 1, ntuples);
     HELIUM_TRY(insert_heap_tuple(redo, offnum, header, data.subspan(at, size)));
     at += size;
   }
-  if (at != data.size()) return bad("block data has {} tuples followed by {} extra bytes", ntuples, data.size() - at);
+  if (at != data.size()) return redo_error("block data has {} tuples followed by {} extra bytes", ntuples, data.size() - at);
   if (flags & kInsertAllVisibleCleared) clear_all_visible(redo.page);
   if (flags & kInsertAllFrozenSet) set_all_visible(redo.page);
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 Status redo_lock_updated(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(kLockSize));
-  HELIUM_ASSIGN(const MutableByteView bytes, get_heap_tuple(redo.page, redo.main<uint16_t>(4)));
+  HELIUM_TRY(redo.check_main_data_size(kLockSize));
+  HELIUM_ASSIGN(const MutableByteView bytes, get_heap_tuple(redo.page, redo.main_field<uint16_t>(4)));
   HeapTuple tuple(bytes.data());
   tuple.clear_infomask(kHeapXmaxBits | kHeapMoved);
   tuple.clear_infomask2(kHeapKeysUpdated);
-  tuple.set_infobits(redo.main<uint8_t>(6));
-  tuple.set_xmax(redo.main<uint32_t>(0));
-  redo.stamp();
+  tuple.set_infobits(redo.main_field<uint8_t>(6));
+  tuple.set_xmax(redo.main_field<uint32_t>(0));
+  redo.set_lsn();
   return {};
 }
 
@@ -117,7 +117,7 @@ Status redo_lock_updated(const BlockRedo& redo) {
 
 Status redo_heap2(const BlockRedo& redo) {
   const uint8_t op = redo.record.info & kHeapOpMask;
-  if (redo.ref.id > 0 && op != kHeap2Visible) return bad("unexpected block reference {}", redo.ref.id);
+  if (redo.ref.id > 0 && op != kHeap2Visible) return redo_error("unexpected block reference {}", redo.ref.id);
   switch (op) {
     case kHeap2Prune:
     case kHeap2Vacuum:
@@ -125,7 +125,7 @@ Status redo_heap2(const BlockRedo& redo) {
     case kHeap2Visible: return redo_visible(redo);
     case kHeap2MultiInsert: return redo_multi_insert(redo);
     case kHeap2LockUpdated: return redo_lock_updated(redo);
-    default: return bad("unexpected block reference for this record type");
+    default: return redo_error("unexpected block reference for this record type");
   }
 }
 

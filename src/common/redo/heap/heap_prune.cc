@@ -17,27 +17,27 @@ constexpr uint8_t kHasUnused = 0x80;
 // xl_heap_prune up to 16: conflict horizon u32, nredirected u16, ndead u16, 16 adds isCatalogRel. Block data: redirects,
 // dead items, and what remains is unused items.
 Result<HeapPrune> parse_prune(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(8));
-  const size_t nredirected = redo.main<uint16_t>(4);
-  const size_t ndead = redo.main<uint16_t>(6);
+  HELIUM_TRY(redo.check_main_data_size(8));
+  const size_t nredirected = redo.main_field<uint16_t>(4);
+  const size_t ndead = redo.main_field<uint16_t>(6);
   ByteReader data(redo.ref.data);
-  HeapPrune prune{.moves_tuples = true, .cuts_unused = redo.context.pg_version >= 15, .changes_items = true};
+  HeapPrune prune{.moves_tuples = true, .truncates_unused = redo.context.pg_version >= 15, .changes_items = true};
   prune.redirects = data.raw(4 * nredirected);
   prune.dead = data.raw(2 * ndead);
   if (data.failed())
-    return bad("{} redirects and {} dead items do not fit in {} bytes of block data", nredirected, ndead, redo.ref.data.size());
+    return redo_error("{} redirects and {} dead items do not fit in {} bytes of block data", nredirected, ndead, redo.ref.data.size());
   prune.unused = data.raw(data.remaining());
   return prune;
 }
 
 // xl_heap_vacuum up to 16: nunused u16. Block data: the offsets.
 Result<HeapPrune> parse_vacuum(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(2));
-  const size_t nunused = redo.main<uint16_t>(0);
+  HELIUM_TRY(redo.check_main_data_size(2));
+  const size_t nunused = redo.main_field<uint16_t>(0);
   ByteReader data(redo.ref.data);
   HeapPrune prune{.changes_items = true};
   prune.unused = data.raw(2 * nunused);
-  if (data.failed()) return bad("{} offset numbers do not fit in {} bytes of record data", nunused, redo.ref.data.size());
+  if (data.failed()) return redo_error("{} offset numbers do not fit in {} bytes of record data", nunused, redo.ref.data.size());
   return prune;
 }
 
@@ -51,22 +51,22 @@ size_t count_frozen(const HeapPrune& prune) {
 // xl_heap_freeze_page up to 16: cutoff or conflict horizon u32, number of plans u16, and in 16 isCatalogRel. The block
 // data holds the plans. In 16, the offsets of the tuples follow them.
 Result<HeapPrune> parse_freeze_page(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(6));
+  HELIUM_TRY(redo.check_main_data_size(6));
   ByteReader data(redo.ref.data);
-  HeapPrune prune{.nplans = redo.main<uint16_t>(4)};
+  HeapPrune prune{.nplans = redo.main_field<uint16_t>(4)};
   prune.plans = data.raw(prune.nplans * kFreezePlanSize);
-  if (data.failed()) return bad("{} freeze plans do not fit in {} bytes of block data", prune.nplans, redo.ref.data.size());
+  if (data.failed()) return redo_error("{} freeze plans do not fit in {} bytes of block data", prune.nplans, redo.ref.data.size());
   if (redo.context.pg_version >= 16) prune.offsets = data.raw(2 * count_frozen(prune));
-  if (data.failed()) return bad("{} freeze plans for {} tuples do not fit in {} bytes of block data", prune.nplans, count_frozen(prune), redo.ref.data.size());
+  if (data.failed()) return redo_error("{} freeze plans for {} tuples do not fit in {} bytes of block data", prune.nplans, count_frozen(prune), redo.ref.data.size());
   return prune;
 }
 
 // Block data of 17 and later, each part only if its flag is set: plans (their number u16, padding u16), redirects, dead
 // and unused items (their number u16 before each), offsets of the tuples to freeze.
 Result<HeapPrune> parse_prune_and_freeze(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(2));
-  const auto flags = redo.main<uint8_t>(1);
-  HELIUM_TRY(redo.need_main(flags & kHasConflictHorizon ? 6 : 2));
+  HELIUM_TRY(redo.check_main_data_size(2));
+  const auto flags = redo.main_field<uint8_t>(1);
+  HELIUM_TRY(redo.check_main_data_size(flags & kHasConflictHorizon ? 6 : 2));
   ByteReader data(redo.ref.data);
   HeapPrune prune{.moves_tuples = (flags & kCleanupLock) != 0,
                   .changes_items = (flags & (kHasRedirects | kHasDead | kHasUnused)) != 0};
@@ -80,9 +80,9 @@ Result<HeapPrune> parse_prune_and_freeze(const BlockRedo& redo) {
   if (flags & kHasUnused) prune.unused = data.raw(size_t{data.u16()} * 2);
   if (!data.failed()) prune.offsets = data.raw(2 * count_frozen(prune));
   if (data.failed() || data.remaining() > 0)
-    return bad("prune record with flags {:#04x} and {} freeze plans does not match its {} bytes of block data", flags, prune.nplans, redo.ref.data.size());
+    return redo_error("prune record with flags {:#04x} and {} freeze plans does not match its {} bytes of block data", flags, prune.nplans, redo.ref.data.size());
   if (!prune.moves_tuples && (prune.redirects.size() > 0 || prune.dead.size() > 0))
-    return bad("prune record with flags {:#04x} has redirects or dead items, but no cleanup lock", flags);
+    return redo_error("prune record with flags {:#04x} has redirects or dead items, but no cleanup lock", flags);
   return prune;
 }
 

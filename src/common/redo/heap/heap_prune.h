@@ -25,7 +25,7 @@ struct HeapPrune {
   ByteView dead;               // u16 each
   ByteView unused;             // u16 each
   bool moves_tuples = false;   // The page is defragmented.
-  bool cuts_unused = true;     // Trailing unused line pointers are removed (in 14, only when no tuples move).
+  bool truncates_unused = true;     // Trailing unused line pointers are removed (in 14, only when no tuples move).
   bool changes_items = false;  // False if the record only freezes tuples.
   uint32_t nplans = 0;
   ByteView plans;              // kFreezePlanSize each

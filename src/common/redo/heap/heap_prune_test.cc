@@ -68,7 +68,7 @@ TEST(HeapPrune, AllVersionsPruneAlikeButFourteenKeepsTheUnusedEnd) {
   }
 }
 
-TEST(HeapPrune, AVacuumsSecondPassCutsUnusedLinePointersAndMovesNoTuple) {
+TEST(HeapPrune, VacuumTruncatesUnusedLinePointersAndMovesNoTuple) {
   for (int version = 14; version <= 18; ++version) {
     PageBytes page = page_of_five_tuples();
     for (const uint16_t dead : {4, 5}) pg::set_page_item_id(page, dead, pg::ItemId{0, ItemFlags::kDead, 0});

@@ -36,7 +36,7 @@ inline constexpr size_t kInsertFlagsAt = 2;
 inline constexpr uint8_t kInsertAllVisibleCleared = 0x01;
 inline constexpr uint8_t kInsertAllFrozenSet = 0x20;
 // xl_heap_header, at the head of a tuple in block data: t_infomask2 u16, t_infomask u16, t_hoff u8.
-inline constexpr size_t kTupleHeaderInWal = 5;
+inline constexpr size_t kWalTupleHeaderSize = 5;
 // xl_heap_multi_insert: flags u8, ntuples u16 at 2, offsets u16[] unless the page is initialised.
 inline constexpr size_t kMultiInsertSize = 4;
 inline constexpr size_t kMultiInsertFlagsAt = 0;

@@ -12,26 +12,26 @@ using pg::page_flags;
 namespace {
 
 Status redo_insert(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(kInsertSize));
-  HELIUM_TRY(init_heap_page_if_told(redo));
-  const auto offnum = redo.main<uint16_t>(0);
-  const auto flags = redo.main<uint8_t>(kInsertFlagsAt);
+  HELIUM_TRY(redo.check_main_data_size(kInsertSize));
+  HELIUM_TRY(init_heap_page_if_flagged(redo));
+  const auto offnum = redo.main_field<uint16_t>(0);
+  const auto flags = redo.main_field<uint8_t>(kInsertFlagsAt);
   const ByteView data = redo.ref.data;
-  if (data.size() < kTupleHeaderInWal) return bad("tuple data is too short: {} bytes", data.size());
-  const auto header = TupleHeaderInWal{load<uint16_t>(data.data()), load<uint16_t>(data.data() + 2),
+  if (data.size() < kWalTupleHeaderSize) return redo_error("tuple data is too short: {} bytes", data.size());
+  const auto header = WalTupleHeader{load<uint16_t>(data.data()), load<uint16_t>(data.data() + 2),
                                        load<uint8_t>(data.data() + 4)};
-  HELIUM_TRY(insert_heap_tuple(redo, offnum, header, data.subspan(kTupleHeaderInWal)));
+  HELIUM_TRY(insert_heap_tuple(redo, offnum, header, data.subspan(kWalTupleHeaderSize)));
   if (flags & kInsertAllVisibleCleared) clear_all_visible(redo.page);
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 Status redo_delete(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(kDeleteSize));
-  const auto xmax = redo.main<uint32_t>(0);
-  const auto offnum = redo.main<uint16_t>(4);
-  const auto infobits = redo.main<uint8_t>(6);
-  const auto flags = redo.main<uint8_t>(kDeleteFlagsAt);
+  HELIUM_TRY(redo.check_main_data_size(kDeleteSize));
+  const auto xmax = redo.main_field<uint32_t>(0);
+  const auto offnum = redo.main_field<uint16_t>(4);
+  const auto infobits = redo.main_field<uint8_t>(6);
+  const auto flags = redo.main_field<uint8_t>(kDeleteFlagsAt);
   HELIUM_ASSIGN(const MutableByteView bytes, get_heap_tuple(redo.page, offnum));
   HeapTuple tuple(bytes.data());
 
@@ -50,7 +50,7 @@ Status redo_delete(const BlockRedo& redo) {
     tuple.set_ctid(UINT32_MAX, kMovedPartitionsOffset);
   else
     tuple.set_ctid(redo.context.blkno, offnum);
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
@@ -88,17 +88,17 @@ Status insert_new_tuple(const BlockRedo& redo, const UpdateRecord& update, bool 
   uint32_t suffix = 0;
   if (update.flags & kUpdatePrefixFromOld) prefix = data.u16();
   if (update.flags & kUpdateSuffixFromOld) suffix = data.u16();
-  if ((prefix > 0 || suffix > 0) && !same_page) return bad("update reuses a prefix or suffix of a tuple on another page");
-  TupleHeaderInWal header{};
+  if ((prefix > 0 || suffix > 0) && !same_page) return redo_error("update reuses a prefix or suffix of a tuple on another page");
+  WalTupleHeader header{};
   header.infomask2 = data.u16();
   header.infomask = data.u16();
   header.hoff = data.u8();
   const ByteView rest = data.raw(data.remaining());
-  if (data.failed()) return bad("tuple data is too short: {} bytes", redo.ref.data.size());
+  if (data.failed()) return redo_error("tuple data is too short: {} bytes", redo.ref.data.size());
 
   std::array<std::byte, kMaxHeapTupleSize> body;
   if (rest.size() + prefix + suffix + kHeapTupleHeaderSize > kMaxHeapTupleSize)
-    return bad("invalid tuple size of {} bytes", rest.size() + prefix + suffix + kHeapTupleHeaderSize);
+    return redo_error("invalid tuple size of {} bytes", rest.size() + prefix + suffix + kHeapTupleHeaderSize);
   size_t size = 0;
   const auto append = [&](ByteView bytes) {
     if (!bytes.empty()) std::memcpy(body.data() + size, bytes.data(), bytes.size());
@@ -110,11 +110,11 @@ Status insert_new_tuple(const BlockRedo& redo, const UpdateRecord& update, bool 
     HELIUM_ASSIGN(const MutableByteView old_tuple, get_heap_tuple(redo.page, update.old_offnum));
     const uint32_t old_hoff = HeapTuple(old_tuple.data()).hoff();
     if (old_hoff + prefix > old_tuple.size() || suffix > old_tuple.size())
-      return bad("prefix length {} or suffix length {} exceeds the old tuple of {} bytes", prefix, suffix, old_tuple.size());
+      return redo_error("prefix length {} or suffix length {} exceeds the old tuple of {} bytes", prefix, suffix, old_tuple.size());
     size_t bitmap = 0;  // null bitmap and padding go before the prefix
     if (prefix > 0) {
       if (header.hoff < kHeapTupleHeaderSize || header.hoff - kHeapTupleHeaderSize > rest.size())
-        return bad("invalid t_hoff {} for {} bytes of tuple data", header.hoff, rest.size());
+        return redo_error("invalid t_hoff {} for {} bytes of tuple data", header.hoff, rest.size());
       bitmap = header.hoff - kHeapTupleHeaderSize;
     }
     append(rest.first(bitmap));
@@ -129,14 +129,14 @@ Status insert_new_tuple(const BlockRedo& redo, const UpdateRecord& update, bool 
 
 // Block 0 holds the new row version. The old version is in block 1, or also in block 0 if there is no block 1.
 Status redo_update(const BlockRedo& redo, bool hot) {
-  HELIUM_TRY(redo.need_main(kUpdateSize));
-  const UpdateRecord update{redo.main<uint32_t>(0), redo.main<uint16_t>(4), redo.main<uint8_t>(6),
-                            redo.main<uint8_t>(kUpdateFlagsAt), redo.main<uint32_t>(8), redo.main<uint16_t>(12), hot};
+  HELIUM_TRY(redo.check_main_data_size(kUpdateSize));
+  const UpdateRecord update{redo.main_field<uint32_t>(0), redo.main_field<uint16_t>(4), redo.main_field<uint8_t>(6),
+                            redo.main_field<uint8_t>(kUpdateFlagsAt), redo.main_field<uint32_t>(8), redo.main_field<uint16_t>(12), hot};
   const pg::BlockRef* new_block = redo.record.block(0);
   const pg::BlockRef* old_block = redo.record.block(1);
-  if (new_block == nullptr) return bad("block reference 0 is missing");
+  if (new_block == nullptr) return redo_error("block reference 0 is missing");
   const bool same_page = old_block == nullptr;
-  if (!same_page && (hot || old_block->blkno == new_block->blkno)) return bad("update within one page has two block references");
+  if (!same_page && (hot || old_block->blkno == new_block->blkno)) return redo_error("update within one page has two block references");
 
   if (redo.ref.id == 1) {
     HELIUM_TRY(update_old_tuple(redo, update, new_block->blkno));
@@ -144,27 +144,27 @@ Status redo_update(const BlockRedo& redo, bool hot) {
     if (same_page)
       HELIUM_TRY(update_old_tuple(redo, update, redo.context.blkno));
     else
-      HELIUM_TRY(init_heap_page_if_told(redo));
+      HELIUM_TRY(init_heap_page_if_flagged(redo));
     HELIUM_TRY(insert_new_tuple(redo, update, same_page));
   }
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 Status redo_confirm(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(2));
-  const auto offnum = redo.main<uint16_t>(0);
+  HELIUM_TRY(redo.check_main_data_size(2));
+  const auto offnum = redo.main_field<uint16_t>(0);
   HELIUM_ASSIGN(const MutableByteView bytes, get_heap_tuple(redo.page, offnum));
   HeapTuple(bytes.data()).set_ctid(redo.context.blkno, offnum);
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 Status redo_lock(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(kLockSize));
-  const auto xmax = redo.main<uint32_t>(0);
-  const auto offnum = redo.main<uint16_t>(4);
-  const auto infobits = redo.main<uint8_t>(6);
+  HELIUM_TRY(redo.check_main_data_size(kLockSize));
+  const auto xmax = redo.main_field<uint32_t>(0);
+  const auto offnum = redo.main_field<uint16_t>(4);
+  const auto infobits = redo.main_field<uint8_t>(6);
   HELIUM_ASSIGN(const MutableByteView bytes, get_heap_tuple(redo.page, offnum));
   HeapTuple tuple(bytes.data());
   tuple.clear_infomask(kHeapXmaxBits | kHeapMoved);
@@ -176,19 +176,19 @@ Status redo_lock(const BlockRedo& redo) {
   }
   tuple.set_xmax(xmax);
   tuple.set_first_command();
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 Status redo_inplace(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(2));
-  const auto offnum = redo.main<uint16_t>(0);
+  HELIUM_TRY(redo.check_main_data_size(2));
+  const auto offnum = redo.main_field<uint16_t>(0);
   HELIUM_ASSIGN(const MutableByteView bytes, get_heap_tuple(redo.page, offnum));
   const uint32_t hoff = HeapTuple(bytes.data()).hoff();
   if (hoff + redo.ref.data.size() != bytes.size())
-    return bad("in-place update of {} bytes does not match the tuple of {} bytes with t_hoff {}", redo.ref.data.size(), bytes.size(), hoff);
+    return redo_error("in-place update of {} bytes does not match the tuple of {} bytes with t_hoff {}", redo.ref.data.size(), bytes.size(), hoff);
   if (!redo.ref.data.empty()) std::memcpy(bytes.data() + hoff, redo.ref.data.data(), redo.ref.data.size());
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
@@ -197,7 +197,7 @@ Status redo_inplace(const BlockRedo& redo) {
 Status redo_heap(const BlockRedo& redo) {
   const uint8_t op = redo.record.info & kHeapOpMask;
   const bool update = op == kHeapUpdate || op == kHeapHotUpdate;
-  if (redo.ref.id > (update ? 1 : 0)) return bad("unexpected block reference {}", redo.ref.id);
+  if (redo.ref.id > (update ? 1 : 0)) return redo_error("unexpected block reference {}", redo.ref.id);
   switch (op) {
     case kHeapInsert: return redo_insert(redo);
     case kHeapDelete: return redo_delete(redo);
@@ -206,7 +206,7 @@ Status redo_heap(const BlockRedo& redo) {
     case kHeapConfirm: return redo_confirm(redo);
     case kHeapLock: return redo_lock(redo);
     case kHeapInplace: return redo_inplace(redo);
-    default: return bad("unexpected block reference for this record type");
+    default: return redo_error("unexpected block reference for this record type");
   }
 }
 

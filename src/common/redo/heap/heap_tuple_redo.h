@@ -15,31 +15,31 @@ namespace helium::redo {
 // Returns the tuple at `offnum`, which must have a normal line pointer and a complete header.
 inline Result<MutableByteView> get_heap_tuple(MutableByteView page, uint16_t offnum) {
   HELIUM_ASSIGN(const pg::ItemId id, get_item_id(page, offnum));
-  if (id.flags != pg::ItemFlags::kNormal) return bad("line pointer {} does not point to a tuple", offnum);
+  if (id.flags != pg::ItemFlags::kNormal) return redo_error("line pointer {} does not point to a tuple", offnum);
   HELIUM_ASSIGN(const MutableByteView bytes, get_item(page, offnum));
-  if (bytes.size() < kHeapTupleHeaderSize) return bad("tuple {} is too short: {} bytes", offnum, bytes.size());
+  if (bytes.size() < kHeapTupleHeaderSize) return redo_error("tuple {} is too short: {} bytes", offnum, bytes.size());
   return bytes;
 }
 
 // Initializes the page if the record has the INIT_PAGE flag. Fails if the block's WILL_INIT flag disagrees.
-inline Status init_heap_page_if_told(const BlockRedo& redo) {
+inline Status init_heap_page_if_flagged(const BlockRedo& redo) {
   const bool init = (redo.record.info & kHeapInitPage) != 0;
-  if (init != redo.ref.will_init) return bad("INIT_PAGE flag does not match the block's WILL_INIT flag");
+  if (init != redo.ref.will_init) return redo_error("INIT_PAGE flag does not match the block's WILL_INIT flag");
   if (init) pg::page_init(redo.page, 0);
   return {};
 }
 
-struct TupleHeaderInWal {
+struct WalTupleHeader {
   uint16_t infomask2 = 0;
   uint16_t infomask = 0;
   uint8_t hoff = 0;
 };
 
 // Inserts a tuple whose xmin is the record's transaction. `body` is the data after the 23 header bytes.
-inline Status insert_heap_tuple(const BlockRedo& redo, uint16_t offnum, TupleHeaderInWal header, ByteView body,
+inline Status insert_heap_tuple(const BlockRedo& redo, uint16_t offnum, WalTupleHeader header, ByteView body,
                                 uint32_t xmax = 0) {
   const size_t size = kHeapTupleHeaderSize + body.size();
-  if (size > kMaxHeapTupleSize) return bad("invalid tuple size of {} bytes", size);
+  if (size > kMaxHeapTupleSize) return redo_error("invalid tuple size of {} bytes", size);
   std::array<std::byte, kMaxHeapTupleSize> bytes;
   std::memset(bytes.data(), 0, kHeapTupleHeaderSize);
   if (!body.empty()) std::memcpy(bytes.data() + kHeapTupleHeaderSize, body.data(), body.size());
@@ -61,8 +61,8 @@ inline void set_all_visible(MutableByteView page) { pg::set_page_flags(page, pg:
 
 // Sets pd_prune_xid to `xid` unless it already holds an older xid, like PageSetPrunable.
 inline void set_prunable(MutableByteView page, uint32_t xid) {
-  const uint32_t present = pg::page_prune_xid(page);
-  if (present == 0 || static_cast<int32_t>(xid - present) < 0) pg::set_page_prune_xid(page, xid);
+  const uint32_t current = pg::page_prune_xid(page);
+  if (current == 0 || static_cast<int32_t>(xid - current) < 0) pg::set_page_prune_xid(page, xid);
 }
 
 }  // namespace helium::redo

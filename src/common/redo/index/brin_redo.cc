@@ -15,99 +15,99 @@ constexpr size_t kLastRevmapPageAt = pg::kPageHeaderSize + 12;
 // A revmap page is an array of TIDs between header and special area.
 constexpr uint32_t kRevmapItems = (pg::kBlockSize - pg::kPageHeaderSize - kBrinSpecialSize) / kTidSize;  // 1360
 
-Status need_page_type(MutableByteView page, uint16_t type) {
+Status check_page_type(MutableByteView page, uint16_t type) {
   HELIUM_ASSIGN(const std::byte* const special, special_area(page, kBrinSpecialSize));
   const auto found = load<uint16_t>(special + kBrinPageTypeAt);
-  if (found != type) return bad("unexpected page type {:#x}, expected {:#x}", found, type);
+  if (found != type) return redo_error("unexpected page type {:#x}, expected {:#x}", found, type);
   return {};
 }
 
 // xl_brin_createidx: pages per range u32, version u16.
 Status redo_create(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_will_init(true));
-  HELIUM_TRY(redo.need_main(6));
+  HELIUM_TRY(redo.check_will_init(true));
+  HELIUM_TRY(redo.check_main_data_size(6));
   init_brin_page(redo.page, kBrinMetaPage);
   std::byte* meta = redo.page.data() + pg::kPageHeaderSize;
   store(meta, uint32_t{0xA8109CFA});
-  store(meta + 4, uint32_t{redo.main<uint16_t>(4)});
-  store(meta + 8, redo.main<uint32_t>(0));
+  store(meta + 4, uint32_t{redo.main_field<uint16_t>(4)});
+  store(meta + 8, redo.main_field<uint32_t>(0));
   pg::set_page_lower(redo.page, pg::kPageHeaderSize + kMetaSize);
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 // Sets the revmap entry for the range that contains `heap_blkno` to (blkno, offset).
 Status set_revmap(const BlockRedo& redo, uint32_t pages_per_range, uint32_t heap_blkno, uint32_t blkno, uint16_t offset) {
-  HELIUM_TRY(need_page_type(redo.page, kBrinRevmapPage));
-  if (pages_per_range == 0) return bad("record has a pages_per_range of 0");
+  HELIUM_TRY(check_page_type(redo.page, kBrinRevmapPage));
+  if (pages_per_range == 0) return redo_error("record has a pages_per_range of 0");
   const uint32_t index = heap_blkno / pages_per_range % kRevmapItems;
   set_tid(redo.page.data() + pg::kPageHeaderSize + index * kTidSize, blkno, offset);
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 // xl_brin_insert, at `at`: heap block u32, pages per range u32, offset number u16. Block 0: the summary's page, with
 // the summary as data; block 1: the revmap.
 Status redo_insert(const BlockRedo& redo, size_t at) {
-  HELIUM_TRY(redo.need_main(at + 10));
-  const auto offset = redo.main<uint16_t>(at + 8);
+  HELIUM_TRY(redo.check_main_data_size(at + 10));
+  const auto offset = redo.main_field<uint16_t>(at + 8);
   if (redo.ref.id == 1) {
     const pg::BlockRef* regular = redo.record.block(0);
-    if (regular == nullptr) return bad("block reference 0 is missing");
-    return set_revmap(redo, redo.main<uint32_t>(at + 4), redo.main<uint32_t>(at), regular->blkno, offset);
+    if (regular == nullptr) return redo_error("block reference 0 is missing");
+    return set_revmap(redo, redo.main_field<uint32_t>(at + 4), redo.main_field<uint32_t>(at), regular->blkno, offset);
   }
   const bool init = (redo.record.info & kBrinInitPage) != 0;
-  HELIUM_TRY(redo.need_will_init(init));
+  HELIUM_TRY(redo.check_will_init(init));
   if (init) init_brin_page(redo.page, kBrinRegularPage);
-  HELIUM_TRY(need_page_type(redo.page, kBrinRegularPage));
+  HELIUM_TRY(check_page_type(redo.page, kBrinRegularPage));
   HELIUM_TRY(add_item(redo.page, redo.ref.data, offset, AddMode::kOverwrite));
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 Status remove_summary(const BlockRedo& redo, uint16_t offset) {
-  HELIUM_TRY(need_page_type(redo.page, kBrinRegularPage));
-  HELIUM_TRY(delete_index_item_keep_numbers(redo.page, offset));
-  redo.stamp();
+  HELIUM_TRY(check_page_type(redo.page, kBrinRegularPage));
+  HELIUM_TRY(delete_index_item_no_compact(redo.page, offset));
+  redo.set_lsn();
   return {};
 }
 
 // xl_brin_update: old offset number u16, padding, xl_brin_insert. Blocks 0 and 1 as in an insert, 2: the old page.
 Status redo_update(const BlockRedo& redo) {
   if (redo.ref.id < 2) return redo_insert(redo, 4);
-  HELIUM_TRY(redo.need_main(2));
-  return remove_summary(redo, redo.main<uint16_t>(0));
+  HELIUM_TRY(redo.check_main_data_size(2));
+  return remove_summary(redo, redo.main_field<uint16_t>(0));
 }
 
 // xl_brin_samepage_update: offset number u16. Block data: the summary.
 Status redo_samepage_update(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(2));
-  HELIUM_TRY(need_page_type(redo.page, kBrinRegularPage));
-  HELIUM_TRY(overwrite_index_item(redo.page, redo.main<uint16_t>(0), redo.ref.data));
-  redo.stamp();
+  HELIUM_TRY(redo.check_main_data_size(2));
+  HELIUM_TRY(check_page_type(redo.page, kBrinRegularPage));
+  HELIUM_TRY(overwrite_index_item(redo.page, redo.main_field<uint16_t>(0), redo.ref.data));
+  redo.set_lsn();
   return {};
 }
 
 // xl_brin_revmap_extend: the new revmap page u32. Block 0: the metapage, 1: the new revmap page.
 Status redo_revmap_extend(const BlockRedo& redo) {
   if (redo.ref.id == 1) {
-    HELIUM_TRY(redo.need_will_init(true));
+    HELIUM_TRY(redo.check_will_init(true));
     init_brin_page(redo.page, kBrinRevmapPage);
   } else {
-    HELIUM_TRY(redo.need_main(4));
-    HELIUM_TRY(need_page_type(redo.page, kBrinMetaPage));
-    store(redo.page.data() + kLastRevmapPageAt, redo.main<uint32_t>(0));
+    HELIUM_TRY(redo.check_main_data_size(4));
+    HELIUM_TRY(check_page_type(redo.page, kBrinMetaPage));
+    store(redo.page.data() + kLastRevmapPageAt, redo.main_field<uint32_t>(0));
     pg::set_page_lower(redo.page, pg::kPageHeaderSize + kMetaSize);
   }
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 // xl_brin_desummarize: pages per range u32, heap block u32, offset number u16. Block 0: the revmap, 1: the regular page.
 Status redo_desummarize(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(10));
-  if (redo.ref.id == 1) return remove_summary(redo, redo.main<uint16_t>(8));
-  return set_revmap(redo, redo.main<uint32_t>(0), redo.main<uint32_t>(4), kNoBlock, 0);
+  HELIUM_TRY(redo.check_main_data_size(10));
+  if (redo.ref.id == 1) return remove_summary(redo, redo.main_field<uint16_t>(8));
+  return set_revmap(redo, redo.main_field<uint32_t>(0), redo.main_field<uint32_t>(4), kNoBlock, 0);
 }
 
 }  // namespace
@@ -115,7 +115,7 @@ Status redo_desummarize(const BlockRedo& redo) {
 Status redo_brin(const BlockRedo& redo) {
   const uint8_t op = redo.record.info & kBrinOpMask;
   const uint8_t blocks = op == kBrinCreateIndex || op == kBrinSamepageUpdate ? 1 : op == kBrinUpdate ? 3 : 2;
-  if (redo.ref.id >= blocks) return bad("unexpected block reference {}", redo.ref.id);
+  if (redo.ref.id >= blocks) return redo_error("unexpected block reference {}", redo.ref.id);
   switch (op) {
     case kBrinCreateIndex: return redo_create(redo);
     case kBrinInsert: return redo_insert(redo, 0);
@@ -123,7 +123,7 @@ Status redo_brin(const BlockRedo& redo) {
     case kBrinSamepageUpdate: return redo_samepage_update(redo);
     case kBrinRevmapExtend: return redo_revmap_extend(redo);
     case kBrinDesummarize: return redo_desummarize(redo);
-    default: return bad("unknown record type");
+    default: return redo_error("unknown record type");
   }
 }
 

@@ -5,7 +5,7 @@
 namespace helium::redo {
 
 Status IndexTupleBuffer::resize(uint32_t size) {
-  if (size < kIndexTupleHeader || size > kIndexSizeMask) return bad("invalid index tuple size of {} bytes", size);
+  if (size < kIndexTupleHeader || size > kIndexSizeMask) return redo_error("invalid index tuple size of {} bytes", size);
   std::memset(bytes_.data(), 0, size);
   size_ = size;
   return {};
@@ -21,7 +21,7 @@ Result<IndexTupleBuffer> IndexTupleBuffer::copy_of(ByteView tuple) {
 Result<IndexTupleBuffer> form_posting(ByteView base, uint32_t key_size, ByteView tids) {
   const auto count = static_cast<uint32_t>(tids.size() / kTidSize);
   if (count == 0 || count > kBtreeOffsetMask || key_size < kIndexTupleHeader || key_size > base.size())
-    return bad("cannot form a posting list of {} TIDs with a key of {} bytes", count, key_size);
+    return redo_error("cannot form a posting list of {} TIDs with a key of {} bytes", count, key_size);
   const bool posting = count > 1;
   IndexTupleBuffer tuple;
   HELIUM_TRY(tuple.resize(posting ? pg::max_align(key_size + count * kTidSize) : key_size));
@@ -42,7 +42,7 @@ Result<IndexTupleBuffer> form_posting(ByteView base, uint32_t key_size, ByteView
 }
 
 Result<IndexTupleBuffer> remove_from_posting(ByteView posting, ByteView deleted) {
-  if (!is_posting(posting)) return bad("not a posting list tuple");
+  if (!is_posting(posting)) return redo_error("not a posting list tuple");
   HELIUM_ASSIGN(const TidList list, tid_list_of(posting));
   std::array<std::byte, pg::kBlockSize> kept;
   uint32_t nkept = 0;
@@ -55,14 +55,14 @@ Result<IndexTupleBuffer> remove_from_posting(ByteView posting, ByteView deleted)
     }
     std::memcpy(kept.data() + nkept++ * kTidSize, list.tids.data() + i * kTidSize, kTidSize);
   }
-  if (next != ndeleted || nkept == 0) return bad("cannot delete {} TIDs from a posting list of {} TIDs", ndeleted, list.count());
+  if (next != ndeleted || nkept == 0) return redo_error("cannot delete {} TIDs from a posting list of {} TIDs", ndeleted, list.count());
   return form_posting(posting, list.key_size, std::span(kept).first(nkept * kTidSize));
 }
 
 Result<IndexTupleBuffer> swap_posting(IndexTupleBuffer& new_item, ByteView posting, uint32_t index) {
-  if (!is_posting(posting)) return bad("not a posting list tuple");
+  if (!is_posting(posting)) return redo_error("not a posting list tuple");
   HELIUM_ASSIGN(const TidList list, tid_list_of(posting));
-  if (index == 0 || index >= list.count()) return bad("cannot split a posting list of {} TIDs at position {}", list.count(), index);
+  if (index == 0 || index >= list.count()) return redo_error("cannot split a posting list of {} TIDs at position {}", list.count(), index);
   HELIUM_ASSIGN(IndexTupleBuffer result, IndexTupleBuffer::copy_of(posting));
   std::byte* tids = result.data() + list.key_size;
   std::byte last[kTidSize];

@@ -56,7 +56,7 @@ Status restore_items(MutableByteView page, ByteView data) {
   while (!data.empty()) {
     HELIUM_ASSIGN(const ByteView tuple, index_tuple_at(data));
     const size_t size = pg::max_align(static_cast<uint32_t>(tuple.size()));
-    if (size > data.size() || count == kMaxItemIds) return bad("invalid index tuples in the last {} bytes of block data", data.size());
+    if (size > data.size() || count == kMaxItemIds) return redo_error("invalid index tuples in the last {} bytes of block data", data.size());
     items[count++] = data.first(size);
     data = data.subspan(size);
   }
@@ -71,8 +71,8 @@ Status restore_meta(const BlockRedo& redo) {
   constexpr uint32_t kMagic = 0x053162;
   constexpr size_t kMetadataSize = 25;
   constexpr uint32_t kMetaSize = 48;  // BTMetaPageData
-  HELIUM_TRY(redo.need_will_init(true));
-  if (redo.ref.data.size() < kMetadataSize) return bad("btree metadata is too short: {} bytes", redo.ref.data.size());
+  HELIUM_TRY(redo.check_will_init(true));
+  if (redo.ref.data.size() < kMetadataSize) return redo_error("btree metadata is too short: {} bytes", redo.ref.data.size());
   const std::byte* from = redo.ref.data.data();
   BtreeOpaque opaque = init_btree_page(redo.page);
   std::byte* meta = redo.page.data() + pg::kPageHeaderSize;
@@ -82,7 +82,7 @@ Status restore_meta(const BlockRedo& redo) {
   store(meta + 40, static_cast<uint8_t>(load<uint8_t>(from + 24) != 0));
   opaque.set_flags(kBtpMeta);
   pg::set_page_lower(redo.page, static_cast<uint16_t>(pg::kPageHeaderSize + kMetaSize));
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
@@ -90,7 +90,7 @@ Status restore_meta(const BlockRedo& redo) {
 Status clear_incomplete_split(const BlockRedo& redo) {
   HELIUM_ASSIGN(BtreeOpaque opaque, btree_opaque(redo.page));
   opaque.clear_flags(kBtpIncompleteSplit);
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
@@ -102,13 +102,13 @@ Status set_link(const BlockRedo& redo, Link link, uint32_t blkno) {
     opaque.set_prev(blkno);
   else
     opaque.set_next(blkno);
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 // Initializes a half-dead leaf. Its only item is a dummy high key that points to the top parent.
 Status init_half_dead_leaf(const BlockRedo& redo, uint32_t left, uint32_t right, uint32_t top_parent) {
-  HELIUM_TRY(redo.need_will_init(true));
+  HELIUM_TRY(redo.check_will_init(true));
   BtreeOpaque opaque = init_btree_page(redo.page);
   opaque.set_prev(left);
   opaque.set_next(right);
@@ -117,22 +117,22 @@ Status init_half_dead_leaf(const BlockRedo& redo, uint32_t left, uint32_t right,
   set_tid_blkno(high_key.data(), top_parent);
   store(high_key.data() + 6, static_cast<uint16_t>(kIndexTupleHeader | kIndexAltTid));
   HELIUM_TRY(add_item(redo.page, high_key, kBtreeHighKey, AddMode::kIndex));
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 // xl_btree_insert: offnum u16. The block data is the new tuple. For INSERT_POST, an offset into a posting list precedes
 // the tuple.
 Status redo_insert(const BlockRedo& redo, bool posting) {
-  HELIUM_TRY(redo.need_main(2));
+  HELIUM_TRY(redo.check_main_data_size(2));
   HELIUM_TRY(btree_opaque(redo.page));
-  const auto offnum = redo.main<uint16_t>(0);
+  const auto offnum = redo.main_field<uint16_t>(0);
   if (!posting) {
     HELIUM_TRY(add_item(redo.page, redo.ref.data, offnum, AddMode::kIndex));
-    redo.stamp();
+    redo.set_lsn();
     return {};
   }
-  if (redo.ref.data.size() < 2 || offnum < 2) return bad("invalid posting list split at offset number {} with {} bytes of block data", offnum, redo.ref.data.size());
+  if (redo.ref.data.size() < 2 || offnum < 2) return redo_error("invalid posting list split at offset number {} with {} bytes of block data", offnum, redo.ref.data.size());
   const uint32_t posting_offset = load<uint16_t>(redo.ref.data.data());
   HELIUM_ASSIGN(const ByteView logged_item, index_tuple_at(redo.ref.data.subspan(2)));
   HELIUM_ASSIGN(IndexTupleBuffer new_item, IndexTupleBuffer::copy_of(logged_item));
@@ -141,7 +141,7 @@ Status redo_insert(const BlockRedo& redo, bool posting) {
   HELIUM_ASSIGN(const IndexTupleBuffer new_posting, swap_posting(new_item, old_posting, posting_offset));
   std::memcpy(old_item.data(), new_posting.view().data(), new_posting.view().size());
   HELIUM_TRY(add_item(redo.page, new_item.view(), offnum, AddMode::kIndex));
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
@@ -155,17 +155,17 @@ struct SplitRecord {
 };
 
 Status redo_split_right(const BlockRedo& redo, const SplitRecord& split) {
-  HELIUM_TRY(redo.need_will_init(true));
+  HELIUM_TRY(redo.check_will_init(true));
   const pg::BlockRef* left = redo.record.block(0);
   const pg::BlockRef* far_right = redo.record.block(2);
-  if (left == nullptr) return bad("block reference 0 is missing");
+  if (left == nullptr) return redo_error("block reference 0 is missing");
   BtreeOpaque opaque = init_btree_page(redo.page);
   opaque.set_prev(left->blkno);
   opaque.set_next(far_right != nullptr ? far_right->blkno : kBtreeNone);
   opaque.set_level(split.level);
   opaque.set_flags(split.level == 0 ? kBtpLeaf : 0);
   HELIUM_TRY(restore_items(redo.page, redo.ref.data));
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
@@ -174,16 +174,16 @@ Status redo_split_right(const BlockRedo& redo, const SplitRecord& split) {
 // [new item] left high key.
 Status redo_split_left(const BlockRedo& redo, const SplitRecord& split) {
   const pg::BlockRef* right = redo.record.block(1);
-  if (right == nullptr) return bad("block reference 1 is missing");
+  if (right == nullptr) return redo_error("block reference 1 is missing");
   HELIUM_ASSIGN(const BtreeOpaque old_opaque, btree_opaque(redo.page));
   ByteView data = redo.ref.data;
   const auto take_tuple = [&data]() -> Result<ByteView> {
     HELIUM_ASSIGN(const ByteView tuple, index_tuple_at(data));
     const size_t size = pg::max_align(static_cast<uint32_t>(tuple.size()));
-    if (size > data.size()) return bad("index tuple of {} bytes is truncated", tuple.size());
-    const ByteView whole = data.first(size);
+    if (size > data.size()) return redo_error("index tuple of {} bytes is truncated", tuple.size());
+    const ByteView aligned_tuple = data.first(size);
     data = data.subspan(size);
-    return whole;
+    return aligned_tuple;
   };
   IndexTupleBuffer new_item;
   IndexTupleBuffer new_posting;
@@ -192,18 +192,18 @@ Status redo_split_left(const BlockRedo& redo, const SplitRecord& split) {
     HELIUM_ASSIGN(const ByteView logged_item, take_tuple());
     HELIUM_ASSIGN(new_item, IndexTupleBuffer::copy_of(logged_item));
     if (split.posting_offset != 0) {
-      if (split.new_item_offset < 2) return bad("invalid posting list split before offset number {}", split.new_item_offset);
+      if (split.new_item_offset < 2) return redo_error("invalid posting list split before offset number {}", split.new_item_offset);
       replace_at = split.new_item_offset - 1u;
       HELIUM_ASSIGN(const ByteView old_posting, get_index_tuple(redo.page, static_cast<uint16_t>(replace_at)));
       HELIUM_ASSIGN(new_posting, swap_posting(new_item, old_posting, split.posting_offset));
     }
   }
   HELIUM_ASSIGN(const ByteView high_key, take_tuple());
-  if (!data.empty()) return bad("block data has {} extra bytes after the high key", data.size());
+  if (!data.empty()) return redo_error("block data has {} extra bytes after the high key", data.size());
 
   std::array<std::byte, pg::kBlockSize> left_bytes;
   const MutableByteView left(left_bytes);
-  HELIUM_TRY(init_like(left, redo.page));
+  HELIUM_TRY(init_page_copy_special(left, redo.page));
   uint32_t next = kBtreeHighKey;
   const auto append = [&](ByteView tuple) { return add_item(left, tuple, static_cast<uint16_t>(next++), AddMode::kIndex); };
   HELIUM_TRY(append(high_key));
@@ -224,18 +224,18 @@ Status redo_split_left(const BlockRedo& redo, const SplitRecord& split) {
   opaque.set_flags(kBtpIncompleteSplit | (split.level == 0 ? kBtpLeaf : 0));
   opaque.set_next(right->blkno);
   opaque.set_cycle_id(0);
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 Status redo_split(const BlockRedo& redo, Role role, bool new_item_on_left) {
-  HELIUM_TRY(redo.need_main(10));
-  const SplitRecord split{redo.main<uint32_t>(0), redo.main<uint16_t>(4), redo.main<uint16_t>(6),
-                          redo.main<uint16_t>(8), new_item_on_left};
+  HELIUM_TRY(redo.check_main_data_size(10));
+  const SplitRecord split{redo.main_field<uint32_t>(0), redo.main_field<uint16_t>(4), redo.main_field<uint16_t>(6),
+                          redo.main_field<uint16_t>(8), new_item_on_left};
   if (role == Role::kMain) return redo_split_left(redo, split);
   if (role == Role::kRight) return redo_split_right(redo, split);
   const pg::BlockRef* right = redo.record.block(1);
-  if (right == nullptr) return bad("block reference 1 is missing");
+  if (right == nullptr) return redo_error("block reference 1 is missing");
   return set_link(redo, Link::kPrev, right->blkno);
 }
 
@@ -260,7 +260,7 @@ struct PendingPosting {
     }
     // The size limit applies only to merged tuples. A single tuple is kept unchanged.
     const uint32_t merged = pg::max_align(key_size + (ntids + list.count()) * kTidSize);
-    if (merged > (nitems == 0 ? pg::kBlockSize : kMaxSize)) return bad("posting list tuple is too large: {} bytes", merged);
+    if (merged > (nitems == 0 ? pg::kBlockSize : kMaxSize)) return redo_error("posting list tuple is too large: {} bytes", merged);
     std::memcpy(tids.data() + ntids * kTidSize, list.tids.data(), list.tids.size());
     ntids += list.count();
     ++nitems;
@@ -281,15 +281,15 @@ struct PendingPosting {
 
 // xl_btree_dedup: nintervals u16. Block data: BTDedupInterval[]: baseoff u16, nitems u16.
 Status redo_dedup(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(2));
-  const uint32_t nintervals = redo.main<uint16_t>(0);
-  if (redo.ref.data.size() < nintervals * 4) return bad("{} deduplication intervals do not fit in {} bytes of block data", nintervals, redo.ref.data.size());
+  HELIUM_TRY(redo.check_main_data_size(2));
+  const uint32_t nintervals = redo.main_field<uint16_t>(0);
+  if (redo.ref.data.size() < nintervals * 4) return redo_error("{} deduplication intervals do not fit in {} bytes of block data", nintervals, redo.ref.data.size());
   const auto interval_base = [&](uint32_t i) { return load<uint16_t>(redo.ref.data.data() + 4 * i); };
   const auto interval_items = [&](uint32_t i) { return load<uint16_t>(redo.ref.data.data() + 4 * i + 2); };
   HELIUM_ASSIGN(const BtreeOpaque old_opaque, btree_opaque(redo.page));
   std::array<std::byte, pg::kBlockSize> new_bytes;
   const MutableByteView new_page(new_bytes);
-  HELIUM_TRY(init_like(new_page, redo.page));
+  HELIUM_TRY(init_page_copy_special(new_page, redo.page));
   if (!old_opaque.is_rightmost()) {
     HELIUM_ASSIGN(const MutableByteView high_key, get_item(redo.page, kBtreeHighKey));
     HELIUM_TRY(add_item(new_page, high_key, kBtreeHighKey, AddMode::kIndex));
@@ -299,9 +299,9 @@ Status redo_dedup(const BlockRedo& redo) {
   const uint32_t count = pg::page_item_count(redo.page);
   for (uint32_t offset = old_opaque.first_data_key(); offset <= count; ++offset) {
     HELIUM_ASSIGN(const ByteView tuple, get_index_tuple(redo.page, static_cast<uint16_t>(offset)));
-    const bool joins = pending.nitems > 0 && interval < nintervals && pending.base_offset == interval_base(interval) &&
+    const bool is_in_interval = pending.nitems > 0 && interval < nintervals && pending.base_offset == interval_base(interval) &&
                        pending.nitems < interval_items(interval);
-    if (!joins) {
+    if (!is_in_interval) {
       if (pending.nitems > 1) ++interval;
       if (pending.nitems > 0) HELIUM_TRY(pending.finish(new_page));
       pending.base_offset = offset;
@@ -310,11 +310,11 @@ Status redo_dedup(const BlockRedo& redo) {
   }
   if (pending.nitems > 1) ++interval;
   if (pending.nitems > 0) HELIUM_TRY(pending.finish(new_page));
-  if (interval != nintervals) return bad("found only {} of {} deduplication intervals on the page", interval, nintervals);
+  if (interval != nintervals) return redo_error("found only {} of {} deduplication intervals on the page", interval, nintervals);
   HELIUM_ASSIGN(BtreeOpaque opaque, btree_opaque(new_page));
   opaque.clear_flags(kBtpHasGarbage);
   std::memcpy(redo.page.data(), new_page.data(), pg::kBlockSize);
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
@@ -325,10 +325,10 @@ Status redo_dedup(const BlockRedo& redo) {
 enum class DeletedBy : uint8_t { kVacuum, kInsert };
 Status redo_delete_items(const BlockRedo& redo, DeletedBy by) {
   const size_t counts_at = by == DeletedBy::kVacuum ? 0 : 4;
-  HELIUM_TRY(redo.need_main(counts_at + 4));
+  HELIUM_TRY(redo.check_main_data_size(counts_at + 4));
   HELIUM_TRY(btree_opaque(redo.page));
-  const uint32_t ndeleted = redo.main<uint16_t>(counts_at);
-  const uint32_t nupdated = redo.main<uint16_t>(counts_at + 2);
+  const uint32_t ndeleted = redo.main_field<uint16_t>(counts_at);
+  const uint32_t nupdated = redo.main_field<uint16_t>(counts_at + 2);
   ByteReader data(redo.ref.data);
   const ByteView deleted = data.raw(2 * ndeleted);
   ByteReader updated(data.raw(2 * nupdated));
@@ -340,23 +340,23 @@ Status redo_delete_items(const BlockRedo& redo, DeletedBy by) {
     HELIUM_ASSIGN(const IndexTupleBuffer tuple, remove_from_posting(posting, tids));
     HELIUM_TRY(overwrite_index_item(redo.page, offset, tuple.view()));
   }
-  if (data.failed()) return bad("{} deleted and {} updated items do not fit in {} bytes of block data", ndeleted, nupdated, redo.ref.data.size());
+  if (data.failed()) return redo_error("{} deleted and {} updated items do not fit in {} bytes of block data", ndeleted, nupdated, redo.ref.data.size());
   HELIUM_TRY(delete_index_items(redo.page, deleted));
   HELIUM_ASSIGN(BtreeOpaque opaque, btree_opaque(redo.page));
   opaque.clear_flags(kBtpHasGarbage);
   if (by == DeletedBy::kVacuum) opaque.set_cycle_id(0);
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 // xl_btree_mark_page_halfdead: poffset u16, leafblk u32 at 4, leftblk, rightblk, topparent.
 // In the parent, the leaf's downlink is redirected to the right sibling, and the sibling's own downlink is deleted.
 Status redo_mark_page_halfdead(const BlockRedo& redo, Role role) {
-  HELIUM_TRY(redo.need_main(20));
+  HELIUM_TRY(redo.check_main_data_size(20));
   if (role == Role::kMain)
-    return init_half_dead_leaf(redo, redo.main<uint32_t>(8), redo.main<uint32_t>(12), redo.main<uint32_t>(16));
-  const auto offset = redo.main<uint16_t>(0);
-  if (offset == 0 || offset == UINT16_MAX) return bad("invalid offset number {} for a downlink", offset);
+    return init_half_dead_leaf(redo, redo.main_field<uint32_t>(8), redo.main_field<uint32_t>(12), redo.main_field<uint32_t>(16));
+  const auto offset = redo.main_field<uint16_t>(0);
+  if (offset == 0 || offset == UINT16_MAX) return redo_error("invalid offset number {} for a downlink", offset);
   const auto next = static_cast<uint16_t>(offset + 1);
   HELIUM_TRY(btree_opaque(redo.page));
   HELIUM_ASSIGN(const ByteView right_downlink, get_index_tuple(redo.page, next));
@@ -365,46 +365,46 @@ Status redo_mark_page_halfdead(const BlockRedo& redo, Role role) {
   HELIUM_TRY(index_tuple_at(downlink));
   set_tid_blkno(downlink.data(), right);
   HELIUM_TRY(delete_index_item(redo.page, next));
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 // xl_btree_unlink_page: leftsib, rightsib, level u32, safexid u64 at 16, leafleftsib u32 at 24, leafrightsib,
 // leaftopparent.
 Status redo_unlink_page(const BlockRedo& redo, Role role) {
-  HELIUM_TRY(redo.need_main(36));
-  const auto left = redo.main<uint32_t>(0);
-  const auto right = redo.main<uint32_t>(4);
-  const auto level = redo.main<uint32_t>(8);
+  HELIUM_TRY(redo.check_main_data_size(36));
+  const auto left = redo.main_field<uint32_t>(0);
+  const auto right = redo.main_field<uint32_t>(4);
+  const auto level = redo.main_field<uint32_t>(8);
   switch (role) {
     case Role::kLeft: return set_link(redo, Link::kNext, right);
     case Role::kRight: return set_link(redo, Link::kPrev, left);
     case Role::kLeaf:
-      return init_half_dead_leaf(redo, redo.main<uint32_t>(24), redo.main<uint32_t>(28), redo.main<uint32_t>(32));
+      return init_half_dead_leaf(redo, redo.main_field<uint32_t>(24), redo.main_field<uint32_t>(28), redo.main_field<uint32_t>(32));
     default: break;
   }
-  HELIUM_TRY(redo.need_will_init(true));
+  HELIUM_TRY(redo.check_will_init(true));
   BtreeOpaque opaque = init_btree_page(redo.page);
   opaque.set_prev(left);
   opaque.set_next(right);
   opaque.set_level(level);
   opaque.set_flags(kBtpDeleted | kBtpHasFullXid | (level == 0 ? kBtpLeaf : 0));
-  store(redo.page.data() + pg::kPageHeaderSize, redo.main<uint64_t>(16));  // safexid
+  store(redo.page.data() + pg::kPageHeaderSize, redo.main_field<uint64_t>(16));  // safexid
   pg::set_page_lower(redo.page, static_cast<uint16_t>(pg::kPageHeaderSize + sizeof(uint64_t)));
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 // xl_btree_newroot: rootblk u32, level u32. The block data holds the root's items, unless the root is a leaf.
 Status redo_newroot(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(8));
-  HELIUM_TRY(redo.need_will_init(true));
-  const auto level = redo.main<uint32_t>(4);
+  HELIUM_TRY(redo.check_main_data_size(8));
+  HELIUM_TRY(redo.check_will_init(true));
+  const auto level = redo.main_field<uint32_t>(4);
   BtreeOpaque opaque = init_btree_page(redo.page);
   opaque.set_level(level);
   opaque.set_flags(kBtpRoot | (level == 0 ? kBtpLeaf : 0));
   if (level > 0) HELIUM_TRY(restore_items(redo.page, redo.ref.data));
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
@@ -413,7 +413,7 @@ Status redo_newroot(const BlockRedo& redo) {
 Status redo_btree(const BlockRedo& redo) {
   const uint8_t op = redo.record.op();
   const Role role = role_of(op, redo.ref.id);
-  if (role == Role::kNone) return bad("unexpected block reference {}", redo.ref.id);
+  if (role == Role::kNone) return redo_error("unexpected block reference {}", redo.ref.id);
   if (role == Role::kMeta) return restore_meta(redo);
   if (role == Role::kChild) return clear_incomplete_split(redo);
   switch (op) {
@@ -430,7 +430,7 @@ Status redo_btree(const BlockRedo& redo) {
     case kUnlinkPageMeta: return redo_unlink_page(redo, role);
     case kNewroot: return redo_newroot(redo);
     case kMarkPageHalfdead: return redo_mark_page_halfdead(redo, role);
-    default: return bad("unexpected block reference for this record type");
+    default: return redo_error("unexpected block reference for this record type");
   }
 }
 

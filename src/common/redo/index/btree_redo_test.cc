@@ -60,7 +60,7 @@ TEST(BtreeRedo, AnUnlinkedPageThatMovesTheFastRootStillHasALeftSibling) {
 }
 
 // A stale cycle id would make a later VACUUM think that the page was split while it was running.
-TEST(BtreeRedo, AVacuumTakesItsCycleIdOffThePageAndADeletionLeavesIt) {
+TEST(BtreeRedo, VacuumClearsTheCycleIdAndDeleteDoesNot) {
   const auto cycle_id_after = [](const TestRecord& record) {
     PageBytes page = btree_page(kBtpLeaf, 0);
     EXPECT_TRUE(add_item(page, downlink(10), 1, AddMode::kIndex));

@@ -49,7 +49,7 @@ class BtreeOpaque {
 inline Result<BtreeOpaque> btree_opaque(MutableByteView page) {
   HELIUM_TRY(check_page_pointers(page));
   if (pg::page_special(page) != pg::kBlockSize - kBtreeOpaqueSize)
-    return bad("special area starts at unexpected offset {}", pg::page_special(page));
+    return redo_error("special area starts at unexpected offset {}", pg::page_special(page));
   return BtreeOpaque(page.data() + pg::page_special(page));
 }
 // Initializes an empty page, like _bt_pageinit.
@@ -78,7 +78,7 @@ inline Result<TidList> tid_list_of(ByteView tuple) {
   const uint32_t count = load<uint16_t>(tuple.data() + 4) & kBtreeOffsetMask;
   const uint32_t start = tid_blkno(tuple.data());
   if (start < kIndexTupleHeader || start > tuple.size() || count * kTidSize > tuple.size() - start)
-    return bad("posting list of {} TIDs at offset {} does not fit in its tuple of {} bytes", count, start, tuple.size());
+    return redo_error("posting list of {} TIDs at offset {} does not fit in its tuple of {} bytes", count, start, tuple.size());
   return TidList{tuple.subspan(start, count * kTidSize), start};
 }
 

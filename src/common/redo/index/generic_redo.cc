@@ -14,17 +14,17 @@ Status redo_generic(const BlockRedo& redo) {
     const uint32_t offset = delta.u16();
     const uint32_t length = delta.u16();
     const ByteView bytes = delta.raw(length);
-    if (delta.failed()) return bad("page delta of {} bytes at offset {} is truncated", length, offset);
-    if (offset + length > pg::kBlockSize) return bad("page delta of {} bytes at offset {} extends past the end of the page", length, offset);
+    if (delta.failed()) return redo_error("page delta of {} bytes at offset {} is truncated", length, offset);
+    if (offset + length > pg::kBlockSize) return redo_error("page delta of {} bytes at offset {} extends past the end of the page", length, offset);
     std::ranges::copy(bytes, redo.page.begin() + offset);
   }
   // The delta does not cover the hole, so zero it.
   const uint32_t lower = pg::page_lower(redo.page);
   const uint32_t upper = pg::page_upper(redo.page);
   if (lower < pg::kPageHeaderSize || lower > upper || upper > pg::kBlockSize)
-    return bad("corrupted page pointers: lower {}, upper {}", lower, upper);
+    return redo_error("corrupted page pointers: lower {}, upper {}", lower, upper);
   std::ranges::fill(redo.page.subspan(lower, upper - lower), std::byte{0});
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 

@@ -16,7 +16,7 @@ constexpr size_t kListHeader = 8;
 
 Result<uint64_t> tid_number(const std::byte* tid) {
   const auto offset = load<uint16_t>(tid + 4);
-  if (offset == 0 || offset >= 1u << kOffsetBits) return bad("posting list contains invalid offset number {}", offset);
+  if (offset == 0 || offset >= 1u << kOffsetBits) return redo_error("posting list contains invalid offset number {}", offset);
   return uint64_t{tid_blkno(tid)} << kOffsetBits | offset;
 }
 
@@ -29,16 +29,16 @@ Result<uint64_t> take_difference(ByteView& bytes) {
     value |= uint64_t{byte & 0x7Fu} << shift;
     if ((byte & 0x80) == 0) return value;
   }
-  return bad("posting list contains a truncated or overlong TID delta");
+  return redo_error("posting list contains a truncated or overlong TID delta");
 }
 
 }  // namespace
 
 Result<ByteView> gin_list_at(ByteView bytes) {
-  if (bytes.size() < kListHeader) return bad("posting list is too short: {} bytes", bytes.size());
+  if (bytes.size() < kListHeader) return redo_error("posting list is too short: {} bytes", bytes.size());
   const uint32_t length = load<uint16_t>(bytes.data() + kLengthAt);
   const size_t size = kListHeader + length + length % 2;
-  if (size > bytes.size()) return bad("posting list needs {} bytes, but only {} are available", size, bytes.size());
+  if (size > bytes.size()) return redo_error("posting list needs {} bytes, but only {} are available", size, bytes.size());
   return bytes.first(size);
 }
 
@@ -50,7 +50,7 @@ Result<TidNumbers> decode_gin_list(ByteView list) {
   while (!differences.empty()) {
     HELIUM_ASSIGN(const uint64_t difference, take_difference(differences));
     tid += difference;
-    if (difference == 0 || tid >> kTidBits != 0) return bad("TIDs of a posting list are not in ascending order");
+    if (difference == 0 || tid >> kTidBits != 0) return redo_error("TIDs of a posting list are not in ascending order");
     tids.push_back(tid);
   }
   return tids;
@@ -60,7 +60,7 @@ Result<TidNumbers> decode_gin_tids(ByteView bytes) {
   TidNumbers tids;
   for (size_t at = 0; at + kTidSize <= bytes.size(); at += kTidSize) {
     HELIUM_ASSIGN(const uint64_t tid, tid_number(bytes.data() + at));
-    if (!tids.empty() && tid <= tids.back()) return bad("heap TIDs are not in ascending order");
+    if (!tids.empty() && tid <= tids.back()) return redo_error("heap TIDs are not in ascending order");
     tids.push_back(tid);
   }
   return tids;
@@ -74,7 +74,7 @@ TidNumbers merge_gin_tids(const TidNumbers& a, const TidNumbers& b) {
 }
 
 Result<Bytes> encode_gin_list(const TidNumbers& tids) {
-  if (tids.empty()) return bad("posting list is empty");
+  if (tids.empty()) return redo_error("posting list is empty");
   Bytes list(kListHeader);
   set_tid(list.data(), static_cast<uint32_t>(tids.front() >> kOffsetBits),
           static_cast<uint16_t>(tids.front() & ((1u << kOffsetBits) - 1)));
@@ -82,7 +82,7 @@ Result<Bytes> encode_gin_list(const TidNumbers& tids) {
     uint64_t difference = tids[i] - tids[i - 1];
     for (; difference > 0x7F; difference >>= 7) list.push_back(static_cast<std::byte>(0x80 | (difference & 0x7F)));
     list.push_back(static_cast<std::byte>(difference));
-    if (list.size() > pg::kBlockSize) return bad("posting list of {} TIDs is larger than a page", tids.size());
+    if (list.size() > pg::kBlockSize) return redo_error("posting list of {} TIDs is larger than a page", tids.size());
   }
   store(list.data() + kLengthAt, static_cast<uint16_t>(list.size() - kListHeader));
   if (list.size() % 2 != 0) list.push_back(std::byte{0});

@@ -63,7 +63,7 @@ Result<Opaque> opaque_of(const BlockRedo& redo) {
 Result<Opaque> opaque_of(const BlockRedo& redo, uint16_t with, uint16_t without) {
   HELIUM_ASSIGN(const Opaque opaque, opaque_of(redo));
   if (!opaque.has(with) || (opaque.flags() & without) != 0)
-    return bad("unexpected page flags {:#x}, expected {:#x} to be set and {:#x} to be clear", opaque.flags(), with, without);
+    return redo_error("unexpected page flags {:#x}, expected {:#x} to be set and {:#x} to be clear", opaque.flags(), with, without);
   return opaque;
 }
 
@@ -79,39 +79,39 @@ void set_data_size(MutableByteView page, size_t size) {
   pg::set_page_lower(page, static_cast<uint16_t>(kDataAt + size));
 }
 
-Status stamped(const BlockRedo& redo) {
-  redo.stamp();
+Status set_lsn_and_succeed(const BlockRedo& redo) {
+  redo.set_lsn();
   return {};
 }
 
 // Rebuilds the metapage from the GinMetaPageData at offset `at` of the main data.
 Status restore_meta(const BlockRedo& redo, size_t at) {
-  HELIUM_TRY(redo.need_will_init(true));
-  HELIUM_TRY(redo.need_main(at + kMetaSize));
+  HELIUM_TRY(redo.check_will_init(true));
+  HELIUM_TRY(redo.check_main_data_size(at + kMetaSize));
   init_gin_page(redo.page, kMeta);
   std::memcpy(redo.page.data() + pg::kPageHeaderSize, redo.record.main_data.data() + at, kMetaSize);
   pg::set_page_lower(redo.page, pg::kPageHeaderSize + kMetaSize);
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // Clears the incomplete-split flag of a left child whose right sibling now has a downlink.
 Status clear_incomplete_split(const BlockRedo& redo) {
   HELIUM_ASSIGN(Opaque opaque, opaque_of(redo));
   opaque.clear_flags(kIncompleteSplit);
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // ginxlogCreatePostingTree: size u32, then lists.
 Status redo_create_posting_tree(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_will_init(true));
-  HELIUM_TRY(redo.need_main(4));
-  const auto size = redo.main<uint32_t>(0);
+  HELIUM_TRY(redo.check_will_init(true));
+  HELIUM_TRY(redo.check_main_data_size(4));
+  const auto size = redo.main_field<uint32_t>(0);
   if (size > kMaxDataSize || redo.record.main_data.size() - 4 < size)
-    return bad("invalid posting list size of {} bytes in a record with {} bytes of main data", size, redo.record.main_data.size());
+    return redo_error("invalid posting list size of {} bytes in a record with {} bytes of main data", size, redo.record.main_data.size());
   init_gin_page(redo.page, kData | kLeaf | kCompressed);
   std::ranges::copy(redo.record.main_data.subspan(4, size), redo.page.begin() + kDataAt);
   set_data_size(redo.page, size);
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // ---- Posting tree leaves
@@ -120,7 +120,7 @@ Status redo_create_posting_tree(const BlockRedo& redo) {
 class ListWriter {
  public:
   Status append(ByteView list) {
-    if (list.size() > kMaxDataSize - size_) return bad("posting lists of {} bytes do not fit on the page", size_ + list.size());
+    if (list.size() > kMaxDataSize - size_) return redo_error("posting lists of {} bytes do not fit on the page", size_ + list.size());
     std::ranges::copy(list, bytes_.begin() + size_);
     size_ += static_cast<uint32_t>(list.size());
     return {};
@@ -135,13 +135,13 @@ class ListWriter {
 // Converts a leaf from the format before PostgreSQL 9.4, which holds uncompressed TIDs.
 Status compress_leaf(const BlockRedo& redo, Opaque opaque) {
   const uint32_t count = opaque.maxoff();
-  if (count > kMaxDataSize / kTidSize) return bad("page has too many heap TIDs: {}", count);
+  if (count > kMaxDataSize / kTidSize) return redo_error("page has too many heap TIDs: {}", count);
   size_t size = 0;
   if (count > 0) {
     HELIUM_ASSIGN(const TidNumbers tids, decode_gin_tids(redo.page.subspan(kDataAt, count * kTidSize)));
     HELIUM_ASSIGN(const Bytes list, encode_gin_list(tids));
     size = list.size();
-    if (size > kMaxDataSize) return bad("posting lists of {} bytes do not fit on the page", size);
+    if (size > kMaxDataSize) return redo_error("posting lists of {} bytes do not fit on the page", size);
     std::ranges::copy(list, redo.page.begin() + kDataAt);
   }
   set_data_size(redo.page, size);
@@ -156,17 +156,17 @@ Status recompress_leaf(const BlockRedo& redo) {
   enum : uint8_t { kDelete = 1, kInsertList = 2, kReplace = 3, kAddItems = 4 };
   HELIUM_ASSIGN(const Opaque opaque, opaque_of(redo, kData | kLeaf, kDeleted));
   if (!opaque.has(kCompressed)) HELIUM_TRY(compress_leaf(redo, opaque));
-  if (pg::page_lower(redo.page) < kDataAt) return bad("corrupted page pointers: lower {}", pg::page_lower(redo.page));
+  if (pg::page_lower(redo.page) < kDataAt) return redo_error("corrupted page pointers: lower {}", pg::page_lower(redo.page));
   ByteView old = redo.page.subspan(kDataAt, pg::page_lower(redo.page) - kDataAt);
   ListWriter lists;
   ByteReader record(redo.ref.data);
   const uint32_t actions = record.u16();
   uint32_t number = 0;
   for (uint32_t i = 0; i < actions; ++i) {
-    const uint32_t wanted = record.u8();
+    const uint32_t target_list = record.u8();
     const uint8_t action = record.u8();
-    if (record.failed() || wanted < number) return bad("action {} of {}, on posting list {}, is truncated or out of order", i + 1, actions, wanted);
-    for (; number < wanted; ++number) {
+    if (record.failed() || target_list < number) return redo_error("action {} of {}, on posting list {}, is truncated or out of order", i + 1, actions, target_list);
+    for (; number < target_list; ++number) {
       HELIUM_ASSIGN(const ByteView list, gin_list_at(old));
       HELIUM_TRY(lists.append(list));
       old = old.subspan(list.size());
@@ -186,20 +186,20 @@ Status recompress_leaf(const BlockRedo& redo) {
       HELIUM_TRY(lists.append(list));
     } else if (action == kAddItems) {
       const ByteView items = record.raw(size_t{record.u16()} * kTidSize);
-      if (record.failed()) return bad("posting list action {} of {} is truncated", i + 1, actions);
+      if (record.failed()) return redo_error("posting list action {} of {} is truncated", i + 1, actions);
       HELIUM_ASSIGN(const TidNumbers old_tids, decode_gin_list(replaced));
       HELIUM_ASSIGN(const TidNumbers new_tids, decode_gin_tids(items));
       HELIUM_ASSIGN(const Bytes list, encode_gin_list(merge_gin_tids(new_tids, old_tids)));
       HELIUM_TRY(lists.append(list));
     } else if (action != kDelete) {
-      return bad("unknown action {} on posting list {}", action, wanted);
+      return redo_error("unknown action {} on posting list {}", action, target_list);
     }
   }
-  if (record.failed()) return bad("block data is too short: {} bytes", redo.ref.data.size());
+  if (record.failed()) return redo_error("block data is too short: {} bytes", redo.ref.data.size());
   HELIUM_TRY(lists.append(old));
   std::ranges::copy(lists.view(), redo.page.begin() + kDataAt);
   set_data_size(redo.page, lists.view().size());
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // ---- Posting tree inner pages
@@ -212,25 +212,25 @@ std::byte* posting_item(MutableByteView page, uint32_t number) {
 Result<Opaque> inner_data_page(const BlockRedo& redo, uint32_t number) {
   HELIUM_ASSIGN(const Opaque opaque, opaque_of(redo, kData, kLeaf));
   if (number == 0 || number > opaque.maxoff() || opaque.maxoff() * kPostingItemSize > kMaxDataSize)
-    return bad("invalid posting item {} of {}", number, opaque.maxoff());
+    return redo_error("invalid posting item {} of {}", number, opaque.maxoff());
   return opaque;
 }
 
 // ginxlogInsertDataInternal: offset number u16, posting item. The item previously at that offset is redirected to the
 // right sibling.
 Status insert_posting_item(const BlockRedo& redo, uint32_t right_child) {
-  if (redo.ref.data.size() < 2 + kPostingItemSize) return bad("block data is too short: {} bytes", redo.ref.data.size());
+  if (redo.ref.data.size() < 2 + kPostingItemSize) return redo_error("block data is too short: {} bytes", redo.ref.data.size());
   const uint32_t number = load<uint16_t>(redo.ref.data.data());
   HELIUM_ASSIGN(Opaque opaque, inner_data_page(redo, number));
   const uint32_t count = opaque.maxoff();
-  if ((count + 1) * kPostingItemSize > kMaxDataSize) return bad("not enough free space on the page for posting item {}", count + 1);
+  if ((count + 1) * kPostingItemSize > kMaxDataSize) return redo_error("not enough free space on the page for posting item {}", count + 1);
   std::byte* at = posting_item(redo.page, number);
   set_tid_blkno(at, right_child);
   std::memmove(at + kPostingItemSize, at, (count - number + 1) * kPostingItemSize);
   std::memcpy(at, redo.ref.data.data() + 2, kPostingItemSize);
   opaque.set_maxoff(static_cast<uint16_t>(count + 1));
   set_data_size(redo.page, (count + 1) * kPostingItemSize);
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 Status delete_posting_item(const BlockRedo& redo, uint32_t number) {
@@ -240,7 +240,7 @@ Status delete_posting_item(const BlockRedo& redo, uint32_t number) {
   std::memmove(at, at + kPostingItemSize, (count - number) * kPostingItemSize);
   opaque.set_maxoff(static_cast<uint16_t>(count - 1));
   set_data_size(redo.page, (count - 1) * kPostingItemSize);
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // ---- Inserts
@@ -248,18 +248,18 @@ Status delete_posting_item(const BlockRedo& redo, uint32_t number) {
 // ginxlogInsertEntry: offset number u16, isDelete u8 (delete the old tuple first), padding, index tuple.
 Status insert_entry(const BlockRedo& redo, bool leaf, uint32_t right_child) {
   constexpr size_t kTupleAt = 4;
-  if (redo.ref.data.size() < kTupleAt) return bad("block data is too short: {} bytes", redo.ref.data.size());
+  if (redo.ref.data.size() < kTupleAt) return redo_error("block data is too short: {} bytes", redo.ref.data.size());
   HELIUM_TRY(opaque_of(redo, leaf ? kLeaf : 0, leaf ? kData : kData | kLeaf));
   const auto number = load<uint16_t>(redo.ref.data.data());
   if (!leaf) {
     HELIUM_ASSIGN(const MutableByteView old, get_item(redo.page, number));
-    if (old.size() < kIndexTupleHeader) return bad("invalid index tuple size of {} bytes", old.size());
+    if (old.size() < kIndexTupleHeader) return redo_error("invalid index tuple size of {} bytes", old.size());
     set_tid(old.data(), right_child, 0);
   }
   if (load<uint8_t>(redo.ref.data.data() + 2) != 0) HELIUM_TRY(delete_index_item(redo.page, number));
   HELIUM_ASSIGN(const ByteView tuple, index_tuple_at(redo.ref.data.subspan(kTupleAt)));
   HELIUM_TRY(add_item(redo.page, tuple, number, AddMode::kIndex));
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // ginxlogInsert: flags u16, and on inner pages the left and right child (high u16, low u16 each). Block 0 is the page,
@@ -267,13 +267,13 @@ Status insert_entry(const BlockRedo& redo, bool leaf, uint32_t right_child) {
 Status redo_insert(const BlockRedo& redo) {
   constexpr uint16_t kIsData = 0x01;
   constexpr uint16_t kIsLeaf = 0x02;
-  HELIUM_TRY(redo.need_main(2));
-  const auto flags = redo.main<uint16_t>(0);
+  HELIUM_TRY(redo.check_main_data_size(2));
+  const auto flags = redo.main_field<uint16_t>(0);
   const bool leaf = (flags & kIsLeaf) != 0;
-  if (redo.ref.id == 1) return leaf ? Status(bad("insertion into a leaf page references a child page")) : clear_incomplete_split(redo);
+  if (redo.ref.id == 1) return leaf ? Status(redo_error("insertion into a leaf page references a child page")) : clear_incomplete_split(redo);
   uint32_t right_child = kNoBlock;
   if (!leaf) {
-    HELIUM_TRY(redo.need_main(10));
+    HELIUM_TRY(redo.check_main_data_size(10));
     right_child = tid_blkno(redo.record.main_data.data() + 6);
   }
   if ((flags & kIsData) == 0) return insert_entry(redo, leaf, right_child);
@@ -282,23 +282,23 @@ Status redo_insert(const BlockRedo& redo) {
 
 // All pages of a split are logged as images, except the left child whose earlier split this record completes.
 Status redo_split(const BlockRedo& redo) {
-  if (redo.ref.id != 3) return bad("split record has no full-page image");
+  if (redo.ref.id != 3) return redo_error("split record has no full-page image");
   return clear_incomplete_split(redo);
 }
 
 // ginxlogDeletePage: offset number in the parent u16, padding, right link u32, xid u32. Blocks 0: the page, 1: its
 // parent, 2: its left sibling.
 Status redo_delete_page(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(12));
-  if (redo.ref.id == 1) return delete_posting_item(redo, redo.main<uint16_t>(0));
+  HELIUM_TRY(redo.check_main_data_size(12));
+  if (redo.ref.id == 1) return delete_posting_item(redo, redo.main_field<uint16_t>(0));
   HELIUM_ASSIGN(Opaque opaque, opaque_of(redo, kData, 0));
   if (redo.ref.id == 2) {
-    opaque.set_right_link(redo.main<uint32_t>(4));
+    opaque.set_right_link(redo.main_field<uint32_t>(4));
   } else {
     opaque.set_flags(opaque.flags() | kDeleted);
-    pg::set_page_prune_xid(redo.page, redo.main<uint32_t>(8));  // GIN stores the xid that controls page reuse here.
+    pg::set_page_prune_xid(redo.page, redo.main_field<uint32_t>(8));  // GIN stores the xid that controls page reuse here.
   }
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // ---- Pending list
@@ -310,7 +310,7 @@ Status append_tuples(const BlockRedo& redo, uint32_t count) {
     HELIUM_ASSIGN(const ByteView tuple, take_index_tuple(data));
     HELIUM_TRY(add_item(redo.page, tuple, static_cast<uint16_t>(pg::page_item_count(redo.page) + 1), AddMode::kIndex));
   }
-  if (!data.empty()) return bad("block data has {} tuples followed by {} extra bytes", count, data.size());
+  if (!data.empty()) return redo_error("block data has {} tuples followed by {} extra bytes", count, data.size());
   return {};
 }
 
@@ -319,39 +319,39 @@ Status append_tuples(const BlockRedo& redo, uint32_t count) {
 Status redo_update_meta(const BlockRedo& redo) {
   constexpr size_t kMetaAt = 16;
   if (redo.ref.id == 0) return restore_meta(redo, kMetaAt);
-  HELIUM_TRY(redo.need_main(84));
+  HELIUM_TRY(redo.check_main_data_size(84));
   HELIUM_ASSIGN(Opaque opaque, opaque_of(redo, kList, 0));
-  if (const auto count = redo.main<int32_t>(80); count > 0) {
+  if (const auto count = redo.main_field<int32_t>(80); count > 0) {
     HELIUM_TRY(append_tuples(redo, static_cast<uint32_t>(count)));
     opaque.set_maxoff(static_cast<uint16_t>(opaque.maxoff() + 1));
-  } else if (redo.main<uint32_t>(72) != kNoBlock) {
-    opaque.set_right_link(redo.main<uint32_t>(76));
+  } else if (redo.main_field<uint32_t>(72) != kNoBlock) {
+    opaque.set_right_link(redo.main_field<uint32_t>(76));
   } else {
     return {};
   }
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // ginxlogInsertListPage: right link u32, tuples i32. Block data: the tuples.
 Status redo_insert_list_page(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_will_init(true));
-  HELIUM_TRY(redo.need_main(8));
-  const auto right_link = redo.main<uint32_t>(0);
-  const auto count = redo.main<int32_t>(4);
+  HELIUM_TRY(redo.check_will_init(true));
+  HELIUM_TRY(redo.check_main_data_size(8));
+  const auto right_link = redo.main_field<uint32_t>(0);
+  const auto count = redo.main_field<int32_t>(4);
   const bool tail = right_link == kNoBlock;
   Opaque opaque = init_gin_page(redo.page, tail ? kList | kListFullRow : kList);
   opaque.set_right_link(right_link);
   opaque.set_maxoff(tail ? 1 : 0);
   HELIUM_TRY(append_tuples(redo, static_cast<uint32_t>(std::max(count, 0))));
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // ginxlogDeleteListPages: GinMetaPageData, pages i32. Blocks 0: the metapage, 1 and on: the pages.
 Status redo_delete_list_pages(const BlockRedo& redo) {
   if (redo.ref.id == 0) return restore_meta(redo, 0);
-  HELIUM_TRY(redo.need_will_init(true));
+  HELIUM_TRY(redo.check_will_init(true));
   init_gin_page(redo.page, kDeleted);
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 uint8_t block_count(uint8_t op) {
@@ -369,18 +369,18 @@ uint8_t block_count(uint8_t op) {
 
 Status redo_gin(const BlockRedo& redo) {
   const uint8_t op = redo.record.op();
-  if (redo.ref.id >= block_count(op)) return bad("unexpected block reference {}", redo.ref.id);
+  if (redo.ref.id >= block_count(op)) return redo_error("unexpected block reference {}", redo.ref.id);
   switch (op) {
     case kCreatePostingTree: return redo_create_posting_tree(redo);
     case kInsert: return redo_insert(redo);
     case kSplit: return redo_split(redo);
-    case kVacuumPage: return bad("vacuum record has no full-page image");
+    case kVacuumPage: return redo_error("vacuum record has no full-page image");
     case kVacuumDataLeafPage: return recompress_leaf(redo);
     case kDeletePage: return redo_delete_page(redo);
     case kUpdateMetaPage: return redo_update_meta(redo);
     case kInsertListPage: return redo_insert_list_page(redo);
     case kDeleteListPages: return redo_delete_list_pages(redo);
-    default: return bad("unknown record type");
+    default: return redo_error("unknown record type");
   }
 }
 

@@ -71,7 +71,7 @@ Status finish_split(const BlockRedo& redo) {
   HELIUM_ASSIGN(Opaque opaque, opaque_of(redo));
   opaque.set_nsn(redo.context.record_end_lsn.bytes());
   opaque.clear_flags(kFollowRight);
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
@@ -79,38 +79,38 @@ Status finish_split(const BlockRedo& redo) {
 // is the left child whose split this record completes.
 Status redo_page_update(const BlockRedo& redo) {
   if (redo.ref.id == 1) return finish_split(redo);
-  HELIUM_TRY(redo.need_main(4));
-  const uint32_t deleted = redo.main<uint16_t>(0);
-  const uint32_t inserted = redo.main<uint16_t>(2);
+  HELIUM_TRY(redo.check_main_data_size(4));
+  const uint32_t deleted = redo.main_field<uint16_t>(0);
+  const uint32_t inserted = redo.main_field<uint16_t>(2);
   HELIUM_TRY(opaque_of(redo));
-  if (redo.ref.data.size() < 2 * deleted) return bad("{} offset numbers do not fit in {} bytes of record data", deleted, redo.ref.data.size());
+  if (redo.ref.data.size() < 2 * deleted) return redo_error("{} offset numbers do not fit in {} bytes of record data", deleted, redo.ref.data.size());
   ByteView tuples = redo.ref.data.subspan(2 * deleted);
   if (deleted == 1 && inserted == 1) {
     HELIUM_ASSIGN(const ByteView tuple, take_index_tuple(tuples));
-    if (!tuples.empty()) return bad("block data has {} extra bytes after the tuple", tuples.size());
+    if (!tuples.empty()) return redo_error("block data has {} extra bytes after the tuple", tuples.size());
     HELIUM_TRY(overwrite_index_item(redo.page, load<uint16_t>(redo.ref.data.data()), tuple));
   } else {
     HELIUM_TRY(delete_index_items(redo.page, redo.ref.data.first(2 * deleted)));
     HELIUM_ASSIGN(const uint32_t count, append_tuples(redo.page, tuples));
-    if (count != inserted) return bad("block data has {} tuples, expected {}", count, inserted);
+    if (count != inserted) return redo_error("block data has {} tuples, expected {}", count, inserted);
   }
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
 // gistxlogDelete: xid u32, deleted u16 (from 16 on a flag follows), then offset numbers u16.
 Status redo_delete(const BlockRedo& redo) {
   const size_t offsets_at = redo.context.pg_version >= 16 ? 8 : 6;
-  HELIUM_TRY(redo.need_main(offsets_at));
-  const uint32_t deleted = redo.main<uint16_t>(4);
+  HELIUM_TRY(redo.check_main_data_size(offsets_at));
+  const uint32_t deleted = redo.main_field<uint16_t>(4);
   const ByteView offsets = redo.record.main_data.subspan(offsets_at);
   HELIUM_ASSIGN(Opaque opaque, opaque_of(redo));
   if (!offsets.empty()) {
-    if (offsets.size() < 2 * deleted) return bad("{} offset numbers do not fit in {} bytes of record data", deleted, offsets.size());
+    if (offsets.size() < 2 * deleted) return redo_error("{} offset numbers do not fit in {} bytes of record data", deleted, offsets.size());
     HELIUM_TRY(delete_index_items(redo.page, offsets.first(2 * deleted)));
   }
   opaque.clear_flags(kHasGarbage);
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
@@ -119,43 +119,43 @@ Status redo_delete(const BlockRedo& redo) {
 // (data: tuple count u32, then the tuples).
 Status redo_page_split(const BlockRedo& redo) {
   if (redo.ref.id == 0) return finish_split(redo);
-  HELIUM_TRY(redo.need_main(24));
-  HELIUM_TRY(redo.need_will_init(true));
-  const auto pages = redo.main<uint16_t>(18);
+  HELIUM_TRY(redo.check_main_data_size(24));
+  HELIUM_TRY(redo.check_will_init(true));
+  const auto pages = redo.main_field<uint16_t>(18);
   const uint32_t number = redo.ref.id;
-  if (number > pages) return bad("unexpected block reference {} in a split into {} pages", number, pages);
-  if (redo.ref.data.size() < 4) return bad("block data is too short: {} bytes", redo.ref.data.size());
+  if (number > pages) return redo_error("unexpected block reference {} in a split into {} pages", number, pages);
+  if (redo.ref.data.size() < 4) return redo_error("block data is too short: {} bytes", redo.ref.data.size());
   const pg::BlockRef* first = redo.record.block(1);
   const pg::BlockRef* next = number < pages ? redo.record.block(static_cast<uint8_t>(number + 1)) : nullptr;
-  if (first == nullptr || (number < pages && next == nullptr)) return bad("block reference for a page of the split is missing");
+  if (first == nullptr || (number < pages && next == nullptr)) return redo_error("block reference for a page of the split is missing");
   const bool root = redo.ref.blkno == kRootBlkno;
   const bool root_split = first->blkno == kRootBlkno;
 
-  Opaque opaque = init_gist_page(redo.page, redo.main<uint8_t>(16) != 0 && !root ? kLeaf : 0);
+  Opaque opaque = init_gist_page(redo.page, redo.main_field<uint8_t>(16) != 0 && !root ? kLeaf : 0);
   HELIUM_ASSIGN(const uint32_t count, append_tuples(redo.page, redo.ref.data.subspan(4)));
-  if (count != load<uint32_t>(redo.ref.data.data())) return bad("block data has {} tuples, which does not match its tuple count", count);
-  opaque.set_nsn(redo.main<uint64_t>(8));
-  opaque.set_right_link(root ? kNoBlock : next != nullptr ? next->blkno : redo.main<uint32_t>(0));
-  if (next != nullptr && !root_split && redo.main<uint8_t>(20) != 0) opaque.set_flags(kFollowRight);
-  redo.stamp();
+  if (count != load<uint32_t>(redo.ref.data.data())) return redo_error("block data has {} tuples, which does not match its tuple count", count);
+  opaque.set_nsn(redo.main_field<uint64_t>(8));
+  opaque.set_right_link(root ? kNoBlock : next != nullptr ? next->blkno : redo.main_field<uint32_t>(0));
+  if (next != nullptr && !root_split && redo.main_field<uint8_t>(20) != 0) opaque.set_flags(kFollowRight);
+  redo.set_lsn();
   return {};
 }
 
 // gistxlogPageDelete: xid u64, offset number of the downlink u16. Blocks 0: the page, 1: its parent.
 Status redo_page_delete(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(10));
+  HELIUM_TRY(redo.check_main_data_size(10));
   HELIUM_ASSIGN(Opaque opaque, opaque_of(redo));
   if (redo.ref.id == 1) {
-    HELIUM_TRY(delete_index_item(redo.page, redo.main<uint16_t>(8)));
+    HELIUM_TRY(delete_index_item(redo.page, redo.main_field<uint16_t>(8)));
   } else {
     // A deleted page has no items. It stores the xid after which no scan can reach it.
     constexpr uint16_t kContentsEnd = pg::kPageHeaderSize + 8;
-    if (pg::page_upper(redo.page) < kContentsEnd) return bad("corrupted page pointers: upper {}", pg::page_upper(redo.page));
+    if (pg::page_upper(redo.page) < kContentsEnd) return redo_error("corrupted page pointers: upper {}", pg::page_upper(redo.page));
     opaque.set_flags(kDeleted);
     pg::set_page_lower(redo.page, kContentsEnd);
-    store(redo.page.data() + pg::kPageHeaderSize, redo.main<uint64_t>(0));
+    store(redo.page.data() + pg::kPageHeaderSize, redo.main_field<uint64_t>(0));
   }
-  redo.stamp();
+  redo.set_lsn();
   return {};
 }
 
@@ -164,13 +164,13 @@ Status redo_page_delete(const BlockRedo& redo) {
 Status redo_gist(const BlockRedo& redo) {
   const uint8_t op = redo.record.op();
   const bool two_blocks = op == kPageUpdate || op == kPageDelete;
-  if (op != kPageSplit && redo.ref.id >= (two_blocks ? 2 : 1)) return bad("unexpected block reference {}", redo.ref.id);
+  if (op != kPageSplit && redo.ref.id >= (two_blocks ? 2 : 1)) return redo_error("unexpected block reference {}", redo.ref.id);
   switch (op) {
     case kPageUpdate: return redo_page_update(redo);
     case kDelete: return redo_delete(redo);
     case kPageSplit: return redo_page_split(redo);
     case kPageDelete: return redo_page_delete(redo);
-    default: return bad("unexpected block reference for this record type");
+    default: return redo_error("unexpected block reference for this record type");
   }
 }
 

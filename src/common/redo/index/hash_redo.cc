@@ -88,17 +88,17 @@ std::byte* init_hash_page(MutableByteView page, uint32_t prev, uint32_t bucket, 
 // Returns the page's HashMetaPageData after checking that the page is flagged as a metapage.
 Result<std::byte*> meta_of(const BlockRedo& redo) {
   HELIUM_ASSIGN(const std::byte* const opaque, opaque_of(redo));
-  if ((load<uint16_t>(opaque + kFlagsAt) & kMetaPage) == 0) return bad("page is not a metapage");
+  if ((load<uint16_t>(opaque + kFlagsAt) & kMetaPage) == 0) return redo_error("page is not a metapage");
   return redo.page.data() + pg::kPageHeaderSize;
 }
 
 Result<uint32_t> block_u32(const BlockRedo& redo, size_t at) {
-  if (redo.ref.data.size() < at + 4) return bad("block data is too short: {} bytes, expected at least {}", redo.ref.data.size(), at + 4);
+  if (redo.ref.data.size() < at + 4) return redo_error("block data is too short: {} bytes, expected at least {}", redo.ref.data.size(), at + 4);
   return load<uint32_t>(redo.ref.data.data() + at);
 }
 
-Status stamped(const BlockRedo& redo) {
-  redo.stamp();
+Status set_lsn_and_succeed(const BlockRedo& redo) {
+  redo.set_lsn();
   return {};
 }
 
@@ -116,16 +116,16 @@ uint32_t spare_index(uint32_t buckets) {
 
 uint32_t total_buckets(uint32_t phase) {
   if (phase < kGroupsWithOnePhase) return 1u << phase;
-  const uint32_t behind = phase - kGroupsWithOnePhase;
-  const uint32_t half = 1u << (kGroupsWithOnePhase + (behind >> kPhaseBits) - 1);
-  return half + (half >> kPhaseBits) * ((behind & ((1u << kPhaseBits) - 1)) + 1);
+  const uint32_t later_phases = phase - kGroupsWithOnePhase;
+  const uint32_t half = 1u << (kGroupsWithOnePhase + (later_phases >> kPhaseBits) - 1);
+  return half + (half >> kPhaseBits) * ((later_phases & ((1u << kPhaseBits) - 1)) + 1);
 }
 
 // Returns the initial number of buckets, at least two, for a tuple count divided by the fill factor.
 uint32_t initial_buckets(double tuples_per_factor) {
-  constexpr uint32_t kMost = 0x40000000;
+  constexpr uint32_t kMaxBuckets = 0x40000000;
   if (tuples_per_factor <= 2.0) return 2;
-  if (tuples_per_factor >= kMost) return kMost;
+  if (tuples_per_factor >= kMaxBuckets) return kMaxBuckets;
   return total_buckets(spare_index(static_cast<uint32_t>(tuples_per_factor)));
 }
 
@@ -133,11 +133,11 @@ uint32_t initial_buckets(double tuples_per_factor) {
 
 // xl_hash_init_meta_page: tuples double, procedure u32, fill factor u16.
 Status redo_init_meta(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_will_init(true));
-  HELIUM_TRY(redo.need_main(14));
-  const double tuples = redo.main<double>(0);
-  const auto fill_factor = redo.main<uint16_t>(12);
-  if (fill_factor == 0 || std::isnan(tuples)) return bad("cannot size a hash index for {} tuples at a fill factor of {}", tuples, fill_factor);
+  HELIUM_TRY(redo.check_will_init(true));
+  HELIUM_TRY(redo.check_main_data_size(14));
+  const double tuples = redo.main_field<double>(0);
+  const auto fill_factor = redo.main_field<uint16_t>(12);
+  if (fill_factor == 0 || std::isnan(tuples)) return redo_error("cannot size a hash index for {} tuples at a fill factor of {}", tuples, fill_factor);
   const uint32_t buckets = initial_buckets(tuples / fill_factor);
   const uint32_t spare = spare_index(buckets);
   const uint32_t high_mask = std::bit_ceil(buckets + 1) - 1;
@@ -155,24 +155,24 @@ Status redo_init_meta(const BlockRedo& redo) {
   store(meta + kHighMaskAt, high_mask);
   store(meta + kLowMaskAt, high_mask >> 1);
   store(meta + kOvflPointAt, spare);
-  store(meta + kProcAt, redo.main<uint32_t>(8));
+  store(meta + kProcAt, redo.main_field<uint32_t>(8));
   store(meta + kSparesAt + 4 * spare, uint32_t{1});
   pg::set_page_lower(redo.page, pg::kPageHeaderSize + kMetaSize);
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 Status init_bitmap(const BlockRedo& redo, uint16_t size) {
-  HELIUM_TRY(redo.need_will_init(true));
-  if (size > kMaxBitmapSize) return bad("bitmap is too large: {} bytes", size);
+  HELIUM_TRY(redo.check_will_init(true));
+  if (size > kMaxBitmapSize) return redo_error("bitmap is too large: {} bytes", size);
   init_hash_page(redo.page, kNoBlock, kNoBucket, kBitmapPage);
   std::memset(redo.page.data() + pg::kPageHeaderSize, 0xFF, size);
   pg::set_page_lower(redo.page, static_cast<uint16_t>(pg::kPageHeaderSize + size));
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 Status append_bitmap(std::byte* meta, uint32_t blkno) {
   const auto maps = load<uint32_t>(meta + kMapsAt);
-  if (maps >= kMaxMaps) return bad("metapage is full: it already lists {} bitmaps", maps);
+  if (maps >= kMaxMaps) return redo_error("metapage is full: it already lists {} bitmaps", maps);
   store(meta + kMapBlocksAt + 4 * maps, blkno);
   store(meta + kMapsAt, maps + 1);
   return {};
@@ -180,11 +180,11 @@ Status append_bitmap(std::byte* meta, uint32_t blkno) {
 
 // xl_hash_init_bitmap_page: bitmap size u16. Block 0: the bitmap, 1: the metapage.
 Status redo_init_bitmap(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(2));
-  if (redo.ref.id == 0) return init_bitmap(redo, redo.main<uint16_t>(0));
+  HELIUM_TRY(redo.check_main_data_size(2));
+  if (redo.ref.id == 0) return init_bitmap(redo, redo.main_field<uint16_t>(0));
   HELIUM_ASSIGN(std::byte* const meta, meta_of(redo));
   HELIUM_TRY(append_bitmap(meta, load<uint32_t>(meta + kMaxBucketAt) + 2));  // The bitmap follows the buckets.
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // xl_hash_insert: offset number u16. Block 0: the page, with the tuple, 1: the metapage.
@@ -192,23 +192,23 @@ Status redo_insert(const BlockRedo& redo) {
   if (redo.ref.id == 1) {
     HELIUM_ASSIGN(std::byte* const meta, meta_of(redo));
     store(meta + kTuplesAt, load<double>(meta + kTuplesAt) + 1);
-    return stamped(redo);
+    return set_lsn_and_succeed(redo);
   }
-  HELIUM_TRY(redo.need_main(2));
+  HELIUM_TRY(redo.check_main_data_size(2));
   HELIUM_TRY(opaque_of(redo));
-  HELIUM_TRY(add_item(redo.page, redo.ref.data, redo.main<uint16_t>(0), AddMode::kIndex));
-  return stamped(redo);
+  HELIUM_TRY(add_item(redo.page, redo.ref.data, redo.main_field<uint16_t>(0), AddMode::kIndex));
+  return set_lsn_and_succeed(redo);
 }
 
 // Sets or clears the bit of a bitmap page whose number is in the block data. The bitmap consists of 32-bit words.
 Status set_bitmap_bit(const BlockRedo& redo, bool value) {
   HELIUM_ASSIGN(const uint32_t number, block_u32(redo, 0));
   HELIUM_TRY(opaque_of(redo));
-  if (number / 8 >= kMaxBitmapSize) return bad("bit {} is outside of the bitmap page", number);
+  if (number / 8 >= kMaxBitmapSize) return redo_error("bit {} is outside of the bitmap page", number);
   std::byte& byte = redo.page[pg::kPageHeaderSize + number / 8];
   const auto mask = static_cast<std::byte>(1u << number % 8);
   byte = value ? byte | mask : byte & ~mask;
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // Updates the metapage after an overflow page was added. Reusing a free bit does not allocate a spare page.
@@ -218,7 +218,7 @@ Status add_overflow_to_meta(const BlockRedo& redo, bool bit_found) {
   store(meta + kFirstFreeAt, first_free);
   if (!bit_found) {
     const auto point = load<uint32_t>(meta + kOvflPointAt);
-    if (point >= kMaxSplitPoints) return bad("splitpoint {} is out of range", point);
+    if (point >= kMaxSplitPoints) return redo_error("splitpoint {} is out of range", point);
     uint32_t added = 1;
     if (const pg::BlockRef* new_bitmap = redo.record.block(3)) {
       HELIUM_TRY(append_bitmap(meta, new_bitmap->blkno));
@@ -226,32 +226,32 @@ Status add_overflow_to_meta(const BlockRedo& redo, bool bit_found) {
     }
     store(meta + kSparesAt + 4 * point, load<uint32_t>(meta + kSparesAt + 4 * point) + added);
   }
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // xl_hash_add_ovfl_page: bitmap size u16, bit found u8. Blocks 0: the new page (data: bucket), 1: the one before it,
 // 2: the bitmap (data: bit), 3: a new bitmap, 4: the metapage (data: first free bit).
 Status redo_add_overflow(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(3));
+  HELIUM_TRY(redo.check_main_data_size(3));
   switch (redo.ref.id) {
     case 0: {
-      HELIUM_TRY(redo.need_will_init(true));
+      HELIUM_TRY(redo.check_will_init(true));
       HELIUM_ASSIGN(const uint32_t bucket, block_u32(redo, 0));
       const pg::BlockRef* left = redo.record.block(1);
-      if (left == nullptr) return bad("block reference 1 is missing");
+      if (left == nullptr) return redo_error("block reference 1 is missing");
       init_hash_page(redo.page, left->blkno, bucket, kOverflowPage);
-      return stamped(redo);
+      return set_lsn_and_succeed(redo);
     }
     case 1: {
       HELIUM_ASSIGN(std::byte* const opaque, opaque_of(redo));
       const pg::BlockRef* right = redo.record.block(0);
-      if (right == nullptr) return bad("block reference 0 is missing");
+      if (right == nullptr) return redo_error("block reference 0 is missing");
       store(opaque + kNextAt, right->blkno);
-      return stamped(redo);
+      return set_lsn_and_succeed(redo);
     }
     case 2: return set_bitmap_bit(redo, true);
-    case 3: return init_bitmap(redo, redo.main<uint16_t>(0));
-    default: return add_overflow_to_meta(redo, redo.main<uint8_t>(2) != 0);
+    case 3: return init_bitmap(redo, redo.main_field<uint16_t>(0));
+    default: return add_overflow_to_meta(redo, redo.main_field<uint8_t>(2) != 0);
   }
 }
 
@@ -260,24 +260,24 @@ Status redo_add_overflow(const BlockRedo& redo) {
 // and a u32 splitpoint with its u32 spares.
 Status set_old_bucket(const BlockRedo& redo) {
   HELIUM_ASSIGN(std::byte* const opaque, opaque_of(redo));
-  store(opaque + kFlagsAt, redo.main<uint16_t>(4));
-  store(opaque + kPrevAt, redo.main<uint32_t>(0));
-  return stamped(redo);
+  store(opaque + kFlagsAt, redo.main_field<uint16_t>(4));
+  store(opaque + kPrevAt, redo.main_field<uint32_t>(0));
+  return set_lsn_and_succeed(redo);
 }
 Status redo_split_allocate(const BlockRedo& redo) {
   constexpr uint8_t kUpdateMasks = 0x01;
   constexpr uint8_t kUpdateSplitPoint = 0x02;
-  HELIUM_TRY(redo.need_main(9));
+  HELIUM_TRY(redo.check_main_data_size(9));
   if (redo.ref.id == 0) return set_old_bucket(redo);
-  const auto new_bucket = redo.main<uint32_t>(0);
+  const auto new_bucket = redo.main_field<uint32_t>(0);
   if (redo.ref.id == 1) {
-    HELIUM_TRY(redo.need_will_init(true));
-    init_hash_page(redo.page, new_bucket, new_bucket, redo.main<uint16_t>(6));
-    return stamped(redo);
+    HELIUM_TRY(redo.check_will_init(true));
+    init_hash_page(redo.page, new_bucket, new_bucket, redo.main_field<uint16_t>(6));
+    return set_lsn_and_succeed(redo);
   }
   HELIUM_ASSIGN(std::byte* const meta, meta_of(redo));
   store(meta + kMaxBucketAt, new_bucket);
-  const auto flags = redo.main<uint8_t>(8);
+  const auto flags = redo.main_field<uint8_t>(8);
   size_t at = 0;
   if (flags & kUpdateMasks) {
     HELIUM_ASSIGN(const uint32_t low_mask, block_u32(redo, at));
@@ -289,40 +289,40 @@ Status redo_split_allocate(const BlockRedo& redo) {
   if (flags & kUpdateSplitPoint) {
     HELIUM_ASSIGN(const uint32_t point, block_u32(redo, at));
     HELIUM_ASSIGN(const uint32_t spares, block_u32(redo, at + 4));
-    if (point >= kMaxSplitPoints) return bad("splitpoint {} is out of range", point);
+    if (point >= kMaxSplitPoints) return redo_error("splitpoint {} is out of range", point);
     store(meta + kSparesAt + 4 * point, spares);
     store(meta + kOvflPointAt, point);
   }
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // xl_hash_split_complete: flags of the old and new bucket, u16 each. Block 0 is the old bucket, 1 the new one.
 Status redo_split_complete(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(4));
+  HELIUM_TRY(redo.check_main_data_size(4));
   HELIUM_ASSIGN(std::byte* const opaque, opaque_of(redo));
-  store(opaque + kFlagsAt, redo.main<uint16_t>(redo.ref.id == 0 ? 0 : 2));
-  return stamped(redo);
+  store(opaque + kFlagsAt, redo.main_field<uint16_t>(redo.ref.id == 0 ? 0 : 2));
+  return set_lsn_and_succeed(redo);
 }
 
 // Block data: an offset number u16 for each of `count` tuples, then the tuples, aligned.
 Status add_moved_tuples(const BlockRedo& redo, uint32_t count) {
   HELIUM_TRY(opaque_of(redo));
   if (count == 0) return {};
-  if (redo.ref.data.size() < 2 * count) return bad("{} offset numbers do not fit in {} bytes of record data", count, redo.ref.data.size());
+  if (redo.ref.data.size() < 2 * count) return redo_error("{} offset numbers do not fit in {} bytes of record data", count, redo.ref.data.size());
   ByteView tuples = redo.ref.data.subspan(2 * count);
   for (uint32_t i = 0; i < count; ++i) {
     HELIUM_ASSIGN(const ByteView tuple, index_tuple_at(tuples));
     const size_t size = pg::max_align(static_cast<uint32_t>(tuple.size()));
-    if (size > tuples.size()) return bad("tuple {} of {} is truncated", i + 1, count);
+    if (size > tuples.size()) return redo_error("tuple {} of {} is truncated", i + 1, count);
     HELIUM_TRY(add_item(redo.page, tuples.first(size), load<uint16_t>(redo.ref.data.data() + 2 * i), AddMode::kIndex));
     tuples = tuples.subspan(size);
   }
-  if (!tuples.empty()) return bad("block data has {} tuples followed by {} extra bytes", count, tuples.size());
+  if (!tuples.empty()) return redo_error("block data has {} tuples followed by {} extra bytes", count, tuples.size());
   return {};
 }
 
 // Block data: offset numbers u16.
-Status delete_listed(const BlockRedo& redo) {
+Status delete_logged_offsets(const BlockRedo& redo) {
   HELIUM_TRY(opaque_of(redo));
   return delete_index_items(redo.page, redo.ref.data.first(redo.ref.data.size() / 2 * 2));
 }
@@ -330,13 +330,13 @@ Status delete_listed(const BlockRedo& redo) {
 // xl_hash_move_page_contents: tuple count u16, and a u8 flag that the target is the primary bucket page. Block 0 is the
 // primary bucket page (only locked), 1 the target, and 2 the page from which the tuples are removed.
 Status redo_move(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(3));
+  HELIUM_TRY(redo.check_main_data_size(3));
   if (redo.ref.id == 0) return {};
   if (redo.ref.id == 1)
-    HELIUM_TRY(add_moved_tuples(redo, redo.main<uint16_t>(0)));
+    HELIUM_TRY(add_moved_tuples(redo, redo.main_field<uint16_t>(0)));
   else
-    HELIUM_TRY(delete_listed(redo));
-  return stamped(redo);
+    HELIUM_TRY(delete_logged_offsets(redo));
+  return set_lsn_and_succeed(redo);
 }
 
 // xl_hash_squeeze_page: prev u32, next u32, tuple count u16, and two u8 flags: the target is the primary bucket page,
@@ -346,15 +346,15 @@ Status redo_move(const BlockRedo& redo) {
 //   2  the freed page                           6  the metapage (data: first free bit)
 //   3  the page before the freed page
 Status redo_squeeze(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(12));
-  const auto prev = redo.main<uint32_t>(0);
-  const auto next = redo.main<uint32_t>(4);
-  const uint32_t count = redo.main<uint16_t>(8);
-  const bool target_is_prev = redo.main<uint8_t>(11) != 0;
+  HELIUM_TRY(redo.check_main_data_size(12));
+  const auto prev = redo.main_field<uint32_t>(0);
+  const auto next = redo.main_field<uint32_t>(4);
+  const uint32_t count = redo.main_field<uint16_t>(8);
+  const bool target_is_prev = redo.main_field<uint8_t>(11) != 0;
   const auto set_link = [&redo](size_t at, uint32_t blkno) -> Status {
     HELIUM_ASSIGN(std::byte* const opaque, opaque_of(redo));
     store(opaque + at, blkno);
-    return stamped(redo);
+    return set_lsn_and_succeed(redo);
   };
   switch (redo.ref.id) {
     case 0: return {};
@@ -362,10 +362,10 @@ Status redo_squeeze(const BlockRedo& redo) {
       HELIUM_TRY(add_moved_tuples(redo, count));
       if (target_is_prev) return set_link(kNextAt, next);
       if (count == 0 && redo.context.pg_version >= 17) return {};  // The block was registered only for locking.
-      return stamped(redo);
+      return set_lsn_and_succeed(redo);
     case 2:
       init_hash_page(redo.page, kNoBlock, kNoBucket, kUnusedPage);
-      return stamped(redo);
+      return set_lsn_and_succeed(redo);
     case 3: return target_is_prev ? Status{} : set_link(kNextAt, next);
     case 4: return set_link(kPrevAt, prev);
     case 5: return set_bitmap_bit(redo, false);
@@ -373,7 +373,7 @@ Status redo_squeeze(const BlockRedo& redo) {
       HELIUM_ASSIGN(std::byte* const meta, meta_of(redo));
       HELIUM_ASSIGN(const uint32_t first_free, block_u32(redo, 0));
       store(meta + kFirstFreeAt, first_free);
-      return stamped(redo);
+      return set_lsn_and_succeed(redo);
     }
   }
 }
@@ -381,48 +381,48 @@ Status redo_squeeze(const BlockRedo& redo) {
 // xl_hash_delete: clear_dead_marking u8, is_primary_bucket_page u8. Block 0 is the primary bucket page (only locked).
 // Block 1 is the page to delete from.
 Status redo_delete(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(2));
+  HELIUM_TRY(redo.check_main_data_size(2));
   if (redo.ref.id == 0) return {};
-  HELIUM_TRY(delete_listed(redo));
+  HELIUM_TRY(delete_logged_offsets(redo));
   HELIUM_ASSIGN(std::byte* const opaque, opaque_of(redo));
-  if (redo.main<uint8_t>(0) != 0) clear_flag(opaque, kHasDeadTuples);
-  return stamped(redo);
+  if (redo.main_field<uint8_t>(0) != 0) clear_flag(opaque, kHasDeadTuples);
+  return set_lsn_and_succeed(redo);
 }
 
 Status redo_split_cleanup(const BlockRedo& redo) {
   HELIUM_ASSIGN(std::byte* const opaque, opaque_of(redo));
   clear_flag(opaque, kNeedsSplitCleanup);
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // xl_hash_update_meta_page: tuples double.
 Status redo_update_meta(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(8));
+  HELIUM_TRY(redo.check_main_data_size(8));
   HELIUM_ASSIGN(std::byte* const meta, meta_of(redo));
-  store(meta + kTuplesAt, redo.main<double>(0));
-  return stamped(redo);
+  store(meta + kTuplesAt, redo.main_field<double>(0));
+  return set_lsn_and_succeed(redo);
 }
 
 // xl_hash_vacuum_one_page: xid u32, tuples i32 (from 16 on u16 and a flag), then offset numbers u16. Blocks 0: the
 // page, 1: the metapage.
 Status redo_vacuum_one_page(const BlockRedo& redo) {
   constexpr size_t kOffsetsAt = 8;
-  HELIUM_TRY(redo.need_main(kOffsetsAt));
-  const uint32_t count = redo.context.pg_version >= 16 ? redo.main<uint16_t>(4) : redo.main<uint32_t>(4);
+  HELIUM_TRY(redo.check_main_data_size(kOffsetsAt));
+  const uint32_t count = redo.context.pg_version >= 16 ? redo.main_field<uint16_t>(4) : redo.main_field<uint32_t>(4);
   const ByteView offsets = redo.record.main_data.subspan(kOffsetsAt);
-  if (count > kMaxItemIds) return bad("record has too many offset numbers: {}", count);
+  if (count > kMaxItemIds) return redo_error("record has too many offset numbers: {}", count);
   if (redo.ref.id == 1) {
     HELIUM_ASSIGN(std::byte* const meta, meta_of(redo));
     store(meta + kTuplesAt, load<double>(meta + kTuplesAt) - count);
-    return stamped(redo);
+    return set_lsn_and_succeed(redo);
   }
   HELIUM_ASSIGN(std::byte* const opaque, opaque_of(redo));
   if (!offsets.empty()) {
-    if (offsets.size() < 2 * count) return bad("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
+    if (offsets.size() < 2 * count) return redo_error("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
     HELIUM_TRY(delete_index_items(redo.page, offsets.first(2 * count)));
   }
   clear_flag(opaque, kHasDeadTuples);
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 uint8_t block_count(uint8_t op) {
@@ -444,14 +444,14 @@ uint8_t block_count(uint8_t op) {
 
 Status redo_hash(const BlockRedo& redo) {
   const uint8_t op = redo.record.op();
-  if (redo.ref.id >= block_count(op)) return bad("unexpected block reference {}", redo.ref.id);
+  if (redo.ref.id >= block_count(op)) return redo_error("unexpected block reference {}", redo.ref.id);
   switch (op) {
     case kInitMetaPage: return redo_init_meta(redo);
     case kInitBitmapPage: return redo_init_bitmap(redo);
     case kInsert: return redo_insert(redo);
     case kAddOvflPage: return redo_add_overflow(redo);
     case kSplitAllocatePage: return redo_split_allocate(redo);
-    case kSplitPage: return bad("split record has no full-page image");
+    case kSplitPage: return redo_error("split record has no full-page image");
     case kSplitComplete: return redo_split_complete(redo);
     case kMovePageContents: return redo_move(redo);
     case kSqueezePage: return redo_squeeze(redo);
@@ -459,7 +459,7 @@ Status redo_hash(const BlockRedo& redo) {
     case kSplitCleanup: return redo_split_cleanup(redo);
     case kUpdateMetaPage: return redo_update_meta(redo);
     case kVacuumOnePage: return redo_vacuum_one_page(redo);
-    default: return bad("unknown record type");
+    default: return redo_error("unknown record type");
   }
 }
 
@@ -467,7 +467,7 @@ Status redo_hash(const BlockRedo& redo) {
 Status finish_hash_image(const BlockRedo& redo) {
   const uint8_t op = redo.record.op();
   if (op == kSplitAllocatePage && redo.ref.id == 0) {
-    HELIUM_TRY(redo.need_main(9));
+    HELIUM_TRY(redo.check_main_data_size(9));
     return set_old_bucket(redo);
   }
   if (op == kSplitComplete && redo.ref.id <= 1) return redo_split_complete(redo);

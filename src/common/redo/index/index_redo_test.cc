@@ -25,7 +25,7 @@ template <typename T>
 void put(PageBytes& page, size_t offset, T value) {
   store(page.data() + offset, value);
 }
-std::string refusal(const TestRecord& record, uint8_t id, PageBytes page) {
+std::string redo_outcome(const TestRecord& record, uint8_t id, PageBytes page) {
   const Status status = record.redo(id, page);
   return status ? "replayed" : status.error().message;
 }
@@ -60,22 +60,22 @@ TEST(HashRedo, ANewOverflowPageMayNeedANewBitmap) {
   EXPECT_EQ(at<uint32_t>(meta, 24 + 52 + 4 * 3), 12u) << "the overflow page and the bitmap";
 }
 
-TEST(HashRedo, AMetapagesCountersAreNotFollowedOutOfIt) {
+TEST(HashRedo, OutOfRangeMetapageCountersAreRejected) {
   TestRecord add(Rmgr::kHash, 0x30, pack<uint16_t, uint8_t>(4096, 0));
   add.block(0, 70, pack<uint32_t>(5), true).block(1, 60).block(3, 71, {}, true).block(4, 0, pack<uint32_t>(1));
   PageBytes meta = hash_page(0x0008);
   put<uint32_t>(meta, 24 + 36, 98);
-  EXPECT_NE(refusal(add, 4, meta).find("splitpoint 98"), std::string::npos);
+  EXPECT_NE(redo_outcome(add, 4, meta).find("splitpoint 98"), std::string::npos);
   put<uint32_t>(meta, 24 + 36, 0);
   put<uint32_t>(meta, 24 + 44, 1024);
-  EXPECT_NE(refusal(add, 4, meta).find("1024 bitmaps"), std::string::npos);
-  EXPECT_NE(refusal(add, 4, hash_page(0x0002)).find("not a metapage"), std::string::npos);
+  EXPECT_NE(redo_outcome(add, 4, meta).find("1024 bitmaps"), std::string::npos);
+  EXPECT_NE(redo_outcome(add, 4, hash_page(0x0002)).find("not a metapage"), std::string::npos);
   TestRecord bit(Rmgr::kHash, 0x80, pack<uint32_t, uint32_t, uint16_t, uint8_t, uint8_t>(1, 2, 0, 1, 1));
   bit.block(5, 9, pack<uint32_t>(8152 * 8));
-  EXPECT_NE(refusal(bit, 5, hash_page(0x0004)).find("bit 65216"), std::string::npos);
+  EXPECT_NE(redo_outcome(bit, 5, hash_page(0x0004)).find("bit 65216"), std::string::npos);
   TestRecord init(Rmgr::kHash, 0x00, pack<double, uint32_t, uint16_t>(1e300, 400, 0));
   init.block(0, 0, {}, true);
-  EXPECT_NE(refusal(init, 0, {}).find("fill factor of 0"), std::string::npos);
+  EXPECT_NE(redo_outcome(init, 0, {}).find("fill factor of 0"), std::string::npos);
 }
 
 TEST(HashRedo, InitialBucketsFollowTheSplitpoints) {
@@ -92,7 +92,7 @@ TEST(HashRedo, InitialBucketsFollowTheSplitpoints) {
   }
 }
 
-TEST(HashRedo, ASqueezeLinksThePageBehindTheFreedOneAndOnlyLocksThePrimaryPage) {
+TEST(HashRedo, ASqueezeLinksThePageAfterTheFreedOneAndOnlyLocksThePrimaryPage) {
   TestRecord squeeze(Rmgr::kHash, 0x80, pack<uint32_t, uint32_t, uint16_t, uint8_t, uint8_t>(11, 13, 0, 0, 0));
   squeeze.block(0, 1).block(1, 10).block(2, 12).block(3, 11).block(4, 13);
   PageBytes page = hash_page(0x0001);
@@ -118,7 +118,7 @@ Bytes tid(uint32_t blkno, uint16_t offset) {
   return pack<uint16_t, uint16_t, uint16_t>(static_cast<uint16_t>(blkno >> 16), static_cast<uint16_t>(blkno), offset);
 }
 
-TEST(GinRedo, PostingListsGoThereAndBackAndRefuseWhatDoesNotAscend) {
+TEST(GinRedo, PostingListsRoundTripAndMustBeAscending) {
   const Bytes plain = tid(1, 1) + tid(1, 2) + tid(70000, 291) + tid(0xFFFFFFFE, 2047);
   const auto tids = decode_gin_tids(plain);
   ASSERT_TRUE(tids);
@@ -160,26 +160,26 @@ TEST(GinRedo, ActionsOnListsThatAreNotThereAreRefused) {
   insert.block(0, 4, pack<uint16_t, uint8_t, uint8_t>(1, 2, 1));
   PageBytes page = gin_page(0x0083);
   pg::set_page_lower(page, 32);
-  EXPECT_NE(refusal(insert, 0, page).find("GIN/INSERT at 1663/5/16385 blk 4"), std::string::npos);
+  EXPECT_NE(redo_outcome(insert, 0, page).find("GIN/INSERT at 1663/5/16385 blk 4"), std::string::npos);
   insert.block_data[0] = pack<uint16_t, uint8_t, uint8_t>(60000, 0, 2);
   insert.record.blocks[0].data = insert.block_data[0];
-  EXPECT_NE(refusal(insert, 0, page).find("posting list is too short: 0 bytes"), std::string::npos);
+  EXPECT_NE(redo_outcome(insert, 0, page).find("posting list is too short: 0 bytes"), std::string::npos);
 }
 
-TEST(GinRedo, ASplitClearsItsChildsFlagAndNeedsImagesForTheRest) {
+TEST(GinRedo, ASplitClearsItsChildsFlagAndNeedsImagesForOtherPages) {
   TestRecord split(Rmgr::kGin, 0x30, {});
   split.block(0, 3).block(3, 9);
   PageBytes child = gin_page(0x0043);
   ASSERT_TRUE(split.redo(3, child));
   EXPECT_EQ(at<uint16_t>(child, 8192 - 2), 0x0003);
-  EXPECT_NE(refusal(split, 0, gin_page(0x0043)).find("split record has no full-page image"), std::string::npos);
+  EXPECT_NE(redo_outcome(split, 0, gin_page(0x0043)).find("split record has no full-page image"), std::string::npos);
 }
 
 TEST(GinRedo, PostingItemsStayInsideOfTheirPage) {
   TestRecord remove(Rmgr::kGin, 0x50, pack<uint16_t, uint16_t, uint32_t, uint32_t>(3, 0, 77, 900));
   remove.block(0, 5).block(1, 6).block(2, 7);
-  EXPECT_NE(refusal(remove, 1, gin_page(0x0001, 2)).find("posting item 3 of 2"), std::string::npos);
-  EXPECT_NE(refusal(remove, 1, gin_page(0x0001, 60000)).find("posting item 3 of 60000"), std::string::npos);
+  EXPECT_NE(redo_outcome(remove, 1, gin_page(0x0001, 2)).find("posting item 3 of 2"), std::string::npos);
+  EXPECT_NE(redo_outcome(remove, 1, gin_page(0x0001, 60000)).find("posting item 3 of 60000"), std::string::npos);
   PageBytes page = gin_page(0x0003);
   ASSERT_TRUE(remove.redo(0, page));
   EXPECT_EQ(pg::page_prune_xid(page), 900u);
@@ -272,33 +272,33 @@ TEST(SpgistRedo, ANodeOrATupleThatIsNotThereIsRefused) {
     return record;
   };
   const PageBytes parent = spgist_page({inner_tuple(1)});
-  EXPECT_EQ(refusal(*add_leaf(1, 1), 1, parent), "replayed");
-  EXPECT_NE(refusal(*add_leaf(1, 2), 1, parent).find("node 2 of 2"), std::string::npos);
-  EXPECT_NE(refusal(*add_leaf(2, 0), 1, parent).find("offset number 2 on a page with 1 line pointers"), std::string::npos);
-  EXPECT_NE(refusal(*add_leaf(1, 0), 0, parent).find("item 1 is not a placeholder"), std::string::npos);
-  Bytes liar = inner_tuple(1);
-  store<uint32_t>(liar.data(), 3u << 3);  // The header claims three nodes, but only two fit.
-  EXPECT_NE(refusal(*add_leaf(1, 2), 1, spgist_page({liar})).find("index tuple size of 0 bytes"), std::string::npos);
-  store<uint32_t>(liar.data(), 3u << 3 | 0xFFF8u << 16);  // a prefix longer than the tuple
-  EXPECT_NE(refusal(*add_leaf(1, 0), 1, spgist_page({liar})).find("outside of its tuple"), std::string::npos);
+  EXPECT_EQ(redo_outcome(*add_leaf(1, 1), 1, parent), "replayed");
+  EXPECT_NE(redo_outcome(*add_leaf(1, 2), 1, parent).find("node 2 of 2"), std::string::npos);
+  EXPECT_NE(redo_outcome(*add_leaf(2, 0), 1, parent).find("offset number 2 on a page with 1 line pointers"), std::string::npos);
+  EXPECT_NE(redo_outcome(*add_leaf(1, 0), 0, parent).find("item 1 is not a placeholder"), std::string::npos);
+  Bytes corrupt_tuple = inner_tuple(1);
+  store<uint32_t>(corrupt_tuple.data(), 3u << 3);  // The header claims three nodes, but only two fit.
+  EXPECT_NE(redo_outcome(*add_leaf(1, 2), 1, spgist_page({corrupt_tuple})).find("index tuple size of 0 bytes"), std::string::npos);
+  store<uint32_t>(corrupt_tuple.data(), 3u << 3 | 0xFFF8u << 16);  // a prefix longer than the tuple
+  EXPECT_NE(redo_outcome(*add_leaf(1, 0), 1, spgist_page({corrupt_tuple})).find("outside of its tuple"), std::string::npos);
 }
 
 // ---- BRIN and generic
 
-TEST(BrinRedo, RangesOfNoPagesAndSummariesThatAreNotThereAreRefused) {
+TEST(BrinRedo, EmptyRangesAndMissingSummariesAreRejected) {
   TestRecord insert(Rmgr::kBrin, 0x10, pack<uint32_t, uint32_t, uint16_t>(128, 0, 1));
   insert.block(0, 2, Bytes(16)).block(1, 1);
   PageBytes revmap = empty_page(8);
   put<uint16_t>(revmap, 8192 - 2, 0xF092);
-  EXPECT_NE(refusal(insert, 1, revmap).find("pages_per_range of 0"), std::string::npos);
-  EXPECT_NE(refusal(insert, 0, revmap).find("page type"), std::string::npos);
+  EXPECT_NE(redo_outcome(insert, 1, revmap).find("pages_per_range of 0"), std::string::npos);
+  EXPECT_NE(redo_outcome(insert, 0, revmap).find("page type"), std::string::npos);
   TestRecord desummarize(Rmgr::kBrin, 0x50, pack<uint32_t, uint32_t, uint16_t>(1, 1360 * 7 + 2, 3));
   desummarize.block(0, 1).block(1, 2);
   ASSERT_TRUE(desummarize.redo(0, revmap));
   EXPECT_EQ(at<uint32_t>(revmap, 24 + 2 * 6), UINT32_MAX) << "a map page has 1360 entries";
   PageBytes regular = empty_page(8);
   put<uint16_t>(regular, 8192 - 2, 0xF093);
-  EXPECT_NE(refusal(desummarize, 1, regular).find("offset number 3 on a page with 0 line pointers"), std::string::npos);
+  EXPECT_NE(redo_outcome(desummarize, 1, regular).find("offset number 3 on a page with 0 line pointers"), std::string::npos);
 }
 
 TEST(GenericRedo, EachBlockHasChangesOfItsOwnAndTheHoleIsEmptied) {
@@ -312,8 +312,8 @@ TEST(GenericRedo, EachBlockHasChangesOfItsOwnAndTheHoleIsEmptied) {
   EXPECT_EQ(at<uint32_t>(page, 100), 0u);
   TestRecord outside(Rmgr::kGeneric, 0x00, {});
   outside.block(0, 2, pack<uint16_t, uint16_t, uint16_t>(8191, 2, 7)).block(1, 3, pack<uint16_t, uint16_t, uint8_t>(8, 2, 7));
-  EXPECT_NE(refusal(outside, 0, empty_page(8)).find("page delta of 2 bytes at offset 8191"), std::string::npos);
-  EXPECT_NE(refusal(outside, 1, empty_page(8)).find("is truncated"), std::string::npos);
+  EXPECT_NE(redo_outcome(outside, 0, empty_page(8)).find("page delta of 2 bytes at offset 8191"), std::string::npos);
+  EXPECT_NE(redo_outcome(outside, 1, empty_page(8)).find("is truncated"), std::string::npos);
 }
 
 }  // namespace

@@ -31,10 +31,10 @@ inline void set_tid(std::byte* tid, uint32_t blkno, uint16_t offset) {
 
 // Returns the index tuple at the start of `bytes`. Returns kRedo if its size is invalid.
 inline Result<ByteView> index_tuple_at(ByteView bytes) {
-  if (bytes.size() < kIndexTupleHeader) return bad("invalid index tuple size of {} bytes", bytes.size());
+  if (bytes.size() < kIndexTupleHeader) return redo_error("invalid index tuple size of {} bytes", bytes.size());
   const uint32_t size = index_tuple_size(bytes);
   if (size < kIndexTupleHeader || size > bytes.size())
-    return bad("invalid index tuple size of {} bytes with {} bytes available", size, bytes.size());
+    return redo_error("invalid index tuple size of {} bytes with {} bytes available", size, bytes.size());
   return bytes.first(size);
 }
 // Like index_tuple_at(), and also advances `bytes` past the tuple.

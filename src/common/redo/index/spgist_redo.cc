@@ -54,7 +54,7 @@ class Opaque {
 
 Result<Opaque> opaque_of(MutableByteView page) {
   HELIUM_ASSIGN(std::byte* const at, special_area(page, kOpaqueSize));
-  if (load<uint16_t>(at + 6) != kPageId) return bad("page id {:#x} is not that of an SP-GiST page", load<uint16_t>(at + 6));
+  if (load<uint16_t>(at + 6) != kPageId) return redo_error("page id {:#x} is not that of an SP-GiST page", load<uint16_t>(at + 6));
   return Opaque(at);
 }
 
@@ -66,30 +66,30 @@ void init_spgist_page(MutableByteView page, uint16_t flags) {
 }
 
 // Initializes the page if `init` is set, which must match WILL_INIT. Otherwise checks that it is an SP-GiST page.
-Status open_page(const BlockRedo& redo, bool init, uint16_t flags) {
-  HELIUM_TRY(redo.need_will_init(init));
+Status init_or_check_page(const BlockRedo& redo, bool init, uint16_t flags) {
+  HELIUM_TRY(redo.check_will_init(init));
   if (init) init_spgist_page(redo.page, flags);
   HELIUM_TRY(opaque_of(redo.page));
   return {};
 }
 
-Result<ByteView> tuple_of_size(ByteView bytes, size_t size, size_t least) {
-  if (size < least || size > bytes.size()) return bad("invalid tuple size of {} bytes with {} bytes available", size, bytes.size());
+Result<ByteView> tuple_of_size(ByteView bytes, size_t size, size_t min_size) {
+  if (size < min_size || size > bytes.size()) return redo_error("invalid tuple size of {} bytes with {} bytes available", size, bytes.size());
   return bytes.first(size);
 }
 // Returns the inner tuple at the start of `bytes`.
 Result<ByteView> inner_tuple_at(ByteView bytes) {
-  if (bytes.size() < kInnerHeader) return bad("inner tuple is too short: {} bytes", bytes.size());
+  if (bytes.size() < kInnerHeader) return redo_error("inner tuple is too short: {} bytes", bytes.size());
   return tuple_of_size(bytes, load<uint16_t>(bytes.data() + 4), kInnerHeader);
 }
 Result<ByteView> leaf_tuple_at(ByteView bytes) {
-  if (bytes.size() < kLeafHeader) return bad("leaf tuple is too short: {} bytes", bytes.size());
+  if (bytes.size() < kLeafHeader) return redo_error("leaf tuple is too short: {} bytes", bytes.size());
   return tuple_of_size(bytes, load<uint32_t>(bytes.data()) >> 2, kLeafHeader);
 }
 
-Result<MutableByteView> get_tuple(MutableByteView page, uint16_t number, uint32_t least) {
+Result<MutableByteView> get_tuple(MutableByteView page, uint16_t number, uint32_t min_size) {
   HELIUM_ASSIGN(const MutableByteView item, get_item(page, number));
-  if (item.size() < least) return bad("item {} is too short: {} bytes", number, item.size());
+  if (item.size() < min_size) return redo_error("item {} is too short: {} bytes", number, item.size());
   return item;
 }
 
@@ -99,7 +99,7 @@ Status add_or_replace(MutableByteView page, ByteView tuple, uint16_t number) {
   if (number <= pg::page_item_count(page)) {
     HELIUM_ASSIGN(const MutableByteView old, get_tuple(page, number, 4));
     if ((load<uint8_t>(old.data()) & 3) != static_cast<uint8_t>(State::kPlaceholder))
-      return bad("item {} is not a placeholder", number);
+      return redo_error("item {} is not a placeholder", number);
     opaque.add_placeholders(-1);
     HELIUM_TRY(delete_index_item(page, number));
   }
@@ -113,21 +113,21 @@ Status replace(MutableByteView page, ByteView tuple, uint16_t number) {
 }
 
 // The target of a link.
-struct Place {
+struct LinkTarget {
   uint32_t blkno = kNoBlock;
   uint16_t offset = 0;
 };
 
 // Points node `node` of the inner tuple at offset `number` to `target`.
-Status set_downlink(MutableByteView page, uint16_t number, uint16_t node, Place target) {
+Status set_downlink(MutableByteView page, uint16_t number, uint16_t node, LinkTarget target) {
   HELIUM_TRY(opaque_of(page));
   HELIUM_ASSIGN(const MutableByteView tuple, get_tuple(page, number, kInnerHeader));
   const auto head = load<uint32_t>(tuple.data());
   const uint32_t nodes = head >> 3 & 0x1FFF;
   size_t at = kInnerHeader + (head >> 16);
-  if (node >= nodes) return bad("invalid node {} of {} in an inner tuple", node, nodes);
+  if (node >= nodes) return redo_error("invalid node {} of {} in an inner tuple", node, nodes);
   for (uint32_t i = 0;; ++i) {
-    if (at > tuple.size()) return bad("node {} is outside of its tuple", i);
+    if (at > tuple.size()) return redo_error("node {} is outside of its tuple", i);
     HELIUM_ASSIGN(const ByteView found, index_tuple_at(tuple.subspan(at)));
     if (i == node) break;
     at += found.size();
@@ -136,7 +136,7 @@ Status set_downlink(MutableByteView page, uint16_t number, uint16_t node, Place 
   return {};
 }
 
-std::array<std::byte, kDeadSize> dead_tuple(State state, Place target, uint32_t xid) {
+std::array<std::byte, kDeadSize> dead_tuple(State state, LinkTarget target, uint32_t xid) {
   std::array<std::byte, kDeadSize> tuple{};
   const bool redirect = state == State::kRedirect;
   store(tuple.data(), static_cast<uint32_t>(state) | kDeadSize << 2);
@@ -151,9 +151,9 @@ void count_dead(Opaque opaque, State state) {
 }
 
 // A view of an unaligned u16 array in the record.
-class Numbers {
+class OffsetArray {
  public:
-  explicit Numbers(ByteView bytes) : bytes_(bytes) {}
+  explicit OffsetArray(ByteView bytes) : bytes_(bytes) {}
   uint32_t size() const { return static_cast<uint32_t>(bytes_.size() / 2); }
   uint16_t operator[](size_t i) const { return load<uint16_t>(bytes_.data() + 2 * i); }
   ByteView bytes() const { return bytes_; }
@@ -162,26 +162,26 @@ class Numbers {
   ByteView bytes_;
 };
 
-// Arguments of bury(), which replaces tuples with dead tuples like spgPageIndexMultiDelete. The first listed tuple gets
+// Arguments of replace_with_dead_tuples(), which replaces tuples with dead tuples like spgPageIndexMultiDelete. The first listed tuple gets
 // the state `first`, and the others get `rest`.
-struct Burial {
+struct DeadTupleSpec {
   State first;
   State rest;
-  Place target;
+  LinkTarget target;
   uint32_t xid = 0;
 };
-Status bury(MutableByteView page, const Numbers& numbers, const Burial& how) {
+Status replace_with_dead_tuples(MutableByteView page, const OffsetArray& numbers, const DeadTupleSpec& spec) {
   HELIUM_ASSIGN(const Opaque opaque, opaque_of(page));
   if (numbers.size() == 0) return {};
-  if (numbers.size() > kMaxItemIds) return bad("record deletes too many tuples: {}", numbers.size());
+  if (numbers.size() > kMaxItemIds) return redo_error("record deletes too many tuples: {}", numbers.size());
   std::array<uint16_t, kMaxItemIds> sorted;
   for (uint32_t i = 0; i < numbers.size(); ++i) sorted[i] = numbers[i];
   const auto listed = std::span(sorted).first(numbers.size());
   std::ranges::sort(listed);
   HELIUM_TRY(delete_index_items(page, std::as_bytes(listed)));
   for (const uint16_t number : listed) {
-    const State state = number == numbers[0] ? how.first : how.rest;
-    HELIUM_TRY(add_item(page, dead_tuple(state, how.target, how.xid), number, AddMode::kIndex));
+    const State state = number == numbers[0] ? spec.first : spec.rest;
+    HELIUM_TRY(add_item(page, dead_tuple(state, spec.target, spec.xid), number, AddMode::kIndex));
     count_dead(opaque, state);
   }
   return {};
@@ -193,17 +193,17 @@ struct BuildState {
   bool is_build;
 };
 BuildState state_at(const BlockRedo& redo, size_t at) {
-  return {redo.main<uint32_t>(at), redo.main<uint8_t>(at + 4) != 0};
+  return {redo.main_field<uint32_t>(at), redo.main_field<uint8_t>(at + 4) != 0};
 }
 
-Status stamped(const BlockRedo& redo) {
-  redo.stamp();
+Status set_lsn_and_succeed(const BlockRedo& redo) {
+  redo.set_lsn();
   return {};
 }
 
 Result<uint32_t> blkno_of(const BlockRedo& redo, uint8_t id) {
   const pg::BlockRef* ref = redo.record.block(id);
-  if (ref == nullptr) return bad("block reference {} is missing", id);
+  if (ref == nullptr) return redo_error("block reference {} is missing", id);
   return ref->blkno;
 }
 
@@ -214,21 +214,21 @@ uint16_t leaf_flags(bool nulls) { return nulls ? kLeaf | kNulls : kLeaf; }
 // spgxlogAddLeaf: new page u8, nulls u8, offset numbers of the leaf, of its chain's head and of the parent tuple u16
 // each, node u16; then the leaf tuple. Blocks 0: the leaf page, 1: the parent.
 Status redo_add_leaf(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(10));
-  const auto leaf = redo.main<uint16_t>(2);
-  const auto head = redo.main<uint16_t>(4);
-  const auto parent = redo.main<uint16_t>(6);
+  HELIUM_TRY(redo.check_main_data_size(10));
+  const auto leaf = redo.main_field<uint16_t>(2);
+  const auto head = redo.main_field<uint16_t>(4);
+  const auto parent = redo.main_field<uint16_t>(6);
   if (redo.ref.id == 1) {
     if (parent == 0) return {};
     HELIUM_ASSIGN(const uint32_t blkno, blkno_of(redo, 0));
-    HELIUM_TRY(set_downlink(redo.page, parent, redo.main<uint16_t>(8), {blkno, leaf}));
-    return stamped(redo);
+    HELIUM_TRY(set_downlink(redo.page, parent, redo.main_field<uint16_t>(8), {blkno, leaf}));
+    return set_lsn_and_succeed(redo);
   }
   HELIUM_ASSIGN(const ByteView tuple, leaf_tuple_at(redo.record.main_data.subspan(10)));
-  HELIUM_TRY(open_page(redo, redo.main<uint8_t>(0) != 0, leaf_flags(redo.main<uint8_t>(1) != 0)));
+  HELIUM_TRY(init_or_check_page(redo, redo.main_field<uint8_t>(0) != 0, leaf_flags(redo.main_field<uint8_t>(1) != 0)));
   if (leaf == head) {
     HELIUM_TRY(replace(redo.page, tuple, leaf));  // replaces a dead tuple
-    return stamped(redo);
+    return set_lsn_and_succeed(redo);
   }
   HELIUM_TRY(add_or_replace(redo.page, tuple, leaf));
   if (head != 0) {
@@ -236,7 +236,7 @@ Status redo_add_leaf(const BlockRedo& redo) {
     const auto info = load<uint16_t>(first.data() + 4);
     store(first.data() + 4, static_cast<uint16_t>((info & ~kNextOffsetMask) | (leaf & kNextOffsetMask)));
   }
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // ---- MOVE_LEAFS
@@ -245,34 +245,34 @@ Status redo_add_leaf(const BlockRedo& redo) {
 // tuple u16, node u16, padding, state. Then follow the offset numbers of the deleted and inserted tuples, and the
 // inserted tuples. Block 0 is the source, 1 the destination, and 2 the parent.
 Status redo_move_leafs(const BlockRedo& redo) {
-  constexpr size_t kHead = 20;
-  HELIUM_TRY(redo.need_main(kHead));
-  const uint32_t moves = redo.main<uint16_t>(0);
-  const uint32_t inserts = redo.main<uint8_t>(3) != 0 ? 1 : moves + 1;
-  ByteReader data(redo.record.main_data.subspan(kHead));
-  const Numbers deleted(data.raw(2 * moves));
-  const Numbers inserted(data.raw(2 * inserts));
-  if (data.failed()) return bad("{} moved tuples do not fit in {} bytes of main data", moves, redo.record.main_data.size());
+  constexpr size_t kHeaderSize = 20;
+  HELIUM_TRY(redo.check_main_data_size(kHeaderSize));
+  const uint32_t moves = redo.main_field<uint16_t>(0);
+  const uint32_t inserts = redo.main_field<uint8_t>(3) != 0 ? 1 : moves + 1;
+  ByteReader data(redo.record.main_data.subspan(kHeaderSize));
+  const OffsetArray deleted(data.raw(2 * moves));
+  const OffsetArray inserted(data.raw(2 * inserts));
+  if (data.failed()) return redo_error("{} moved tuples do not fit in {} bytes of main data", moves, redo.record.main_data.size());
   HELIUM_ASSIGN(const uint32_t destination, blkno_of(redo, 1));
-  const Place target{destination, inserted[inserts - 1]};
+  const LinkTarget target{destination, inserted[inserts - 1]};
   if (redo.ref.id == 0) {
     const BuildState state = state_at(redo, 12);
-    HELIUM_TRY(bury(redo.page, deleted,
+    HELIUM_TRY(replace_with_dead_tuples(redo.page, deleted,
                     {state.is_build ? State::kPlaceholder : State::kRedirect, State::kPlaceholder, target, state.xid}));
-    return stamped(redo);
+    return set_lsn_and_succeed(redo);
   }
   if (redo.ref.id == 2) {
-    HELIUM_TRY(set_downlink(redo.page, redo.main<uint16_t>(6), redo.main<uint16_t>(8), target));
-    return stamped(redo);
+    HELIUM_TRY(set_downlink(redo.page, redo.main_field<uint16_t>(6), redo.main_field<uint16_t>(8), target));
+    return set_lsn_and_succeed(redo);
   }
-  HELIUM_TRY(open_page(redo, redo.main<uint8_t>(2) != 0, leaf_flags(redo.main<uint8_t>(4) != 0)));
+  HELIUM_TRY(init_or_check_page(redo, redo.main_field<uint8_t>(2) != 0, leaf_flags(redo.main_field<uint8_t>(4) != 0)));
   ByteView tuples = data.raw(data.remaining());
   for (uint32_t i = 0; i < inserts; ++i) {
     HELIUM_ASSIGN(const ByteView tuple, leaf_tuple_at(tuples));
     HELIUM_TRY(add_or_replace(redo.page, tuple, inserted[i]));
     tuples = tuples.subspan(tuple.size());
   }
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // ---- ADD_NODE
@@ -281,31 +281,31 @@ Status redo_move_leafs(const BlockRedo& redo) {
 // (-1 if it is not updated), offset number of the parent tuple u16, node u16, padding, state, then the inner tuple.
 // Block 0 holds the old tuple. Blocks 1 and 2 hold the new tuple and the parent, if those are on other pages.
 Status redo_add_node(const BlockRedo& redo) {
-  constexpr size_t kHead = 20;
-  HELIUM_TRY(redo.need_main(kHead));
-  const auto old_offset = redo.main<uint16_t>(0);
-  const auto new_offset = redo.main<uint16_t>(2);
-  HELIUM_ASSIGN(const ByteView tuple, inner_tuple_at(redo.record.main_data.subspan(kHead)));
+  constexpr size_t kHeaderSize = 20;
+  HELIUM_TRY(redo.check_main_data_size(kHeaderSize));
+  const auto old_offset = redo.main_field<uint16_t>(0);
+  const auto new_offset = redo.main_field<uint16_t>(2);
+  HELIUM_ASSIGN(const ByteView tuple, inner_tuple_at(redo.record.main_data.subspan(kHeaderSize)));
   const pg::BlockRef* moved_to = redo.record.block(1);
   if (moved_to == nullptr) {
-    if (redo.ref.id != 0) return bad("record has block reference {}, but block reference 1 is missing", redo.ref.id);
+    if (redo.ref.id != 0) return redo_error("record has block reference {}, but block reference 1 is missing", redo.ref.id);
     HELIUM_TRY(replace(redo.page, tuple, old_offset));
-    return stamped(redo);
+    return set_lsn_and_succeed(redo);
   }
-  const Place target{moved_to->blkno, new_offset};
+  const LinkTarget target{moved_to->blkno, new_offset};
   if (redo.ref.id == 1) {
-    HELIUM_TRY(open_page(redo, redo.main<uint8_t>(4) != 0, 0));
+    HELIUM_TRY(init_or_check_page(redo, redo.main_field<uint8_t>(4) != 0, 0));
     HELIUM_TRY(add_or_replace(redo.page, tuple, new_offset));
   } else if (redo.ref.id == 0) {
     const BuildState state = state_at(redo, 12);
-    const State left = state.is_build ? State::kPlaceholder : State::kRedirect;
-    HELIUM_TRY(replace(redo.page, dead_tuple(left, target, state.xid), old_offset));
+    const State old_state = state.is_build ? State::kPlaceholder : State::kRedirect;
+    HELIUM_TRY(replace(redo.page, dead_tuple(old_state, target, state.xid), old_offset));
     HELIUM_ASSIGN(const Opaque opaque, opaque_of(redo.page));
-    count_dead(opaque, left);
+    count_dead(opaque, old_state);
   }
-  if (redo.main<int8_t>(5) == redo.ref.id)
-    HELIUM_TRY(set_downlink(redo.page, redo.main<uint16_t>(6), redo.main<uint16_t>(8), target));
-  return stamped(redo);
+  if (redo.main_field<int8_t>(5) == redo.ref.id)
+    HELIUM_TRY(set_downlink(redo.page, redo.main_field<uint16_t>(6), redo.main_field<uint16_t>(8), target));
+  return set_lsn_and_succeed(redo);
 }
 
 // ---- SPLIT_TUPLE
@@ -313,22 +313,22 @@ Status redo_add_node(const BlockRedo& redo) {
 // spgxlogSplitTuple: offset numbers of the prefix and postfix tuple (u16 each), newPage u8, postfixBlkSame u8, then
 // both tuples. Block 0 holds the prefix tuple. Block 1 holds the postfix tuple, if that is on another page.
 Status redo_split_tuple(const BlockRedo& redo) {
-  constexpr size_t kHead = 6;
-  HELIUM_TRY(redo.need_main(kHead));
-  const ByteView tuples = redo.record.main_data.subspan(kHead);
+  constexpr size_t kHeaderSize = 6;
+  HELIUM_TRY(redo.check_main_data_size(kHeaderSize));
+  const ByteView tuples = redo.record.main_data.subspan(kHeaderSize);
   HELIUM_ASSIGN(const ByteView prefix, inner_tuple_at(tuples));
   HELIUM_ASSIGN(const ByteView postfix, inner_tuple_at(tuples.subspan(prefix.size())));
-  const bool same_page = redo.main<uint8_t>(5) != 0;
-  const auto postfix_offset = redo.main<uint16_t>(2);
+  const bool same_page = redo.main_field<uint8_t>(5) != 0;
+  const auto postfix_offset = redo.main_field<uint16_t>(2);
   if (redo.ref.id == 1) {
-    if (same_page) return bad("unexpected block reference 1");
-    HELIUM_TRY(open_page(redo, redo.main<uint8_t>(4) != 0, 0));
+    if (same_page) return redo_error("unexpected block reference 1");
+    HELIUM_TRY(init_or_check_page(redo, redo.main_field<uint8_t>(4) != 0, 0));
   } else {
-    HELIUM_TRY(replace(redo.page, prefix, redo.main<uint16_t>(0)));
-    if (!same_page) return stamped(redo);
+    HELIUM_TRY(replace(redo.page, prefix, redo.main_field<uint16_t>(0)));
+    if (!same_page) return set_lsn_and_succeed(redo);
   }
   HELIUM_TRY(add_or_replace(redo.page, postfix, postfix_offset));
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // ---- PICKSPLIT
@@ -339,29 +339,29 @@ Status redo_split_tuple(const BlockRedo& redo) {
 // inserted tuple (nonzero if it goes to the destination), the inner tuple, and the leaf tuples. Block 0 is the source,
 // 1 the destination, 2 the inner tuple's page, and 3 the parent's page.
 struct PickSplit {
-  static constexpr size_t kHead = 28;
+  static constexpr size_t kHeaderSize = 28;
   bool root, new_source, new_destination, new_inner, nulls, inner_is_parent;
   uint16_t inner_offset, parent_offset, node;
   BuildState state;
   uint32_t inner_blkno;
-  Numbers deleted, inserted;
+  OffsetArray deleted, inserted;
   ByteView to_destination, inner_tuple, leaf_tuples;
 };
 Result<PickSplit> parse_picksplit(const BlockRedo& redo) {
-  HELIUM_TRY(redo.need_main(PickSplit::kHead));
-  ByteReader data(redo.record.main_data.subspan(PickSplit::kHead));
-  const uint32_t deletes = redo.main<uint16_t>(2);
-  const uint32_t inserts = redo.main<uint16_t>(4);
-  const Numbers deleted(data.raw(2 * deletes));
-  const Numbers inserted(data.raw(2 * inserts));
+  HELIUM_TRY(redo.check_main_data_size(PickSplit::kHeaderSize));
+  ByteReader data(redo.record.main_data.subspan(PickSplit::kHeaderSize));
+  const uint32_t deletes = redo.main_field<uint16_t>(2);
+  const uint32_t inserts = redo.main_field<uint16_t>(4);
+  const OffsetArray deleted(data.raw(2 * deletes));
+  const OffsetArray inserted(data.raw(2 * inserts));
   const ByteView selectors = data.raw(inserts);
-  if (data.failed()) return bad("{} deletions and {} insertions do not fit in {} bytes of main data", deletes, inserts, redo.record.main_data.size());
+  if (data.failed()) return redo_error("{} deletions and {} insertions do not fit in {} bytes of main data", deletes, inserts, redo.record.main_data.size());
   const ByteView tuples = data.raw(data.remaining());
   HELIUM_ASSIGN(const ByteView inner, inner_tuple_at(tuples));
   HELIUM_ASSIGN(const uint32_t inner_blkno, blkno_of(redo, 2));
-  const auto flag = [&redo](size_t at) { return redo.main<uint8_t>(at) != 0; };
-  return PickSplit{flag(0), flag(6), flag(7), flag(10), flag(11), flag(12), redo.main<uint16_t>(8),
-                   redo.main<uint16_t>(14), redo.main<uint16_t>(16), state_at(redo, 20), inner_blkno, deleted, inserted,
+  const auto flag = [&redo](size_t at) { return redo.main_field<uint8_t>(at) != 0; };
+  return PickSplit{flag(0), flag(6), flag(7), flag(10), flag(11), flag(12), redo.main_field<uint16_t>(8),
+                   redo.main_field<uint16_t>(14), redo.main_field<uint16_t>(16), state_at(redo, 20), inner_blkno, deleted, inserted,
                    selectors, inner, tuples.subspan(inner.size())};
 }
 
@@ -373,33 +373,33 @@ Status add_picked_leafs(const BlockRedo& redo, const PickSplit& split, bool dest
     if ((split.to_destination[i] != std::byte{0}) != destination) continue;
     HELIUM_TRY(add_or_replace(redo.page, tuple, split.inserted[i]));
   }
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 Status redo_picksplit(const BlockRedo& redo) {
   HELIUM_ASSIGN(const PickSplit split, parse_picksplit(redo));
-  const Place inner{split.inner_blkno, split.inner_offset};
+  const LinkTarget inner{split.inner_blkno, split.inner_offset};
   switch (redo.ref.id) {
     case 0: {
-      if (split.root) return bad("unexpected block reference 0");  // A split root is logged only as the inner page.
-      HELIUM_TRY(open_page(redo, split.new_source, leaf_flags(split.nulls)));
+      if (split.root) return redo_error("unexpected block reference 0");  // A split root is logged only as the inner page.
+      HELIUM_TRY(init_or_check_page(redo, split.new_source, leaf_flags(split.nulls)));
       if (!split.new_source) {
         const State first = split.state.is_build ? State::kPlaceholder : State::kRedirect;
-        HELIUM_TRY(bury(redo.page, split.deleted, {first, State::kPlaceholder, inner, split.state.xid}));
+        HELIUM_TRY(replace_with_dead_tuples(redo.page, split.deleted, {first, State::kPlaceholder, inner, split.state.xid}));
       }
       return add_picked_leafs(redo, split, /*destination=*/false);
     }
     case 1:
-      HELIUM_TRY(open_page(redo, split.new_destination, leaf_flags(split.nulls)));
+      HELIUM_TRY(init_or_check_page(redo, split.new_destination, leaf_flags(split.nulls)));
       return add_picked_leafs(redo, split, /*destination=*/true);
     case 2:
-      HELIUM_TRY(open_page(redo, split.new_inner, split.nulls ? kNulls : 0));
+      HELIUM_TRY(init_or_check_page(redo, split.new_inner, split.nulls ? kNulls : 0));
       HELIUM_TRY(add_or_replace(redo.page, split.inner_tuple, split.inner_offset));
       if (split.inner_is_parent) HELIUM_TRY(set_downlink(redo.page, split.parent_offset, split.node, inner));
-      return stamped(redo);
+      return set_lsn_and_succeed(redo);
     default:
       HELIUM_TRY(set_downlink(redo.page, split.parent_offset, split.node, inner));
-      return stamped(redo);
+      return set_lsn_and_succeed(redo);
   }
 }
 
@@ -408,55 +408,55 @@ Status redo_picksplit(const BlockRedo& redo) {
 // spgxlogVacuumLeaf: counts of dead tuples, placeholders, moves and changed links (u16 each), state. Then follow arrays
 // of offset numbers: dead tuples, placeholders, move sources, move targets, link sources, link targets.
 Status redo_vacuum_leaf(const BlockRedo& redo) {
-  constexpr size_t kHead = 16;
-  HELIUM_TRY(redo.need_main(kHead));
-  ByteReader data(redo.record.main_data.subspan(kHead));
-  const auto numbers = [&](size_t count_at) { return Numbers(data.raw(2u * redo.main<uint16_t>(count_at))); };
-  const Numbers dead = numbers(0);
-  const Numbers placeholders = numbers(2);
-  const Numbers from = numbers(4);
-  const Numbers to = numbers(4);
-  const Numbers links_at = numbers(6);
-  const Numbers links_to = numbers(6);
-  if (data.failed()) return bad("offset numbers do not fit in {} bytes of main data", redo.record.main_data.size());
-  HELIUM_TRY(bury(redo.page, dead, {State::kDead, State::kDead, {}}));
-  HELIUM_TRY(bury(redo.page, placeholders, {State::kPlaceholder, State::kPlaceholder, {}}));
+  constexpr size_t kHeaderSize = 16;
+  HELIUM_TRY(redo.check_main_data_size(kHeaderSize));
+  ByteReader data(redo.record.main_data.subspan(kHeaderSize));
+  const auto numbers = [&](size_t count_at) { return OffsetArray(data.raw(2u * redo.main_field<uint16_t>(count_at))); };
+  const OffsetArray dead = numbers(0);
+  const OffsetArray placeholders = numbers(2);
+  const OffsetArray from = numbers(4);
+  const OffsetArray to = numbers(4);
+  const OffsetArray links_at = numbers(6);
+  const OffsetArray links_to = numbers(6);
+  if (data.failed()) return redo_error("offset numbers do not fit in {} bytes of main data", redo.record.main_data.size());
+  HELIUM_TRY(replace_with_dead_tuples(redo.page, dead, {State::kDead, State::kDead, {}}));
+  HELIUM_TRY(replace_with_dead_tuples(redo.page, placeholders, {State::kPlaceholder, State::kPlaceholder, {}}));
   for (uint32_t i = 0; i < from.size(); ++i) {
     HELIUM_ASSIGN(const pg::ItemId source, get_item_id(redo.page, from[i]));
     HELIUM_ASSIGN(const pg::ItemId target, get_item_id(redo.page, to[i]));
     pg::set_page_item_id(redo.page, from[i], target);
     pg::set_page_item_id(redo.page, to[i], source);
   }
-  HELIUM_TRY(bury(redo.page, from, {State::kPlaceholder, State::kPlaceholder, {}}));
+  HELIUM_TRY(replace_with_dead_tuples(redo.page, from, {State::kPlaceholder, State::kPlaceholder, {}}));
   for (uint32_t i = 0; i < links_at.size(); ++i) {
     HELIUM_ASSIGN(const MutableByteView tuple, get_tuple(redo.page, links_at[i], kLeafHeader));
     const auto info = load<uint16_t>(tuple.data() + 4);
     store(tuple.data() + 4, static_cast<uint16_t>((info & ~kNextOffsetMask) | (links_to[i] & kNextOffsetMask)));
   }
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // spgxlogVacuumRoot: deleted u16, padding, state; then the offset numbers.
 Status redo_vacuum_root(const BlockRedo& redo) {
-  constexpr size_t kHead = 12;
-  HELIUM_TRY(redo.need_main(kHead));
-  const uint32_t count = redo.main<uint16_t>(0);
-  const ByteView offsets = redo.record.main_data.subspan(kHead);
-  if (offsets.size() < 2 * count) return bad("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
+  constexpr size_t kHeaderSize = 12;
+  HELIUM_TRY(redo.check_main_data_size(kHeaderSize));
+  const uint32_t count = redo.main_field<uint16_t>(0);
+  const ByteView offsets = redo.record.main_data.subspan(kHeaderSize);
+  if (offsets.size() < 2 * count) return redo_error("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
   HELIUM_TRY(opaque_of(redo.page));
   HELIUM_TRY(delete_index_items(redo.page, offsets.first(2 * count)));
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 // spgxlogVacuumRedirect: redirect count u16, first placeholder to remove u16, xid u32 (followed by a flag since 16),
 // then the offset numbers of the redirects. All items from the first placeholder to the last item are removed.
 Status redo_vacuum_redirect(const BlockRedo& redo) {
   const size_t offsets_at = redo.context.pg_version >= 16 ? 10 : 8;
-  HELIUM_TRY(redo.need_main(offsets_at));
-  const uint32_t count = redo.main<uint16_t>(0);
-  const uint32_t first = redo.main<uint16_t>(2);
+  HELIUM_TRY(redo.check_main_data_size(offsets_at));
+  const uint32_t count = redo.main_field<uint16_t>(0);
+  const uint32_t first = redo.main_field<uint16_t>(2);
   const ByteView offsets = redo.record.main_data.subspan(offsets_at);
-  if (offsets.size() < 2 * count) return bad("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
+  if (offsets.size() < 2 * count) return redo_error("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
   HELIUM_ASSIGN(Opaque opaque, opaque_of(redo.page));
   for (uint32_t i = 0; i < count; ++i) {
     HELIUM_ASSIGN(const MutableByteView tuple,
@@ -468,14 +468,14 @@ Status redo_vacuum_redirect(const BlockRedo& redo) {
   opaque.add_placeholders(static_cast<int>(count));
   if (first != 0) {
     const uint32_t last = pg::page_item_count(redo.page);
-    if (first > last || last > kMaxItemIds) return bad("invalid range of placeholders from {} to {}", first, last);
-    std::array<uint16_t, kMaxItemIds> gone;
-    const auto listed = std::span(gone).first(last - first + 1);
+    if (first > last || last > kMaxItemIds) return redo_error("invalid range of placeholders from {} to {}", first, last);
+    std::array<uint16_t, kMaxItemIds> removed;
+    const auto listed = std::span(removed).first(last - first + 1);
     for (uint32_t i = 0; i < listed.size(); ++i) listed[i] = static_cast<uint16_t>(first + i);
     opaque.add_placeholders(-static_cast<int>(listed.size()));
     HELIUM_TRY(delete_index_items(redo.page, std::as_bytes(listed)));
   }
-  return stamped(redo);
+  return set_lsn_and_succeed(redo);
 }
 
 uint8_t block_count(uint8_t op) {
@@ -493,7 +493,7 @@ uint8_t block_count(uint8_t op) {
 
 Status redo_spgist(const BlockRedo& redo) {
   const uint8_t op = redo.record.op();
-  if (redo.ref.id >= block_count(op)) return bad("unexpected block reference {}", redo.ref.id);
+  if (redo.ref.id >= block_count(op)) return redo_error("unexpected block reference {}", redo.ref.id);
   switch (op) {
     case kAddLeaf: return redo_add_leaf(redo);
     case kMoveLeafs: return redo_move_leafs(redo);
@@ -503,7 +503,7 @@ Status redo_spgist(const BlockRedo& redo) {
     case kVacuumLeaf: return redo_vacuum_leaf(redo);
     case kVacuumRoot: return redo_vacuum_root(redo);
     case kVacuumRedirect: return redo_vacuum_redirect(redo);
-    default: return bad("unknown record type");
+    default: return redo_error("unknown record type");
   }
 }
 

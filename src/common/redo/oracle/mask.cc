@@ -43,7 +43,7 @@ Status mask_hole(MutableByteView page) {
   const uint32_t upper = pg::page_upper(page);
   if (lower > upper || pg::page_special(page) < upper || lower < pg::kPageHeaderSize ||
       pg::page_special(page) > pg::kBlockSize)
-    return bad("corrupted page pointers: lower {}, upper {}, special {}", lower, upper, pg::page_special(page));
+    return redo_error("corrupted page pointers: lower {}, upper {}, special {}", lower, upper, pg::page_special(page));
   std::memset(page.data() + lower, 0, upper - lower);
   return {};
 }
@@ -160,7 +160,7 @@ Status mask_brin(MutableByteView page) {
 
 Status mask_page(uint8_t rmgr, uint8_t info, const pg::RelTag& rel, uint32_t blkno, MutableByteView page) {
   (void)info;
-  if (page.size() != pg::kBlockSize) return bad("cannot mask a page of {} bytes", page.size());
+  if (page.size() != pg::kBlockSize) return redo_error("cannot mask a page of {} bytes", page.size());
   mask_lsn_and_checksum(page);
   if (pg::page_is_new(page)) return {};
   switch (static_cast<Rmgr>(rmgr)) {

@@ -19,7 +19,7 @@ using pg::RelTag;
 
 namespace {
 
-void note(OracleCounts& counts, std::string problem) {
+void record_problem(OracleCounts& counts, std::string problem) {
   if (counts.first_problem.empty()) counts.first_problem = std::move(problem);
 }
 
@@ -47,15 +47,15 @@ RedoContext Oracle::context(const RelTag& rel, uint32_t blkno, Lsn end) const {
 PageBytes* Oracle::find_page(const BlockKey& key) {
   if (const auto known = pages_.find(key); known != pages_.end()) return known->second.get();
   const auto limit = base_limit_.find(key.rel);
-  const bool base_has_it = limit == base_limit_.end() || key.blkno < limit->second;
+  const bool is_in_base = limit == base_limit_.end() || key.blkno < limit->second;
   std::optional<PageBytes> page;
-  if (base_ && base_has_it) {
+  if (base_ && is_in_base) {
     RelTag rel = key.rel;
     if (const auto copied = copied_from_.find({rel.spcnode, rel.dbnode}); copied != copied_from_.end())
       std::tie(rel.spcnode, rel.dbnode) = copied->second;
     page = base_->read_block(rel, key.blkno);
   }
-  if (!page && (base_ || !base_has_it || created_.contains(main_fork(key.rel)))) page.emplace();  // zeros
+  if (!page && (base_ || !is_in_base || created_.contains(main_fork(key.rel)))) page.emplace();  // zeros
   if (!page) return nullptr;
   return (pages_[key] = std::make_unique<PageBytes>(*page)).get();
 }
@@ -65,7 +65,7 @@ Status Oracle::replay(const pg::WalRecordView& view) {
   if (record.blocks.empty() && options_.on_record_without_block)
     options_.on_record_without_block(pg::record_type_name(record.rmgr, record.info, options_.pg_version), view.bytes);
   // Older pages are fully known, because pages from the base directory and pages adopted from an image are complete.
-  copied_maps_.note(record, options_.pg_version, view.end_lsn, [](const MapPage&) { return false; });
+  copied_maps_.track_record(record, options_.pg_version, view.end_lsn, [](const MapPage&) { return false; });
   replay_side_effects(record, view.end_lsn);
   for (const pg::BlockRef& ref : record.blocks) replay_block(view, record, ref);
   for_each_vm_effect(record, options_.pg_version, [&](const VmPage& vm) {
@@ -75,7 +75,7 @@ Status Oracle::replay(const pg::WalRecordView& view) {
     ++counts.applied;
     if (Status status = redo_vm_side_effect(record, context(vm.rel, vm.blkno, view.end_lsn), *page); !status) {
       ++counts.refused;
-      note(counts, status.error().message);
+      record_problem(counts, status.error().message);
     }
   });
   replay_slru(record, view.end_lsn);
@@ -91,7 +91,7 @@ void Oracle::replay_block(const pg::WalRecordView& view, const pg::DecodedRecord
   PageBytes* page = find_page(key);
   if (page == nullptr) {
     page = (pages_[key] = std::make_unique<PageBytes>()).get();
-    if (!redo_starts_from_nothing(record, ref)) {
+    if (!redo_initializes_page(record, ref)) {
       ++counts.adopted;
       if (!ref.image || !pg::restore_image(*ref.image, *page)) {
         pages_.erase(key);
@@ -106,7 +106,7 @@ void Oracle::replay_block(const pg::WalRecordView& view, const pg::DecodedRecord
   if (options_.on_redo) options_.on_redo(type, ref, *page, view.bytes);
   if (Status status = redo_block(record, ref, context(ref.rel, ref.blkno, end), *page); !status) {
     ++counts.refused;
-    note(counts, status.error().message);
+    record_problem(counts, status.error().message);
     if (ref.image) (void)pg::restore_image(*ref.image, *page);
   } else if (image_is_page) {
     ++counts.images;
@@ -121,29 +121,29 @@ void Oracle::compare(const pg::DecodedRecord& record, const pg::BlockRef& ref, P
                      const std::string& where) {
   PageBytes image;
   if (Status restored = pg::restore_image(*ref.image, image); !restored) {
-    note(counts, where + ": " + restored.error().message);
+    record_problem(counts, where + ": " + restored.error().message);
     return;
   }
   ++counts.compared;
-  copied_maps_.copy_unknown({ref.rel, ref.blkno}, page, image);
-  PageBytes ours_masked = page;
+  copied_maps_.copy_unknown_bits({ref.rel, ref.blkno}, page, image);
+  PageBytes redo_masked = page;
   PageBytes image_masked = image;
-  const Status mask_ours = mask_page(record.rmgr, record.info, ref.rel, ref.blkno, ours_masked);
-  const Status mask_image = mask_page(record.rmgr, record.info, ref.rel, ref.blkno, image_masked);
-  const std::optional<uint32_t> offset = compare_pages(ours_masked, image_masked);
-  if (mask_ours && mask_image && !offset) return;
+  const Status redo_mask_status = mask_page(record.rmgr, record.info, ref.rel, ref.blkno, redo_masked);
+  const Status image_mask_status = mask_page(record.rmgr, record.info, ref.rel, ref.blkno, image_masked);
+  const std::optional<uint32_t> offset = compare_pages(redo_masked, image_masked);
+  if (redo_mask_status && image_mask_status && !offset) return;
   // PostgreSQL does not order the clearing of a bit with its WAL record, so the check image may lack bits that are
   // still set in our page.
   if (offset && ref.rel.forknum == Fork::kVm && vm_bits_are_subset(image, page)) return;
   ++counts.differences;
-  note(counts, offset ? fmt::format("{}: differs at byte {}: ours {:#04x}, PostgreSQL's {:#04x}", where, *offset,
-                                    static_cast<int>(ours_masked[*offset]), static_cast<int>(image_masked[*offset]))
+  record_problem(counts, offset ? fmt::format("{}: differs at byte {}: ours {:#04x}, PostgreSQL's {:#04x}", where, *offset,
+                                    static_cast<int>(redo_masked[*offset]), static_cast<int>(image_masked[*offset]))
                       : where + ": could not mask the page for comparison");
   pg::set_page_lsn(image, pg::page_lsn(page));
   page = image;  // Continue from the image, so that the difference is counted only once.
 }
 
-void Oracle::forget_relation(const RelTag& main, uint32_t from_block, bool all_forks) {
+void Oracle::drop_pages(const RelTag& main, uint32_t from_block, bool all_forks) {
   for (int fork = 0; fork < pg::kForkCount; ++fork) {
     RelTag rel = main;
     rel.forknum = static_cast<Fork>(fork);
@@ -188,12 +188,12 @@ void Oracle::replay_side_effects(const pg::DecodedRecord& record, Lsn end) {
         created_.insert(main_fork(*created));
         base_limit_.try_emplace(*created, 0);
       } else if (const auto truncate = parse_smgr_truncate(record)) {
-        forget_relation(truncate->rel, truncate->nblocks, /*all_forks=*/false);
+        drop_pages(truncate->rel, truncate->nblocks, /*all_forks=*/false);
       }
       break;
     case pg::Rmgr::kXact:
       if (const auto xact = parse_xact_end(record, options_.pg_version))
-        for (const RelTag& rel : xact->dropped_rels) forget_relation(rel, 0, /*all_forks=*/true);
+        for (const RelTag& rel : xact->dropped_rels) drop_pages(rel, 0, /*all_forks=*/true);
       break;
     case pg::Rmgr::kDbase:
       if (const auto dbase = parse_dbase(record, options_.pg_version); dbase && dbase->op == DbaseOp::kCreateFileCopy)
@@ -210,22 +210,22 @@ void Oracle::replay_side_effects(const pg::DecodedRecord& record, Lsn end) {
 
 void Oracle::replay_slru(const pg::DecodedRecord& record, Lsn end) {
   OracleCounts& counts = counts_["(SLRU pages)"];
-  const Status named = for_each_slru_effect(record, options_.pg_version, [&](const SlruEffect& effect) {
+  const Status status = for_each_slru_effect(record, options_.pg_version, [&](const SlruEffect& effect) {
     if (effect.segment.kind == pg::SlruKind::kCommitTs && !options_.track_commit_timestamp) return;
     const SlruKey key{effect.segment, effect.page_in_segment};
-    auto [page, fresh] = slru_pages_.try_emplace(key);
-    if (fresh && !effect.will_init && base_)
+    auto [page, inserted] = slru_pages_.try_emplace(key);
+    if (inserted && !effect.will_init && base_)
       page->second = base_->read_slru_page(effect.segment, effect.page_in_segment).value_or(PageBytes{});
     ++counts.applied;
     if (Status status = redo_slru_page(record, effect.segment, effect.page_in_segment, context({}, 0, end), page->second);
         !status) {
       ++counts.refused;
-      note(counts, status.error().message);
+      record_problem(counts, status.error().message);
     }
   });
-  if (!named) {
+  if (!status) {
     ++counts.refused;
-    note(counts, named.error().message);
+    record_problem(counts, status.error().message);
   }
 }
 

@@ -100,7 +100,7 @@ class Oracle {
                const std::string& where);
   void replay_side_effects(const pg::DecodedRecord& record, Lsn end);
   void replay_slru(const pg::DecodedRecord& record, Lsn end);
-  void forget_relation(const pg::RelTag& main, uint32_t from_block, bool all_forks);
+  void drop_pages(const pg::RelTag& main, uint32_t from_block, bool all_forks);
   void copy_database(uint32_t src_spc, uint32_t src_db, uint32_t dst_spc, uint32_t dst_db);
   RedoContext context(const pg::RelTag& rel, uint32_t blkno, Lsn end) const;
 

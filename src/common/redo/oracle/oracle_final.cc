@@ -20,16 +20,16 @@ namespace {
 Rmgr classify_page(ByteView page) {
   const uint32_t special = pg::page_special(page);
   if (special > pg::kBlockSize - 8) return Rmgr::kHeap;
-  const auto mark = load<uint16_t>(page.data() + pg::kBlockSize - 2);
+  const auto page_id = load<uint16_t>(page.data() + pg::kBlockSize - 2);
   switch (pg::kBlockSize - special) {
     case 8:
       if (load<uint32_t>(page.data() + special) == 0x1717) return Rmgr::kSeq;
-      if (mark == 0xFF82) return Rmgr::kSpgist;
-      if (mark >= 0xF091 && mark <= 0xF093) return Rmgr::kBrin;
+      if (page_id == 0xFF82) return Rmgr::kSpgist;
+      if (page_id >= 0xF091 && page_id <= 0xF093) return Rmgr::kBrin;
       return Rmgr::kGin;
     case 16:
-      if (mark == 0xFF80) return Rmgr::kHash;
-      if (mark == 0xFF81) return Rmgr::kGist;
+      if (page_id == 0xFF80) return Rmgr::kHash;
+      if (page_id == 0xFF81) return Rmgr::kGist;
       return Rmgr::kBtree;
     default: return Rmgr::kGeneric;
   }
@@ -37,21 +37,21 @@ Rmgr classify_page(ByteView page) {
 
 // Compares the fields that are masked in check images but are reliable in a stopped cluster: PD_ALL_VISIBLE, the delete
 // xid of a GIN page, and GiST's NSN and follow-right flag.
-std::optional<std::string> compare_unproven(Rmgr kind, const PageBytes& ours, const PageBytes& theirs) {
+std::optional<std::string> compare_masked_fields(Rmgr kind, const PageBytes& redo_page, const PageBytes& postgres_page) {
   const auto all_visible = [](const PageBytes& page) { return (pg::page_flags(page) & pg::kPdAllVisible) != 0; };
-  if (kind == Rmgr::kHeap && all_visible(ours) != all_visible(theirs))
-    return fmt::format("PD_ALL_VISIBLE: ours {}, PostgreSQL's {}", all_visible(ours), all_visible(theirs));
-  if (kind == Rmgr::kGin && pg::page_prune_xid(ours) != pg::page_prune_xid(theirs)) return "GIN delete xid differs";
+  if (kind == Rmgr::kHeap && all_visible(redo_page) != all_visible(postgres_page))
+    return fmt::format("PD_ALL_VISIBLE: ours {}, PostgreSQL's {}", all_visible(redo_page), all_visible(postgres_page));
+  if (kind == Rmgr::kGin && pg::page_prune_xid(redo_page) != pg::page_prune_xid(postgres_page)) return "GIN delete xid differs";
   if (kind != Rmgr::kGist) return std::nullopt;
   const size_t nsn_at = pg::kBlockSize - 16;
-  if (std::memcmp(ours.data() + nsn_at, theirs.data() + nsn_at, 8) != 0) return "GiST NSN differs";
-  if (((ours[nsn_at + 12] ^ theirs[nsn_at + 12]) & std::byte{0x08}) != std::byte{0}) return "GiST follow-right flag differs";
+  if (std::memcmp(redo_page.data() + nsn_at, postgres_page.data() + nsn_at, 8) != 0) return "GiST NSN differs";
+  if (((redo_page[nsn_at + 12] ^ postgres_page[nsn_at + 12]) & std::byte{0x08}) != std::byte{0}) return "GiST follow-right flag differs";
   return std::nullopt;
 }
 
 // PostgreSQL makes an empty SP-GiST page a leaf or inner page without logging it until the first tuple is inserted.
-bool is_empty_spgist(Rmgr kind, const PageBytes& ours, const PageBytes& theirs) {
-  return kind == Rmgr::kSpgist && pg::page_item_count(ours) == 0 && pg::page_item_count(theirs) == 0;
+bool is_empty_spgist(Rmgr kind, const PageBytes& redo_page, const PageBytes& postgres_page) {
+  return kind == Rmgr::kSpgist && pg::page_item_count(redo_page) == 0 && pg::page_item_count(postgres_page) == 0;
 }
 
 // Returns whether PostgreSQL changes the page without logging it. Such pages differ on its own standbys too.
@@ -94,43 +94,43 @@ std::map<std::string, OracleCounts> Oracle::compare_with(const std::filesystem::
   std::map<pg::RelTag, bool> exists;
   for (const auto& [key, page] : pages_) {
     if (key.rel.forknum == pg::Fork::kFsm) continue;  // The free space map is not fully WAL-logged.
-    auto [known, fresh] = exists.try_emplace(key.rel);
-    if (fresh) known->second = final_state.has_relation(key.rel);
+    auto [known, inserted] = exists.try_emplace(key.rel);
+    if (inserted) known->second = final_state.has_relation(key.rel);
     if (!known->second) continue;  // dropped in a way that this oracle does not follow (DROP DATABASE)
     const bool vm = key.rel.forknum == pg::Fork::kVm;
     const std::string where = fmt::format("{} blk {}", pg::to_string(key.rel), key.blkno);
-    const std::optional<PageBytes> theirs = final_state.read_block(key.rel, key.blkno);
-    if (!theirs) {
+    const std::optional<PageBytes> postgres_page = final_state.read_block(key.rel, key.blkno);
+    if (!postgres_page) {
       // The oracle may have created an all-zero page for a side effect. PostgreSQL does not have such a page.
       if (!pg::page_is_new(*page)) count_difference(result["(pages that PostgreSQL does not have)"], where);
       continue;
     }
-    const Rmgr kind = vm ? Rmgr::kHeap : classify_page(*theirs);
-    if (is_never_logged(kind, key.blkno) || is_empty_spgist(kind, *page, *theirs)) continue;
+    const Rmgr kind = vm ? Rmgr::kHeap : classify_page(*postgres_page);
+    if (is_never_logged(kind, key.blkno) || is_empty_spgist(kind, *page, *postgres_page)) continue;
     OracleCounts& counts = result[vm ? "final visibility map" : fmt::format("final {}", pg::rmgr_name(static_cast<uint8_t>(kind)))];
     ++counts.compared;
-    PageBytes ours_masked = *page;
-    PageBytes theirs_masked = *theirs;
-    copied_maps_.copy_unknown({key.rel, key.blkno}, ours_masked, theirs_masked);
-    const Status mask_ours = mask_page(static_cast<uint8_t>(kind), 0, key.rel, key.blkno, ours_masked);
-    const Status mask_theirs = mask_page(static_cast<uint8_t>(kind), 0, key.rel, key.blkno, theirs_masked);
-    if (const auto offset = compare_pages(ours_masked, theirs_masked))
+    PageBytes redo_masked = *page;
+    PageBytes postgres_masked = *postgres_page;
+    copied_maps_.copy_unknown_bits({key.rel, key.blkno}, redo_masked, postgres_masked);
+    const Status redo_mask_status = mask_page(static_cast<uint8_t>(kind), 0, key.rel, key.blkno, redo_masked);
+    const Status postgres_mask_status = mask_page(static_cast<uint8_t>(kind), 0, key.rel, key.blkno, postgres_masked);
+    if (const auto offset = compare_pages(redo_masked, postgres_masked))
       count_difference(counts, fmt::format("{}: differs at byte {}: ours {:#04x}, PostgreSQL's {:#04x}", where, *offset,
-                                           static_cast<int>(ours_masked[*offset]), static_cast<int>(theirs_masked[*offset])));
-    else if (!mask_ours || !mask_theirs)
+                                           static_cast<int>(redo_masked[*offset]), static_cast<int>(postgres_masked[*offset])));
+    else if (!redo_mask_status || !postgres_mask_status)
       count_difference(counts, where + ": could not mask the page for comparison");
-    else if (const auto unproven = vm ? std::nullopt : compare_unproven(kind, *page, *theirs))
-      count_difference(counts, where + ": " + *unproven);
+    else if (const auto field_difference = vm ? std::nullopt : compare_masked_fields(kind, *page, *postgres_page))
+      count_difference(counts, where + ": " + *field_difference);
   }
   for (const auto& [key, page] : slru_pages_) {
-    const auto theirs = final_state.read_slru_page(key.first, key.second);
-    if (!theirs) continue;  // truncated away
-    OracleCounts& counts = result[fmt::format("final {}", pg::slru_folder(key.first.kind))];
+    const auto postgres_page = final_state.read_slru_page(key.first, key.second);
+    if (!postgres_page) continue;  // truncated away
+    OracleCounts& counts = result[fmt::format("final {}", pg::slru_dir(key.first.kind))];
     ++counts.compared;
-    if (const auto offset = compare_pages(page, *theirs))
+    if (const auto offset = compare_pages(page, *postgres_page))
       count_difference(counts, fmt::format("{} page {}: differs at byte {}: ours {:#04x}, PostgreSQL's {:#04x}",
                                            pg::to_string(key.first), key.second, *offset,
-                                           static_cast<int>(page[*offset]), static_cast<int>((*theirs)[*offset])));
+                                           static_cast<int>(page[*offset]), static_cast<int>((*postgres_page)[*offset])));
   }
   result["final map bits and PD_ALL_VISIBLE"] = check_map_bits();
   return result;

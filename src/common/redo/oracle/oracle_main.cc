@@ -87,13 +87,13 @@ Result<bool> run(Arguments arguments) {
              format_counts(oracle.counts()));
   print_types_without_comparison(oracle, arguments.options.pg_version);
   OracleCounts sum = oracle.total();
-  bool right = wal.records > 0 && sum.differences == 0 && sum.refused == 0;
+  bool passed = wal.records > 0 && sum.differences == 0 && sum.refused == 0;
   if (!arguments.final_directory.empty()) {
     const auto final_counts = oracle.compare_with(arguments.final_directory);
     fmt::print("{}\n", format_counts(final_counts));
-    for (const auto& [kind, counts] : final_counts) right = right && counts.differences == 0;
+    for (const auto& [kind, counts] : final_counts) passed = passed && counts.differences == 0;
   }
-  return right;
+  return passed;
 }
 
 }  // namespace
@@ -111,10 +111,10 @@ int main(int argc, char** argv) {
   app.add_flag("--hints", arguments.options.data_checksums_or_wal_log_hints, "The cluster has data checksums or wal_log_hints enabled.");
   app.add_flag("--commit-ts", arguments.options.track_commit_timestamp, "The cluster has track_commit_timestamp enabled.");
   CLI11_PARSE(app, argc, argv);
-  const auto right = helium::redo::run(arguments);
-  if (!right) {
-    fmt::print(stderr, "redo_oracle: {}\n", right.error().full_text());
+  const auto passed = helium::redo::run(arguments);
+  if (!passed) {
+    fmt::print(stderr, "redo_oracle: {}\n", passed.error().full_text());
     return 2;
   }
-  return *right ? 0 : 1;
+  return *passed ? 0 : 1;
 }

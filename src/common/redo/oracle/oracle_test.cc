@@ -59,7 +59,7 @@ TEST_P(RecordedWal, ReplaysWithoutADifferenceAndShowsEveryKindOfBlock) {
 
 // Goal: the oracle detects a visibility map bit whose heap page is not all-visible.
 // Method: VISIBLE sets both. A corrupt INSERT then reinitializes the page without the flag that clears the map bit.
-TEST(Oracle, AMapBitWithoutItsPagesFlagIsSeen) {
+TEST(Oracle, DetectsAMapBitWithoutPdAllVisible) {
   const auto record = [](uint8_t rmgr, uint8_t info, std::initializer_list<std::pair<uint8_t, uint8_t>> blocks, ByteView data,
                          ByteView main) {
     ByteWriter wal;
@@ -103,7 +103,7 @@ TEST(Oracle, AMapBitWithoutItsPagesFlagIsSeen) {
 }
 
 // Goal: the oracle detects a wrong page. Method: one byte of a record's check image is altered.
-TEST(Oracle, AWrongByteIsSeen) {
+TEST(Oracle, DetectsAWrongPageByte) {
   PageBytes image = testing::empty_page();
   testing::TestRecord first(pg::Rmgr::kHeap, 0x80, testing::pack<uint16_t, uint8_t>(1, 0));
   first.block(0, 0, testing::heap_tuple_data("right"), /*will_init=*/true);

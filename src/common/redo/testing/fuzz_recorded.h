@@ -64,14 +64,14 @@ class RecordedFuzz {
     std::map<std::string, int> seen;
     OracleOptions options;
     options.pg_version = file.version;
-    const auto wanted = [&](const std::string& type, ByteView record) {
+    const auto should_sample = [&](const std::string& type, ByteView record) {
       return rmgrs.contains(static_cast<pg::Rmgr>(record[17])) && ++seen[type] <= kPerType;
     };
     options.on_redo = [&](const std::string& type, const pg::BlockRef&, const PageBytes& page, ByteView record) {
-      if (wanted(type, record)) samples_.push_back({page, Bytes(record.begin(), record.end()), file.version});
+      if (should_sample(type, record)) samples_.push_back({page, Bytes(record.begin(), record.end()), file.version});
     };
     options.on_record_without_block = [&](const std::string& type, ByteView record) {
-      if (record.size() > 24 && wanted(type, record))
+      if (record.size() > 24 && should_sample(type, record))
         samples_.push_back({PageBytes{}, Bytes(record.begin(), record.end()), file.version});
     };
     Oracle oracle(options);

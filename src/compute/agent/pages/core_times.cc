@@ -7,7 +7,7 @@
 #include <numeric>
 #include <sstream>
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 // Returns true if the cgroup or one of its ancestors has a CPU quota. `line` is from /proc/self/cgroup and has the form
@@ -31,8 +31,8 @@ std::optional<CoreTimes> read_core_times(const std::filesystem::path& root) {
   for (std::string line; std::getline(cgroups, line);) {
     if (has_quota(line, root / "sys/fs/cgroup")) return std::nullopt;
   }
-  cpu_set_t ours;
-  if (::sched_getaffinity(0, sizeof ours, &ours) != 0) return std::nullopt;
+  cpu_set_t allowed_cores;
+  if (::sched_getaffinity(0, sizeof allowed_cores, &allowed_cores) != 0) return std::nullopt;
   CoreTimes times;
   std::ifstream stat(root / "proc/stat");
   for (std::string line; std::getline(stat, line) && line.starts_with("cpu");) {
@@ -42,12 +42,12 @@ std::optional<CoreTimes> read_core_times(const std::filesystem::path& root) {
     std::array<uint64_t, 8> ticks{};  // user, nice, system, idle, iowait, irq, softirq, steal
     fields >> core;
     for (uint64_t& each : ticks) fields >> each;
-    if (!fields || !CPU_ISSET(core, &ours)) continue;
+    if (!fields || !CPU_ISSET(core, &allowed_cores)) continue;
     ++times.cores;
     times.idle += ticks[3] + ticks[4];
-    times.all += std::reduce(ticks.begin(), ticks.end());
+    times.total += std::reduce(ticks.begin(), ticks.end());
   }
   return times.cores > 0 ? std::optional(times) : std::nullopt;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -5,7 +5,7 @@
 
 #include "common/pg/constants.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 constexpr uint32_t kFirstSharedCatalogs[] = {
@@ -35,17 +35,17 @@ constexpr uint32_t kFirstCatalogs[] = {
 std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstrap) {
   constexpr std::string_view kBase = "base/";
   std::set<uint32_t> databases;
-  for (const std::string& folder : bootstrap.folders)
-    if (folder.starts_with(kBase)) databases.insert(static_cast<uint32_t>(std::strtoul(folder.c_str() + kBase.size(), nullptr, 10)));
+  for (const std::string& dir : bootstrap.dirs)
+    if (dir.starts_with(kBase)) databases.insert(static_cast<uint32_t>(std::strtoul(dir.c_str() + kBase.size(), nullptr, 10)));
   std::vector<vfs::RelationId> catalogs;
   for (const uint32_t relnode : kFirstSharedCatalogs) catalogs.push_back({0, pg::kGlobalTablespace, relnode});
   const auto add = [&](uint32_t database) {
     for (const uint32_t relnode : kFirstCatalogs) catalogs.push_back({database, pg::kDefaultTablespace, relnode});
   };
-  const auto of_a_user = databases.lower_bound(pg::kFirstNormalObjectId);
-  if (of_a_user != databases.begin()) add(*std::prev(of_a_user));  // initdb creates "postgres" last.
-  if (of_a_user != databases.end()) add(*of_a_user);
+  const auto first_user_database = databases.lower_bound(pg::kFirstNormalObjectId);
+  if (first_user_database != databases.begin()) add(*std::prev(first_user_database));  // initdb creates "postgres" last.
+  if (first_user_database != databases.end()) add(*first_user_database);
   return catalogs;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

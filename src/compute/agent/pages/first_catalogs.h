@@ -14,10 +14,10 @@
 #include "compute/vfs/warm_start/cache_manifest.h"
 #include "common/wire/page_service.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 // Returns the shared catalogs, the catalogs of the database "postgres" (for the agent's session), and those of the
 // oldest user database (the one created with the project).
 std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstrap);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

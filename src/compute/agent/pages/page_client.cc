@@ -11,14 +11,14 @@
 #include "common/base/threads/backoff.h"
 #include "common/base/threads/mutex.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 using std::chrono::milliseconds;
 
 constexpr Backoff kReconnectBackoff{milliseconds(5), milliseconds(500)};
 constexpr milliseconds kConnectTimeout{2000};
-constexpr milliseconds kGreetingTimeout{2000};
+constexpr milliseconds kHandshakeTimeout{2000};
 constexpr Backoff kRequestBackoff{milliseconds(20), milliseconds(1000)};
 constexpr size_t kReceiveBuffer = 64 * 1024;  // Initial size.
 constexpr uint16_t kVersionWithoutProgress = 2;
@@ -26,11 +26,11 @@ constexpr uint16_t kVersionWithoutHistory = 3;
 // Only one progress request is outstanding, and no read uses this id.
 constexpr uint64_t kProgressRequestId = UINT64_MAX;
 
-bool time_may_cure(ErrorCode code) {
+bool is_retryable_code(ErrorCode code) {
   return code == ErrorCode::kUnavailable || code == ErrorCode::kTimeout || code == ErrorCode::kCanceled;
 }
 
-bool is_definite_refusal(ErrorCode code) {
+bool is_permanent_refusal(ErrorCode code) {
   return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kTooNew || code == ErrorCode::kCorrupt;
 }
 
@@ -66,24 +66,24 @@ void PageClient::stop() {
 
 PageClient::Metrics PageClient::metrics() const {
   const MutexLock lock(mutex_);
-  return Metrics{next_id_.load() - 1, answers_.load(), connects_.load(), retries_.load(), pending_.size()};
+  return Metrics{next_id_.load() - 1, responses_.load(), connects_.load(), retries_.load(), pending_.size()};
 }
 
-std::optional<PageClient::Unanswered> PageClient::oldest_unanswered() const {
+std::optional<PageClient::OutstandingRequest> PageClient::oldest_outstanding() const {
   const MutexLock lock(mutex_);
   if (pending_.empty()) return std::nullopt;
   const Pending& oldest = std::ranges::min_element(pending_, {}, [](const auto& each) { return each.second.first_id; })->second;
-  if (socket_) return Unanswered{oldest.first_id, oldest.why.empty() ? "no response" : oldest.why};
-  return Unanswered{oldest.first_id, why_not_connected_.empty() ? "no connection" : "no connection: " + why_not_connected_};
+  if (socket_) return OutstandingRequest{oldest.first_id, oldest.reason.empty() ? "no response" : oldest.reason};
+  return OutstandingRequest{oldest.first_id, connect_error_.empty() ? "no connection" : "no connection: " + connect_error_};
 }
 
 void PageClient::set_pageservers(std::vector<HostPort> pageservers) {
   const MutexLock lock(mutex_);
   pageservers_ = std::move(pageservers);
-  leave_if_unwanted();
+  disconnect_if_obsolete();
 }
 
-void PageClient::leave_if_unwanted() {
+void PageClient::disconnect_if_obsolete() {
   if (socket_ && (stopping_ || std::ranges::count(pageservers_, connected_to_) == 0)) shutdown_socket(*socket_);
 }
 
@@ -94,18 +94,18 @@ HostPort PageClient::pageserver() const {
 
 wire::ProgressReply PageClient::progress() const {
   const MutexLock lock(mutex_);
-  return socket_ && Clock::now() - progress_at_ < kProgressLife ? progress_ : wire::ProgressReply();
+  return socket_ && Clock::now() - progress_at_ < kProgressMaxAge ? progress_ : wire::ProgressReply();
 }
 
 // ---- Sending
 
-void PageClient::ask_progress(wire::ProgressRequest request) {
+void PageClient::request_progress(wire::ProgressRequest request) {
   request.request_id = kProgressRequestId;
   const MutexLock lock(mutex_);
-  if (socket_ && std::exchange(may_ask_progress_, false)) send_now_or_later(wire::encode(request));
+  if (socket_ && std::exchange(may_request_progress_, false)) send_or_queue(wire::encode(request));
 }
 
-void PageClient::post(uint64_t id, Bytes frame, Done done, const PageRetry& retry) {
+void PageClient::post(uint64_t id, Bytes frame, Callback done, const PageRetry& retry) {
   std::optional<Error> refused;
   {
     const MutexLock lock(mutex_);
@@ -116,13 +116,13 @@ void PageClient::post(uint64_t id, Bytes frame, Done done, const PageRetry& retr
       pending.done = std::move(done);
       pending.frame = std::move(frame);
       pending.first_id = retry.first_id != 0 ? retry.first_id : id;
-      pending.why = retry.why;
+      pending.reason = retry.reason;
       if (retry.delay.count() > 0) {
         pending.retry_at = Clock::now() + retry.delay;
         pending.waits_for_retry = true;
         changed_.notify_all();
       } else if (socket_) {
-        send_now_or_later(pending.frame);
+        send_or_queue(pending.frame);
       }
     }
   }
@@ -130,7 +130,7 @@ void PageClient::post(uint64_t id, Bytes frame, Done done, const PageRetry& retr
 }
 
 // Sends from the caller's thread if that does not block, which saves one thread switch per page.
-void PageClient::send_now_or_later(ByteView frame) {
+void PageClient::send_or_queue(ByteView frame) {
   if (!sender_busy_ && unsent_.empty()) {
     const ssize_t sent = ::send(socket_->get(), frame.data(), frame.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
     if (sent > 0) frame = frame.subspan(static_cast<size_t>(sent));
@@ -185,41 +185,41 @@ void PageClient::run_sender() {
 // ---- Receiving
 
 // Tries each pageserver in turn. The returned error is a definite refusal only if every pageserver refused.
-Result<PageClient::Link> PageClient::connect_any() {
+Result<PageClient::Connection> PageClient::connect_any() {
   MutexLock lock(mutex_);
   const std::vector<HostPort> pageservers = pageservers_;
   lock.unlock();
-  std::optional<Error> why;
+  std::optional<Error> best_error;
   for (const HostPort& pageserver : pageservers) {
-    Result<Link> link = connect(pageserver, wire::kPageServiceVersion);
+    Result<Connection> link = connect(pageserver, wire::kPageServiceVersion);
     for (const uint16_t older : {kVersionWithoutHistory, kVersionWithoutProgress})
       if (!link && link.error().code == ErrorCode::kTooNew) link = connect(pageserver, older);
-    if (link || is_final(link.error())) return link;
-    if (!why || is_definite_refusal(why->code)) why = std::move(link).error().context("pageserver at " + to_string(pageserver));
+    if (link || is_fatal(link.error())) return link;
+    if (!best_error || is_permanent_refusal(best_error->code)) best_error = std::move(link).error().context("pageserver at " + to_string(pageserver));
   }
-  return fail(std::move(*why));
+  return fail(std::move(*best_error));
 }
 
-Result<PageClient::Link> PageClient::connect(const HostPort& pageserver, uint16_t version) {
-  HELIUM_ASSIGN(Fd socket, auth::connect_to_daemon(pageserver, auth::own_pass(), kConnectTimeout));
-  notice_dead_peers(socket);
-  HELIUM_TRY(greet(socket, version));
-  return Link{std::make_shared<Fd>(std::move(socket)), pageserver, version};
+Result<PageClient::Connection> PageClient::connect(const HostPort& pageserver, uint16_t version) {
+  HELIUM_ASSIGN(Fd socket, auth::connect_to_daemon(pageserver, auth::own_client_token(), kConnectTimeout));
+  enable_keepalive(socket);
+  HELIUM_TRY(handshake(socket, version));
+  return Connection{std::make_shared<Fd>(std::move(socket)), pageserver, version};
 }
 
-Status PageClient::greet(const Fd& socket, uint16_t version) {
-  set_recv_timeout(socket, kGreetingTimeout);
-  Bytes greeting;
-  if (own_cluster().is_known() || auth::is_on()) greeting = wire::encode(wire::ClusterName{own_cluster(), auth::own_pass().token});
+Status PageClient::handshake(const Fd& socket, uint16_t version) {
+  set_recv_timeout(socket, kHandshakeTimeout);
+  Bytes handshake_bytes;
+  if (own_cluster().is_known() || auth::is_enabled()) handshake_bytes = wire::encode(wire::ClusterName{own_cluster(), auth::own_client_token().token});
   const auto last_terms = std::span(options_.history).last(std::min(options_.history.size(), wire::kMaxHelloTerms));
   const Bytes hello = wire::encode(
       wire::Hello{options_.timeline, options_.term, options_.primary, version, {last_terms.begin(), last_terms.end()}});
-  greeting.insert(greeting.end(), hello.begin(), hello.end());
-  HELIUM_TRY(send_all(socket, greeting));
+  handshake_bytes.insert(handshake_bytes.end(), hello.begin(), hello.end());
+  HELIUM_TRY(send_all(socket, handshake_bytes));
   Bytes payload;
-  HELIUM_ASSIGN(const wire::ServerMessage answer, receive_message(socket, payload));
-  if (const auto* error = std::get_if<wire::ErrorReply>(&answer)) return fail(error->error);
-  const auto* ack = std::get_if<wire::HelloAck>(&answer);
+  HELIUM_ASSIGN(const wire::ServerMessage response, receive_message(socket, payload));
+  if (const auto* error = std::get_if<wire::ErrorReply>(&response)) return fail(error->error);
+  const auto* ack = std::get_if<wire::HelloAck>(&response);
   if (ack == nullptr) return fail(ErrorCode::kCorrupt, "the pageserver sent an unexpected response to the handshake");
   if (ack->pg_version != static_cast<uint32_t>(options_.pg_version)) {
     return fail(ErrorCode::kInvalid, fmt::format("the timeline uses PostgreSQL {}, but the endpoint uses PostgreSQL "
@@ -230,18 +230,18 @@ Status PageClient::greet(const Fd& socket, uint16_t version) {
   return {};
 }
 
-void PageClient::adopt(const Link& link) {
+void PageClient::use_connection(const Connection& link) {
   const MutexLock lock(mutex_);
   socket_ = link.socket;
   connected_to_ = link.pageserver;
-  may_ask_progress_ = link.version > kVersionWithoutProgress;
+  may_request_progress_ = link.version > kVersionWithoutProgress;
   progress_ = {};
   unsent_.clear();
   for (auto& [id, pending] : pending_) {
     pending.waits_for_retry = false;
     unsent_.insert(unsent_.end(), pending.frame.begin(), pending.frame.end());
   }
-  leave_if_unwanted();
+  disconnect_if_obsolete();
   was_connected_ = true;
   changed_.notify_all();
 }
@@ -253,17 +253,17 @@ bool PageClient::wait_unless_stopping(milliseconds time) {
 
 void PageClient::run_reader() {
   milliseconds backoff = kReconnectBackoff.first;
-  bool complained = false;
+  bool has_logged = false;
   do {
-    const Result<Link> connection = connect_any();
+    const Result<Connection> connection = connect_any();
     if (connection) {
-      complained = false;
+      has_logged = false;
       backoff = kReconnectBackoff.first;
       connects_.fetch_add(1);
       const std::shared_ptr<Fd>& socket = connection->socket;
-      adopt(*connection);
+      use_connection(*connection);
       connected_ = true;
-      const Status ended = read_answers(*socket);
+      const Status ended = read_responses(*socket);
       connected_ = false;
       {
         // The sender thread may be in the middle of a frame on the old socket, so the socket is only shut down here,
@@ -271,24 +271,24 @@ void PageClient::run_reader() {
         shutdown_socket(*socket);
         MutexLock lock(mutex_);
         socket_.reset();
-        why_not_connected_ = ended.error().message;
+        connect_error_ = ended.error().message;
         changed_.notify_all();
       }
-      if (is_final(ended.error())) return report_fenced(ended.error());
+      if (is_fatal(ended.error())) return report_fatal_error(ended.error());
       log::info("pageserver connection lost", {{"pageserver", to_string(connection->pageserver)}, {"error", ended.error()}});
     } else {
       const Error& error = connection.error();
-      if (is_final(error)) return report_fenced(error);
+      if (is_fatal(error)) return report_fatal_error(error);
       bool first = false;
       {
         const MutexLock lock(mutex_);
         first = !was_connected_;
-        why_not_connected_ = error.message;
+        connect_error_ = error.message;
       }
-      if (first && is_definite_refusal(error.code)) fail_all(error);
-      if (!complained) {
+      if (first && is_permanent_refusal(error.code)) fail_all(error);
+      if (!has_logged) {
         log::info("could not connect to the pageserver, retrying", {{"error", error}});
-        complained = true;
+        has_logged = true;
       }
     }
     backoff = kReconnectBackoff.next(backoff);
@@ -296,7 +296,7 @@ void PageClient::run_reader() {
 }
 
 // Reads and dispatches responses until the connection ends, and returns the reason as an error.
-Status PageClient::read_answers(const Fd& socket) {
+Status PageClient::read_responses(const Fd& socket) {
   Bytes buffer(kReceiveBuffer);
   wire::ReplyAssembler assembler;
   size_t begin = 0;
@@ -316,7 +316,7 @@ Status PageClient::read_answers(const Fd& socket) {
       begin += frame;
       if (!message) continue;
       if (const auto* error = std::get_if<wire::ErrorReply>(&*message)) {
-        if (is_final(error->error)) return fail(error->error);
+        if (is_fatal(error->error)) return fail(error->error);
         if (error->request_id == 0) return fail(error->error);
       }
       dispatch(*message);
@@ -324,9 +324,9 @@ Status PageClient::read_answers(const Fd& socket) {
     std::memmove(buffer.data(), buffer.data() + begin, end - begin);
     end -= begin;
     begin = 0;
-    HELIUM_ASSIGN(const size_t got, recv_some(socket, MutableByteView(buffer).subspan(end)));
-    if (got == 0) return fail(ErrorCode::kClosed, "the pageserver closed the connection");
-    end += got;
+    HELIUM_ASSIGN(const size_t received_bytes, recv_some(socket, MutableByteView(buffer).subspan(end)));
+    if (received_bytes == 0) return fail(ErrorCode::kClosed, "the pageserver closed the connection");
+    end += received_bytes;
   }
 }
 
@@ -339,7 +339,7 @@ void PageClient::retry_later(std::map<uint64_t, Pending>::iterator it) {
 }
 
 void PageClient::dispatch(const wire::ServerMessage& message) {
-  Done done;
+  Callback done;
   const auto* error = std::get_if<wire::ErrorReply>(&message);
   {
     const MutexLock lock(mutex_);
@@ -347,19 +347,19 @@ void PageClient::dispatch(const wire::ServerMessage& message) {
       const auto* progress = std::get_if<wire::ProgressReply>(&message);
       progress_ = progress != nullptr ? *progress : wire::ProgressReply();
       progress_at_ = Clock::now();
-      may_ask_progress_ = true;
+      may_request_progress_ = true;
       return;
     }
     const auto it = pending_.find(wire::request_id_of(message));
     if (it == pending_.end()) return;  // A duplicate response to a request that was sent twice.
-    if (error != nullptr && time_may_cure(error->error.code)) {
-      it->second.why = error->error.message;
+    if (error != nullptr && is_retryable_code(error->error.code)) {
+      it->second.reason = error->error.message;
       return retry_later(it);
     }
     done = std::move(it->second.done);
     pending_.erase(it);
   }
-  answers_.fetch_add(1, std::memory_order_relaxed);
+  responses_.fetch_add(1, std::memory_order_relaxed);
   if (error != nullptr) {
     done(fail(error->error));
   } else {
@@ -367,11 +367,11 @@ void PageClient::dispatch(const wire::ServerMessage& message) {
   }
 }
 
-bool PageClient::is_final(const Error& error) const {
+bool PageClient::is_fatal(const Error& error) const {
   return error.code == ErrorCode::kFenced || (error.code == ErrorCode::kExists && options_.primary);
 }
 
-void PageClient::report_fenced(const Error& error) {
+void PageClient::report_fatal_error(const Error& error) {
   {
     const MutexLock lock(mutex_);
     final_error_ = error;
@@ -391,4 +391,4 @@ void PageClient::fail_all(const Error& error) {
   for (auto& [id, pending] : failed) pending.done(fail(error));
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -37,13 +37,13 @@
 #include "common/io/net.h"
 #include "common/wire/page_service.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 // Describes a request that retries a failed one.
 struct PageRetry {
   std::chrono::milliseconds delay{0};
   uint64_t first_id = 0;
-  std::string why;
+  std::string reason;
 };
 
 class PageClient {
@@ -61,11 +61,11 @@ class PageClient {
     std::function<void(const Error&)> on_history_conflict{};
   };
   // Receives the response to a request. Views in the message are valid only during the call.
-  using Done = std::function<void(Result<const wire::ServerMessage*>)>;
+  using Callback = std::function<void(Result<const wire::ServerMessage*>)>;
 
   struct Metrics {
     uint64_t requests = 0;
-    uint64_t answers = 0;
+    uint64_t responses = 0;
     uint64_t connects = 0;   // Successful handshakes.
     uint64_t retries = 0;    // Requests resent after a retryable error.
     uint64_t in_flight = 0;
@@ -77,16 +77,16 @@ class PageClient {
   PageClient& operator=(const PageClient&) = delete;
 
   // These methods assign the request id and send the request. A PageRetry with a delay postpones the sending.
-  void send(wire::RelInfoRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
-  void send(wire::ListRelsRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
-  void send(wire::GetPagesRequest request, Done done, const PageRetry& retry = {}) {
+  void send(wire::RelInfoRequest request, Callback done) { enqueue(std::move(request), std::move(done)); }
+  void send(wire::ListRelsRequest request, Callback done) { enqueue(std::move(request), std::move(done)); }
+  void send(wire::GetPagesRequest request, Callback done, const PageRetry& retry = {}) {
     enqueue(std::move(request), std::move(done), retry);
   }
-  void send(wire::ListSlruRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
-  void send(wire::BootstrapRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
-  void send(wire::BootstrapFilesRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
+  void send(wire::ListSlruRequest request, Callback done) { enqueue(std::move(request), std::move(done)); }
+  void send(wire::BootstrapRequest request, Callback done) { enqueue(std::move(request), std::move(done)); }
+  void send(wire::BootstrapFilesRequest request, Callback done) { enqueue(std::move(request), std::move(done)); }
 
-  // Extracts a reply of the given type from the argument of a `Done` callback.
+  // Extracts a reply of the given type from the argument of a `Callback` callback.
   template <typename Reply>
   static Result<Reply> reply_of(const Result<const wire::ServerMessage*>& message) {
     if (!message) return fail(message.error());
@@ -97,7 +97,7 @@ class PageClient {
   // Sends a request and waits for a reply of the given type.
   template <typename Reply, typename Request>
   Result<Reply> call(Request request) {
-    return wait_for<Reply>([&](Done done) { send(std::move(request), std::move(done)); });
+    return wait_for<Reply>([&](Callback done) { send(std::move(request), std::move(done)); });
   }
 
   // Replaces the pageserver addresses. If the current connection is not to one of them, the client reconnects and
@@ -107,18 +107,18 @@ class PageClient {
 
   // Requests the pageserver's progress. Does nothing if the previous request is outstanding, if there is no connection,
   // or if the pageserver is too old to support it.
-  void ask_progress(wire::ProgressRequest request);
+  void request_progress(wire::ProgressRequest request);
   // Returns the last progress response on the current connection. All fields are 0 if there is none or if it is older
-  // than kProgressLife.
+  // than kProgressMaxAge.
   wire::ProgressReply progress() const;
-  static constexpr std::chrono::seconds kProgressLife{10};
+  static constexpr std::chrono::seconds kProgressMaxAge{10};
 
   // The oldest outstanding request, and the reason that it has no response yet.
-  struct Unanswered {
+  struct OutstandingRequest {
     uint64_t id = 0;
-    std::string why;
+    std::string reason;
   };
-  std::optional<Unanswered> oldest_unanswered() const;
+  std::optional<OutstandingRequest> oldest_outstanding() const;
 
   // Closes the connection, joins the threads and fails all outstanding requests with kCanceled.
   void stop();
@@ -129,41 +129,41 @@ class PageClient {
   using Clock = std::chrono::steady_clock;
   struct Pending {
     Bytes frame;
-    Done done;
+    Callback done;
     Clock::time_point retry_at{};  // The request is not sent before this time.
     std::chrono::milliseconds retry_delay{0};
     bool waits_for_retry = false;
     uint64_t first_id = 0;
-    std::string why;  // Why the request is being retried.
+    std::string reason;  // Why the request is being retried.
   };
 
   template <typename Reply, typename Send>
   static Result<Reply> wait_for(Send send);
 
   template <typename Request>
-  void enqueue(Request request, Done done, const PageRetry& retry = {}) {
+  void enqueue(Request request, Callback done, const PageRetry& retry = {}) {
     request.request_id = next_id_.fetch_add(1);
     post(request.request_id, wire::encode(request), std::move(done), retry);
   }
-  void post(uint64_t id, Bytes frame, Done done, const PageRetry& retry);
-  void send_now_or_later(ByteView frame) REQUIRES(mutex_);
+  void post(uint64_t id, Bytes frame, Callback done, const PageRetry& retry);
+  void send_or_queue(ByteView frame) REQUIRES(mutex_);
 
   void run_reader();
-  struct Link {
+  struct Connection {
     std::shared_ptr<Fd> socket;
     HostPort pageserver;
     uint16_t version = 0;
   };
-  Result<Link> connect_any();
-  Result<Link> connect(const HostPort& pageserver, uint16_t version);
-  Status greet(const Fd& socket, uint16_t version);
-  Status read_answers(const Fd& socket);
-  void adopt(const Link& link);
-  void leave_if_unwanted() REQUIRES(mutex_);
+  Result<Connection> connect_any();
+  Result<Connection> connect(const HostPort& pageserver, uint16_t version);
+  Status handshake(const Fd& socket, uint16_t version);
+  Status read_responses(const Fd& socket);
+  void use_connection(const Connection& link);
+  void disconnect_if_obsolete() REQUIRES(mutex_);
   void dispatch(const wire::ServerMessage& message);
   void retry_later(std::map<uint64_t, Pending>::iterator pending) REQUIRES(mutex_);
-  bool is_final(const Error& error) const;
-  void report_fenced(const Error& error);
+  bool is_fatal(const Error& error) const;
+  void report_fatal_error(const Error& error);
   void fail_all(const Error& error);
   bool wait_unless_stopping(std::chrono::milliseconds time);
 
@@ -173,7 +173,7 @@ class PageClient {
   const Options options_;
   std::atomic<uint64_t> next_id_{1};
   std::atomic<bool> connected_{false};
-  std::atomic<uint64_t> answers_{0};
+  std::atomic<uint64_t> responses_{0};
   std::atomic<uint64_t> connects_{0};
   std::atomic<uint64_t> retries_{0};
 
@@ -187,11 +187,11 @@ class PageClient {
   std::shared_ptr<Fd> socket_ GUARDED_BY(mutex_);
   std::vector<HostPort> pageservers_ GUARDED_BY(mutex_) = options_.pageservers;
   HostPort connected_to_ GUARDED_BY(mutex_);  // This field and the next three are valid while socket_ is set.
-  bool may_ask_progress_ GUARDED_BY(mutex_) = false;
+  bool may_request_progress_ GUARDED_BY(mutex_) = false;
   wire::ProgressReply progress_ GUARDED_BY(mutex_);
   Clock::time_point progress_at_ GUARDED_BY(mutex_);
   bool was_connected_ GUARDED_BY(mutex_) = false;
-  std::string why_not_connected_ GUARDED_BY(mutex_);
+  std::string connect_error_ GUARDED_BY(mutex_);
 
   std::thread reader_;
   std::thread sender_;
@@ -199,20 +199,20 @@ class PageClient {
 
 template <typename Reply, typename Send>
 Result<Reply> PageClient::wait_for(Send send) {
-  struct Answer {
+  struct ResponseSlot {
     Mutex mutex;
-    CondVar there;
+    CondVar arrived;
     std::optional<Result<Reply>> value GUARDED_BY(mutex);
   };
-  auto answer = std::make_shared<Answer>();
-  send([answer](Result<const wire::ServerMessage*> message) {
-    const MutexLock lock(answer->mutex);
-    answer->value = reply_of<Reply>(message);
-    answer->there.notify_all();
+  auto response = std::make_shared<ResponseSlot>();
+  send([response](Result<const wire::ServerMessage*> message) {
+    const MutexLock lock(response->mutex);
+    response->value = reply_of<Reply>(message);
+    response->arrived.notify_all();
   });
-  MutexLock lock(answer->mutex);
-  answer->there.wait(lock, [&]() REQUIRES(answer->mutex) { return answer->value.has_value(); });
-  return std::move(*answer->value);
+  MutexLock lock(response->mutex);
+  response->arrived.wait(lock, [&]() REQUIRES(response->mutex) { return response->value.has_value(); });
+  return std::move(*response->value);
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

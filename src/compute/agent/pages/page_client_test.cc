@@ -13,7 +13,7 @@
 #include "common/base/threads/mutex.h"
 #include "compute/agent/pages/pageserver_source.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 using std::chrono::milliseconds;
@@ -82,10 +82,10 @@ class FakePageserver {
   std::thread thread_;
 };
 
-void greet(const Fd& socket) { FakePageserver::reply(socket, wire::HelloAck{15, Lsn(100)}); }
+void handshake(const Fd& socket) { FakePageserver::reply(socket, wire::HelloAck{15, Lsn(100)}); }
 
 // Responds with pages that are each filled with their block number.
-void answer_pages(const Fd& socket, const wire::GetPagesRequest& request) {
+void respond_with_pages(const Fd& socket, const wire::GetPagesRequest& request) {
   std::deque<Bytes> pages;
   wire::GetPagesReply reply{request.request_id, {}};
   for (const uint32_t blkno : request.blknos) {
@@ -107,7 +107,7 @@ const pg::RelTag kRel{1663, 5, 16384, pg::Fork::kMain};
 TEST(PageClient, RequestsSurviveLostConnections) {
   // The first three connections close with a request outstanding.
   FakePageserver server([](const Fd& socket, int connection) {
-    greet(socket);
+    handshake(socket);
     while (auto message = FakePageserver::receive(socket)) {
       if (connection <= 3) return;
       const auto& request = std::get<wire::RelInfoRequest>(*message);
@@ -123,15 +123,15 @@ TEST(PageClient, RequestsSurviveLostConnections) {
       if (reply && reply->nblocks[0] == relnode) right++;
     });
   }
-  for (std::thread& asker : askers) asker.join();
+  for (std::thread& requester : askers) requester.join();
   EXPECT_EQ(right, 8);
   EXPECT_GE(client.metrics().connects, 4u);
 }
 
 // Returns a handler that reports `mark` as every relation's size and as its received LSN.
-FakePageserver::Serve answering_with(uint32_t mark) {
+FakePageserver::Serve responding_with(uint32_t mark) {
   return [mark](const Fd& socket, int) {
-    greet(socket);
+    handshake(socket);
     while (auto message = FakePageserver::receive(socket)) {
       if (const auto* progress = std::get_if<wire::ProgressRequest>(&*message))
         FakePageserver::reply(socket, wire::ProgressReply{progress->request_id, Lsn(mark)});
@@ -141,47 +141,47 @@ FakePageserver::Serve answering_with(uint32_t mark) {
   };
 }
 
-uint32_t who_answers(PageClient& client) {
+uint32_t responder(PageClient& client) {
   return client.call<wire::RelInfoReply>(wire::RelInfoRequest()).value_or(wire::RelInfoReply()).nblocks[0].value_or(0);
 }
 
-TEST(PageClient, ItChangesOverWhenToldAndForgetsTheOldProgress) {
-  FakePageserver one(answering_with(1)), two(answering_with(2));
+TEST(PageClient, SwitchesToANewPageserverAndResetsTheProgress) {
+  FakePageserver one(responding_with(1)), two(responding_with(2));
   PageClient client(options_for(one));
-  ASSERT_EQ(who_answers(client), 1u);
-  client.ask_progress({});
+  ASSERT_EQ(responder(client), 1u);
+  client.request_progress({});
   client.set_pageservers({two.address(), one.address()});
-  EXPECT_EQ(who_answers(client), 1u);
+  EXPECT_EQ(responder(client), 1u);
   EXPECT_EQ(client.progress().received_lsn, Lsn(1));
   client.set_pageservers({two.address()});
-  EXPECT_EQ(who_answers(client), 2u);
+  EXPECT_EQ(responder(client), 2u);
   EXPECT_EQ(client.progress().received_lsn, Lsn());
 }
 
-TEST(PageClient, APageserverThatLacksTheTenantIsPassedOver) {
+TEST(PageClient, APageserverThatLacksTheTenantIsSkipped) {
   FakePageserver one([](const Fd& socket, int) { FakePageserver::reply(socket, wire::ErrorReply{0, {ErrorCode::kNotFound, "no"}}); });
-  FakePageserver two(answering_with(2));
+  FakePageserver two(responding_with(2));
   PageClient client({.pageservers = {one.address(), two.address()}});
-  EXPECT_EQ(who_answers(client), 2u);
+  EXPECT_EQ(responder(client), 2u);
   EXPECT_EQ(client.pageserver(), two.address());
 }
 
-TEST(PageClient, APageserverOfVersion2ServesAndIsNotAskedForProgress) {
-  FakePageserver old(answering_with(1), 2);
+TEST(PageClient, APageserverOfVersion2ServesAndGetsNoProgressRequests) {
+  FakePageserver old(responding_with(1), 2);
   PageClient client(options_for(old));
-  ASSERT_EQ(who_answers(client), 1u);
-  client.ask_progress({});
-  EXPECT_EQ(who_answers(client), 1u);
+  ASSERT_EQ(responder(client), 1u);
+  client.request_progress({});
+  EXPECT_EQ(responder(client), 1u);
   EXPECT_EQ(client.progress().received_lsn, Lsn());
 }
 
-TEST(PageClient, ErrorsThatTimeMayCureAreTriedAgain) {
-  std::atomic<int> asked{0};
+TEST(PageClient, RetryableErrorsAreRetried) {
+  std::atomic<int> requested{0};
   FakePageserver server([&](const Fd& socket, int) {
-    greet(socket);
+    handshake(socket);
     while (auto message = FakePageserver::receive(socket)) {
       const auto& request = std::get<wire::RelInfoRequest>(*message);
-      if (++asked < 3) {
+      if (++requested < 3) {
         FakePageserver::reply(socket, wire::ErrorReply{request.request_id, {ErrorCode::kTimeout, "not yet"}});
       } else {
         FakePageserver::reply(socket, wire::RelInfoReply{request.request_id, {1, {}, {}, {}}});
@@ -191,12 +191,12 @@ TEST(PageClient, ErrorsThatTimeMayCureAreTriedAgain) {
   PageClient client(options_for(server));
   const auto reply = client.call<wire::RelInfoReply>(wire::RelInfoRequest{0, 1663, 5, 1, {}});
   ASSERT_TRUE(reply);
-  EXPECT_EQ(asked, 3);
+  EXPECT_EQ(requested, 3);
 }
 
-TEST(PageClient, OtherErrorsReachTheAsker) {
+TEST(PageClient, OtherErrorsAreReturnedToTheCaller) {
   FakePageserver server([](const Fd& socket, int) {
-    greet(socket);
+    handshake(socket);
     while (auto message = FakePageserver::receive(socket)) {
       FakePageserver::reply(socket, wire::ErrorReply{std::get<wire::RelInfoRequest>(*message).request_id,
                                                      {ErrorCode::kRedo, "a bad record"}});
@@ -210,7 +210,7 @@ TEST(PageClient, OtherErrorsReachTheAsker) {
 
 TEST(PageClient, AReplyInPartsIsPutTogether) {
   FakePageserver server([](const Fd& socket, int connection) {
-    greet(socket);
+    handshake(socket);
     while (auto message = FakePageserver::receive(socket)) {
       const uint64_t id = std::get<wire::BootstrapFilesRequest>(*message).request_id;
       wire::BootstrapFilesReply reply{id, {{"pg_twophase/000002DF", 0600, 0, 3000, Bytes(3000, std::byte{7})}}, {}};
@@ -226,25 +226,25 @@ TEST(PageClient, AReplyInPartsIsPutTogether) {
   EXPECT_EQ(reply->pieces[0].content, Bytes(3000, std::byte{7}));
 }
 
-TEST(PageClient, BeingFencedIsToldOnceAndFailsEverything) {
+TEST(PageClient, FencingIsReportedOnceAndFailsAllRequests) {
   FakePageserver server([](const Fd& socket, int) {
-    greet(socket);
+    handshake(socket);
     FakePageserver::receive(socket);
     FakePageserver::reply(socket, wire::ErrorReply{0, {ErrorCode::kFenced, "term 8 was seen"}});
   });
-  std::atomic<int> told{0};
+  std::atomic<int> reported{0};
   PageClient::Options options = options_for(server);
-  options.on_fenced = [&] { told++; };
+  options.on_fenced = [&] { reported++; };
   PageClient client(options);
   for (int i = 0; i < 3; ++i) {
     const auto reply = client.call<wire::RelInfoReply>(wire::RelInfoRequest{0, 1663, 5, 1, {}});
     ASSERT_FALSE(reply);
     EXPECT_EQ(reply.error().code, ErrorCode::kFenced);
   }
-  EXPECT_EQ(told, 1);
+  EXPECT_EQ(reported, 1);
 }
 
-TEST(PageClient, AnUnknownTimelineIsToldBeforeTheFirstGreeting) {
+TEST(PageClient, AnUnknownTimelineIsAnErrorBeforeTheFirstHandshake) {
   FakePageserver server([](const Fd& socket, int) {
     FakePageserver::reply(socket, wire::ErrorReply{0, {ErrorCode::kNotFound, "no such timeline"}});
   });
@@ -254,9 +254,9 @@ TEST(PageClient, AnUnknownTimelineIsToldBeforeTheFirstGreeting) {
   EXPECT_EQ(reply.error().code, ErrorCode::kNotFound);
 }
 
-TEST(PageClient, StoppingAnswersWhatIsLeft) {
+TEST(PageClient, StoppingCompletesOutstandingRequests) {
   FakePageserver server([](const Fd& socket, int) {
-    greet(socket);
+    handshake(socket);
     while (FakePageserver::receive(socket)) {
     }
   });
@@ -273,21 +273,21 @@ TEST(PageClient, StoppingAnswersWhatIsLeft) {
 
 // ---- PageserverSource
 
-struct Asked {
+struct ReceivedRequest {
   Mutex mutex;
   std::vector<wire::GetPagesRequest> pages;
 };
 
-FakePageserver::Serve page_server(Asked& asked) {
-  return [&asked](const Fd& socket, int) {
-    greet(socket);
+FakePageserver::Serve page_server(ReceivedRequest& requested) {
+  return [&requested](const Fd& socket, int) {
+    handshake(socket);
     while (auto message = FakePageserver::receive(socket)) {
       if (const auto* request = std::get_if<wire::GetPagesRequest>(&*message)) {
         {
-          const MutexLock lock(asked.mutex);
-          asked.pages.push_back(*request);
+          const MutexLock lock(requested.mutex);
+          requested.pages.push_back(*request);
         }
-        answer_pages(socket, *request);
+        respond_with_pages(socket, *request);
       } else if (const auto* info = std::get_if<wire::RelInfoRequest>(&*message)) {
         FakePageserver::reply(socket, wire::RelInfoReply{info->request_id, {info->relnode == 1259 ? 10u : 0u}});
       }
@@ -299,52 +299,52 @@ std::map<uint32_t, std::byte> fetch(PageserverSource& source, const pg::RelTag& 
   Mutex mutex;
   CondVar changed;
   std::map<uint32_t, std::byte> pages;
-  const size_t wanted = blknos.size();
+  const size_t expected = blknos.size();
   source.get_pages(rel, std::move(blknos), since, [&](uint32_t blkno, Result<ByteView> page) {
     const MutexLock lock(mutex);
     pages[blkno] = page ? (*page)[100] : std::byte{0xFF};
     changed.notify_all();
   });
   MutexLock lock(mutex);
-  changed.wait_for(lock, std::chrono::seconds(5), [&] { return pages.size() == wanted; });
+  changed.wait_for(lock, std::chrono::seconds(5), [&] { return pages.size() == expected; });
   return pages;
 }
 
 TEST(PageserverSource, ReadsAtItsOwnHighestPositionAndNeverBelowItsStart) {
-  Asked asked;
-  FakePageserver server(page_server(asked));
+  ReceivedRequest requested;
+  FakePageserver server(page_server(requested));
   PageClient client(options_for(server));
   PageserverSource source({&client, Lsn(1000 * 8), [] { return Lsn(5000 * 8); }});
   fetch(source, kRel, {1}, Lsn());
   fetch(source, kRel, {1}, Lsn(2000 * 8));
   fetch(source, kRel, {1}, Lsn(9000 * 8));
   client.stop();
-  ASSERT_EQ(asked.pages.size(), 3u);
-  EXPECT_EQ(asked.pages[0].at, (wire::ReadAt{Lsn(5000 * 8), Lsn(1000 * 8)}));
-  EXPECT_EQ(asked.pages[1].at, (wire::ReadAt{Lsn(5000 * 8), Lsn(2000 * 8)}));
-  EXPECT_EQ(asked.pages[2].at, (wire::ReadAt{Lsn(9000 * 8), Lsn(9000 * 8)}));
+  ASSERT_EQ(requested.pages.size(), 3u);
+  EXPECT_EQ(requested.pages[0].at, (wire::ReadAt{Lsn(5000 * 8), Lsn(1000 * 8)}));
+  EXPECT_EQ(requested.pages[1].at, (wire::ReadAt{Lsn(5000 * 8), Lsn(2000 * 8)}));
+  EXPECT_EQ(requested.pages[2].at, (wire::ReadAt{Lsn(9000 * 8), Lsn(9000 * 8)}));
 }
 
-TEST(PageserverSource, WhatIsAwaitedDoesNotQueueBehindWhatIsFetchedAhead) {
-  Asked asked;
-  FakePageserver server(page_server(asked)), silent([](const Fd& socket, int) {
-    for (greet(socket); FakePageserver::receive(socket);) {
+TEST(PageserverSource, BlockingReadsDoNotWaitForPrefetches) {
+  ReceivedRequest requested;
+  FakePageserver server(page_server(requested)), silent([](const Fd& socket, int) {
+    for (handshake(socket); FakePageserver::receive(socket);) {
     }
   });
   PageClient client(options_for(server)), ahead(options_for(silent));
-  PageserverSource source({.client = &client, .start_lsn = Lsn(8), .shipped_lsn = [] { return Lsn(8); }, .ahead_client = &ahead});
+  PageserverSource source({.client = &client, .start_lsn = Lsn(8), .shipped_lsn = [] { return Lsn(8); }, .prefetch_connection = &ahead});
   while (!ahead.connected()) std::this_thread::sleep_for(milliseconds(1));
-  source.ask_pages(kRel, {1, 2}, Lsn(), vfs::Priority::kAhead, [](auto) {});
+  source.request_pages(kRel, {1, 2}, Lsn(), vfs::Priority::kPrefetch, [](auto) {});
   EXPECT_EQ(fetch(source, kRel, {3}, Lsn()).size(), 1u);
-  EXPECT_FALSE(client.oldest_unanswered());
-  EXPECT_TRUE(ahead.oldest_unanswered());
+  EXPECT_FALSE(client.oldest_outstanding());
+  EXPECT_TRUE(ahead.oldest_outstanding());
   ahead.stop();
   client.stop();
 }
 
-TEST(PageserverSource, APageThatIsAskedForAgainAndAgainIsOneWaitWithItsReason) {
+TEST(PageserverSource, ARetriedPageIsOneWaitWithItsReason) {
   FakePageserver server([](const Fd& socket, int) {
-    greet(socket);
+    handshake(socket);
     while (auto message = FakePageserver::receive(socket)) {
       wire::GetPagesReply reply{std::get<wire::GetPagesRequest>(*message).request_id, {}};
       reply.pages.push_back({Error{ErrorCode::kUnavailable, "the object store is away"}, {}});
@@ -353,17 +353,17 @@ TEST(PageserverSource, APageThatIsAskedForAgainAndAgainIsOneWaitWithItsReason) {
   });
   PageClient client(options_for(server));
   PageserverSource source({&client, Lsn(8), [] { return Lsn(8); }});
-  source.ask_pages(kRel, {1}, Lsn(), vfs::Priority::kAwaited, [](auto) {});
-  std::optional<PageClient::Unanswered> oldest;
-  while (client.metrics().answers < 2 || !(oldest = client.oldest_unanswered())) std::this_thread::sleep_for(milliseconds(1));
+  source.request_pages(kRel, {1}, Lsn(), vfs::Priority::kAwaited, [](auto) {});
+  std::optional<PageClient::OutstandingRequest> oldest;
+  while (client.metrics().responses < 2 || !(oldest = client.oldest_outstanding())) std::this_thread::sleep_for(milliseconds(1));
   client.stop();
   EXPECT_EQ(oldest->id, 1u);
-  EXPECT_EQ(oldest->why, "the object store is away");
+  EXPECT_EQ(oldest->reason, "the object store is away");
 }
 
 TEST(PageserverSource, CutsLongRequestsIntoSeveral) {
-  Asked asked;
-  FakePageserver server(page_server(asked));
+  ReceivedRequest requested;
+  FakePageserver server(page_server(requested));
   PageClient client(options_for(server));
   PageserverSource source({&client, Lsn(8), [] { return Lsn(8); }});
   std::vector<uint32_t> blknos(300);
@@ -372,8 +372,8 @@ TEST(PageserverSource, CutsLongRequestsIntoSeveral) {
   ASSERT_EQ(pages.size(), 300u);
   for (const auto& [blkno, byte] : pages) EXPECT_EQ(byte, static_cast<std::byte>(blkno));
   client.stop();
-  EXPECT_EQ(asked.pages.size(), 3u);
+  EXPECT_EQ(requested.pages.size(), 3u);
 }
 
 }  // namespace
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -9,7 +9,7 @@
 #include "common/redo/index/brin_page.h"
 #include "common/redo/oracle/mask.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 // GISTPageOpaqueData: nsn (8 bytes), rightlink, flags, page id. Source: PostgreSQL 15 gist.h.
@@ -38,19 +38,19 @@ pg::Rmgr rmgr_of(PageKind kind) {
 }
 
 // nextval() logs a value that lies ahead, with a log_cnt of 0, and then counts down log_cnt on its own page until it
-// reaches that value. Only this difference is harmless, and it is removed from `theirs`. Any other difference in the
+// reaches that value. Only this difference is harmless, and it is removed from `stored_copy`. Any other difference in the
 // two fields means that the next compute would hand out a value again, or that a record is missing.
-std::optional<PageDifference> mask_values_logged_ahead(ByteView ours, MutableByteView theirs, Direction direction) {
-  const std::optional<pg::SequenceTuple> local = pg::find_sequence_tuple(ours);
-  const std::optional<pg::SequenceTuple> stored = pg::find_sequence_tuple(theirs);
+std::optional<PageDifference> mask_values_logged_ahead(ByteView local_copy, MutableByteView stored_copy, Direction direction) {
+  const std::optional<pg::SequenceTuple> local = pg::find_sequence_tuple(local_copy);
+  const std::optional<pg::SequenceTuple> stored = pg::find_sequence_tuple(stored_copy);
   if (!local || !stored) return {};
   if (local->last_value == stored->last_value && local->log_count == stored->log_count) return {};
   const bool is_ahead = (stored->last_value > local->last_value && direction != Direction::kDescending) ||
                         (stored->last_value < local->last_value && direction != Direction::kAscending);
   if (!is_ahead || local->log_count == 0 || stored->log_count != 0)
     return PageDifference{"sequence", local->last_value_offset};
-  store(theirs.data() + stored->last_value_offset, local->last_value);
-  store(theirs.data() + stored->log_count_offset, local->log_count);
+  store(stored_copy.data() + stored->last_value_offset, local->last_value);
+  store(stored_copy.data() + stored->log_count_offset, local->log_count);
   return {};
 }
 
@@ -105,24 +105,24 @@ std::optional<PageDifference> compare_relation_pages(const pg::RelTag& rel, uint
       if (auto difference = compare_gist_nsn(local, remote)) return difference;
     }
   }
-  Bytes ours(local.begin(), local.end());
-  Bytes theirs(remote.begin(), remote.end());
+  Bytes local_copy(local.begin(), local.end());
+  Bytes stored_copy(remote.begin(), remote.end());
   if (comparable) {
     const uint8_t rmgr = static_cast<uint8_t>(rmgr_of(kind));
-    const Status masked_ours = redo::mask_page(rmgr, 0, rel, blkno, ours);
-    const Status masked_theirs = redo::mask_page(rmgr, 0, rel, blkno, theirs);
-    if (!masked_ours || !masked_theirs) {
-      ours.assign(local.begin(), local.end());
-      theirs.assign(remote.begin(), remote.end());
+    const Status local_masked = redo::mask_page(rmgr, 0, rel, blkno, local_copy);
+    const Status stored_masked = redo::mask_page(rmgr, 0, rel, blkno, stored_copy);
+    if (!local_masked || !stored_masked) {
+      local_copy.assign(local.begin(), local.end());
+      stored_copy.assign(remote.begin(), remote.end());
     }
     if (kind == PageKind::kSpgist && blkno == 0) {
-      for (Bytes* page : {&ours, &theirs}) std::fill_n(page->begin() + kSpgistHintsAt, kSpgistHintsSize, std::byte{0});
+      for (Bytes* page : {&local_copy, &stored_copy}) std::fill_n(page->begin() + kSpgistHintsAt, kSpgistHintsSize, std::byte{0});
     }
   }
   if (comparable && kind == PageKind::kSequence) {
-    if (auto difference = mask_values_logged_ahead(ours, theirs, direction)) return difference;
+    if (auto difference = mask_values_logged_ahead(local_copy, stored_copy, direction)) return difference;
   }
-  const std::optional<uint32_t> offset = redo::compare_pages(ours, theirs);
+  const std::optional<uint32_t> offset = redo::compare_pages(local_copy, stored_copy);
   if (!offset) return {};
   return PageDifference{"page", *offset};
 }
@@ -138,9 +138,9 @@ bool is_map_of_copied_table(const pg::RelTag& rel, PageKind kind, ByteView local
   if (kind != PageKind::kBrin || !redo::is_brin_revmap_page(local) || !redo::is_brin_revmap_page(remote)) return false;
   constexpr size_t kEntrySize = 6;  // The size of a TID.
   for (size_t at = pg::kPageHeaderSize; at + kEntrySize <= pg::kBlockSize - redo::kBrinSpecialSize; at += kEntrySize) {
-    const ByteView theirs = remote.subspan(at, kEntrySize);
-    const bool is_empty = std::ranges::all_of(theirs, [](std::byte byte) { return byte == std::byte{0}; });
-    if (!is_empty && !std::ranges::equal(theirs, local.subspan(at, kEntrySize))) return false;
+    const ByteView stored_copy = remote.subspan(at, kEntrySize);
+    const bool is_empty = std::ranges::all_of(stored_copy, [](std::byte byte) { return byte == std::byte{0}; });
+    if (!is_empty && !std::ranges::equal(stored_copy, local.subspan(at, kEntrySize))) return false;
   }
   return true;
 }
@@ -151,7 +151,7 @@ std::optional<PageDifference> compare_slru_pages(ByteView local, ByteView remote
   return PageDifference{"slru", *offset};
 }
 
-std::optional<std::string> compare_leaving_page(const vfs::BlockFile& file, uint32_t blkno, ByteView local, ByteView stored) {
+std::optional<std::string> compare_evicted_page(const vfs::BlockFile& file, uint32_t blkno, ByteView local, ByteView stored) {
   if (!redo::compare_pages(local, stored)) return "";
   // Map and SLRU pages are evicted only if they were not modified locally, and they can change without a new LSN.
   const auto* rel = std::get_if<pg::RelTag>(&file);
@@ -165,4 +165,4 @@ std::optional<std::string> compare_leaving_page(const vfs::BlockFile& file, uint
                      static_cast<unsigned>(stored[difference->offset]), to_string(pg::page_lsn(stored)));
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -21,7 +21,7 @@
 #include "common/pg/rel.h"
 #include "compute/vfs/page_source.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 using pg::PageKind;
 // Derives the page kind from pg_class.relkind and the name of the built-in access method.
@@ -48,10 +48,10 @@ std::optional<PageDifference> compare_slru_pages(ByteView local, ByteView remote
 // Implements vfs::ComparePages for a page that is being evicted, while PostgreSQL runs and without catalog access.
 // Storage's page may have changes that exist locally only in shared buffers. Returns "" if the pages match, nullopt if
 // they cannot be compared, and otherwise a description of the difference.
-std::optional<std::string> compare_leaving_page(const vfs::BlockFile& file, uint32_t blkno, ByteView local, ByteView stored);
+std::optional<std::string> compare_evicted_page(const vfs::BlockFile& file, uint32_t blkno, ByteView local, ByteView stored);
 
 // Returns true for a page that was added to a relation but never WAL-logged. Such a page is all zeros, or is empty and
 // has no LSN. Storage may lack it or have zeros for it.
 bool is_unlogged_empty_page(ByteView page);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

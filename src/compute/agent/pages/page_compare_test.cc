@@ -8,7 +8,7 @@
 #include "common/pg/page/page.h"
 #include "common/redo/index/brin_page.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 const pg::RelTag kMain{1663, 5, 16384, pg::Fork::kMain};
@@ -29,51 +29,51 @@ TEST(PageCompare, EqualPagesAreEqualWhateverTheKind) {
 }
 
 TEST(PageCompare, PruneHintsAreNoDifference) {
-  const Bytes ours = page_with(0);
-  Bytes theirs = ours;
-  pg::set_page_prune_xid(theirs, 700);
-  EXPECT_FALSE(compare_relation_pages(kMain, 3, PageKind::kHeap, ours, theirs));
+  const Bytes local_copy = page_with(0);
+  Bytes stored_copy = local_copy;
+  pg::set_page_prune_xid(stored_copy, 700);
+  EXPECT_FALSE(compare_relation_pages(kMain, 3, PageKind::kHeap, local_copy, stored_copy));
 }
 
 TEST(PageCompare, AllVisibleIsADifference) {
-  const Bytes ours = page_with(0);
-  Bytes theirs = ours;
-  pg::set_page_flags(theirs, pg::kPdAllVisible);
-  const auto difference = compare_relation_pages(kMain, 3, PageKind::kHeap, ours, theirs);
+  const Bytes local_copy = page_with(0);
+  Bytes stored_copy = local_copy;
+  pg::set_page_flags(stored_copy, pg::kPdAllVisible);
+  const auto difference = compare_relation_pages(kMain, 3, PageKind::kHeap, local_copy, stored_copy);
   ASSERT_TRUE(difference);
   EXPECT_EQ(difference->kind, "all_visible");
 }
 
 TEST(PageCompare, GistsHintThatTuplesWereDeletedIsNoDifference) {
-  const Bytes ours = page_with(16);
-  Bytes theirs = ours;
-  theirs[pg::kBlockSize - 4] = std::byte{0x04};  // F_TUPLES_DELETED
-  EXPECT_FALSE(compare_relation_pages(kMain, 3, PageKind::kGist, ours, theirs));
-  theirs[pg::kBlockSize - 4] = std::byte{0x01};  // F_LEAF
-  EXPECT_TRUE(compare_relation_pages(kMain, 3, PageKind::kGist, ours, theirs));
+  const Bytes local_copy = page_with(16);
+  Bytes stored_copy = local_copy;
+  stored_copy[pg::kBlockSize - 4] = std::byte{0x04};  // F_TUPLES_DELETED
+  EXPECT_FALSE(compare_relation_pages(kMain, 3, PageKind::kGist, local_copy, stored_copy));
+  stored_copy[pg::kBlockSize - 4] = std::byte{0x01};  // F_LEAF
+  EXPECT_TRUE(compare_relation_pages(kMain, 3, PageKind::kGist, local_copy, stored_copy));
 }
 
 TEST(PageCompare, WhenAGinPageWasDeletedIsADifference) {
-  const Bytes ours = page_with(8);
-  Bytes theirs = ours;
-  pg::set_page_prune_xid(theirs, 700);
-  const auto difference = compare_relation_pages(kMain, 3, PageKind::kGin, ours, theirs);
+  const Bytes local_copy = page_with(8);
+  Bytes stored_copy = local_copy;
+  pg::set_page_prune_xid(stored_copy, 700);
+  const auto difference = compare_relation_pages(kMain, 3, PageKind::kGin, local_copy, stored_copy);
   ASSERT_TRUE(difference);
   EXPECT_EQ(difference->kind, "delete_xid");
 }
 
 TEST(PageCompare, EveryMapByteCounts) {
-  const Bytes ours = page_with(0);
-  Bytes theirs = ours;
-  theirs[4000] = std::byte{1};
-  EXPECT_TRUE(compare_relation_pages(kVm, 0, PageKind::kHeap, ours, theirs));
+  const Bytes local_copy = page_with(0);
+  Bytes stored_copy = local_copy;
+  stored_copy[4000] = std::byte{1};
+  EXPECT_TRUE(compare_relation_pages(kVm, 0, PageKind::kHeap, local_copy, stored_copy));
 }
 
 TEST(PageCompare, GistNsnIsADifference) {
-  const Bytes ours = page_with(16);
-  Bytes theirs = ours;
-  theirs[pg::kBlockSize - 16] = std::byte{1};
-  const auto difference = compare_relation_pages(kMain, 3, PageKind::kGist, ours, theirs);
+  const Bytes local_copy = page_with(16);
+  Bytes stored_copy = local_copy;
+  stored_copy[pg::kBlockSize - 16] = std::byte{1};
+  const auto difference = compare_relation_pages(kMain, 3, PageKind::kGist, local_copy, stored_copy);
   ASSERT_TRUE(difference);
   EXPECT_EQ(difference->kind, "nsn");
 }
@@ -128,42 +128,42 @@ TEST(PageCompare, ASequenceThatWouldRepeatValuesDiffers) {
 
 TEST(PageCompare, MapsOfCopiedTablesMayHaveFewerBitsAtStorageAndNeverMore) {
   const pg::RelTag copied{1663, 20000, 17000, pg::Fork::kVm};
-  Bytes ours = page_with(0);
-  ours[100] = std::byte{0xFF};
-  const Bytes theirs = page_with(0);
-  EXPECT_TRUE(is_map_of_copied_table(copied, PageKind::kHeap, ours, theirs));
-  EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kHeap, theirs, ours));
-  EXPECT_FALSE(is_map_of_copied_table({1663, 5, 1259, pg::Fork::kVm}, PageKind::kHeap, ours, theirs)) << "initdb's database";
-  EXPECT_FALSE(is_map_of_copied_table({1663, 20000, 20001, pg::Fork::kVm}, PageKind::kHeap, ours, theirs)) << "made in it";
-  EXPECT_FALSE(is_map_of_copied_table({1663, 20000, 17000, pg::Fork::kMain}, PageKind::kHeap, ours, theirs));
+  Bytes local_copy = page_with(0);
+  local_copy[100] = std::byte{0xFF};
+  const Bytes stored_copy = page_with(0);
+  EXPECT_TRUE(is_map_of_copied_table(copied, PageKind::kHeap, local_copy, stored_copy));
+  EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kHeap, stored_copy, local_copy));
+  EXPECT_FALSE(is_map_of_copied_table({1663, 5, 1259, pg::Fork::kVm}, PageKind::kHeap, local_copy, stored_copy)) << "initdb's database";
+  EXPECT_FALSE(is_map_of_copied_table({1663, 20000, 20001, pg::Fork::kVm}, PageKind::kHeap, local_copy, stored_copy)) << "made in it";
+  EXPECT_FALSE(is_map_of_copied_table({1663, 20000, 17000, pg::Fork::kMain}, PageKind::kHeap, local_copy, stored_copy));
 }
 
 TEST(PageCompare, RevmapsOfCopiedIndexesMayLackEntriesAtStorageAndHaveNoOthers) {
   const pg::RelTag copied{1663, 20000, 17000, pg::Fork::kMain};
-  Bytes ours(pg::kBlockSize);
-  redo::init_brin_page(ours, redo::kBrinRevmapPage);
-  const Bytes empty = ours;
-  ours[24 + 6 * 9] = std::byte{7};
-  Bytes other = ours;
+  Bytes local_copy(pg::kBlockSize);
+  redo::init_brin_page(local_copy, redo::kBrinRevmapPage);
+  const Bytes empty = local_copy;
+  local_copy[24 + 6 * 9] = std::byte{7};
+  Bytes other = local_copy;
   other[24 + 6 * 9] = std::byte{8};
-  EXPECT_TRUE(compare_relation_pages(copied, 1, PageKind::kBrin, ours, empty));
-  EXPECT_TRUE(is_map_of_copied_table(copied, PageKind::kBrin, ours, empty));
-  EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kBrin, empty, ours));
-  EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kBrin, ours, other));
-  EXPECT_FALSE(is_map_of_copied_table({1663, 20000, 20001, pg::Fork::kMain}, PageKind::kBrin, ours, empty)) << "made in it";
-  EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kOther, ours, empty));
+  EXPECT_TRUE(compare_relation_pages(copied, 1, PageKind::kBrin, local_copy, empty));
+  EXPECT_TRUE(is_map_of_copied_table(copied, PageKind::kBrin, local_copy, empty));
+  EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kBrin, empty, local_copy));
+  EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kBrin, local_copy, other));
+  EXPECT_FALSE(is_map_of_copied_table({1663, 20000, 20001, pg::Fork::kMain}, PageKind::kBrin, local_copy, empty)) << "made in it";
+  EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kOther, local_copy, empty));
   Bytes regular = empty;
   redo::init_brin_page(regular, redo::kBrinRegularPage);
-  EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kBrin, ours, regular));
+  EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kBrin, local_copy, regular));
 }
 
 TEST(PageCompare, SlruPagesAreComparedAsTheyAre) {
-  const Bytes ours(pg::kBlockSize);
-  Bytes theirs = ours;
-  EXPECT_FALSE(compare_slru_pages(ours, theirs));
-  theirs[77] = std::byte{1};
-  EXPECT_EQ(compare_slru_pages(ours, theirs)->offset, 77u);
+  const Bytes local_copy(pg::kBlockSize);
+  Bytes stored_copy = local_copy;
+  EXPECT_FALSE(compare_slru_pages(local_copy, stored_copy));
+  stored_copy[77] = std::byte{1};
+  EXPECT_EQ(compare_slru_pages(local_copy, stored_copy)->offset, 77u);
 }
 
 }  // namespace
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -5,23 +5,23 @@
 #include "common/base/threads/backoff.h"
 #include "common/pg/wal/wal_position.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 constexpr Backoff kListBackoff{std::chrono::milliseconds(20), std::chrono::milliseconds(1000)};
 
-bool may_be_cured(ErrorCode code) {
+bool is_retryable_page_error(ErrorCode code) {
   return code == ErrorCode::kUnavailable || code == ErrorCode::kTimeout || code == ErrorCode::kCanceled;
 }
 
 }  // namespace
 
 wire::ReadAt PageserverSource::read_at(Lsn not_modified_since) const {
-  const Lsn needed = std::max(options_.in_storage(pg::as_record_end(not_modified_since)), options_.start_lsn);
+  const Lsn needed = std::max(options_.to_storage_lsn(pg::as_record_end(not_modified_since)), options_.start_lsn);
   return {std::max(needed, options_.shipped_lsn()), needed};
 }
 
-void PageserverSource::ask_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) {
+void PageserverSource::request_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) {
   options_.client->send(wire::RelInfoRequest{0, spcnode, dbnode, relnode, read_at(not_modified_since)},
                         [done](Result<const wire::ServerMessage*> message) {
                           const auto reply = PageClient::reply_of<wire::RelInfoReply>(message);
@@ -30,7 +30,7 @@ void PageserverSource::ask_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t 
                         });
 }
 
-void PageserverSource::ask_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) {
+void PageserverSource::request_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) {
   options_.client->send(wire::ListRelsRequest{0, spcnode, dbnode, read_at(Lsn())},
                         [done](Result<const wire::ServerMessage*> message) {
                           const auto reply = PageClient::reply_of<wire::ListRelsReply>(message);
@@ -41,70 +41,70 @@ void PageserverSource::ask_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done
                         });
 }
 
-void PageserverSource::ask_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
+void PageserverSource::request_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
                                  vfs::Priority priority, PagesDone done) {
   fetch({file, std::move(blknos), not_modified_since, priority, std::move(done), {}});
 }
 
 // The pageserver ingests only committed WAL, so an LSN that it has received is committed.
-bool PageserverSource::serves(Lsn lsn) {
+bool PageserverSource::can_serve(Lsn lsn) {
   if (!options_.writes_are_stored()) return false;
-  lsn = options_.in_storage(lsn);
+  lsn = options_.to_storage_lsn(lsn);
   if (lsn <= options_.start_lsn || lsn <= options_.client->progress().received_lsn) return true;
-  options_.client->ask_progress({});
+  options_.client->request_progress({});
   return false;
 }
 
-void PageserverSource::fetch(const Fetch& all) {
-  const bool goes_apart = all.priority == vfs::Priority::kAhead && options_.ahead_client &&
-                          (options_.ahead_client->connected() || !options_.client->connected());
-  PageClient& client = goes_apart ? *options_.ahead_client : *options_.client;
-  for (auto from = all.blknos.begin(); from != all.blknos.end();) {
-    const auto to = from + std::min<ptrdiff_t>(all.blknos.end() - from, wire::kMaxPagesPerRequest);
-    Fetch part{all.file, {from, to}, all.not_modified_since, all.priority, all.done, all.retry};
+void PageserverSource::fetch(const Fetch& full_request) {
+  const bool uses_prefetch_client = full_request.priority == vfs::Priority::kPrefetch && options_.prefetch_connection &&
+                          (options_.prefetch_connection->connected() || !options_.client->connected());
+  PageClient& client = uses_prefetch_client ? *options_.prefetch_connection : *options_.client;
+  for (auto from = full_request.blknos.begin(); from != full_request.blknos.end();) {
+    const auto to = from + std::min<ptrdiff_t>(full_request.blknos.end() - from, wire::kMaxPagesPerRequest);
+    Fetch part{full_request.file, {from, to}, full_request.not_modified_since, full_request.priority, full_request.done, full_request.retry};
     client.send(
-        wire::GetPagesRequest{0, all.file, read_at(all.not_modified_since), {from, to}},
-        [this, asked = std::move(part)](Result<const wire::ServerMessage*> message) {
-          on_answer(asked, PageClient::reply_of<wire::GetPagesReply>(message));
+        wire::GetPagesRequest{0, full_request.file, read_at(full_request.not_modified_since), {from, to}},
+        [this, request = std::move(part)](Result<const wire::ServerMessage*> message) {
+          on_response(request, PageClient::reply_of<wire::GetPagesReply>(message));
         },
-        all.retry);
+        full_request.retry);
     from = to;
   }
 }
 
-void PageserverSource::on_answer(const Fetch& asked, const Result<wire::GetPagesReply>& reply) {
-  if (reply && reply->pages.size() != asked.blknos.size())
-    return on_answer(asked, fail(ErrorCode::kCorrupt, "the pageserver returned the wrong number of pages"));
+void PageserverSource::on_response(const Fetch& request, const Result<wire::GetPagesReply>& reply) {
+  if (reply && reply->pages.size() != request.blknos.size())
+    return on_response(request, fail(ErrorCode::kCorrupt, "the pageserver returned the wrong number of pages"));
   std::vector<vfs::FetchedPage> pages;
-  std::vector<uint32_t> again;
-  PageRetry retry = asked.retry;
-  for (size_t i = 0; i < asked.blknos.size(); ++i) {
+  std::vector<uint32_t> retry_blknos;
+  PageRetry retry = request.retry;
+  for (size_t i = 0; i < request.blknos.size(); ++i) {
     const std::optional<Error> error = reply ? reply->pages[i].error : std::optional(reply.error());
     if (!error) {
       pages_fetched_.fetch_add(1, std::memory_order_relaxed);
-      pages.push_back({asked.blknos[i], reply->pages[i].page});
-    } else if (reply && may_be_cured(error->code)) {
-      again.push_back(asked.blknos[i]);
-      retry.why = error->message;
+      pages.push_back({request.blknos[i], reply->pages[i].page});
+    } else if (reply && is_retryable_page_error(error->code)) {
+      retry_blknos.push_back(request.blknos[i]);
+      retry.reason = error->message;
     } else {
       page_errors_.fetch_add(1, std::memory_order_relaxed);
-      pages.push_back({asked.blknos[i], fail(*error)});
+      pages.push_back({request.blknos[i], fail(*error)});
     }
   }
-  if (!pages.empty()) asked.done(pages);
-  if (again.empty()) return;
+  if (!pages.empty()) request.done(pages);
+  if (retry_blknos.empty()) return;
   retry.delay = kListBackoff.next(retry.delay);
   if (retry.first_id == 0) retry.first_id = reply->request_id;
-  fetch({asked.file, std::move(again), asked.not_modified_since, asked.priority, asked.done, std::move(retry)});
+  fetch({request.file, std::move(retry_blknos), request.not_modified_since, request.priority, request.done, std::move(retry)});
 }
 
 PageClient::Metrics PageserverSource::client_metrics() const {
   const PageClient::Metrics a = options_.client->metrics();
-  const PageClient::Metrics b = options_.ahead_client ? options_.ahead_client->metrics() : PageClient::Metrics();
-  return {a.requests + b.requests, a.answers + b.answers, a.connects + b.connects, a.retries + b.retries,
+  const PageClient::Metrics b = options_.prefetch_connection ? options_.prefetch_connection->metrics() : PageClient::Metrics();
+  return {a.requests + b.requests, a.responses + b.responses, a.connects + b.connects, a.retries + b.retries,
           a.in_flight + b.in_flight};
 }
 
 PageserverSource::Metrics PageserverSource::metrics() const { return {pages_fetched_.load(), page_errors_.load()}; }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -17,7 +17,7 @@
 #include "compute/agent/pages/page_client.h"
 #include "compute/vfs/page_source.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class PageserverSource : public vfs::PageSource {
  public:
@@ -25,10 +25,10 @@ class PageserverSource : public vfs::PageSource {
     PageClient* client = nullptr;
     Lsn start_lsn;                     // The start LSN X.
     std::function<Lsn()> shipped_lsn;  // This compute's highest shipped position. It may be below X.
-    std::function<Lsn(Lsn)> in_storage = std::identity();  // For this function and the next, see WalRole.
+    std::function<Lsn(Lsn)> to_storage_lsn = std::identity();  // For this function and the next, see WalRole.
     std::function<bool()> writes_are_stored = [] { return true; };
     // If connected, it carries the prefetch requests that no process is waiting for yet.
-    PageClient* ahead_client = nullptr;
+    PageClient* prefetch_connection = nullptr;
   };
   struct Metrics {
     uint64_t pages_fetched = 0;
@@ -37,11 +37,11 @@ class PageserverSource : public vfs::PageSource {
 
   explicit PageserverSource(Options options) : options_(std::move(options)) {}
 
-  void ask_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) override;
-  void ask_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) override;
-  void ask_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, vfs::Priority priority,
+  void request_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) override;
+  void request_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) override;
+  void request_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, vfs::Priority priority,
                  PagesDone done) override;
-  bool serves(Lsn lsn) override;
+  bool can_serve(Lsn lsn) override;
 
   Metrics metrics() const;
   PageClient::Metrics client_metrics() const;  // Returns the sum over both connections.
@@ -56,12 +56,12 @@ class PageserverSource : public vfs::PageSource {
     PagesDone done;
     PageRetry retry;
   };
-  void fetch(const Fetch& all);
-  void on_answer(const Fetch& asked, const Result<wire::GetPagesReply>& reply);
+  void fetch(const Fetch& full_request);
+  void on_response(const Fetch& request, const Result<wire::GetPagesReply>& reply);
 
   const Options options_;
   std::atomic<uint64_t> pages_fetched_{0};
   std::atomic<uint64_t> page_errors_{0};
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -14,9 +14,9 @@
 #include <utility>
 
 #include "compute/agent/pages/core_times.h"
-#include "compute/vfs/cache/wal_words.h"
+#include "compute/vfs/cache/wal_channel.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class SpinPolicy {
  public:
@@ -25,33 +25,33 @@ class SpinPolicy {
 
   // Returns how long to spin during the next period. Call it once per period with this run's cumulative counters.
   // `read` is not called while the compute is idle.
-  std::chrono::microseconds decide(const vfs::WalWords::Counts& counts, const std::function<std::optional<CoreTimes>()>& read) {
-    const vfs::WalWords::Counts last = std::exchange(counts_, counts);
-    const bool was_in_vain = 2 * (counts.spins_in_vain - last.spins_in_vain) > counts.spins - last.spins;
-    rest_ = was_in_vain ? kRestPeriods : std::max(rest_ - 1, 0);
-    const bool may_pay = counts.syncs - last.syncs >= kSyncsMin && rest_ == 0;
-    const std::optional<CoreTimes> before = std::exchange(times_, may_pay ? read() : std::nullopt);
-    if (!before || !times_) credit_ = 0;
-    else credit_ = were_idle(*before, *times_) ? kCreditPeriods : std::max(credit_ - 1, 0);
-    return credit_ > 0 ? kSpin : std::chrono::microseconds(0);
+  std::chrono::microseconds decide(const vfs::WalChannel::Counts& counts, const std::function<std::optional<CoreTimes>()>& read) {
+    const vfs::WalChannel::Counts last = std::exchange(counts_, counts);
+    const bool mostly_timed_out = 2 * (counts.spin_timeouts - last.spin_timeouts) > counts.spins - last.spins;
+    backoff_periods_ = mostly_timed_out ? kBackoffPeriods : std::max(backoff_periods_ - 1, 0);
+    const bool is_worthwhile = counts.syncs - last.syncs >= kSyncsMin && backoff_periods_ == 0;
+    const std::optional<CoreTimes> before = std::exchange(times_, is_worthwhile ? read() : std::nullopt);
+    if (!before || !times_) spin_periods_ = 0;
+    else spin_periods_ = were_idle(*before, *times_) ? kSpinPeriods : std::max(spin_periods_ - 1, 0);
+    return spin_periods_ > 0 ? kSpin : std::chrono::microseconds(0);
   }
 
  private:
   static constexpr uint64_t kSyncsMin = 20;  // Minimum number of syncs per period.
-  static constexpr int kRestPeriods = 25;    // Periods without spinning after most spins timed out.
+  static constexpr int kBackoffPeriods = 25;    // Periods without spinning after most spins timed out.
   // Periods that spinning continues without idle time. Spinning hides the idle time that it uses, and only a period
   // without spinning reveals it again.
-  static constexpr int kCreditPeriods = 5;
+  static constexpr int kSpinPeriods = 5;
 
   // Returns true if the cores were idle for a quarter of their total time, or for the time of one whole core.
   static bool were_idle(const CoreTimes& before, const CoreTimes& now) {
-    if (now.cores != before.cores || now.idle <= before.idle || now.all <= before.all) return false;
-    return (now.idle - before.idle) * std::max<uint64_t>(4, now.cores) >= now.all - before.all;
+    if (now.cores != before.cores || now.idle <= before.idle || now.total <= before.total) return false;
+    return (now.idle - before.idle) * std::max<uint64_t>(4, now.cores) >= now.total - before.total;
   }
 
-  vfs::WalWords::Counts counts_;
+  vfs::WalChannel::Counts counts_;
   std::optional<CoreTimes> times_;
-  int rest_ = 0, credit_ = 0;
+  int backoff_periods_ = 0, spin_periods_ = 0;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -9,7 +9,7 @@
 
 #include <fstream>
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 class Spins : public ::testing::Test {
@@ -18,9 +18,9 @@ class Spins : public ::testing::Test {
   std::string periods(int count, uint64_t syncs, uint64_t idle_percent, uint64_t in_vain = 0) {
     std::string seen;
     for (int i = 0; i < count; ++i) {
-      times_.all += 100 * times_.cores;
+      times_.total += 100 * times_.cores;
       times_.idle += idle_percent * times_.cores;
-      counts_ = {counts_.syncs + syncs, counts_.spins + syncs, counts_.spins_in_vain + in_vain};
+      counts_ = {counts_.syncs + syncs, counts_.spins + syncs, counts_.spin_timeouts + in_vain};
       const auto spin = policy_.decide(counts_, [&] { return ++reads_, std::optional(times_); });
       seen += spin.count() > 0 ? 's' : '-';
     }
@@ -29,11 +29,11 @@ class Spins : public ::testing::Test {
 
   SpinPolicy policy_;
   CoreTimes times_{.cores = 2};
-  vfs::WalWords::Counts counts_;
+  vfs::WalChannel::Counts counts_;
   uint64_t reads_ = 0;
 };
 
-TEST_F(Spins, OnlyBesideIdleCores) {
+TEST_F(Spins, AreEnabledOnlyWithIdleCores) {
   EXPECT_EQ(periods(4, 200, 24), "----");
   EXPECT_EQ(periods(2, 200, 25), "ss");
   EXPECT_EQ(periods(7, 200, 0), "ssss---");
@@ -45,7 +45,7 @@ TEST_F(Spins, OneIdleCoreOfManyIsEnough) {
   EXPECT_EQ(periods(1, 200, 2), "s");
 }
 
-TEST_F(Spins, IdleTimeWithoutCommitsSaysNothing) {
+TEST_F(Spins, IdleTimeWithoutCommitsIsIgnored) {
   EXPECT_EQ(periods(3, 19, 100), "---");
   EXPECT_EQ(reads_, 0u);
   EXPECT_EQ(periods(2, 200, 0), "--");
@@ -53,14 +53,14 @@ TEST_F(Spins, IdleTimeWithoutCommitsSaysNothing) {
   EXPECT_EQ(periods(1, 0, 100), "-");
 }
 
-TEST_F(Spins, ASlowQuorumIsTriedAgainAfterARest) {
+TEST_F(Spins, ASlowQuorumIsTriedAgainAfterABackoff) {
   EXPECT_EQ(periods(2, 200, 50), "-s");
   EXPECT_EQ(periods(1, 200, 50, 100), "s");
   EXPECT_EQ(periods(1, 200, 50, 101), "-");
   EXPECT_EQ(periods(26, 200, 50), std::string(25, '-') + "s");
 }
 
-TEST(CoreTimesOfLinux, AreOfOurCoresAndOfNoUseUnderAQuota) {
+TEST(CoreTimesOfLinux, CoverTheAllowedCoresAndAreAbsentUnderAQuota) {
   const std::filesystem::path root = ::testing::TempDir() + "helium_cores_" + std::to_string(::getpid());
   const auto idle_with = [&](const char* cgroups, const std::string& file, const char* quota) {
     const auto write = [&](const std::string& name, const std::string& text) {
@@ -73,7 +73,7 @@ TEST(CoreTimesOfLinux, AreOfOurCoresAndOfNoUseUnderAQuota) {
     write("sys/fs/cgroup/" + file, quota);
     const std::optional<CoreTimes> times = read_core_times(root);
     std::filesystem::remove_all(root);
-    return times ? std::to_string(times->idle) + " of " + std::to_string(times->all) : "none";
+    return times ? std::to_string(times->idle) + " of " + std::to_string(times->total) : "none";
   };
   EXPECT_EQ(idle_with("0::/a/b\n", "a/b/cpu.max", "max 100000\n"), "24 of 255");
   EXPECT_EQ(idle_with("0::/a/b\n", "a/cpu.max", "50000 100000\n"), "none");
@@ -84,4 +84,4 @@ TEST(CoreTimesOfLinux, AreOfOurCoresAndOfNoUseUnderAQuota) {
 }
 
 }  // namespace
-}  // namespace helium::compute
+}  // namespace helium::agent

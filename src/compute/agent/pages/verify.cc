@@ -13,14 +13,14 @@
 #include "compute/agent/postgres/pg_connection.h"
 #include "common/pg/page/sequence_page.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 using std::chrono::milliseconds;
 
 constexpr int kRoundsMax = 5;
-constexpr milliseconds kBetweenRounds{300};
-constexpr milliseconds kCommitPatience{30000};
+constexpr milliseconds kRoundDelay{300};
+constexpr milliseconds kCommitTimeout{30000};
 constexpr size_t kDifferencesShown = 50;
 constexpr size_t kFetchBatch = 64;
 
@@ -28,14 +28,14 @@ struct RelKey {
   uint32_t spcnode, dbnode, relnode;
   auto operator<=>(const RelKey&) const = default;
 };
-struct RelFacts {
+struct RelInfo {
   std::string name;
   PageKind kind{};
   char persistence = 'p';
   Direction direction = Direction::kUnknown;  // Set for sequences only.
   std::array<uint64_t, pg::kForkCount> bytes{};  // Fork sizes as PostgreSQL reports them.
 };
-using Catalog = std::map<RelKey, RelFacts>;
+using Catalog = std::map<RelKey, RelInfo>;
 
 uint64_t to_number(const std::string& text) {
   uint64_t value = 0;
@@ -77,14 +77,14 @@ Result<Catalog> read_catalog(const EndpointSpec& spec) {
       const bool shared = row[1] == "t";
       const RelKey key{static_cast<uint32_t>(to_number(row[0])),
                        shared ? 0 : static_cast<uint32_t>(to_number(database[0])), static_cast<uint32_t>(to_number(row[2]))};
-      RelFacts facts;
-      facts.name = database[1] + "." + row[6];
-      facts.kind = page_kind(row[3][0], row[4]);
-      facts.persistence = row[5][0];
-      if (facts.kind == PageKind::kSequence)
-        facts.direction = row[10] == "t" ? Direction::kAscending : Direction::kDescending;
-      facts.bytes = {to_number(row[7]), 0, to_number(row[8]), to_number(row[9])};
-      catalog[key] = std::move(facts);
+      RelInfo info;
+      info.name = database[1] + "." + row[6];
+      info.kind = page_kind(row[3][0], row[4]);
+      info.persistence = row[5][0];
+      if (info.kind == PageKind::kSequence)
+        info.direction = row[10] == "t" ? Direction::kAscending : Direction::kDescending;
+      info.bytes = {to_number(row[7]), 0, to_number(row[8]), to_number(row[9])};
+      catalog[key] = std::move(info);
     }
   }
   return catalog;
@@ -93,16 +93,16 @@ Result<Catalog> read_catalog(const EndpointSpec& spec) {
 // One pass of the comparison.
 class Round {
  public:
-  Round(ComputeLife& life, const Catalog& catalog, Lsn lsn, VerifyReport& report, VerifyProgress& progress)
-      : life_(life), catalog_(catalog), lsn_(lsn), report_(report), progress_(progress) {}
+  Round(ComputeRun& compute_run, const Catalog& catalog, Lsn lsn, VerifyReport& report, VerifyProgress& progress)
+      : run_(compute_run), catalog_(catalog), lsn_(lsn), report_(report), progress_(progress) {}
 
   Status run() {
     HELIUM_TRY(compare_sizes());
     HELIUM_TRY(compare_slru_sizes());
     std::set<vfs::BlockFile> files;
     uint64_t blocks = 0;
-    life_.cache()->inspector().visit_files([&](const vfs::CachedFile& file) {
-      files.insert(file.what);
+    run_.cache()->inspector().visit_files([&](const vfs::CachedFile& file) {
+      files.insert(file.id);
       blocks += file.nblocks;
     });
     progress_.blocks_done = 0;
@@ -112,23 +112,23 @@ class Round {
   }
 
  private:
-  void differ(std::string what, std::string kind, std::string detail) {
+  void add_difference(std::string what, std::string kind, std::string detail) {
     report_.differences.push_back({std::move(what), std::move(kind), std::move(detail)});
   }
 
   Direction direction(const pg::RelTag& rel) const {
-    const auto facts = catalog_.find({rel.spcnode, rel.dbnode, rel.relnode});
-    return facts != catalog_.end() ? facts->second.direction : Direction::kUnknown;
+    const auto info = catalog_.find({rel.spcnode, rel.dbnode, rel.relnode});
+    return info != catalog_.end() ? info->second.direction : Direction::kUnknown;
   }
 
   // Checks that the blocks past the end of the fork in storage are empty pages that were never WAL-logged.
   void check_tail(const pg::RelTag& rel, const std::string& name, uint32_t remote, uint32_t local) {
     for (uint32_t blkno = remote; blkno < local; ++blkno) {
-      const Result<Bytes> page = life_.cache()->inspector().read_block(rel, blkno);
+      const Result<Bytes> page = run_.cache()->inspector().read_block(rel, blkno);
       if (page && is_unlogged_empty_page(*page)) {
         report_.unlogged_tail_blocks++;
       } else {
-        differ(block_name(rel, name, blkno), "size",
+        add_difference(block_name(rel, name, blkno), "size",
                fmt::format("{} blocks on the compute, {} on the pageserver, and this block is not empty", local, remote));
         return;
       }
@@ -136,25 +136,25 @@ class Round {
   }
 
   Status compare_sizes() {
-    for (const auto& [key, facts] : catalog_) {
-      if (facts.persistence == 'u') {
+    for (const auto& [key, info] : catalog_) {
+      if (info.persistence == 'u') {
         report_.unlogged_relations++;
         continue;
       }
       report_.relations++;
-      HELIUM_ASSIGN(const vfs::ForkSizes remote, life_.source()->rel_info(key.spcnode, key.dbnode, key.relnode, lsn_));
+      HELIUM_ASSIGN(const vfs::ForkSizes remote, run_.source()->rel_info(key.spcnode, key.dbnode, key.relnode, lsn_));
       remote_[key] = remote;
       for (const pg::Fork fork : {pg::Fork::kMain, pg::Fork::kVm, pg::Fork::kInit}) {
         const size_t number = static_cast<size_t>(fork);
         const pg::RelTag rel{key.spcnode, key.dbnode, key.relnode, fork};
-        const auto local = static_cast<uint32_t>(facts.bytes[number] / pg::kBlockSize);
-        const uint32_t there = remote[number].value_or(0);
+        const auto local = static_cast<uint32_t>(info.bytes[number] / pg::kBlockSize);
+        const uint32_t remote_blocks = remote[number].value_or(0);
         report_.fork_sizes_compared++;
-        if (local < there) {
-          differ(fmt::format("{} ({})", to_string(rel), facts.name), "size",
-                 fmt::format("{} blocks on the compute, {} on the pageserver", local, there));
-        } else if (local > there) {
-          check_tail(rel, facts.name, there, local);
+        if (local < remote_blocks) {
+          add_difference(fmt::format("{} ({})", to_string(rel), info.name), "size",
+                 fmt::format("{} blocks on the compute, {} on the pageserver", local, remote_blocks));
+        } else if (local > remote_blocks) {
+          check_tail(rel, info.name, remote_blocks, local);
         }
       }
     }
@@ -162,18 +162,18 @@ class Round {
   }
 
   Status compare_slru_sizes() {
-    HELIUM_ASSIGN(const auto reply, life_.page_client()->call<wire::ListSlruReply>(
-                                        wire::ListSlruRequest{0, {std::max(lsn_, life_.role().read_lsn()), lsn_}}));
+    HELIUM_ASSIGN(const auto reply, run_.page_client()->call<wire::ListSlruReply>(
+                                        wire::ListSlruRequest{0, {std::max(lsn_, run_.role().read_lsn()), lsn_}}));
     std::map<pg::SlruSegment, std::pair<uint32_t, uint32_t>> sizes;  // Local size and pageserver size.
     for (const wire::SlruSize& size : reply.segments) sizes[size.segment].second = size.npages;
-    life_.cache()->inspector().visit_files([&](const vfs::CachedFile& file) {
-      if (const auto* segment = std::get_if<pg::SlruSegment>(&file.what)) sizes[*segment].first = file.nblocks;
+    run_.cache()->inspector().visit_files([&](const vfs::CachedFile& file) {
+      if (const auto* segment = std::get_if<pg::SlruSegment>(&file.id)) sizes[*segment].first = file.nblocks;
     });
     for (const auto& [segment, size] : sizes) {
       report_.slru_segments_compared++;
       slru_pages_[segment] = size.second;
       if (size.first == size.second) continue;
-      differ(to_string(segment), "slru_size", fmt::format("{} pages on the compute, {} on the pageserver", size.first, size.second));
+      add_difference(to_string(segment), "slru_size", fmt::format("{} pages on the compute, {} on the pageserver", size.first, size.second));
     }
     return {};
   }
@@ -187,13 +187,13 @@ class Round {
     if (rel != nullptr) {
       if (rel->forknum == pg::Fork::kFsm) return {};
       const RelKey key{rel->spcnode, rel->dbnode, rel->relnode};
-      const auto facts = catalog_.find(key);
-      known = facts != catalog_.end();
-      if (known && facts->second.persistence == 'u' && rel->forknum != pg::Fork::kInit) return {};
-      if (known) kind = facts->second.kind;
-      name = known ? facts->second.name : "not in any catalog";
+      const auto info = catalog_.find(key);
+      known = info != catalog_.end();
+      if (known && info->second.persistence == 'u' && rel->forknum != pg::Fork::kInit) return {};
+      if (known) kind = info->second.kind;
+      name = known ? info->second.name : "not in any catalog";
       if (!remote_.contains(key)) {
-        HELIUM_ASSIGN(remote_[key], life_.source()->rel_info(key.spcnode, key.dbnode, key.relnode, lsn_));
+        HELIUM_ASSIGN(remote_[key], run_.source()->rel_info(key.spcnode, key.dbnode, key.relnode, lsn_));
       }
       remote_nblocks = remote_[key][static_cast<size_t>(rel->forknum)].value_or(0);
     } else {
@@ -201,9 +201,9 @@ class Round {
     }
 
     std::vector<uint32_t> blknos;
-    life_.cache()->inspector().visit_blocks(file, [&](const vfs::CachedBlock& block) {
-      const bool here = block.state == vfs::BlockState::kPresent || block.state == vfs::BlockState::kZero;
-      if (!here || block.blkno >= remote_nblocks) return;  // compare_sizes() has checked the blocks past storage's end.
+    run_.cache()->inspector().visit_blocks(file, [&](const vfs::CachedBlock& block) {
+      const bool is_cached = block.state == vfs::BlockState::kPresent || block.state == vfs::BlockState::kZero;
+      if (!is_cached || block.blkno >= remote_nblocks) return;  // compare_sizes() has checked the blocks past storage's end.
       if (!known && block.written) {
         report_.blocks_unclassified++;
         return;
@@ -218,7 +218,7 @@ class Round {
   }
 
   void compare_blocks(const vfs::BlockFile& file, PageKind kind, const std::string& name, std::vector<uint32_t> blknos) {
-    for (const auto& [blkno, page] : vfs::wait_for_pages(*life_.source(), file, blknos, lsn_)) {
+    for (const auto& [blkno, page] : vfs::wait_for_pages(*run_.source(), file, blknos, lsn_)) {
       const auto* rel = std::get_if<pg::RelTag>(&file);
       const auto what = [&] {
         return rel != nullptr ? block_name(*rel, name, blkno)
@@ -228,10 +228,10 @@ class Round {
       (rel != nullptr ? report_.blocks_compared : report_.slru_pages_compared)++;
       if (rel != nullptr) report_.blocks_by_fork[static_cast<size_t>(rel->forknum)]++;
       if (!page) {
-        differ(what(), "error", page.error().message);
+        add_difference(what(), "error", page.error().message);
         continue;
       }
-      const Result<Bytes> local = life_.cache()->inspector().read_block(file, blkno);
+      const Result<Bytes> local = run_.cache()->inspector().read_block(file, blkno);
       if (!local) continue;  // truncated or removed meanwhile
       const auto difference = rel != nullptr ? compare_relation_pages(*rel, blkno, kind, *local, *page, direction(*rel))
                                              : compare_slru_pages(*local, *page);
@@ -241,18 +241,18 @@ class Round {
         continue;
       }
       if (difference->kind == "sequence") {
-        differ(what(), difference->kind,
+        add_difference(what(), difference->kind,
                fmt::format("{} on the compute, {} on the pageserver", describe_sequence(*local), describe_sequence(*page)));
         continue;
       }
-      differ(what(), difference->kind,
+      add_difference(what(), difference->kind,
              fmt::format("first difference at byte {}: {:02x} on the compute, {:02x} on the pageserver", difference->offset,
                          static_cast<unsigned>((*local)[difference->offset]),
                          static_cast<unsigned>((*page)[difference->offset])));
     }
   }
 
-  ComputeLife& life_;
+  ComputeRun& run_;
   const Catalog& catalog_;
   const Lsn lsn_;
   VerifyReport& report_;
@@ -263,7 +263,7 @@ class Round {
 
 }  // namespace
 
-Result<VerifyReport> verify_pages(ComputeLife& life, const EndpointSpec& spec, VerifyProgress& progress) {
+Result<VerifyReport> verify_pages(ComputeRun& compute_run, const EndpointSpec& spec, VerifyProgress& progress) {
   VerifyReport report;
   for (uint64_t round = 1;; ++round) {
     report = VerifyReport{};
@@ -272,11 +272,11 @@ Result<VerifyReport> verify_pages(ComputeLife& life, const EndpointSpec& spec, V
     HELIUM_ASSIGN(const Catalog catalog, read_catalog(spec));
     HELIUM_ASSIGN(PgConnection connection, PgConnection::connect(spec.pg_address, "postgres"));
     HELIUM_TRY(connection.query("CHECKPOINT"));
-    report.lsn = life.role().read_lsn();
-    HELIUM_TRY(life.primary()->proposer()->wait_commit(report.lsn, kCommitPatience));
-    HELIUM_TRY(Round(life, catalog, report.lsn, report, progress).run());
+    report.lsn = compute_run.role().read_lsn();
+    HELIUM_TRY(compute_run.primary()->proposer()->wait_commit(report.lsn, kCommitTimeout));
+    HELIUM_TRY(Round(compute_run, catalog, report.lsn, report, progress).run());
     if (report.differences.empty() || round == kRoundsMax) return report;
-    std::this_thread::sleep_for(kBetweenRounds);
+    std::this_thread::sleep_for(kRoundDelay);
   }
 }
 
@@ -308,4 +308,4 @@ std::string to_json(const VerifyReport& report) {
   }.dump();
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -21,9 +21,9 @@
 
 #include "common/base/lsn.h"
 #include "common/base/result.h"
-#include "compute/agent/compute_life.h"
+#include "compute/agent/compute_run.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 struct VerifyReport {
   struct Difference {
@@ -54,7 +54,7 @@ struct VerifyProgress {
 };
 
 // Runs the comparison. The run must be that of a primary whose PostgreSQL accepts connections.
-Result<VerifyReport> verify_pages(ComputeLife& life, const EndpointSpec& spec, VerifyProgress& progress);
+Result<VerifyReport> verify_pages(ComputeRun& compute_run, const EndpointSpec& spec, VerifyProgress& progress);
 std::string to_json(const VerifyReport& report);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -12,7 +12,7 @@
 #include "compute/agent/endpoint_spec.h"
 #include "compute/vfs/cache_server.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class WarmStart {
  public:
@@ -20,20 +20,20 @@ class WarmStart {
 
   // Adopts the saved cache if it is still valid, and discards it otherwise. Call it after pgdata is written and before
   // the cache is started.
-  void adopt(Lsn start_lsn, const FileNeeds& notes, vfs::CacheServer& cache);
+  void adopt(Lsn start_lsn, const FileRequirements& requirements, vfs::CacheServer& cache);
   // Starts fetching the hot blocks, if prewarming applies. Call it once PostgreSQL accepts connections.
-  void prewarm(const FileNeeds& notes, vfs::CacheServer& cache) const;
+  void prewarm(const FileRequirements& requirements, vfs::CacheServer& cache) const;
   // Saves the cache, and returns whether that succeeded. Preconditions: PostgreSQL has shut down cleanly, its WAL is
   // committed up to the seal, and the cache is stopped.
-  bool keep(const vfs::CacheSeal& seal, vfs::CacheServer& cache) const;
+  bool save(const vfs::CacheSeal& seal, vfs::CacheServer& cache) const;
 
   const std::string& why_cold() const { return why_cold_; }  // Empty after a warm start.
 
  private:
-  Status try_to_adopt(const vfs::CacheSeal& now, vfs::CacheServer& cache) const;
+  Status try_to_adopt(const vfs::CacheSeal& current, vfs::CacheServer& cache) const;
 
   const EndpointSpec& spec_;
   std::string why_cold_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -6,8 +6,8 @@
 
 #include "compute/agent/endpoint_spec.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
-Status give_admin_password(const HostPort& postgres);
+Status set_admin_password(const HostPort& postgres);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

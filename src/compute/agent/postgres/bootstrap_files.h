@@ -18,10 +18,10 @@
 #include "common/base/result.h"
 #include "common/wire/page_service.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 // What the timeline's files require of the compute's settings and startup.
-struct FileNeeds {
+struct FileRequirements {
   int32_t prepared_transactions = 0;
   int32_t slots = 0;
   bool logical = false;         // True if at least one slot is logical.
@@ -39,21 +39,21 @@ class BootstrapFiles {
 
   Status add(const wire::BootstrapPiece& piece);
   // Removes incomplete files and returns the requirements. Call it after the last piece.
-  Result<FileNeeds> finish();
+  Result<FileRequirements> finish();
 
  private:
   struct Progress {
     uint64_t file_size = 0;
     uint64_t bytes = 0;
-    bool mixed = false;
+    bool sizes_disagree = false;
   };
-  Status take_slot(const wire::BootstrapPiece& piece, bool& keep);
+  Status register_slot(const wire::BootstrapPiece& piece, bool& keep);
   Status write(const wire::BootstrapPiece& piece);
-  Status mark(const std::string& path, uint64_t size);
+  Status mark_restored(const std::string& path, uint64_t size);
 
   const std::filesystem::path pgdata_;
-  std::map<std::string, Progress> in_pieces_;
-  FileNeeds needs_;
+  std::map<std::string, Progress> partial_files_;
+  FileRequirements requirements_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

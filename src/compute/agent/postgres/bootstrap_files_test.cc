@@ -16,7 +16,7 @@
 #include "common/io/durable_file.h"
 #include "common/pg/files/auxiliary_file.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 namespace fs = std::filesystem;
@@ -49,7 +49,7 @@ class BootstrapFilesTest : public testing::Test {
   fs::path pgdata_;
 };
 
-TEST_F(BootstrapFilesTest, SlotsSayWhatTheyNeed) {
+TEST_F(BootstrapFilesTest, SlotsAreCountedInTheRequirements) {
   {
     BootstrapFiles none(pgdata_);
     EXPECT_EQ(none.finish()->slots, 0);
@@ -59,9 +59,9 @@ TEST_F(BootstrapFilesTest, SlotsSayWhatTheyNeed) {
   EXPECT_EQ(files.finish()->slots, 1);
   EXPECT_FALSE(files.finish()->logical);
   ASSERT_TRUE(files.add(whole("pg_replslot/logi/state", slot_fixture("pg15/slot_logical"))));
-  const auto needs = files.finish();
-  EXPECT_EQ(needs->slots, 2);
-  EXPECT_TRUE(needs->logical);
+  const auto requirements = files.finish();
+  EXPECT_EQ(requirements->slots, 2);
+  EXPECT_TRUE(requirements->logical);
   EXPECT_TRUE(marked("pg_replslot/logi/state"));
 
   Bytes temporary = slot_fixture("pg15/slot_physical");
@@ -93,18 +93,18 @@ TEST_F(BootstrapFilesTest, PiecesMakeAFileWhateverTheirOrder) {
   EXPECT_EQ(*read_text_file(pgdata_ / snapshot), "sss");
 }
 
-TEST_F(BootstrapFilesTest, WhatIsNotCompleteIsNotThere) {
-  const std::string missing = "pg_logical/snapshots/0-30.snap", mixed = "pg_stat/pgstat.stat";
+TEST_F(BootstrapFilesTest, IncompleteFilesAreRemoved) {
+  const std::string missing = "pg_logical/snapshots/0-30.snap", sizes_disagree = "pg_stat/pgstat.stat";
   BootstrapFiles files(pgdata_);
   ASSERT_TRUE(files.add({missing, 0600, 0, 6, Bytes(4, std::byte{'a'})}));
-  ASSERT_TRUE(files.add({mixed, 0600, 0, 9, Bytes(4, std::byte{'a'})}));
-  ASSERT_TRUE(files.add({mixed, 0600, 4, 6, Bytes(2, std::byte{'b'})}));
+  ASSERT_TRUE(files.add({sizes_disagree, 0600, 0, 9, Bytes(4, std::byte{'a'})}));
+  ASSERT_TRUE(files.add({sizes_disagree, 0600, 4, 6, Bytes(2, std::byte{'b'})}));
   ASSERT_TRUE(files.finish());
   EXPECT_FALSE(fs::exists(pgdata_ / missing));
-  EXPECT_FALSE(fs::exists(pgdata_ / mixed));
+  EXPECT_FALSE(fs::exists(pgdata_ / sizes_disagree));
 }
 
-TEST_F(BootstrapFilesTest, OnlyTheShortListIsWritten) {
+TEST_F(BootstrapFilesTest, OnlyAllowlistedPathsAreWritten) {
   BootstrapFiles files(pgdata_);
   for (const char* path : {"../x", "global/pg_control", "pg_twophase/../x", "pg_logical/x", "postgresql.conf"})
     EXPECT_EQ(files.add(whole(path, Bytes(3))).error().code, ErrorCode::kInvalid) << path;
@@ -113,4 +113,4 @@ TEST_F(BootstrapFilesTest, OnlyTheShortListIsWritten) {
 }
 
 }  // namespace
-}  // namespace helium::compute
+}  // namespace helium::agent

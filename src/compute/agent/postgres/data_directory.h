@@ -3,7 +3,7 @@
 // Layout, relative to the endpoint's directory (which is the working directory):
 //   pgdata/      PostgreSQL's data directory, without the blocks
 //   cache/       the blocks, filled lazily by the file layer
-//   kept_cache/  the cache saved between a clean stop and the next start (compute/vfs/warm_start/kept_cache.h)
+//   kept_cache/  the cache saved between a clean stop and the next start (compute/vfs/warm_start/saved_cache.h)
 // pgdata contains the directories that PostgreSQL expects, the small files from the bootstrap response, and the
 // configuration. It also contains a pg_control that shows a clean shutdown at the start LSN X, and the WAL segment with
 // the synthetic checkpoint at X. Nothing is synced, because the files are written again after a crash.
@@ -26,28 +26,28 @@
 #include "common/pg/wal/wal_build.h"
 #include "common/wire/page_service.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 inline constexpr const char* kPgdata = "pgdata";
 inline constexpr const char* kCache = "cache";
-inline constexpr const char* kKeptCache = "kept_cache";
+inline constexpr const char* kSavedCache = "kept_cache";
 
 // Moves the pgdata and cache of an earlier run into `trash`, which remove_trash() empties later, and creates both as
 // empty directories with mode 0700. If the disk has little free space, the old directories are deleted in place first,
 // and a saved cache is shrunk as far as necessary. Returns kNoSpace, with a message for the user, if there is still too
-// little space (compute/vfs/eviction/disk_room.h).
-Status make_empty_folders(const std::filesystem::path& endpoint_dir);
+// little space (compute/vfs/eviction/disk_space_manager.h).
+Status make_empty_dirs(const std::filesystem::path& endpoint_dir);
 // Moves the saved cache to the trash, or deletes it at once if the disk has little free space.
-void discard_kept_cache(const std::filesystem::path& endpoint_dir);
-// Removes what make_empty_folders() moved to the trash. This may take long for a large cache. Setting `stop` interrupts
+void discard_saved_cache(const std::filesystem::path& endpoint_dir);
+// Removes what make_empty_dirs() moved to the trash. This may take long for a large cache. Setting `stop` interrupts
 // it between two files, and the next run removes the remainder.
 void remove_trash(const std::filesystem::path& endpoint_dir, const std::atomic<bool>& stop);
 // Removes pgdata, cache and trash after the last run, since the next start would not use them. Files that remain after
 // the timeout are removed by the next start.
-void discard_local_files(const std::filesystem::path& endpoint_dir, std::chrono::milliseconds patience);
+void discard_local_files(const std::filesystem::path& endpoint_dir, std::chrono::milliseconds timeout);
 
 // Returns the free space that an unprivileged user can use on the directory's file system.
-Result<uint64_t> free_disk_bytes(const std::filesystem::path& folder);
+Result<uint64_t> free_disk_bytes(const std::filesystem::path& dir);
 
 // Builds the checkpoint that the compute starts from. It has the timeline's counters at the start LSN and the current
 // time.
@@ -67,7 +67,7 @@ bool is_tablespace_location(std::string_view text);
 Result<int32_t> count_replication_origins(const wire::BootstrapReply& bootstrap);
 
 // Creates the missing subdirectories that PostgreSQL expects in `pgdata`.
-Status make_data_folders(const std::filesystem::path& pgdata, int pg_version);
+Status make_data_dirs(const std::filesystem::path& pgdata, int pg_version);
 
 struct DataDirectoryInput {
   const wire::BootstrapReply& bootstrap;
@@ -94,4 +94,4 @@ Status write_trial_directory(const std::filesystem::path& pgdata, const PgSettin
 // separately (compute/vfs/shared/wal_reserve.h).
 Status write_wal_segments(const std::filesystem::path& pg_wal, const std::vector<pg::WalPiece>& pieces);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

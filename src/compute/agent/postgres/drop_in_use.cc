@@ -4,7 +4,7 @@
 
 #include "compute/agent/server/catalog.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 // DROP OWNED revokes only what an object's owner has granted. This query writes statements for the grants to or by the
@@ -59,25 +59,25 @@ std::string oid_literal(std::string_view oid) { return fmt::format("'{}'::oid", 
 // Runs `query` and then executes each row that it returns as a statement. Names stay in the server's encoding, and the
 // server quotes them.
 Status run_generated(PgConnection& connection, const std::string& query) {
-  HELIUM_ASSIGN(const auto statements, run_for_caller(connection, query));
-  for (const auto& row : statements) HELIUM_TRY(run_for_caller(connection, row[0]));
+  HELIUM_ASSIGN(const auto statements, run_api_statement(connection, query));
+  for (const auto& row : statements) HELIUM_TRY(run_api_statement(connection, row[0]));
   return {};
 }
 
 // Updates the row, because ALTER DATABASE ends the session for a database that an interrupted DROP has left invalid.
 Status set_database_flags(PgConnection& main, const std::string& database, std::string_view flags) {
-  HELIUM_TRY(run_for_caller(main, fmt::format("UPDATE pg_database SET {} WHERE oid = {}", flags, database)));
+  HELIUM_TRY(run_api_statement(main, fmt::format("UPDATE pg_database SET {} WHERE oid = {}", flags, database)));
   return {};
 }
 
 // Also connects to a database whose owner has set ALLOW_CONNECTIONS to false.
 Result<PgConnection> connect_to_database(const HostPort& postgres, PgConnection& main, const std::string& database) {
   HELIUM_ASSIGN(const auto rows,
-                run_for_caller(main, "SELECT datname, datallowconn FROM pg_database WHERE oid = " + database));
+                run_api_statement(main, "SELECT datname, datallowconn FROM pg_database WHERE oid = " + database));
   if (rows.empty()) return fail(ErrorCode::kUnavailable, "a database was dropped concurrently");
   const bool is_closed = rows[0][1] == "f";
   if (is_closed) HELIUM_TRY(set_database_flags(main, database, "datallowconn = true"));
-  Result<PgConnection> connection = connect_quietly(postgres, rows[0][0]);
+  Result<PgConnection> connection = connect_without_logging(postgres, rows[0][0]);
   if (is_closed) HELIUM_TRY(set_database_flags(main, database, "datallowconn = false"));
   return connection;
 }
@@ -86,24 +86,24 @@ Result<PgConnection> connect_to_database(const HostPort& postgres, PgConnection&
 // event trigger may call a function that a tenant can replace, and PostgreSQL has a setting for this only from 17 on.
 // After an error the caller must close the connection.
 Status without_event_triggers(PgConnection& connection, const std::function<Status()>& work) {
-  HELIUM_ASSIGN(const auto triggers, run_for_caller(connection, "BEGIN; SELECT oid, evtenabled FROM pg_event_trigger"));
-  if (!triggers.empty()) HELIUM_TRY(run_for_caller(connection, "UPDATE pg_event_trigger SET evtenabled = 'D'"));
+  HELIUM_ASSIGN(const auto triggers, run_api_statement(connection, "BEGIN; SELECT oid, evtenabled FROM pg_event_trigger"));
+  if (!triggers.empty()) HELIUM_TRY(run_api_statement(connection, "UPDATE pg_event_trigger SET evtenabled = 'D'"));
   HELIUM_TRY(work());
   for (const auto& row : triggers) {
-    HELIUM_TRY(run_for_caller(connection, fmt::format("UPDATE pg_event_trigger SET evtenabled = '{}' WHERE oid = {}",
+    HELIUM_TRY(run_api_statement(connection, fmt::format("UPDATE pg_event_trigger SET evtenabled = '{}' WHERE oid = {}",
                                                       row[1], oid_literal(row[0]))));
   }
-  HELIUM_TRY(run_for_caller(connection, "COMMIT"));
+  HELIUM_TRY(run_api_statement(connection, "COMMIT"));
   return {};
 }
 
-Status release_role(PgConnection& connection, const std::string& role) {
+Status remove_role_dependencies(PgConnection& connection, const std::string& role) {
   return without_event_triggers(connection, [&]() -> Status {
     HELIUM_TRY(run_generated(connection, fmt::format(kReassignOwned, role, kIsSuperuser)));
     for (PgConnection::Rows before;;) {
-      HELIUM_ASSIGN(const auto revokes, run_for_caller(connection, fmt::format(kRevokeOtherGrants, role)));
+      HELIUM_ASSIGN(const auto revokes, run_api_statement(connection, fmt::format(kRevokeOtherGrants, role)));
       if (revokes.empty() || revokes == before) break;  // DROP ROLE will report the grants that cannot be revoked.
-      for (const auto& row : revokes) HELIUM_TRY(run_for_caller(connection, row[0]));
+      for (const auto& row : revokes) HELIUM_TRY(run_api_statement(connection, row[0]));
       before = revokes;
     }
     return run_generated(connection, fmt::format("SELECT 'DROP OWNED BY ' || {}::regrole", role));
@@ -112,35 +112,35 @@ Status release_role(PgConnection& connection, const std::string& role) {
 
 // Terminates the processes that the query `pids` returns, and waits for them. All are signaled first, so that they exit
 // concurrently.
-Status end_processes(PgConnection& main, const std::string& pids) {
-  HELIUM_TRY(run_for_caller(main, fmt::format("SELECT pg_terminate_backend(pid) FROM ({0}) p (pid); "
+Status terminate_processes(PgConnection& main, const std::string& pids) {
+  HELIUM_TRY(run_api_statement(main, fmt::format("SELECT pg_terminate_backend(pid) FROM ({0}) p (pid); "
                                               "SELECT pg_terminate_backend(pid, 5000) FROM ({0}) p (pid)", pids)));
   return {};
 }
 
-Status release_and_drop_role(const HostPort& postgres, PgConnection& main, const std::string& role) {
+Status drop_role_and_dependencies(const HostPort& postgres, PgConnection& main, const std::string& role) {
   const std::string sessions = "SELECT pid FROM pg_stat_get_activity(NULL) WHERE usesysid = " + role;
-  HELIUM_TRY(end_processes(main, sessions));
+  HELIUM_TRY(terminate_processes(main, sessions));
   HELIUM_ASSIGN(const auto databases,
-                run_for_caller(main, "SELECT DISTINCT dbid FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass "
+                run_api_statement(main, "SELECT DISTINCT dbid FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass "
                                      "AND dbid <> 0 AND refobjid = " + role));
   for (const auto& row : databases) {
     HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, oid_literal(row[0])));
-    HELIUM_TRY(release_role(connection, role));
+    HELIUM_TRY(remove_role_dependencies(connection, role));
   }
-  HELIUM_TRY(release_role(main, role));  // This handles shared objects: databases, tablespaces and memberships.
+  HELIUM_TRY(remove_role_dependencies(main, role));  // This handles shared objects: databases, tablespaces and memberships.
   HELIUM_TRY(run_generated(main, fmt::format("SELECT 'DROP ROLE ' || {}::regrole", role)));
-  return end_processes(main, sessions);  // The first call missed logins that were still in progress.
+  return terminate_processes(main, sessions);  // The first call missed logins that were still in progress.
 }
 
 // Prepared transactions and subscriptions can be removed only from inside their database.
-Status release_database(const HostPort& postgres, PgConnection& main, const std::string& database) {
+Status remove_database_dependencies(const HostPort& postgres, PgConnection& main, const std::string& database) {
   const std::string rollbacks =
       "SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xact() WHERE dbid = " + database;
   const std::string drops =
       "SELECT format('ALTER SUBSCRIPTION %1$I DISABLE; ALTER SUBSCRIPTION %1$I SET (slot_name = NONE); "
       "DROP SUBSCRIPTION %1$I', subname) FROM pg_subscription WHERE subdbid = " + database;
-  HELIUM_ASSIGN(const auto needed, run_for_caller(main, fmt::format("{} UNION ALL {} LIMIT 1", rollbacks, drops)));
+  HELIUM_ASSIGN(const auto needed, run_api_statement(main, fmt::format("{} UNION ALL {} LIMIT 1", rollbacks, drops)));
   if (needed.empty()) return {};
   HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, database));
   HELIUM_TRY(run_generated(connection, rollbacks));
@@ -151,20 +151,20 @@ Status release_database(const HostPort& postgres, PgConnection& main, const std:
 
 Status drop_role_in_use(const HostPort& postgres, uint32_t role_oid) {
   const std::string role = oid_literal(std::to_string(role_oid));
-  HELIUM_ASSIGN(PgConnection main, connect_quietly(postgres));
+  HELIUM_ASSIGN(PgConnection main, connect_without_logging(postgres));
   HELIUM_ASSIGN(const auto owned,
-                run_for_caller(main, "SELECT datname FROM pg_database WHERE datdba = " + role + " LIMIT 1"));
+                run_api_statement(main, "SELECT datname FROM pg_database WHERE datdba = " + role + " LIMIT 1"));
   if (!owned.empty()) {
     return fail(ErrorCode::kExists, fmt::format("database \"{}\" depends on this role", owned[0][0]),
                 "Change the owner of the database, or delete the database first.");
   }
   // A connection pool would log in again at once, and lock or create objects.
   const auto set_login = [&](std::string_view to) {
-    return run_for_caller(main, fmt::format("UPDATE pg_authid SET rolcanlogin = {0} WHERE oid = {1} "
+    return run_api_statement(main, fmt::format("UPDATE pg_authid SET rolcanlogin = {0} WHERE oid = {1} "
                                             "AND rolcanlogin <> {0} RETURNING oid", to, role));
   };
   HELIUM_ASSIGN(const auto could_log_in, set_login("false"));
-  const Status done = release_and_drop_role(postgres, main, role);
+  const Status done = drop_role_and_dependencies(postgres, main, role);
   if (!done && !could_log_in.empty()) (void)set_login("true");
   return done;
 }
@@ -172,17 +172,17 @@ Status drop_role_in_use(const HostPort& postgres, uint32_t role_oid) {
 Status drop_database_in_use(const HostPort& postgres, uint32_t database_oid) {
   const std::string database = oid_literal(std::to_string(database_oid));
   const std::string row = " FROM pg_database WHERE oid = " + database;
-  HELIUM_ASSIGN(PgConnection main, connect_quietly(postgres));
-  HELIUM_TRY(release_database(postgres, main, database));
+  HELIUM_ASSIGN(PgConnection main, connect_without_logging(postgres));
+  HELIUM_TRY(remove_database_dependencies(postgres, main, database));
   const std::string flags_query = "SELECT format('datistemplate = %L, datallowconn = %L', datistemplate, datallowconn)";
-  HELIUM_ASSIGN(const auto flags, run_for_caller(main, flags_query + row));
+  HELIUM_ASSIGN(const auto flags, run_api_statement(main, flags_query + row));
   if (flags.empty()) return {};
   // DROP DATABASE drops logical slots, but refuses an active one. Its client must not be able to connect again.
   HELIUM_TRY(set_database_flags(main, database, "datistemplate = false, datallowconn = false"));
-  Status done = end_processes(main, "SELECT active_pid FROM pg_replication_slots WHERE datoid = " + database);
+  Status done = terminate_processes(main, "SELECT active_pid FROM pg_replication_slots WHERE datoid = " + database);
   if (done) done = run_generated(main, "SELECT format('DROP DATABASE %I WITH (FORCE)', datname)" + row);
   if (!done) (void)set_database_flags(main, database, flags[0][0]);
   return done;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

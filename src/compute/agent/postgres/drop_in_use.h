@@ -11,7 +11,7 @@
 #include "common/base/result.h"
 #include "common/io/net.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 // Terminates the role's sessions, and refuses new ones while it works. In each database, the role's objects are
 // reassigned to the database's owner, or to the role helium_orphans if that owner is a superuser or can use the
@@ -23,4 +23,4 @@ Status drop_role_in_use(const HostPort& postgres, uint32_t role_oid);
 // publishers stay) and its logical replication slots, and ends its sessions.
 Status drop_database_in_use(const HostPort& postgres, uint32_t database_oid);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -12,11 +12,11 @@
 #include "common/io/durable_file.h"
 #include "compute/vfs/preload/postgres/shutdown.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 constexpr std::chrono::seconds kClientGracePeriod{3};
-constexpr std::chrono::milliseconds kStopLookInterval{250};
+constexpr std::chrono::milliseconds kStopCheckInterval{250};
 // After the shutdown checkpoint, only the archiver can still be waited for, and the next start continues its work.
 constexpr std::chrono::seconds kStallTimeoutAfterCheckpoint{5};
 
@@ -43,11 +43,11 @@ bool has_shutdown_checkpoint(int pg_version) {
 }
 
 FastStop::FastStop(pid_t postmaster, int pg_version, Clock::time_point now)
-    : postmaster_(postmaster), pg_version_(pg_version), next_look_at_(now + kClientGracePeriod), progress_at_(now) {}
+    : postmaster_(postmaster), pg_version_(pg_version), next_check_at_(now + kClientGracePeriod), progress_at_(now) {}
 
 bool FastStop::is_stalled(Clock::time_point now, uint64_t storage_progress) {
-  if (now < next_look_at_) return false;
-  next_look_at_ = now + kStopLookInterval;
+  if (now < next_check_at_) return false;
+  next_check_at_ = now + kStopCheckInterval;
   bool has_progressed = std::exchange(storage_progress_, storage_progress) != storage_progress;
   if (!std::exchange(has_disconnected_, true)) {
     log::info("PostgreSQL is still stopping, disconnecting the remaining clients");
@@ -68,4 +68,4 @@ bool FastStop::is_stalled(Clock::time_point now, uint64_t storage_progress) {
          (stalled >= kStallTimeoutAfterCheckpoint && has_shutdown_checkpoint(pg_version_));
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

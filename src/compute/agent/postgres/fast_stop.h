@@ -12,7 +12,7 @@
 #include <cstdint>
 #include <map>
 
-namespace helium::compute {
+namespace helium::agent {
 
 // Returns whether the control file of the data directory shows that the shutdown checkpoint is complete.
 bool has_shutdown_checkpoint(int pg_version);
@@ -31,10 +31,10 @@ class FastStop {
  private:
   pid_t postmaster_;
   int pg_version_;
-  Clock::time_point next_look_at_, progress_at_;
+  Clock::time_point next_check_at_, progress_at_;
   bool has_disconnected_ = false;
   uint64_t storage_progress_ = 0;
   std::map<pid_t, uint64_t> written_bytes_;  // Bytes written by each child of the postmaster, as of the last check.
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

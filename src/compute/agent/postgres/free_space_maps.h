@@ -14,7 +14,7 @@
 #include "common/pg/page/page_message.h"
 #include "compute/vfs/cache/cache_inspector.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class FreeSpaceMaps {
  public:
@@ -22,18 +22,18 @@ class FreeSpaceMaps {
   struct Changes {
     std::vector<Bytes> messages;  // The main data of the WAL records to write.
     std::vector<std::pair<Block, uint32_t>> checksums;
-    bool is_all = true;
+    bool is_complete = true;
   };
 
-  // Returns the changed pages, up to about `most_bytes`, starting after the last page that was sent. `copied_lsn` is
+  // Returns the changed pages, up to about `max_bytes`, starting after the last page that was sent. `copied_lsn` is
   // stored in each pg::PageMessage.
-  Changes changes(const vfs::CacheInspector& cache, const pg::AuxiliaryKey& key, Lsn copied_lsn, size_t most_bytes);
+  Changes changes(const vfs::CacheInspector& cache, const pg::AuxiliaryKey& key, Lsn copied_lsn, size_t max_bytes);
   // Records that these changes are in WAL, so that changes() does not return them again.
-  void note_told(const Changes& changes);
+  void mark_saved(const Changes& changes);
 
  private:
-  std::map<Block, uint32_t> told_;
-  Block last_told_;
+  std::map<Block, uint32_t> saved_;
+  Block last_saved_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -8,32 +8,32 @@
 
 #include "compute/agent/saved_state/auxiliary_files.h"
 #include "common/io/durable_file.h"
-#include "common/pg/cache_notes.h"
-#include "compute/vfs/eviction/disk_room.h"
+#include "common/pg/cache_state_files.h"
+#include "compute/vfs/eviction/disk_space_manager.h"
 #include "common/wire/proxy_link.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 // Fetches the timeline's files in batches, because together they may not fit in memory. Only a primary restores
 // auxiliary files.
-Result<FileNeeds> fetch_files(PageClient& client, Lsn lsn, const EndpointSpec& spec) {
+Result<FileRequirements> fetch_files(PageClient& client, Lsn lsn, const EndpointSpec& spec) {
   BootstrapFiles files(kPgdata);
   Bytes cursor;
   do {
-    Result<wire::BootstrapFilesReply> some =
+    Result<wire::BootstrapFilesReply> batch =
         client.call<wire::BootstrapFilesReply>(wire::BootstrapFilesRequest{0, lsn, cursor});
-    if (!some) return fail(std::move(some).error().context(fmt::format("get the files of the timeline at {}", to_string(lsn))));
-    for (const wire::BootstrapPiece& piece : some->pieces) {
+    if (!batch) return fail(std::move(batch).error().context(fmt::format("get the files of the timeline at {}", to_string(lsn))));
+    for (const wire::BootstrapPiece& piece : batch->pieces) {
       if (spec.mode != EndpointMode::kPrimary && pg::auxiliary_kind(piece.path) != pg::AuxiliaryKind::kNone) {
-        if (!spec.warmth.prewarms) return files.finish();  // The two-phase files come first, so all have been received.
+        if (!spec.warm_start.prewarms) return files.finish();  // The two-phase files come first, so all have been received.
         if (piece.path != pg::kHotBlocksFile) continue;
       }
       HELIUM_TRY(files.add(piece));
     }
-    if (!some->next.empty() && !std::ranges::lexicographical_compare(cursor, some->next))
+    if (!batch->next.empty() && !std::ranges::lexicographical_compare(cursor, batch->next))
       return fail(ErrorCode::kCorrupt, "the pageserver's cursor did not advance while listing the timeline's files");
-    cursor = std::move(some->next);
+    cursor = std::move(batch->next);
   } while (!cursor.empty());
   return files.finish();
 }
@@ -44,17 +44,17 @@ Status make_tablespaces(const wire::BootstrapReply& bootstrap, vfs::CacheServer&
   for (const Tablespace& tablespace : tablespaces) {
     HELIUM_TRY(cache.add_tablespace(tablespace.oid, tablespace.location));
   }
-  for (const std::string& folder : bootstrap.folders) HELIUM_TRY(cache.add_folder(folder));
+  for (const std::string& dir : bootstrap.dirs) HELIUM_TRY(cache.add_database_dir(dir));
   return {};
 }
 
 }  // namespace
 
-SettingsInput LocalFiles::own_settings() const {
+SettingsInput LocalFiles::endpoint_settings() const {
   SettingsInput input;
   input.mode = spec_.mode;
   input.user = spec_.settings;
-  input.kept = kept_.settings;
+  input.saved = saved_settings_.settings;
   input.pg_version = spec_.pg_version;
   input.pg_address = spec_.pg_address;
   input.suspend_timeout_seconds = spec_.suspend_timeout_seconds;
@@ -62,31 +62,31 @@ SettingsInput LocalFiles::own_settings() const {
 }
 
 Status LocalFiles::begin() {
-  HELIUM_ASSIGN(kept_, load_kept_settings("."));
-  HELIUM_ASSIGN(const PgSettings foreseen, make_settings(own_settings()));
-  foreseen_arguments_ = foreseen.command_line;
+  HELIUM_ASSIGN(saved_settings_, load_saved_settings("."));
+  HELIUM_ASSIGN(const PgSettings predicted, make_settings(endpoint_settings()));
+  predicted_arguments_ = predicted.command_line;
   HELIUM_ASSIGN(pgdata_, open_file(kPgdata, O_RDONLY | O_DIRECTORY));
   HELIUM_ASSIGN(hba_, write_endpoint_hba(".", spec_.trusts_proxy));
   return {};
 }
 
 Result<SettingsInput> LocalFiles::settings_input(const wire::BootstrapReply& bootstrap) const {
-  SettingsInput input = own_settings();
+  SettingsInput input = endpoint_settings();
   HELIUM_ASSIGN(const uint64_t free_bytes, free_disk_bytes("."));
   input.max_wal_bytes = vfs::max_wal_size_for(free_bytes);
-  HELIUM_ASSIGN(input.floors.replication_origins, count_replication_origins(bootstrap));
-  input.floors.prepared_transactions = needs_.prepared_transactions;
-  input.floors.replication_slots = needs_.slots;
-  input.floors.logical_decoding = needs_.logical;
+  HELIUM_ASSIGN(input.minimums.replication_origins, count_replication_origins(bootstrap));
+  input.minimums.prepared_transactions = requirements_.prepared_transactions;
+  input.minimums.replication_slots = requirements_.slots;
+  input.minimums.logical_decoding = requirements_.logical;
   return input;
 }
 
 Status LocalFiles::write(const wire::BootstrapReply& bootstrap, const std::optional<RecoveryStart>& recovery, PageClient& client,
                          vfs::CacheServer& cache) {
   const int64_t now = static_cast<int64_t>(::time(nullptr));
-  HELIUM_ASSIGN(needs_, fetch_files(client, bootstrap.lsn, spec_));
+  HELIUM_ASSIGN(requirements_, fetch_files(client, bootstrap.lsn, spec_));
   HELIUM_ASSIGN(SettingsInput input, settings_input(bootstrap));
-  if (recovery) input.floors.of_primary = recovery->limits;
+  if (recovery) input.minimums.primary_limits = recovery->limits;
   HELIUM_ASSIGN(settings_, make_settings(input));
   checkpoint_ = make_start_checkpoint(bootstrap, settings_, now);
   HELIUM_TRY(make_tablespaces(bootstrap, cache));
@@ -98,11 +98,11 @@ Status LocalFiles::write(const wire::BootstrapReply& bootstrap, const std::optio
   message_key_ = auxiliary_key(control, spec_.timeline.timeline);
   if (!recovery) cache.set_auxiliary_key(message_key_);
   // Removes the socket lock file that a killed PostgreSQL leaves. The pid in it may belong to another process by now.
-  ::unlink(fmt::format("{}/{}.lock", wire::kSocketFolder, wire::postgres_socket(spec_.pg_address.port)).c_str());
+  ::unlink(fmt::format("{}/{}.lock", wire::kSocketDir, wire::postgres_socket(spec_.pg_address.port)).c_str());
   return {};
 }
 
-PostgresCommand LocalFiles::completed(PostgresCommand command, const std::vector<std::string>& arguments,
+PostgresCommand LocalFiles::complete_command(PostgresCommand command, const std::vector<std::string>& arguments,
                                       const vfs::CacheServer& cache) const {
   command.arguments = arguments;
   command.environment = cache.child_environment();
@@ -121,4 +121,4 @@ PostgresCommand LocalFiles::completed(PostgresCommand command, const std::vector
   return command;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -12,59 +12,59 @@
 #include "compute/agent/postgres/bootstrap_files.h"
 #include "compute/agent/postgres/data_directory.h"
 #include "compute/agent/endpoint_spec.h"
-#include "compute/agent/saved_state/kept_settings.h"
+#include "compute/agent/saved_state/saved_settings.h"
 #include "compute/agent/pages/page_client.h"
 #include "compute/agent/postgres/postgres_process.h"
 #include "compute/agent/standby/recovery_files.h"
-#include "compute/agent/postgres/shared_memory_folder.h"
+#include "compute/agent/postgres/shared_memory_dir.h"
 #include "compute/vfs/cache_server.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class LocalFiles {
  public:
   explicit LocalFiles(const EndpointSpec& spec) : spec_(spec) {}
 
-  // Does the steps that do not need storage. Afterwards any thread may call foreseen_command(). That command is final
+  // Does the steps that do not need storage. Afterwards any thread may call predicted_command(). That command is final
   // unless the timeline requires higher settings.
   Status begin();
   // Fills the empty pgdata, and registers the directories and SLRU segments with the cache.
   Status write(const wire::BootstrapReply& bootstrap, const std::optional<RecoveryStart>& recovery, PageClient& client,
                vfs::CacheServer& cache);
 
-  // These two methods complete a `command` that has only the program, the library and the log. foreseen_command() uses
+  // These two methods complete a `command` that has only the program, the library and the log. predicted_command() uses
   // the predicted arguments, and command() the final ones.
-  PostgresCommand foreseen_command(PostgresCommand command, const vfs::CacheServer& cache) const {
-    return completed(std::move(command), foreseen_arguments_, cache);
+  PostgresCommand predicted_command(PostgresCommand command, const vfs::CacheServer& cache) const {
+    return complete_command(std::move(command), predicted_arguments_, cache);
   }
   PostgresCommand command(PostgresCommand command, const vfs::CacheServer& cache) const {
-    return completed(std::move(command), settings_.command_line, cache);
+    return complete_command(std::move(command), settings_.command_line, cache);
   }
   const pg::SyntheticCheckpoint& checkpoint() const { return checkpoint_; }
   const pg::ServerLimits& limits() const { return settings_.limits; }
-  const FileNeeds& needs() const { return needs_; }
+  const FileRequirements& requirements() const { return requirements_; }
   const Sha256::Digest& message_key() const { return message_key_; }  // See common/pg/files/auxiliary_file.h.
   const PgSettings& settings() const { return settings_; }
   bool is_branch() const { return is_branch_; }
   // Returns the ALTER SYSTEM settings that this run uses, and those that it had to leave out.
-  const KeptSettings& kept_settings() const { return kept_; }
+  const SavedSettings& saved_settings() const { return saved_settings_; }
 
  private:
-  SettingsInput own_settings() const;
+  SettingsInput endpoint_settings() const;
   Result<SettingsInput> settings_input(const wire::BootstrapReply& bootstrap) const;
-  PostgresCommand completed(PostgresCommand command, const std::vector<std::string>& arguments, const vfs::CacheServer& cache) const;
+  PostgresCommand complete_command(PostgresCommand command, const std::vector<std::string>& arguments, const vfs::CacheServer& cache) const;
 
   const EndpointSpec& spec_;
-  KeptSettings kept_;
-  std::vector<std::string> foreseen_arguments_;
-  FileNeeds needs_;
+  SavedSettings saved_settings_;
+  std::vector<std::string> predicted_arguments_;
+  FileRequirements requirements_;
   PgSettings settings_;
   pg::SyntheticCheckpoint checkpoint_;
   Sha256::Digest message_key_{};
   bool is_branch_ = false;
   Fd pgdata_;
   Fd hba_;  // the endpoint's pg_hba.conf
-  SharedMemoryFolder segments_;
+  SharedMemoryDir segments_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -5,7 +5,7 @@
 
 #include "common/io/durable_file.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 std::string last_lines(const std::filesystem::path& path, size_t lines) {
   constexpr off_t kTail = 16 * 1024;
@@ -25,4 +25,4 @@ std::string last_lines(const std::filesystem::path& path, size_t lines) {
   return text.substr(at + 1);
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -6,9 +6,9 @@
 #include <filesystem>
 #include <string>
 
-namespace helium::compute {
+namespace helium::agent {
 
 // Returns at most `lines` lines from the last 16 kB of the file.
 std::string last_lines(const std::filesystem::path& path, size_t lines);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -7,20 +7,20 @@
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
 #include "common/pg/admin_session.h"
-#include "common/pg/files/data_folder.h"
+#include "common/pg/files/data_dir.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
-constexpr std::chrono::seconds kLoginPatience{10};
+constexpr std::chrono::seconds kLoginTimeout{10};
 constexpr size_t kResultBytesMax = 64 << 20;  // Limited because tenants control how many rows a catalog has.
 
 }  // namespace
 
 Result<PgConnection> PgConnection::connect(const HostPort& address, const std::string& database) {
   const auto log_in = [&]() -> Result<PgConnection> {
-    HELIUM_ASSIGN(const Fd folder, open_file("sock", O_PATH | O_DIRECTORY));
-    HELIUM_ASSIGN(Fd socket, connect_in(folder, fmt::format(".s.PGSQL.{}", address.port)));
+    HELIUM_ASSIGN(const Fd dir, open_file("sock", O_PATH | O_DIRECTORY));
+    HELIUM_ASSIGN(Fd socket, connect_in(dir, fmt::format(".s.PGSQL.{}", address.port)));
     ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
     PgConnection connection(std::move(socket));
     HELIUM_ASSIGN(const std::string version_file, read_text_file(std::filesystem::path(kPgdata) / "PG_VERSION"));
@@ -29,7 +29,7 @@ Result<PgConnection> PgConnection::connect(const HostPort& address, const std::s
     parameters.insert({{"user", "cloud_admin"}, {"database", database}, {"application_name", "compute_ctl"}});
     parameters["client_encoding"] = "SQL_ASCII";  // no conversion, whatever the database's owner has set
     HELIUM_TRY(connection.socket_->send(wire::encode_startup_packet(parameters)));
-    HELIUM_TRY(connection.answer(kLoginPatience));
+    HELIUM_TRY(connection.read_response(kLoginTimeout));
     return connection;
   };
   Result<PgConnection> connection = log_in();
@@ -39,24 +39,24 @@ Result<PgConnection> PgConnection::connect(const HostPort& address, const std::s
 
 // Sends a Terminate message, so that PostgreSQL does not count the session as abandoned.
 PgConnection::~PgConnection() {
-  if (socket_) (void)send_now(socket_->fd(), {wire::MessageWriter().begin('X').end().view()});
+  if (socket_) (void)send_nonblocking(socket_->fd(), {wire::MessageWriter().begin('X').end().view()});
 }
 
 Result<PgConnection::Rows> PgConnection::query(const std::string& sql) {
   // If sending fails, reading the response reports why.
   (void)socket_->send(wire::MessageWriter().begin('Q').text(sql).end().view());
-  Result<Rows> rows = answer(std::nullopt);
+  Result<Rows> rows = read_response(std::nullopt);
   return rows ? std::move(rows) : fail(ErrorCode::kInternal, fmt::format("{}: {}", sql.substr(0, 60), rows.error().message));
 }
 
 // Reads all messages up to ReadyForQuery.
-Result<PgConnection::Rows> PgConnection::answer(std::optional<Timeout> patience) {
+Result<PgConnection::Rows> PgConnection::read_response(std::optional<Timeout> timeout) {
   Result<Rows> last = Rows();
   Rows rows;
   size_t result_bytes = 0;
   statement_error_.reset();
   while (true) {
-    const auto received = socket_->receive(patience);
+    const auto received = socket_->receive(timeout);
     if (!received || !*received) return last ? fail(ErrorCode::kClosed, "PostgreSQL did not respond") : last;
     const auto [type, payload] = **received;
     if (type == 'Z') return last;
@@ -76,4 +76,4 @@ Result<PgConnection::Rows> PgConnection::answer(std::optional<Timeout> patience)
   }
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

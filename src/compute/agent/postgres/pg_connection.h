@@ -16,7 +16,7 @@
 #include "common/base/result.h"
 #include "common/walclient/pg_socket.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class PgConnection {
  public:
@@ -34,10 +34,10 @@ class PgConnection {
 
  private:
   explicit PgConnection(Fd socket) : socket_(std::make_unique<walclient::PgSocket>(std::move(socket))) {}
-  Result<Rows> answer(std::optional<Timeout> patience);
+  Result<Rows> read_response(std::optional<Timeout> timeout);
 
   std::unique_ptr<walclient::PgSocket> socket_;
   std::optional<std::string> statement_error_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -23,7 +23,7 @@
 
 extern char** environ;
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 std::optional<pid_t> parent_of(const char* pid_text) {
@@ -83,10 +83,10 @@ Result<pid_t> spawn_postgres(const PostgresCommand& command) {
   });
 }
 
-void HeldPostgres::hold(const PostgresCommand& foreseen) {
+void HeldPostgres::hold(const PostgresCommand& predicted) {
   gate_ = Fd(::eventfd(0, EFD_CLOEXEC));
   if (!gate_) return;
-  PostgresCommand gated = foreseen_ = foreseen;
+  PostgresCommand gated = predicted_ = predicted;
   gated.inherited_fds.push_back(gate_.get());
   gated.environment.push_back(fmt::format("HELIUM_VFS_GATE_FD={}", gate_.get()));
   pid_ = spawn_postgres(gated).value_or(0);
@@ -96,7 +96,7 @@ Result<pid_t> HeldPostgres::release(const PostgresCommand& command) {
   const pid_t held = std::exchange(pid_, 0);
   const Fd gate = std::move(gate_);
   if (held != 0 && ::waitpid(held, nullptr, WNOHANG) == 0) {
-    if (command == foreseen_ && ::eventfd_write(gate.get(), 1) == 0) return held;
+    if (command == predicted_ && ::eventfd_write(gate.get(), 1) == 0) return held;
     ::kill(held, SIGKILL);
   }
   return spawn_postgres(command);
@@ -135,7 +135,7 @@ void kill_children() {
   for (const pid_t child : children_of(::getpid())) ::kill(child, SIGKILL);
 }
 
-bool end_descendants(int seconds) {
+bool kill_and_reap_descendants(int seconds) {
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(seconds);
   while (true) {
     pid_t reaped;
@@ -149,4 +149,4 @@ bool end_descendants(int seconds) {
   }
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

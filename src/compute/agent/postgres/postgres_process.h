@@ -4,7 +4,7 @@
 // them. The file layer blocks the process at a gate, before main() and before it accesses any file.
 // The postmaster and all its children die with compute_ctl. The parent-death signal is sent when the spawning thread
 // exits, so only the main thread may spawn. compute_ctl is a subreaper, so the postmaster's orphans become its
-// children, and end_descendants() kills them too.
+// children, and kill_and_reap_descendants() kills them too.
 // The data directory and the library are passed as inherited descriptors (/proc/self/fd/N), because PostgreSQL's user
 // may have no access to their parent directories.
 //
@@ -21,7 +21,7 @@
 #include "common/base/result.h"
 #include "common/io/fd.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 struct PostgresCommand {
   std::string program;                   // path of postgres
@@ -39,18 +39,18 @@ struct PostgresCommand {
 Result<pid_t> spawn_postgres(const PostgresCommand& command);
 
 // A postgres process that is started early and waits at the gate. If it is never released, it remains until
-// end_descendants().
+// kill_and_reap_descendants().
 class HeldPostgres {
  public:
   // Starts the process with the predicted command. Call it at most once. This is only an optimization: if it fails,
   // release() spawns the process.
-  void hold(const PostgresCommand& foreseen);
+  void hold(const PostgresCommand& predicted);
   // Starts postgres like spawn_postgres(). Opens the gate if the held process is still alive and its command equals
   // `command`. Otherwise spawns a new process.
   Result<pid_t> release(const PostgresCommand& command);
 
  private:
-  PostgresCommand foreseen_;
+  PostgresCommand predicted_;
   Fd gate_;  // an eventfd
   pid_t pid_ = 0;
 };
@@ -70,6 +70,6 @@ std::vector<pid_t> children_of(pid_t parent);
 // Sends SIGKILL to every child of this process, including adopted orphans.
 void kill_children();
 // Kills and reaps descendants until none is left. Returns false if some remain after `seconds`.
-bool end_descendants(int seconds);
+bool kill_and_reap_descendants(int seconds);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

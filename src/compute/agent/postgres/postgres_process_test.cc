@@ -13,7 +13,7 @@
 #include "compute/agent/postgres/log_tail.h"
 #include "common/io/durable_file.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 TEST(PostmasterStatus, IsTheEighthLine) {
@@ -52,7 +52,7 @@ TEST(EndDescendants, KillsOrphansThatHaveTheirOwnSession) {
     ::_exit(0);
   }
   ASSERT_GT(child, 0);
-  EXPECT_TRUE(end_descendants(5));
+  EXPECT_TRUE(kill_and_reap_descendants(5));
   EXPECT_EQ(::waitpid(-1, nullptr, WNOHANG), -1);
 }
 
@@ -67,4 +67,4 @@ TEST(LogTail, GivesTheLastLines) {
 }
 
 }  // namespace
-}  // namespace helium::compute
+}  // namespace helium::agent

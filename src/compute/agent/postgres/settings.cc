@@ -11,7 +11,7 @@
 
 #include "common/auth/identity.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 std::string lower(std::string_view text) {
@@ -86,42 +86,42 @@ Status check_user_setting(const std::string& name, const std::string& value) {
   if (value.find('\0') != std::string::npos) {
     return fail(ErrorCode::kInvalid, fmt::format("the value of setting {} contains a zero byte", name));
   }
-  if (std::string refused = pg::refuse_setting(name, value); !refused.empty()) return fail(ErrorCode::kInvalid, std::move(refused));
+  if (std::string refusal = pg::setting_error(name, value); !refusal.empty()) return fail(ErrorCode::kInvalid, std::move(refusal));
   return {};
 }
 
-Status check_kept_setting(const pg::SystemSetting& kept) {
-  if (!valid_name(kept.name)) return fail(ErrorCode::kInvalid, fmt::format("'{}' is not the name of a PostgreSQL setting", kept.name));
-  if (std::string refused = pg::refuse_system_setting(kept.name, kept.value); !refused.empty())
-    return fail(ErrorCode::kInvalid, std::move(refused));
+Status check_saved_setting(const pg::SystemSetting& saved) {
+  if (!valid_name(saved.name)) return fail(ErrorCode::kInvalid, fmt::format("'{}' is not the name of a PostgreSQL setting", saved.name));
+  if (std::string refusal = pg::system_setting_error(saved.name, saved.value); !refusal.empty())
+    return fail(ErrorCode::kInvalid, std::move(refusal));
   return {};
 }
 
 namespace {
 
 // A numeric setting for which the timeline requires a minimum.
-struct Floor {
+struct Minimum {
   std::string name;
-  int64_t present = 0;  // The user's value, or else PostgreSQL's default.
-  bool kept = false;    // The value is from postgresql.auto.conf, which overrides postgresql.conf.
-  int64_t least = 0;
+  int64_t configured = 0;  // The user's value, or else PostgreSQL's default.
+  bool is_from_auto_conf = false;    // The value is from postgresql.auto.conf, which overrides postgresql.conf.
+  int64_t required = 0;
   const char* what = "";
 };
 
-std::vector<Floor> floors_of(const SettingsInput& input) {
-  std::vector<Floor> floors = {
-      {"max_prepared_transactions", 0, false, input.floors.prepared_transactions, "prepared transactions"},
-      {"max_replication_slots", 10, false, input.floors.replication_slots, "replication slots"},
+std::vector<Minimum> minimums_of(const SettingsInput& input) {
+  std::vector<Minimum> minimums = {
+      {"max_prepared_transactions", 0, false, input.minimums.prepared_transactions, "prepared transactions"},
+      {"max_replication_slots", 10, false, input.minimums.replication_slots, "replication slots"},
   };
   if (input.pg_version >= 18)
-    floors.push_back({"max_active_replication_origins", 10, false, input.floors.replication_origins, "replication origins"});
-  else if (input.floors.replication_origins > input.floors.replication_slots)
-    floors.back() = {"max_replication_slots", 10, false, input.floors.replication_origins, "replication origins"};
-  if (input.mode != EndpointMode::kStandby) return floors;
-  constexpr pg::ServerLimits kUsual = {100, 8, 10, 0, 64};
-  floors.erase(floors.begin());  // The primary's limit already covers all prepared transactions.
-  for (size_t i = 0; i < kUsual.size(); ++i) floors.push_back({pg::kServerLimitNames[i], kUsual[i], false, input.floors.of_primary[i], "as the primary's limit"});
-  return floors;
+    minimums.push_back({"max_active_replication_origins", 10, false, input.minimums.replication_origins, "replication origins"});
+  else if (input.minimums.replication_origins > input.minimums.replication_slots)
+    minimums.back() = {"max_replication_slots", 10, false, input.minimums.replication_origins, "replication origins"};
+  if (input.mode != EndpointMode::kStandby) return minimums;
+  constexpr pg::ServerLimits kDefaultLimits = {100, 8, 10, 0, 64};
+  minimums.erase(minimums.begin());  // The primary's limit already covers all prepared transactions.
+  for (size_t i = 0; i < kDefaultLimits.size(); ++i) minimums.push_back({pg::kServerLimitNames[i], kDefaultLimits[i], false, input.minimums.primary_limits[i], "as the primary's limit"});
+  return minimums;
 }
 
 // Returns the settings that keep a read-only endpoint in recovery, and make a standby stream from its agent.
@@ -153,29 +153,29 @@ bool has_name(std::string_view list, std::string_view name) {
 
 // The effective values of those user and ALTER SYSTEM settings that the agent needs to know.
 struct Effective {
-  std::vector<Floor> floors;
+  std::vector<Minimum> minimums;
   std::string io_method = "worker";
   std::string preloaded;
   bool cron_workers_chosen = false;
-  bool wal_level_kept = false;
+  bool wal_level_from_auto_conf = false;
 };
 
-Status note_setting(const std::string& name, const std::string& value, bool kept, PgSettings& result, Effective& effective) {
-  if (const auto floor = std::ranges::find(effective.floors, name, &Floor::name); floor != effective.floors.end()) {
+Status apply_setting(const std::string& name, const std::string& value, bool is_from_auto_conf, PgSettings& result, Effective& effective) {
+  if (const auto minimum = std::ranges::find(effective.minimums, name, &Minimum::name); minimum != effective.minimums.end()) {
     const std::optional<int64_t> number = parse_number(value);
-    if (!kept && (!number || *number < 0)) {
+    if (!is_from_auto_conf && (!number || *number < 0)) {
       return fail(ErrorCode::kInvalid, fmt::format("setting {} = '{}' is not a number", name, value));
     }
     // An ALTER SYSTEM value in a format that only PostgreSQL parses counts as 0, so the minimum applies.
-    floor->present = number.value_or(0);
-    floor->kept = kept;
+    minimum->configured = number.value_or(0);
+    minimum->is_from_auto_conf = is_from_auto_conf;
   } else if (name == "full_page_writes") {
     const std::optional<bool> on = parse_bool(value);
     if (!on) return fail(ErrorCode::kInvalid, fmt::format("setting {} = '{}' is not a boolean", name, value));
     result.full_page_writes = *on;
   } else if (name == "wal_level") {
     result.wal_level = lower(trim(value)) == "logical" ? kWalLevelLogical : kWalLevelReplica;
-    effective.wal_level_kept = kept;
+    effective.wal_level_from_auto_conf = is_from_auto_conf;
   } else if (name == "archive_mode") {
     result.archives = parse_bool(value).value_or(true);  // A value that is not a boolean is "always".
   } else if (name == "summarize_wal") {
@@ -220,18 +220,18 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
   }
   conf += "\n# Settings of the endpoint\n";
   Effective effective;
-  effective.floors = floors_of(input);
+  effective.minimums = minimums_of(input);
   for (const auto& [name, value] : input.user) {
     HELIUM_TRY(check_user_setting(name, value));
     const std::string key = lower(name);
-    HELIUM_TRY(note_setting(key, value, false, result, effective));
+    HELIUM_TRY(apply_setting(key, value, false, result, effective));
     if (key != "full_page_writes") conf += fmt::format("{} = {}\n", key, pg::quote_setting(value));
   }
   result.auto_conf = "# Do not edit this file manually!\n# It will be overwritten by the ALTER SYSTEM command.\n";
-  for (const pg::SystemSetting& kept : input.kept) {
-    HELIUM_TRY(check_kept_setting(kept));
-    HELIUM_TRY(note_setting(kept.name, kept.value, true, result, effective));
-    result.auto_conf += fmt::format("{} = {}\n", kept.name, pg::quote_setting(kept.value));
+  for (const pg::SystemSetting& saved : input.saved) {
+    HELIUM_TRY(check_saved_setting(saved));
+    HELIUM_TRY(apply_setting(saved.name, saved.value, true, result, effective));
+    result.auto_conf += fmt::format("{} = {}\n", saved.name, pg::quote_setting(saved.value));
   }
 
   const auto force = [&](std::string_view name, std::string_view value) {
@@ -239,24 +239,24 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
     result.command_line.push_back(fmt::format("{}={}", name, value));
   };
   for (const auto& [name, value] : recovery_settings(input)) {
-    if (const auto own = input.user.find(name); own != input.user.end() && own->second != value) {
+    if (const auto user_value = input.user.find(name); user_value != input.user.end() && user_value->second != value) {
       return fail(ErrorCode::kInvalid, fmt::format("setting {} is not allowed, because Helium manages the recovery of"
                                                    " a read-only endpoint", name),
                   "Remove the setting.");
     }
     force(name, value);
   }
-  for (const Floor& floor : effective.floors) {
+  for (const Minimum& minimum : effective.minimums) {
     for (size_t i = 0; i < result.limits.size(); ++i) {
-      if (floor.name == pg::kServerLimitNames[i]) result.limits[i] = static_cast<int32_t>(std::max(floor.present, floor.least));
+      if (minimum.name == pg::kServerLimitNames[i]) result.limits[i] = static_cast<int32_t>(std::max(minimum.configured, minimum.required));
     }
-    if (floor.present >= floor.least) continue;
-    conf += fmt::format("\n# The timeline has {} {}\n{} = {}\n", floor.least, floor.what, floor.name, floor.least);
-    if (floor.kept) force(floor.name, std::to_string(floor.least));
+    if (minimum.configured >= minimum.required) continue;
+    conf += fmt::format("\n# The timeline has {} {}\n{} = {}\n", minimum.required, minimum.what, minimum.name, minimum.required);
+    if (minimum.is_from_auto_conf) force(minimum.name, std::to_string(minimum.required));
   }
-  if (input.floors.logical_decoding && result.wal_level < kWalLevelLogical) {
+  if (input.minimums.logical_decoding && result.wal_level < kWalLevelLogical) {
     conf += "\n# The timeline has logical replication slots\nwal_level = 'logical'\n";
-    if (effective.wal_level_kept) force("wal_level", "logical");
+    if (effective.wal_level_from_auto_conf) force("wal_level", "logical");
     result.wal_level = kWalLevelLogical;
   }
   // By default, pg_cron jobs connect to the port stored in the catalog, which on a branch is the parent's port.
@@ -286,7 +286,7 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
 
 std::string make_pg_hba() {
   const std::string head = "# Written by compute_ctl at each start.\n";
-  if (auth::is_on()) return head + "host all,replication all all scram-sha-256\n";
+  if (auth::is_enabled()) return head + "host all,replication all all scram-sha-256\n";
   return head + "host all,replication all 127.0.0.1/32 trust\nhost all,replication all ::1/128 trust\n";
 }
 
@@ -305,4 +305,4 @@ std::string make_backup_pg_hba() {
          "host replication all ::1/128 scram-sha-256\n";
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -24,26 +24,26 @@
 #include "common/pg/files/system_settings.h"
 #include "common/wire/endpoint_mode.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 // The socket in the endpoint's directory on which a standby's agent serves WAL (wal_relay.h).
 inline constexpr const char* kRelaySocket = ".s.PGSQL.1";
 
 // The minimum settings that the timeline's state requires.
-struct SettingFloors {
+struct SettingMinimums {
   int32_t replication_origins = 0;    // Origins with saved progress. PostgreSQL must have capacity for all of them.
   int32_t replication_slots = 0;
   bool logical_decoding = false;      // True if at least one slot is logical.
   int32_t prepared_transactions = 0;  // Two-phase files at the start. PostgreSQL must recover all of them.
-  pg::ServerLimits of_primary{};      // Standbys only: the primary's limits.
+  pg::ServerLimits primary_limits{};      // Standbys only: the primary's limits.
 };
 
 struct SettingsInput {
   std::map<std::string, std::string> user;  // names in lower case
-  std::vector<pg::SystemSetting> kept;      // ALTER SYSTEM settings that have passed check_kept_setting().
+  std::vector<pg::SystemSetting> saved;      // ALTER SYSTEM settings that have passed check_saved_setting().
   int pg_version = 15;
   HostPort pg_address;
-  SettingFloors floors;
+  SettingMinimums minimums;
   EndpointMode mode = EndpointMode::kPrimary;
   uint64_t max_wal_bytes = uint64_t{1} << 30;  // Default for max_wal_size, derived from the free disk space.
   double suspend_timeout_seconds = 0;          // 0 if the endpoint never suspends.
@@ -65,7 +65,7 @@ struct PgSettings {
 Status check_user_setting(const std::string& name, const std::string& value);
 
 // Like check_user_setting(), for a setting made by ALTER SYSTEM.
-Status check_kept_setting(const pg::SystemSetting& kept);
+Status check_saved_setting(const pg::SystemSetting& saved);
 
 // Merges the four sources into the configuration files and the command line.
 Result<PgSettings> make_settings(const SettingsInput& input);
@@ -79,4 +79,4 @@ std::string make_socket_hba(bool trusts_proxy);
 // passwords or peer authentication.
 std::string make_backup_pg_hba();
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -8,7 +8,7 @@
 
 #include <algorithm>
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 SettingsInput with(std::map<std::string, std::string> user) {
@@ -32,7 +32,7 @@ TEST(Settings, TheFileLayersNeedsAreOnTheCommandLine) {
   EXPECT_FALSE(settings->full_page_writes);
 }
 
-TEST(Settings, UserSettingsComeBehindTheDefaultsAndAreQuoted) {
+TEST(Settings, UserSettingsFollowTheDefaultsAndAreQuoted) {
   const Result<PgSettings> settings = make_settings(with({{"search_path", "a'b\\c\nd"}, {"shared_buffers", "1GB"}}));
   ASSERT_TRUE(settings);
   EXPECT_NE(settings->postgresql_conf.find("search_path = 'a''b\\\\c\\nd'\n"), std::string::npos);
@@ -67,7 +67,7 @@ TEST(Settings, NamesThatCouldInjectALineAreRefused) {
   for (const char* name : {"", "a b", "a=b", "a\nfsync", "'a'", "1a", "a.", "a#"}) EXPECT_FALSE(check_user_setting(name, "1")) << name;
 }
 
-TEST(Settings, FullPageWritesReachTheCheckpoint) {
+TEST(Settings, FullPageWritesIsCopiedToTheCheckpoint) {
   EXPECT_TRUE(make_settings(with({{"full_page_writes", "on"}}))->full_page_writes);
   EXPECT_FALSE(make_settings(with({{"full_page_writes", "off"}}))->full_page_writes);
   EXPECT_FALSE(make_settings(with({{"full_page_writes", "maybe"}})));
@@ -76,7 +76,7 @@ TEST(Settings, FullPageWritesReachTheCheckpoint) {
 // A base backup copies postgresql.conf, postgresql.auto.conf and pg_hba.conf to a server that has no safekeepers.
 TEST(Settings, TheFilesAreSafeForAStockServer) {
   SettingsInput input = with({{"full_page_writes", "off"}, {"fsync", "on"}, {"work_mem", "7MB"}});
-  input.kept = {{"random_page_cost", "1.5"}};
+  input.saved = {{"random_page_cost", "1.5"}};
   const Result<PgSettings> settings = make_settings(input);
   ASSERT_TRUE(settings);
   EXPECT_TRUE(forced(*settings, "full_page_writes=off"));
@@ -89,24 +89,24 @@ TEST(Settings, TheFilesAreSafeForAStockServer) {
   EXPECT_NE(make_pg_hba().find("trust"), std::string::npos);
 }
 
-TEST(Settings, KeptOnesWinAndStandInAFileOfTheirOwn) {
+TEST(Settings, AlterSystemSettingsTakePriorityAndHaveTheirOwnFile) {
   SettingsInput input = with({{"work_mem", "5MB"}, {"wal_level", "replica"}, {"max_prepared_transactions", "9"}});
-  input.kept = {{"work_mem", "it's"}, {"wal_level", "logical"}};
+  input.saved = {{"work_mem", "it's"}, {"wal_level", "logical"}};
   Result<PgSettings> settings = make_settings(input);
   ASSERT_TRUE(settings);
   EXPECT_NE(settings->postgresql_conf.find("work_mem = '5MB'"), std::string::npos);
   EXPECT_NE(settings->auto_conf.find("work_mem = 'it''s'\n"), std::string::npos);
   EXPECT_EQ(settings->wal_level, 2);
 
-  input.kept = {{"wal_level", "replica"}, {"max_prepared_transactions", "1"}};
-  input.floors.prepared_transactions = 3;
-  input.floors.logical_decoding = true;
+  input.saved = {{"wal_level", "replica"}, {"max_prepared_transactions", "1"}};
+  input.minimums.prepared_transactions = 3;
+  input.minimums.logical_decoding = true;
   settings = make_settings(input);
   ASSERT_TRUE(settings);
   EXPECT_TRUE(forced(*settings, "max_prepared_transactions=3")) << "postgresql.auto.conf would win over postgresql.conf";
   EXPECT_TRUE(forced(*settings, "wal_level=logical"));
   EXPECT_EQ(settings->wal_level, 2);
-  input.kept = {{"max_prepared_transactions", "1e1"}};
+  input.saved = {{"max_prepared_transactions", "1e1"}};
   settings = make_settings(input);
   ASSERT_TRUE(settings) << "what PostgreSQL took may keep no endpoint from starting";
   EXPECT_TRUE(forced(*settings, "max_prepared_transactions=3"));
@@ -120,20 +120,20 @@ TEST(Settings, JobsOfPgCronRunInThisServer) {
   EXPECT_FALSE(chosen(make_settings(with({{"shared_preload_libraries", "pg_crontab, auto_explain"}}))));
   EXPECT_TRUE(chosen(make_settings(with({{"shared_preload_libraries", "auto_explain, \"pg_cron\""}}))));
   EXPECT_FALSE(chosen(make_settings(with({{"shared_preload_libraries", "pg_cron"}, {"cron.use_background_workers", "off"}}))));
-  SettingsInput kept = with({});
-  kept.kept = {{"shared_preload_libraries", "pg_cron"}};
-  EXPECT_TRUE(chosen(make_settings(kept)));
-  kept.kept.push_back({"cron.use_background_workers", "off"});
-  EXPECT_FALSE(chosen(make_settings(kept)));
+  SettingsInput saved = with({});
+  saved.saved = {{"shared_preload_libraries", "pg_cron"}};
+  EXPECT_TRUE(chosen(make_settings(saved)));
+  saved.saved.push_back({"cron.use_background_workers", "off"});
+  EXPECT_FALSE(chosen(make_settings(saved)));
 }
 
-TEST(Settings, WalLevelReachesTheCheckpoint) {
+TEST(Settings, WalLevelIsCopiedToTheCheckpoint) {
   EXPECT_EQ(make_settings(with({}))->wal_level, 1);
   EXPECT_EQ(make_settings(with({{"wal_level", "replica"}}))->wal_level, 1);
   EXPECT_EQ(make_settings(with({{"wal_level", "Logical"}}))->wal_level, 2);
 }
 
-TEST(Settings, EachVersionGetsWhatItKnows) {
+TEST(Settings, EachVersionGetsOnlySettingsThatItSupports) {
   SettingsInput input = with({});
   for (const int version : {14, 15, 16, 17, 18}) {
     input.pg_version = version;
@@ -148,7 +148,7 @@ TEST(Settings, EachVersionGetsWhatItKnows) {
 }
 
 // Storage replays all built-in resource managers, so their records need no page images.
-TEST(Settings, ConsistencyCheckingIsTheUsersAlone) {
+TEST(Settings, ConsistencyCheckingIsSetOnlyByTheUser) {
   const Result<PgSettings> settings = make_settings(with({}));
   ASSERT_TRUE(settings);
   EXPECT_EQ(settings->postgresql_conf.find("wal_consistency_checking"), std::string::npos);
@@ -159,7 +159,7 @@ TEST(Settings, ConsistencyCheckingIsTheUsersAlone) {
 
 TEST(Settings, PreparedTransactionsRaiseTheirLimit) {
   SettingsInput input = with({{"max_prepared_transactions", "2"}});
-  input.floors.prepared_transactions = 5;
+  input.minimums.prepared_transactions = 5;
   const Result<PgSettings> raised = make_settings(input);
   ASSERT_TRUE(raised);
   EXPECT_NE(raised->postgresql_conf.find("max_prepared_transactions = 5\n"), std::string::npos);
@@ -170,9 +170,9 @@ TEST(Settings, PreparedTransactionsRaiseTheirLimit) {
 
 TEST(Settings, ReplicationOriginsRaiseTheirLimit) {
   SettingsInput input = with({});
-  input.floors.replication_origins = 10;
+  input.minimums.replication_origins = 10;
   EXPECT_EQ(make_settings(input)->postgresql_conf.find("max_replication_slots"), std::string::npos) << "PostgreSQL's own is 10";
-  input.floors.replication_origins = 11;
+  input.minimums.replication_origins = 11;
   EXPECT_NE(make_settings(input)->postgresql_conf.find("\nmax_replication_slots = 11\n"), std::string::npos);
   input.user["max_replication_slots"] = "3";
   const std::string conf = make_settings(input)->postgresql_conf;
@@ -183,18 +183,18 @@ TEST(Settings, ReplicationOriginsRaiseTheirLimit) {
 
 TEST(Settings, ReplicationSlotsRaiseTheirLimitAndTheWalLevel) {
   SettingsInput input = with({{"wal_level", "replica"}, {"max_replication_slots", "3"}});
-  input.floors.replication_slots = 4;
+  input.minimums.replication_slots = 4;
   std::string conf = make_settings(input)->postgresql_conf;
   EXPECT_GT(conf.find("\nmax_replication_slots = 4\n"), conf.find("max_replication_slots = '3'")) << "the last one counts";
   EXPECT_EQ(conf.find("wal_level = 'logical'"), std::string::npos) << "physical ones do not need it";
   EXPECT_EQ(make_settings(input)->wal_level, 1);
-  input.floors.logical_decoding = true;
+  input.minimums.logical_decoding = true;
   conf = make_settings(input)->postgresql_conf;
   EXPECT_GT(conf.find("\nwal_level = 'logical'\n"), conf.rfind("wal_level = 'replica'"));
   EXPECT_NE(conf.find("\nwal_level = 'logical'\n"), std::string::npos);
   EXPECT_EQ(make_settings(input)->wal_level, 2);
   // Up to PostgreSQL 17, max_replication_slots also limits the number of origins.
-  input.floors.replication_origins = 5;
+  input.minimums.replication_origins = 5;
   EXPECT_NE(make_settings(input)->postgresql_conf.find("\nmax_replication_slots = 5\n"), std::string::npos);
   input.pg_version = 18;
   EXPECT_NE(make_settings(input)->postgresql_conf.find("\nmax_replication_slots = 4\n"), std::string::npos);
@@ -202,4 +202,4 @@ TEST(Settings, ReplicationSlotsRaiseTheirLimitAndTheWalLevel) {
 }
 
 }  // namespace
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -24,12 +24,12 @@
 #include "common/io/privileges.h"
 #include "common/io/untrusted_file.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
-constexpr const char* kTrialFolder = "settings_trial";
+constexpr const char* kTrialDir = "settings_trial";
 constexpr size_t kTrialOutputMax = 64 * 1024;
-constexpr std::chrono::seconds kTrialPatience{60};
+constexpr std::chrono::seconds kTrialTimeout{60};
 constexpr int kTrialPollMilliseconds = 2;
 constexpr int kTrialEndSeconds = 10;
 
@@ -42,13 +42,13 @@ std::string_view without_prefix(std::string_view line) {
 
 // Extracts from PostgreSQL's output why it did not start: the fatal messages, or else the messages about the
 // configuration.
-std::string complaints(const std::string& output) {
+std::string extract_errors(const std::string& output) {
   std::string fatal, logged;
   const auto add = [](std::string& text, std::string_view line) {
     text += fmt::format("{}{}", text.empty() ? "" : "; ", line);
   };
   std::istringstream lines(output);
-  bool of_fatal = false;  // HINT and DETAIL belong to the message before them
+  bool follows_fatal = false;  // HINT and DETAIL belong to the message before them
   for (std::string raw; std::getline(lines, raw);) {
     const std::string_view line = without_prefix(raw);
     const size_t colon = line.find(":  ");
@@ -57,12 +57,12 @@ std::string complaints(const std::string& output) {
     std::string_view message = line.substr(colon + 3);
     message = message.substr(0, message.find(" in file \""));
     if (level == "FATAL" || level == "PANIC" || level == "ERROR") {
-      of_fatal = message.find("contains errors") == std::string_view::npos;
-      if (of_fatal) add(fatal, message);
+      follows_fatal = message.find("contains errors") == std::string_view::npos;
+      if (follows_fatal) add(fatal, message);
     } else if (level == "DETAIL" || level == "HINT") {
-      if (of_fatal) add(fatal, message);
+      if (follows_fatal) add(fatal, message);
     } else if (level == "LOG" || level == "WARNING") {
-      of_fatal = false;
+      follows_fatal = false;
       if (message != "database system is shut down") add(logged, message);
     }
   }
@@ -77,7 +77,7 @@ struct Trial {
 };
 
 // Stops the server with SIGQUIT, because SIGKILL would leak its shared memory.
-void let_trial_end(pid_t pid) {
+void stop_trial(pid_t pid) {
   ::kill(pid, SIGQUIT);
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(kTrialEndSeconds);
   while (::waitpid(pid, nullptr, WNOHANG) == 0 && std::chrono::steady_clock::now() < deadline) ::poll(nullptr, 0, 1);
@@ -86,7 +86,7 @@ void let_trial_end(pid_t pid) {
 // Waits until the server exits, or until its lock file shows that it is starting up.
 Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
   Trial trial;
-  const auto deadline = std::chrono::steady_clock::now() + kTrialPatience;
+  const auto deadline = std::chrono::steady_clock::now() + kTrialTimeout;
   const auto read_some = [&] {
     char buffer[4096];
     for (ssize_t n; (n = ::read(from_child.get(), buffer, sizeof(buffer))) > 0;) {
@@ -102,27 +102,27 @@ Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
       trial.would_run = trial.output.contains("FATAL:  control file contains invalid checkpoint location");
       return trial;
     }
-    if (const auto lock_file = read_untrusted_file(std::filesystem::path(kTrialFolder) / "postmaster.pid", 64 << 10);
+    if (const auto lock_file = read_untrusted_file(std::filesystem::path(kTrialDir) / "postmaster.pid", 64 << 10);
         lock_file && !postmaster_status(*lock_file).empty()) {
       trial.would_run = true;
-      let_trial_end(pid);
+      stop_trial(pid);
       return trial;
     }
     if (std::chrono::steady_clock::now() > deadline) {
       return fail(ErrorCode::kTimeout, fmt::format("PostgreSQL did not start within {} s with the endpoint's "
                                                    "settings: {}",
-                                                   kTrialPatience.count(), complaints(trial.output)));
+                                                   kTrialTimeout.count(), extract_errors(trial.output)));
     }
     pollfd wait{from_child.get(), POLLIN, 0};
     ::poll(&wait, 1, kTrialPollMilliseconds);
   }
 }
 
-Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<RunAs>& user, const Fd& folder) {
+Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<RunAs>& user, const Fd& dir) {
   int ends[2];
   if (::pipe2(ends, O_CLOEXEC) != 0) return fail_errno("make a pipe", errno);
   const Fd from_child(ends[0]);
-  Fd to_us(ends[1]);
+  Fd to_parent(ends[1]);
   ::fcntl(from_child.get(), F_SETFL, O_NONBLOCK);
 
   const process::SpawnOptions options{
@@ -131,8 +131,8 @@ Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<
       .working_dir = "/",  // PostgreSQL's user may have no access to the current directory.
       .stdin_fd = process::kDevNull,
       .stdout_fd = process::kDevNull,
-      .stderr_fd = to_us.get(),
-      .inherited_fds = {folder.get()},
+      .stderr_fd = to_parent.get(),
+      .inherited_fds = {dir.get()},
       .die_with_parent = true,
       .unblock_signals = true,
       .default_sigpipe = true,
@@ -141,9 +141,9 @@ Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<
   };
   HELIUM_ASSIGN(const pid_t pid, process::spawn(options));
 
-  to_us.reset();
+  to_parent.reset();
   Result<Trial> trial = watch_trial(pid, from_child);
-  if (!end_descendants(kTrialEndSeconds)) return fail(ErrorCode::kTimeout, "could not stop the PostgreSQL that tested the "
+  if (!kill_and_reap_descendants(kTrialEndSeconds)) return fail(ErrorCode::kTimeout, "could not stop the PostgreSQL that tested the "
                                                                            "settings");
   return trial;
 }
@@ -153,27 +153,27 @@ Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<
 Status try_settings(const std::string& postgres_program, const SettingsInput& input) {
   HELIUM_ASSIGN(const PgSettings settings, make_settings(input));
   std::error_code ignored;
-  std::filesystem::remove_all(kTrialFolder, ignored);
-  if (const Status written = write_trial_directory(kTrialFolder, settings, input.pg_version); !written) {
-    std::filesystem::remove_all(kTrialFolder, ignored);
+  std::filesystem::remove_all(kTrialDir, ignored);
+  if (const Status written = write_trial_directory(kTrialDir, settings, input.pg_version); !written) {
+    std::filesystem::remove_all(kTrialDir, ignored);
     return written;
   }
-  HELIUM_ASSIGN(const std::optional<RunAs> user, choose_user());
-  if (user) HELIUM_TRY(give_folder(kTrialFolder, *user));
-  HELIUM_ASSIGN(const Fd folder, open_file(kTrialFolder, O_RDONLY | O_DIRECTORY));
+  HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
+  if (user) HELIUM_TRY(chown_tree(kTrialDir, *user));
+  HELIUM_ASSIGN(const Fd dir, open_file(kTrialDir, O_RDONLY | O_DIRECTORY));
   // The directory is passed as a descriptor, because PostgreSQL's user may have no access to its parents.
-  std::vector<std::string> arguments{postgres_program, "-D", fmt::format("/proc/self/fd/{}", folder.get())};
+  std::vector<std::string> arguments{postgres_program, "-D", fmt::format("/proc/self/fd/{}", dir.get())};
   arguments.insert(arguments.end(), settings.command_line.begin(), settings.command_line.end());
   // Allow no connections, and send the log to stderr in a known format, whatever the endpoint's log settings are.
   for (const char* each : {"listen_addresses=", "unix_socket_directories=.", "log_destination=stderr", "log_line_prefix=[%p] "}) {
     arguments.insert(arguments.end(), {"-c", each});
   }
-  const Result<Trial> trial = run_trial(std::move(arguments), user, folder);
-  std::filesystem::remove_all(kTrialFolder, ignored);
+  const Result<Trial> trial = run_trial(std::move(arguments), user, dir);
+  std::filesystem::remove_all(kTrialDir, ignored);
   if (!trial) return fail(trial.error());
   if (trial->would_run) return {};
   return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL refuses the endpoint's settings: {}",
-                                               complaints(trial->output)));
+                                               extract_errors(trial->output)));
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -17,8 +17,8 @@
 #include "common/base/result.h"
 #include "compute/agent/postgres/settings.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 Status try_settings(const std::string& postgres_program, const SettingsInput& input);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -13,7 +13,7 @@
 
 #include "compute/agent/postgres/postgres_process.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 constexpr const char* kPostgres = "/usr/lib/postgresql/15/bin/postgres";
@@ -30,33 +30,33 @@ class SettingsTrial : public testing::Test {
   void SetUp() override {
     if (::access(kPostgres, X_OK) != 0) GTEST_SKIP() << "PostgreSQL 15 is not installed";
     before_ = std::filesystem::current_path();
-    char folder[] = "/tmp/helium-settings-XXXXXX";
-    ASSERT_NE(::mkdtemp(folder), nullptr);
-    folder_ = folder;
-    std::filesystem::permissions(folder_, std::filesystem::perms{0755});
-    std::filesystem::create_directory(folder_ / "run");
-    std::filesystem::current_path(folder_ / "run");
+    char dir[] = "/tmp/helium-settings-XXXXXX";
+    ASSERT_NE(::mkdtemp(dir), nullptr);
+    dir_ = dir;
+    std::filesystem::permissions(dir_, std::filesystem::perms{0755});
+    std::filesystem::create_directory(dir_ / "run");
+    std::filesystem::current_path(dir_ / "run");
     become_subreaper();
   }
   void TearDown() override {
-    if (folder_.empty()) return;
-    EXPECT_TRUE(std::filesystem::is_empty(folder_ / "run"));
+    if (dir_.empty()) return;
+    EXPECT_TRUE(std::filesystem::is_empty(dir_ / "run"));
     EXPECT_LT(::waitpid(-1, nullptr, WNOHANG), 0) << "a process is left";
     std::filesystem::current_path(before_);
-    std::filesystem::remove_all(folder_);
+    std::filesystem::remove_all(dir_);
   }
-  std::filesystem::path before_, folder_;
+  std::filesystem::path before_, dir_;
 };
 
-TEST_F(SettingsTrial, WhatPostgresTakesPasses) {
+TEST_F(SettingsTrial, SettingsThatPostgresAcceptsPass) {
   const Status tried = try_settings(kPostgres, with_settings({{"work_mem", "7MB"}, {"application_name", "it's \\ here"}, {"my.own", "x"}}));
   EXPECT_TRUE(tried) << tried.error().message;
   EXPECT_TRUE(try_settings(kPostgres, with_settings({})));
 }
 
 // The trial never sees the lock file, as can happen on a machine that is too busy to poll in time.
-TEST_F(SettingsTrial, APostgresThatIsQuickerThanOurLookPasses) {
-  const std::filesystem::path program = folder_ / "postgres", unseen = folder_ / "unseen";
+TEST_F(SettingsTrial, APostgresThatExitsBetweenTwoPollsPasses) {
+  const std::filesystem::path program = dir_ / "postgres", unseen = dir_ / "unseen";
   std::filesystem::create_directory(unseen);
   std::filesystem::permissions(unseen, std::filesystem::perms::all);
   std::ofstream(program) << "#!/bin/sh\ncp -rp $2/. " << unseen / "data"
@@ -66,7 +66,7 @@ TEST_F(SettingsTrial, APostgresThatIsQuickerThanOurLookPasses) {
   EXPECT_TRUE(tried) << tried.error().message;
 }
 
-TEST_F(SettingsTrial, WhatPostgresRefusesIsToldInItsWords) {
+TEST_F(SettingsTrial, RejectedSettingsAreReportedWithThePostgresMessage) {
   for (const auto& [name, value] : std::map<std::string, std::string>{
            {"shared_buffers", "lots"}, {"no_such_setting", "1"}, {"max_connections", "-5"}, {"log_min_messages", "loud"}}) {
     const Status tried = try_settings(kPostgres, with_settings({{name, value}}));
@@ -80,22 +80,22 @@ TEST_F(SettingsTrial, WhatPostgresRefusesIsToldInItsWords) {
 
 TEST_F(SettingsTrial, WhatAlterSystemSetIsTriedAsWell) {
   SettingsInput input = with_settings({});
-  input.kept = {{"work_mem", "lots"}};
+  input.saved = {{"work_mem", "lots"}};
   const Status tried = try_settings(kPostgres, input);
   ASSERT_FALSE(tried);
   EXPECT_NE(tried.error().message.find("work_mem"), std::string::npos) << tried.error().message;
 }
 
 // All of these settings pass the configuration file's own validation.
-TEST_F(SettingsTrial, WhatEndsTheStartBehindTheConfigurationIsFoundToo) {
-  struct Case { const char *name, *value, *said; };
+TEST_F(SettingsTrial, FailuresAfterReadingTheConfigurationAreFoundToo) {
+  struct Case { const char *name, *value, *message; };
   for (const Case& each : {Case{"shared_preload_libraries", "nosuch", "\"nosuch\""}, Case{"ssl", "on", "certificate"},
                            Case{"shared_buffers", "900GB", "shared memory"},
                            Case{"superuser_reserved_connections", "100", "superuser_reserved_connections"}}) {
     const Status tried = try_settings(kPostgres, with_settings({{each.name, each.value}}));
     ASSERT_FALSE(tried) << each.name;
     EXPECT_EQ(tried.error().code, ErrorCode::kInvalid);
-    EXPECT_NE(tried.error().message.find(each.said), std::string::npos) << tried.error().message;
+    EXPECT_NE(tried.error().message.find(each.message), std::string::npos) << tried.error().message;
     EXPECT_EQ(tried.error().message.find('\n'), std::string::npos) << tried.error().message;
   }
 }
@@ -105,4 +105,4 @@ TEST_F(SettingsTrial, AProgramThatIsNotThereIsAnError) {
 }
 
 }  // namespace
-}  // namespace helium::compute
+}  // namespace helium::agent

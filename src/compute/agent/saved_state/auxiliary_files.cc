@@ -14,27 +14,27 @@
 #include "common/pg/wal/wal_build.h"
 #include "common/pg/wal/wal_position.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 namespace fs = std::filesystem;
 
-constexpr const char* kFolders[] = {"pg_logical/snapshots", "pg_logical/mappings", "pg_replslot", "pg_stat"};
+constexpr const char* kDirs[] = {"pg_logical/snapshots", "pg_logical/mappings", "pg_replslot", "pg_stat"};
 
 std::vector<std::string> auxiliary_paths(const fs::path& pgdata) {
   std::vector<std::string> paths;
-  for (const char* folder : kFolders) std::ranges::move(auxiliary_paths_in(pgdata, folder), std::back_inserter(paths));
+  for (const char* dir : kDirs) std::ranges::move(auxiliary_paths_in(pgdata, dir), std::back_inserter(paths));
   return paths;
 }
 
 // Returns the file's content, or nullopt if the file is already in WAL, does not exist, or is too large.
-Result<std::optional<Bytes>> not_yet_told(const fs::path& pgdata, const std::string& path) {
+Result<std::optional<Bytes>> read_if_unsaved(const fs::path& pgdata, const std::string& path) {
   struct stat file {};
   if (::stat((pgdata / path).c_str(), &file) != 0 || !S_ISREG(file.st_mode)) return std::nullopt;
   if (pg::is_auxiliary_mark(file.st_mtim, file.st_size)) return std::nullopt;
-  const uint64_t most = pg::auxiliary_size_max(pg::auxiliary_kind(path));
-  if (static_cast<uint64_t>(file.st_size) > most) {
-    log::warn("a file is too large to be saved", {{"file", path}, {"bytes", file.st_size}, {"limit", most}});
+  const uint64_t max_bytes = pg::auxiliary_size_max(pg::auxiliary_kind(path));
+  if (static_cast<uint64_t>(file.st_size) > max_bytes) {
+    log::warn("a file is too large to be saved", {{"file", path}, {"bytes", file.st_size}, {"limit", max_bytes}});
     return std::nullopt;
   }
   HELIUM_ASSIGN(Bytes content, read_file(pgdata / path));
@@ -47,11 +47,11 @@ pg::AuxiliaryKey auxiliary_key(const pg::ControlFile& control, const TimelineId&
   return pg::auxiliary_key(control.mock_authentication_nonce(), std::as_bytes(std::span(timeline.bytes)));
 }
 
-std::vector<std::string> auxiliary_paths_in(const fs::path& pgdata, const char* folder) {
+std::vector<std::string> auxiliary_paths_in(const fs::path& pgdata, const char* dir) {
   std::vector<std::string> found;
   std::error_code error;
-  for (const fs::directory_entry& entry : fs::directory_iterator(pgdata / folder, error)) {
-    std::string path = fmt::format("{}/{}", folder, entry.path().filename().string());
+  for (const fs::directory_entry& entry : fs::directory_iterator(pgdata / dir, error)) {
+    std::string path = fmt::format("{}/{}", dir, entry.path().filename().string());
     if (entry.is_directory(error)) path += "/state";
     if (pg::auxiliary_kind(path) != pg::AuxiliaryKind::kNone) found.push_back(std::move(path));
   }
@@ -59,7 +59,7 @@ std::vector<std::string> auxiliary_paths_in(const fs::path& pgdata, const char* 
   return found;
 }
 
-std::vector<Bytes> messages_of(const FileChanges& changes, const pg::AuxiliaryKey& key) {
+std::vector<Bytes> encode_file_changes(const FileChanges& changes, const pg::AuxiliaryKey& key) {
   std::vector<Bytes> messages;
   const auto add = [&](const pg::AuxiliaryMessage& message) { messages.push_back(pg::encode_auxiliary_message(message, key)); };
   for (const auto& [path, content] : changes) {
@@ -72,8 +72,8 @@ std::vector<Bytes> messages_of(const FileChanges& changes, const pg::AuxiliaryKe
 }
 
 Status check_auxiliary_path(const std::string& path, uint64_t size) {
-  const auto below = [&](std::string_view folder) { return path.starts_with(folder); };
-  if ((!below("pg_replslot/") && !below("pg_logical/") && !below("pg_stat/")) || path == pg::kOriginFile) return {};
+  const auto is_under = [&](std::string_view dir) { return path.starts_with(dir); };
+  if ((!is_under("pg_replslot/") && !is_under("pg_logical/") && !is_under("pg_stat/")) || path == pg::kOriginFile) return {};
   const pg::AuxiliaryKind kind = pg::auxiliary_kind(path);
   if (kind == pg::AuxiliaryKind::kNone)
     return fail(ErrorCode::kInvalid, fmt::format("the pageserver sent an invalid file path '{}'", path));
@@ -82,11 +82,11 @@ Status check_auxiliary_path(const std::string& path, uint64_t size) {
   return {};
 }
 
-Result<LastWal> build_last_wal(const fs::path& pgdata, Lsn end_of_wal, int pg_version, const TimelineId& timeline,
+Result<ShutdownWal> build_shutdown_wal(const fs::path& pgdata, Lsn end_of_wal, int pg_version, const TimelineId& timeline,
                                const std::vector<SequenceState>& sequences, const std::vector<Bytes>& messages) {
   HELIUM_ASSIGN(const Bytes control_bytes, read_file(pgdata / "global" / "pg_control"));
   HELIUM_ASSIGN(const pg::ControlFile control, pg::ControlFile::parse(control_bytes, pg_version));
-  LastWal last{{}, end_of_wal};
+  ShutdownWal last{{}, end_of_wal};
   if (!control.is_shut_down()) return last;
 
   // Each record points to the start of the previous one, so the last existing record must be the shutdown checkpoint.
@@ -114,12 +114,12 @@ Result<LastWal> build_last_wal(const fs::path& pgdata, Lsn end_of_wal, int pg_ve
   for (const Bytes& message : messages) append_message(message);
   const pg::AuxiliaryKey key = auxiliary_key(control, timeline);
   for (const std::string& path : auxiliary_paths(pgdata)) {
-    HELIUM_ASSIGN(const std::optional<Bytes> content, not_yet_told(pgdata, path));
+    HELIUM_ASSIGN(const std::optional<Bytes> content, read_if_unsaved(pgdata, path));
     if (!content) continue;
-    for (const Bytes& message : messages_of({{path, content}}, key)) append_message(message);
+    for (const Bytes& message : encode_file_changes({{path, content}}, key)) append_message(message);
     ++last.files;
   }
   return last;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

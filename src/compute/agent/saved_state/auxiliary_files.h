@@ -20,33 +20,33 @@
 #include "common/pg/files/control_file.h"
 #include "common/wire/page_service.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 // Returns the key that authenticates the timeline's auxiliary file messages in WAL.
 pg::AuxiliaryKey auxiliary_key(const pg::ControlFile& control, const TimelineId& timeline);
 
 // Returns the auxiliary files in one directory, as sorted paths relative to `pgdata`.
-std::vector<std::string> auxiliary_paths_in(const std::filesystem::path& pgdata, const char* folder);
+std::vector<std::string> auxiliary_paths_in(const std::filesystem::path& pgdata, const char* dir);
 
-// Maps a path to its new content, or to nullopt if the file was removed. messages_of() encodes such changes as the main
+// Maps a path to its new content, or to nullopt if the file was removed. encode_file_changes() encodes such changes as the main
 // data of logical message records.
 using FileChanges = std::map<std::string, std::optional<Bytes>>;
-std::vector<Bytes> messages_of(const FileChanges& changes, const pg::AuxiliaryKey& key);
+std::vector<Bytes> encode_file_changes(const FileChanges& changes, const pg::AuxiliaryKey& key);
 
 // Rejects a path under pg_replslot, pg_logical or pg_stat that a Helium compute would never have written to WAL.
 Status check_auxiliary_path(const std::string& path, uint64_t size);
 
-// The WAL that the agent appends after the shutdown checkpoint, once PostgreSQL has exited. build_last_wal() creates
+// The WAL that the agent appends after the shutdown checkpoint, once PostgreSQL has exited. build_shutdown_wal() creates
 // records for the given sequences, for the given logical messages (passed as main data), and for each auxiliary file
 // that is not in WAL yet. The WAL is empty if PostgreSQL did not shut down cleanly.
-struct LastWal {
+struct ShutdownWal {
   Bytes wal;
   Lsn end;
   int files = 0;
   int sequences = 0;
 };
-Result<LastWal> build_last_wal(const std::filesystem::path& pgdata, Lsn end_of_wal, int pg_version,
+Result<ShutdownWal> build_shutdown_wal(const std::filesystem::path& pgdata, Lsn end_of_wal, int pg_version,
                                const TimelineId& timeline, const std::vector<SequenceState>& sequences = {},
                                const std::vector<Bytes>& messages = {});
 
-}  // namespace helium::compute
+}  // namespace helium::agent

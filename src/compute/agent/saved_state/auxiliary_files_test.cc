@@ -23,7 +23,7 @@
 #include "common/redo/redo.h"
 #include "common/redo/side_effects.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 namespace fs = std::filesystem;
@@ -36,7 +36,7 @@ Bytes fixture(const std::string& name) {
   return {bytes.begin(), bytes.end()};
 }
 
-TEST(AuxiliaryFiles, OnlyTheShortListIsWritten) {
+TEST(AuxiliaryFiles, OnlyAllowlistedPathsAreWritten) {
   for (const char* good : {"pg_replslot/s/state", "pg_logical/replorigin_checkpoint", "pg_stat/pgstat.stat", "PG_VERSION"})
     EXPECT_TRUE(check_auxiliary_path(good, 100)) << good;
   for (const char* bad : {"pg_replslot/s/other", "pg_logical/x", "pg_stat/x", "pg_replslot/a/b/state"})
@@ -44,14 +44,14 @@ TEST(AuxiliaryFiles, OnlyTheShortListIsWritten) {
   EXPECT_FALSE(check_auxiliary_path("pg_replslot/s/state", 5000));
 }
 
-class LastWalTest : public testing::Test {
+class ShutdownWalTest : public testing::Test {
  protected:
-  LastWalTest() {
+  ShutdownWalTest() {
     char name[] = "/tmp/helium-lastwal-XXXXXX";
     pgdata_ = ::mkdtemp(name);
-    for (const char* folder : {"global", "pg_wal", "pg_replslot", "pg_replslot/s", "pg_stat", "pg_logical",
+    for (const char* dir : {"global", "pg_wal", "pg_replslot", "pg_replslot/s", "pg_stat", "pg_logical",
                                "pg_logical/snapshots", "pg_logical/mappings"})
-      fs::create_directory(pgdata_ / folder);
+      fs::create_directory(pgdata_ / dir);
     auto control = *pg::ControlFile::parse(fixture("pg15/pg_control.bin"), 15);
     checkpoint_ = pg::build_shutdown_checkpoint(kX, Lsn(0x2000028), control.checkpoint(), control.system_identifier(), 15);
     control.set_shutdown_checkpoint(checkpoint_.record_start, checkpoint_.checkpoint, 1);
@@ -59,15 +59,15 @@ class LastWalTest : public testing::Test {
     EXPECT_TRUE(write_wal_segments(pgdata_ / "pg_wal", pg::build_sparse_pieces(kX, checkpoint_.wal, control.system_identifier(), 15)));
     key_ = auxiliary_key(control, timeline_);
   }
-  ~LastWalTest() override { fs::remove_all(pgdata_); }
+  ~ShutdownWalTest() override { fs::remove_all(pgdata_); }
 
   void write(const std::string& path, ByteView content) { ASSERT_TRUE(write_durable(pgdata_ / path, content)); }
   void mark(const std::string& path) {
     const timespec times[2] = {{0, UTIME_OMIT}, pg::auxiliary_mark(static_cast<int64_t>(fs::file_size(pgdata_ / path)))};
     ASSERT_EQ(::utimensat(AT_FDCWD, (pgdata_ / path).c_str(), times, 0), 0);
   }
-  Result<LastWal> build(Lsn end, const std::vector<SequenceState>& sequences = {}) {
-    return build_last_wal(pgdata_, end, 15, timeline_, sequences);
+  Result<ShutdownWal> build(Lsn end, const std::vector<SequenceState>& sequences = {}) {
+    return build_shutdown_wal(pgdata_, end, 15, timeline_, sequences);
   }
 
   // This LSN is near the end of a WAL page, so that the following records cross the page boundary.
@@ -78,7 +78,7 @@ class LastWalTest : public testing::Test {
   pg::AuxiliaryKey key_;
 };
 
-TEST_F(LastWalTest, TellsWhatIsNotInWalYet) {
+TEST_F(ShutdownWalTest, ContainsTheFilesThatAreNotInWalYet) {
   const Bytes large(20000, std::byte{3});
   write("pg_replslot/s/state", as_bytes("slot"));
   write("pg_stat/pgstat.stat", large);
@@ -93,11 +93,11 @@ TEST_F(LastWalTest, TellsWhatIsNotInWalYet) {
 
   pg::WalStreamDecoder decoder(checkpoint_.end_lsn, 15);
   decoder.feed(last->wal);
-  const std::pair<std::string, ByteView> wanted[] = {{"pg_logical/snapshots/0-40.snap", as_bytes("new")},
+  const std::pair<std::string, ByteView> expected[] = {{"pg_logical/snapshots/0-40.snap", as_bytes("new")},
                                                      {"pg_replslot/s/state", as_bytes("slot")},
                                                      {"pg_stat/pgstat.stat", large}};
   Lsn prev = checkpoint_.record_start;
-  for (const auto& [path, content] : wanted) {
+  for (const auto& [path, content] : expected) {
     const auto view = decoder.next();
     ASSERT_TRUE(view && *view) << path;
     const auto record = pg::decode_record((*view)->bytes, 15);
@@ -108,14 +108,14 @@ TEST_F(LastWalTest, TellsWhatIsNotInWalYet) {
     ASSERT_TRUE(logical);
     EXPECT_EQ(logical->prefix, pg::kAuxiliaryPrefix);
     pg::AuxiliaryMessage message;
-    ASSERT_EQ(pg::decode_auxiliary_message(logical->payload, key_, message), pg::AuxiliaryVerdict::kGood);
+    ASSERT_EQ(pg::decode_auxiliary_message(logical->payload, key_, message), pg::AuxiliaryDecodeStatus::kValid);
     EXPECT_EQ(message.path, path);
     EXPECT_TRUE(std::ranges::equal(message.content, content));
   }
   EXPECT_EQ(decoder.record_end_lsn(), last->end);
 }
 
-TEST_F(LastWalTest, SequencesComeFirst) {
+TEST_F(ShutdownWalTest, SequencesComeFirst) {
   const pg::RelTag rel{1663, 5, 16384, pg::Fork::kMain};
   Bytes tuple(24 + 17, std::byte{0});
   tuple[22] = std::byte{24};
@@ -138,7 +138,7 @@ TEST_F(LastWalTest, SequencesComeFirst) {
     ASSERT_EQ(record->blocks.size(), 1u);
     EXPECT_EQ(record->blocks[0].rel.relnode, relnode);
     Bytes page(pg::kBlockSize);
-    EXPECT_TRUE(redo::redo_starts_from_nothing(*record, record->blocks[0]));
+    EXPECT_TRUE(redo::redo_initializes_page(*record, record->blocks[0]));
     const redo::RedoContext context{.record_end_lsn = (*view)->end_lsn, .rel = record->blocks[0].rel};
     ASSERT_TRUE(redo::redo_block(*record, record->blocks[0], context, page));
     EXPECT_EQ(load<int64_t>(page.data() + load<uint16_t>(page.data() + pg::kPdUpperAt) + 24), 77);
@@ -147,7 +147,7 @@ TEST_F(LastWalTest, SequencesComeFirst) {
   EXPECT_EQ(decoder.record_end_lsn(), last->end);
 }
 
-TEST_F(LastWalTest, ALargeFileGoesInPieces) {
+TEST_F(ShutdownWalTest, ALargeFileGoesInPieces) {
   const Bytes large(pg::kAuxiliaryPieceMax + 5, std::byte{3});
   write("pg_stat/pgstat.stat", large);
   const auto last = build(checkpoint_.end_lsn);
@@ -161,21 +161,21 @@ TEST_F(LastWalTest, ALargeFileGoesInPieces) {
     ASSERT_TRUE(view && *view);
     const auto logical = redo::parse_logical_message(*pg::decode_record((*view)->bytes, 15));
     pg::AuxiliaryMessage message;
-    ASSERT_EQ(pg::decode_auxiliary_message(logical->payload, key_, message), pg::AuxiliaryVerdict::kGood);
+    ASSERT_EQ(pg::decode_auxiliary_message(logical->payload, key_, message), pg::AuxiliaryDecodeStatus::kValid);
     EXPECT_EQ(message.offset, offset);
     EXPECT_EQ(message.file_size, large.size());
   }
   EXPECT_EQ(decoder.record_end_lsn(), last->end);
 }
 
-TEST_F(LastWalTest, HasNothingToTellWithoutFiles) {
+TEST_F(ShutdownWalTest, IsEmptyWithoutFiles) {
   const auto last = build(checkpoint_.end_lsn);
   ASSERT_TRUE(last) << last.error().message;
   EXPECT_EQ(last->files, 0);
   EXPECT_TRUE(last->wal.empty());
 }
 
-TEST_F(LastWalTest, FollowsTheShutdownCheckpointOnly) {
+TEST_F(ShutdownWalTest, FollowsTheShutdownCheckpointOnly) {
   write("pg_replslot/s/state", as_bytes("slot"));
   EXPECT_EQ(build(checkpoint_.end_lsn + 64).error().code, ErrorCode::kCorrupt);
   // Makes the control file show that PostgreSQL did not shut down cleanly.
@@ -189,4 +189,4 @@ TEST_F(LastWalTest, FollowsTheShutdownCheckpointOnly) {
 }
 
 }  // namespace
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -17,7 +17,7 @@
 #include "common/pg/rel.h"
 #include "compute/vfs/cache_server.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 struct SequenceState {
   pg::RelTag rel;
@@ -27,10 +27,10 @@ struct SequenceState {
 
 // Returns the tuple of a logged sequence whose actual value lags the value in WAL. Returns nullopt if the page is not a
 // sequence page or WAL has the same value.
-std::optional<Bytes> sequence_behind_its_log(ByteView page);
+std::optional<Bytes> lagging_sequence_tuple(ByteView page);
 
 // Returns the sequences that PostgreSQL wrote in this run and whose value lags WAL. Precondition: its last process has
 // exited cleanly.
 std::vector<SequenceState> read_sequences(vfs::CacheServer& cache);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -6,7 +6,7 @@
 
 #include "common/pg/page/page.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 constexpr size_t kSpecialAt = pg::kBlockSize - 8;
@@ -28,8 +28,8 @@ Bytes sequence_page(int64_t last_value, int64_t log_count) {
   return page;
 }
 
-TEST(Sequences, OneBehindItsLogIsRead) {
-  const auto tuple = sequence_behind_its_log(sequence_page(7, 26));
+TEST(Sequences, ASequenceThatLagsItsWalValueIsRead) {
+  const auto tuple = lagging_sequence_tuple(sequence_page(7, 26));
   ASSERT_TRUE(tuple);
   ASSERT_EQ(tuple->size(), kDataAt + 17);
   EXPECT_EQ(load<int64_t>(tuple->data() + kDataAt), 7);
@@ -37,17 +37,17 @@ TEST(Sequences, OneBehindItsLogIsRead) {
   EXPECT_EQ(load<uint8_t>(tuple->data() + kDataAt + 16), 1);
 }
 
-TEST(Sequences, OneThatStandsWhereItsLogDoesIsNot) { EXPECT_FALSE(sequence_behind_its_log(sequence_page(7, 0))); }
+TEST(Sequences, ASequenceAtItsWalValueIsSkipped) { EXPECT_FALSE(lagging_sequence_tuple(sequence_page(7, 0))); }
 
-TEST(Sequences, OtherPagesAreNot) {
-  EXPECT_FALSE(sequence_behind_its_log(Bytes(pg::kBlockSize)));
-  EXPECT_FALSE(sequence_behind_its_log(Bytes(10)));
+TEST(Sequences, OtherPagesAreSkipped) {
+  EXPECT_FALSE(lagging_sequence_tuple(Bytes(pg::kBlockSize)));
+  EXPECT_FALSE(lagging_sequence_tuple(Bytes(10)));
   Bytes page = sequence_page(7, 26);
   pg::set_page_lsn(page, Lsn());
-  EXPECT_FALSE(sequence_behind_its_log(page)) << "an unlogged sequence";
+  EXPECT_FALSE(lagging_sequence_tuple(page)) << "an unlogged sequence";
   page = sequence_page(7, 26);
   store<uint32_t>(page.data() + kSpecialAt, 0x1718);
-  EXPECT_FALSE(sequence_behind_its_log(page));
+  EXPECT_FALSE(lagging_sequence_tuple(page));
 }
 
 // No item pointer may cause a read outside the page. The sanitizers check this.
@@ -56,14 +56,14 @@ TEST(Sequences, DamagedItemsAreLeftOut) {
     Bytes page = sequence_page(7, 26);
     const uint32_t item = load<uint32_t>(page.data() + pg::kPageHeaderSize) ^ 1u << bit;
     store<uint32_t>(page.data() + pg::kPageHeaderSize, item);
-    (void)sequence_behind_its_log(page);
+    (void)lagging_sequence_tuple(page);
   }
   for (int hoff = 0; hoff < 256; ++hoff) {
     Bytes page = sequence_page(7, 26);
     store<uint8_t>(page.data() + kTupleAt + 22, static_cast<uint8_t>(hoff));
-    if (hoff != static_cast<int>(kDataAt)) (void)sequence_behind_its_log(page);
+    if (hoff != static_cast<int>(kDataAt)) (void)lagging_sequence_tuple(page);
   }
 }
 
 }  // namespace
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -8,7 +8,7 @@
 #include "common/io/durable_file.h"
 #include "compute/vfs/preload/postgres/launcher.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 // Replication origins are not inherited. So a subscription whose origin has progress here belongs to this branch, and
@@ -22,7 +22,7 @@ Result<uint32_t> file_of_pg_subscription(ByteView shared_map) {
   constexpr uint32_t kPgSubscription = 6100;
   ByteReader in(shared_map);
   in.u32();
-  for (uint32_t left = in.u32(); left > 0 && !in.failed(); --left) {
+  for (uint32_t remaining = in.u32(); remaining > 0 && !in.failed(); --remaining) {
     const uint32_t oid = in.u32(), relnode = in.u32();
     if (oid == kPgSubscription) return relnode;
   }
@@ -31,7 +31,7 @@ Result<uint32_t> file_of_pg_subscription(ByteView shared_map) {
 
 }  // namespace
 
-Result<bool> hold_subscriptions(const std::filesystem::path& pgdata, PageClient& client, Lsn lsn) {
+Result<bool> block_subscriptions(const std::filesystem::path& pgdata, PageClient& client, Lsn lsn) {
   HELIUM_ASSIGN(const Bytes map, read_file(pgdata / "global/pg_filenode.map"));
   HELIUM_ASSIGN(const uint32_t relnode, file_of_pg_subscription(map));
   const wire::RelInfoRequest request{0, pg::kGlobalTablespace, 0, relnode, {lsn, lsn}};
@@ -42,11 +42,11 @@ Result<bool> hold_subscriptions(const std::filesystem::path& pgdata, PageClient&
 }
 
 Status detach_subscriptions(const std::filesystem::path& pgdata, const HostPort& postgres) {
-  HELIUM_ASSIGN(PgConnection connection, connect_quietly(postgres));
+  HELIUM_ASSIGN(PgConnection connection, connect_without_logging(postgres));
   HELIUM_ASSIGN(const auto rows, connection.query(kDetach));
   for (const auto& row : rows) log::info("disabled an inherited subscription and cleared its slot name", {{"subscription", row[0]}});
   ::unlink((pgdata / vfs::kLauncherHold).c_str());
   return {};
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

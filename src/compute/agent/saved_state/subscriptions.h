@@ -11,14 +11,14 @@
 #include "common/base/result.h"
 #include "compute/agent/pages/page_client.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 // Blocks the launcher. Call it before PostgreSQL starts. Returns false, and blocks nothing, if pg_subscription has no
 // blocks at `lsn`.
-Result<bool> hold_subscriptions(const std::filesystem::path& pgdata, PageClient& client, Lsn lsn);
+Result<bool> block_subscriptions(const std::filesystem::path& pgdata, PageClient& client, Lsn lsn);
 
 // Disables the inherited subscriptions and unblocks the launcher. Call it once PostgreSQL accepts connections. After an
 // error the launcher stays blocked.
 Status detach_subscriptions(const std::filesystem::path& pgdata, const HostPort& postgres);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -2,13 +2,13 @@
 
 #include <fmt/format.h>
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 // Returns one row for each reason to stay awake, and one row with the trace. Idle sessions and walsenders that have
 // caught up are not a reason. A walsender that is not streaming yet counts like a session, because it may be copying a
 // table or holding an exported snapshot.
-constexpr const char* kLookAtActivity = R"(
+constexpr const char* kActivityQuery = R"(
   WITH others AS (SELECT * FROM pg_stat_get_activity(NULL) WHERE pid <> pg_backend_pid())
   SELECT CASE WHEN starts_with(state, 'idle in') THEN 'open transaction'
               WHEN state = 'disabled' THEN 'session without track_activities' ELSE 'running query' END, ''
@@ -26,14 +26,14 @@ constexpr const char* kLookAtActivity = R"(
 
 }  // namespace
 
-Result<Activity> look_at_activity(PgConnection& connection, uint64_t own_sessions) {
-  HELIUM_ASSIGN(const auto rows, connection.query(fmt::format(kLookAtActivity, own_sessions)));
+Result<Activity> query_activity(PgConnection& connection, uint64_t own_sessions) {
+  HELIUM_ASSIGN(const auto rows, connection.query(fmt::format(kActivityQuery, own_sessions)));
   Activity activity;
   for (const std::vector<std::string>& row : rows) {
     if (!row[0].empty()) activity.keeps_awake.push_back(row[0]);
-    activity.trace += row[1];
+    activity.fingerprint += row[1];
   }
   return activity;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

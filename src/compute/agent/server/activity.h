@@ -10,36 +10,36 @@
 
 #include "compute/agent/postgres/pg_connection.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 struct Activity {
   std::vector<std::string> keeps_awake;  // Reasons not to suspend, such as "open transaction".
-  std::string trace;  // Changes between two polls if a session started, ended or ran a statement.
+  std::string fingerprint;  // Changes between two polls if a session started, ended or ran a statement.
 };
 
 // Polls PostgreSQL's activity. `own_sessions` is the number of sessions that the caller has opened so far, which do not
 // count as activity.
-Result<Activity> look_at_activity(PgConnection& connection, uint64_t own_sessions);
+Result<Activity> query_activity(PgConnection& connection, uint64_t own_sessions);
 
 // Computes the idle time from successive polls. It does no I/O and reads no clock.
-class IdleClock {
+class IdleTracker {
  public:
   using Clock = std::chrono::steady_clock;
 
   // Records one poll. Returns true if there was activity since the previous one.
   bool observe(Clock::time_point now, Activity activity) {
-    const bool is_active = !activity.keeps_awake.empty() || !last_.keeps_awake.empty() || activity.trace != last_.trace;
+    const bool is_active = !activity.keeps_awake.empty() || !last_.keeps_awake.empty() || activity.fingerprint != last_.fingerprint;
     if (is_active) active_at_ = now;
-    looked_at_ = now;
+    polled_at_ = now;
     last_ = std::move(activity);
     return is_active;
   }
-  Clock::duration idle() const { return looked_at_ - active_at_; }  // Measured up to the last poll.
+  Clock::duration idle() const { return polled_at_ - active_at_; }  // Measured up to the last poll.
   const std::vector<std::string>& keeps_awake() const { return last_.keeps_awake; }
 
  private:
   Activity last_;
-  Clock::time_point looked_at_, active_at_;
+  Clock::time_point polled_at_, active_at_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

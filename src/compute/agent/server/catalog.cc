@@ -7,12 +7,12 @@
 #include "common/auth/scram.h"
 #include "compute/agent/postgres/drop_in_use.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 constexpr size_t kErrorBytesShown = 4096;
 
-constexpr const char* kQuietSettings = R"(
+constexpr const char* kNoLoggingSettings = R"(
   SET log_statement = none; SET log_min_error_statement = panic; SET log_min_messages = panic; SET client_min_messages = error;
   SET pg_stat_statements.track = none; SET pgaudit.log = none; SET track_activities = off;
   SET search_path = pg_catalog; SET standard_conforming_strings = on; SET role = none; SET jit = off;
@@ -82,13 +82,13 @@ class CatalogChange {
       if (!auth::parse_verifier(verifier)) return fail(ErrorCode::kInvalid, "\"verifier\" is not a SCRAM-SHA-256 verifier");
       options = " PASSWORD " + sql_quoted(verifier, '\'');
     }
-    HELIUM_ASSIGN(const bool exists, has("pg_authid WHERE rolname = " + role.literal()));
+    HELIUM_ASSIGN(const bool exists, has_rows("pg_authid WHERE rolname = " + role.literal()));
     HELIUM_TRY(check_unchanged("pg_authid", "rolname", role, kUsableVerifier, change_.value("verifier", "")));
     if (exists) return run("ALTER ROLE " + role.identifier() + options);
     // Up to PostgreSQL 15, a role with CREATEROLE can gain the rights of the operating system user.
-    HELIUM_ASSIGN(const bool is_harmless, has("current_setting('server_version_num') v WHERE v::int >= 160000"));
+    HELIUM_ASSIGN(const bool createrole_is_safe, has_rows("current_setting('server_version_num') v WHERE v::int >= 160000"));
     return run(fmt::format("CREATE ROLE {} {} CREATEDB{}{}", role.identifier(),
-                           change_.value("no_login", false) ? "NOLOGIN" : "LOGIN", is_harmless ? " CREATEROLE" : "", options));
+                           change_.value("no_login", false) ? "NOLOGIN" : "LOGIN", createrole_is_safe ? " CREATEROLE" : "", options));
   }
   // Does nothing unless the role still has the verifier that is to be replaced. The role is named by its oid, because
   // its name may be invalid UTF-8.
@@ -109,7 +109,7 @@ class CatalogChange {
   Status put_database() {
     HELIUM_ASSIGN(const SqlName database, database_name("name"));
     HELIUM_ASSIGN(const SqlName owner, role_name("owner"));
-    HELIUM_ASSIGN(const bool has_owner, has("pg_authid WHERE rolname = " + owner.literal()));
+    HELIUM_ASSIGN(const bool has_owner, has_rows("pg_authid WHERE rolname = " + owner.literal()));
     if (!has_owner) return fail(ErrorCode::kNotFound, fmt::format("role {} does not exist", owner.identifier()));
     HELIUM_ASSIGN(const bool exists, has_database(database));
     HELIUM_TRY(check_unchanged("pg_database", "datname", database, "pg_get_userbyid(datdba)", owner.text));
@@ -119,11 +119,11 @@ class CatalogChange {
   Status rename_database() {
     HELIUM_ASSIGN(const SqlName from, database_name("name"));
     HELIUM_ASSIGN(const SqlName to, database_name("new_name"));
-    HELIUM_ASSIGN(const bool is_due, has(fmt::format("pg_database WHERE datname = {}{}", from.literal(), and_oid())));
-    if (is_due && from.text != to.text)
+    HELIUM_ASSIGN(const bool has_old_name, has_rows(fmt::format("pg_database WHERE datname = {}{}", from.literal(), and_oid())));
+    if (has_old_name && from.text != to.text)
       return run(fmt::format("ALTER DATABASE {} RENAME TO {}", from.identifier(), to.identifier()));
-    HELIUM_ASSIGN(const bool is_done, has(fmt::format("pg_database WHERE datname = {}{}", to.literal(), and_oid())));
-    if (!is_done) return fail(ErrorCode::kNotFound, fmt::format("database {} does not exist", from.identifier()));
+    HELIUM_ASSIGN(const bool has_new_name, has_rows(fmt::format("pg_database WHERE datname = {}{}", to.literal(), and_oid())));
+    if (!has_new_name) return fail(ErrorCode::kNotFound, fmt::format("database {} does not exist", from.identifier()));
     return {};
   }
   Status drop_database() {
@@ -136,9 +136,9 @@ class CatalogChange {
   // later, when another object has the name.
   Result<uint32_t> find_oid(std::string_view catalog, std::string_view column, const SqlName& name) {
     const std::string has_name = fmt::format("{} = {}", column, name.literal());
-    const std::string which = change_.contains("oid") ? "true" + and_oid() : has_name;
+    const std::string condition = change_.contains("oid") ? "true" + and_oid() : has_name;
     HELIUM_ASSIGN(const auto rows,
-                  connection_.query(fmt::format("SELECT oid, {} FROM {} WHERE {}", has_name, catalog, which)));
+                  connection_.query(fmt::format("SELECT oid, {} FROM {} WHERE {}", has_name, catalog, condition)));
     if (rows.empty()) return 0;
     if (rows[0][1] == "t") return static_cast<uint32_t>(std::stoul(rows[0][0]));
     return fail(ErrorCode::kExists, fmt::format("{} was renamed in PostgreSQL",
@@ -153,10 +153,10 @@ class CatalogChange {
     if (!change_.contains("replaces")) return {};
     HELIUM_ASSIGN(const uint32_t oid, find_oid(catalog, column, name));
     if (oid == 0 && !change_.contains("oid")) return {};
-    const std::string wanted = sql_quoted(new_value, '\'');
-    const std::string old = change_.contains("oid") ? literal("replaces") : wanted;
+    const std::string new_literal = sql_quoted(new_value, '\'');
+    const std::string old = change_.contains("oid") ? literal("replaces") : new_literal;
     HELIUM_ASSIGN(const bool is_as_expected,
-                  has(fmt::format("{} WHERE oid = {} AND {} IN ({}, {})", catalog, oid, value, old, wanted)));
+                  has_rows(fmt::format("{} WHERE oid = {} AND {} IN ({}, {})", catalog, oid, value, old, new_literal)));
     if (is_as_expected) return {};
     return fail(ErrorCode::kExists, fmt::format("{} was created, changed or dropped with SQL in the meantime", name.identifier()),
                 "Check its current state, and send the request again if it is still needed.");
@@ -174,7 +174,7 @@ class CatalogChange {
   Result<SqlName> role_name(const char* field) {
     HELIUM_ASSIGN(SqlName role, name(field));
     HELIUM_ASSIGN(const bool is_superuser,
-                  has(fmt::format("pg_authid r WHERE rolname = {} AND {}", role.literal(), kIsSuperuser)));
+                  has_rows(fmt::format("pg_authid r WHERE rolname = {} AND {}", role.literal(), kIsSuperuser)));
     if (!is_superuser && !wire::is_reserved_role(role.text) && !role.text.starts_with("pg_")) return role;
     return fail(ErrorCode::kInvalid, fmt::format("role {} is reserved or is a superuser", role.identifier()),
                 "Choose another name.");
@@ -186,13 +186,13 @@ class CatalogChange {
                 "Choose another name.");
   }
 
-  Result<bool> has(const std::string& rows) {
+  Result<bool> has_rows(const std::string& rows) {
     HELIUM_ASSIGN(const auto found, connection_.query("SELECT FROM " + rows));
     return !found.empty();
   }
-  Result<bool> has_database(const SqlName& database) { return has("pg_database WHERE datname = " + database.literal()); }
+  Result<bool> has_database(const SqlName& database) { return has_rows("pg_database WHERE datname = " + database.literal()); }
   Status run(const std::string& sql) {
-    HELIUM_TRY(run_for_caller(connection_, sql));
+    HELIUM_TRY(run_api_statement(connection_, sql));
     return {};
   }
 
@@ -203,19 +203,19 @@ class CatalogChange {
 
 }  // namespace
 
-Result<PgConnection> connect_quietly(const HostPort& postgres) {
-  Result<PgConnection> connection = connect_quietly(postgres, "postgres");
-  if (!connection) connection = connect_quietly(postgres, "template1");
+Result<PgConnection> connect_without_logging(const HostPort& postgres) {
+  Result<PgConnection> connection = connect_without_logging(postgres, "postgres");
+  if (!connection) connection = connect_without_logging(postgres, "template1");
   return connection;
 }
 
-Result<PgConnection> connect_quietly(const HostPort& postgres, const std::string& database) {
+Result<PgConnection> connect_without_logging(const HostPort& postgres, const std::string& database) {
   Result<PgConnection> connection = PgConnection::connect(postgres, database);
-  if (connection) HELIUM_TRY(connection->query(kQuietSettings));
+  if (connection) HELIUM_TRY(connection->query(kNoLoggingSettings));
   return connection;
 }
 
-Result<PgConnection::Rows> run_for_caller(PgConnection& connection, const std::string& sql) {
+Result<PgConnection::Rows> run_api_statement(PgConnection& connection, const std::string& sql) {
   auto rows = connection.query(sql);
   if (rows) return rows;
   const std::optional<std::string>& error = connection.statement_error();
@@ -262,8 +262,8 @@ Result<std::string> catalog_json(PgConnection& connection) {
 }
 
 Result<std::vector<wire::LinkRole>> read_roles(PgConnection& connection, const std::optional<std::string>& name) {
-  const std::string which = name ? " AND namesend(rolname) = " + sql_quoted("\\x" + *name, '\'') : "";
-  HELIUM_ASSIGN(const auto rows, connection.query(fmt::format(kReadRoles, kIsSuperuser, which, kRolesCopyRows)));
+  const std::string condition = name ? " AND namesend(rolname) = " + sql_quoted("\\x" + *name, '\'') : "";
+  HELIUM_ASSIGN(const auto rows, connection.query(fmt::format(kReadRoles, kIsSuperuser, condition, kRolesCopyRows)));
   if (rows.size() == kRolesCopyRows) return fail(ErrorCode::kInvalid, "there are too many roles to save a copy of them");
   std::vector<wire::LinkRole> roles;
   for (const std::vector<std::string>& row : rows) {
@@ -273,4 +273,4 @@ Result<std::vector<wire::LinkRole>> read_roles(PgConnection& connection, const s
   return roles;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -16,7 +16,7 @@
 #include "compute/agent/postgres/pg_connection.h"
 #include "common/wire/proxy_link.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 // An SQL condition on a row `r` of pg_authid: the role is a superuser, or can become one by SET ROLE.
 inline constexpr const char* kIsSuperuser =
@@ -24,11 +24,11 @@ inline constexpr const char* kIsSuperuser =
     "WHERE pg_has_role(r.oid, s, 'MEMBER'))";
 
 // Opens a session whose statements are not logged, and which overrides the settings that a user may have changed.
-Result<PgConnection> connect_quietly(const HostPort& postgres);
-Result<PgConnection> connect_quietly(const HostPort& postgres, const std::string& database);
+Result<PgConnection> connect_without_logging(const HostPort& postgres);
+Result<PgConnection> connect_without_logging(const HostPort& postgres, const std::string& database);
 
 // Runs a statement for a caller of the API. An error has PostgreSQL's message and nothing of the statement.
-Result<PgConnection::Rows> run_for_caller(PgConnection& connection, const std::string& sql);
+Result<PgConnection::Rows> run_api_statement(PgConnection& connection, const std::string& sql);
 
 // Applies the changes in order and stops at the first that fails. Each change is idempotent.
 Status change_catalog(const HostPort& postgres, PgConnection& connection, std::string_view changes_json);
@@ -41,4 +41,4 @@ Result<std::string> catalog_json(PgConnection& connection);
 // returned with oid 0.
 Result<std::vector<wire::LinkRole>> read_roles(PgConnection& connection, const std::optional<std::string>& name = {});
 
-}  // namespace helium::compute
+}  // namespace helium::agent

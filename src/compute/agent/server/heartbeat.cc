@@ -8,7 +8,7 @@
 #include "common/io/durable_file.h"
 #include "common/wire/agent_heartbeat.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 constexpr std::chrono::milliseconds kHeartbeatInterval{500};
@@ -22,21 +22,21 @@ class ProgressCheck {
     const auto now = std::chrono::steady_clock::now();
     if (compute_.is_saving()) return now - saving_since_ < kSaveTimeout;
     saving_since_ = now;
-    uint64_t worker_turns = worker_turns_ + 1;
-    if (const std::shared_ptr<ComputeLife> life = compute_.life(); life && life->cache() != nullptr) {
-      (void)life->waits();
-      if (compute_.state().status == ComputeStatus::kRunning) worker_turns = life->cache()->metrics().worker_turns;
+    uint64_t worker_iterations = worker_iterations_ + 1;
+    if (const std::shared_ptr<ComputeRun> compute_run = compute_.current_run(); compute_run && compute_run->cache() != nullptr) {
+      (void)compute_run->waits();
+      if (compute_.state().status == ComputeStatus::kRunning) worker_iterations = compute_run->cache()->metrics().worker_iterations;
     }
-    const uint64_t main_turns = compute_.main_loop_turns();
-    if (main_turns == main_turns_ || worker_turns == worker_turns_) return false;
-    main_turns_ = main_turns;
-    worker_turns_ = worker_turns;
+    const uint64_t main_iterations = compute_.main_loop_iterations();
+    if (main_iterations == main_iterations_ || worker_iterations == worker_iterations_) return false;
+    main_iterations_ = main_iterations;
+    worker_iterations_ = worker_iterations;
     return true;
   }
 
  private:
   const Compute& compute_;
-  uint64_t main_turns_ = 0, worker_turns_ = 0;
+  uint64_t main_iterations_ = 0, worker_iterations_ = 0;
   std::chrono::steady_clock::time_point saving_since_ = std::chrono::steady_clock::now();
 };
 
@@ -61,4 +61,4 @@ Heartbeat::~Heartbeat() {
   ::unlink(wire::kHeartbeatFile);
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -11,7 +11,7 @@
 #include "common/io/fd.h"
 #include "compute/agent/compute.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class Heartbeat {
  public:
@@ -23,4 +23,4 @@ class Heartbeat {
   PeriodicTask task_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -15,7 +15,7 @@
 #include "compute/agent/pages/verify.h"
 #include "compute/vfs/eviction/eviction.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 using nlohmann::json;
@@ -23,7 +23,7 @@ using nlohmann::json;
 constexpr std::chrono::seconds kStopWait{60};
 
 double micros_to_seconds(uint64_t micros) { return static_cast<double>(micros) / 1e6; }
-uint64_t bytes_behind(Lsn behind, Lsn ahead) { return ahead.bytes() - std::min(ahead, behind).bytes(); }
+uint64_t lag_in_bytes(Lsn lagging, Lsn leading) { return leading.bytes() - std::min(leading, lagging).bytes(); }
 
 prometheus::MetricFamily histogram_family(const char* name, const char* help, const vfs::LatencyHistogram& waits) {
   prometheus::ClientMetric metric;
@@ -65,24 +65,24 @@ class ComputeMetrics : public prometheus::Registry {
     counter("helium_compute_restarts_total", "Restarts after a crash of PostgreSQL", state.restarts);
     gauge("helium_compute_start_seconds", "Time from the start of this run until PostgreSQL accepted connections",
           state.start_milliseconds / 1000);
-    const std::shared_ptr<ComputeLife> life = compute_.life();
-    if (!life || life->cache() == nullptr) return families;
+    const std::shared_ptr<ComputeRun> compute_run = compute_.current_run();
+    if (!compute_run || compute_run->cache() == nullptr) return families;
 
-    const PageserverSource::Metrics pages = life->source()->metrics();
+    const PageserverSource::Metrics pages = compute_run->source()->metrics();
     counter("helium_compute_pages_fetched_total", "Pages received from the pageserver", pages.pages_fetched);
     counter("helium_compute_page_errors_total", "Pages for which the pageserver returned an error", pages.page_errors);
-    const PageClient::Metrics client = life->source()->client_metrics();
+    const PageClient::Metrics client = compute_run->source()->client_metrics();
     counter("helium_compute_page_requests_total", "Requests to the pageserver", client.requests);
     counter("helium_compute_page_retries_total", "Pageserver requests retried after an error", client.retries);
     counter("helium_compute_page_connects_total", "Connections made to the pageserver", client.connects);
     gauge("helium_compute_page_requests_in_flight", "Pageserver requests that are waiting for a response", static_cast<double>(client.in_flight));
-    const vfs::CacheMetrics cache = life->cache()->metrics();
+    const vfs::CacheMetrics cache = compute_run->cache()->metrics();
     counter("helium_compute_cache_requests_total", "Requests from PostgreSQL processes to compute_ctl", cache.requests);
-    counter("helium_compute_cache_blocks_wanted_total", "Blocks that a process waited for", cache.blocks_wanted);
+    counter("helium_compute_cache_blocks_wanted_total", "Blocks that a process waited for", cache.blocks_awaited);
     counter("helium_compute_cache_blocks_readahead_total", "Blocks fetched ahead of a sequential reader", cache.blocks_readahead);
     counter("helium_compute_cache_blocks_filled_total", "Blocks written into the cache", cache.blocks_filled);
     counter("helium_compute_cache_fills_void_total", "Fetched blocks that were discarded because they changed during "
-                                                     "the fetch", cache.fills_void);
+                                                     "the fetch", cache.fills_discarded);
     counter("helium_compute_cache_fetch_errors_total", "Fetches that failed", cache.fetch_errors);
     counter("helium_compute_cache_hits_total", "Blocks that PostgreSQL read from the cache without a fetch", cache.hits);
     counter("helium_compute_cache_misses_total", "Blocks that had to be fetched when PostgreSQL read them", cache.misses);
@@ -100,10 +100,10 @@ class ComputeMetrics : public prometheus::Registry {
     gauge("helium_compute_cache_budget_bytes", "Disk space that the cache may use", static_cast<double>(cache.budget_bytes));
     gauge("helium_compute_cache_size_bytes", "Disk space that the cache uses", static_cast<double>(cache.size_bytes));
     gauge("helium_compute_cache_present_bytes", "Size of the blocks in the cache", static_cast<double>(cache.present_bytes));
-    for (size_t i = 0; i < cache.staying_bytes.size(); ++i)
-      gauge(fmt::format("helium_compute_cache_staying_{}_bytes", vfs::kReasonsToStay[i]).c_str(), "Size of the blocks that cannot be evicted for this"
+    for (size_t i = 0; i < cache.unevictable_bytes.size(); ++i)
+      gauge(fmt::format("helium_compute_cache_staying_{}_bytes", vfs::kUnevictableReasons[i]).c_str(), "Size of the blocks that cannot be evicted for this"
                                                                                                   " reason",
-            static_cast<double>(cache.staying_bytes[i]));
+            static_cast<double>(cache.unevictable_bytes[i]));
     gauge("helium_compute_cache_unstored_bytes", "Size of the written blocks that storage has not confirmed yet", static_cast<double>(cache.unstored_bytes));
     gauge("helium_compute_cache_residue_bytes", "Memory used for data of evicted blocks that WAL redo would not "
                                                 "restore", static_cast<double>(cache.residue_bytes));
@@ -112,8 +112,8 @@ class ComputeMetrics : public prometheus::Registry {
                                                                    "them were running",
             cache.blocks_evicted_unsettled);
     counter("helium_compute_cache_blocks_carried_total", "Pages of index builds that were written to WAL so that they"
-                                                         " could be evicted", cache.blocks_carried);
-    counter("helium_compute_cache_room_waits_total", "Times that a writer waited for free space in the cache", cache.room_waits);
+                                                         " could be evicted", cache.blocks_sent);
+    counter("helium_compute_cache_room_waits_total", "Times that a writer waited for free space in the cache", cache.space_waits);
     counter("helium_compute_cache_samples_total", "Samples of the write clock", cache.samples);
     counter("helium_compute_cache_horizons_total", "Write clock samples that the pageserver has caught up with", cache.horizons);
     counter("helium_compute_cache_chunks_folded_total", "Chunks of absent blocks whose memory was released", cache.chunks_folded);
@@ -125,12 +125,12 @@ class ComputeMetrics : public prometheus::Registry {
       counter("helium_compute_cache_stress_differences_total", "Blocks that differed from storage at eviction", cache.stress_differences);
     }
     counter("helium_compute_wal_writes_total", "Writes by PostgreSQL to pg_wal", cache.wal_writes);
-    const vfs::WalWords::Counts wal = life->cache()->wal().counts();
+    const vfs::WalChannel::Counts wal = compute_run->cache()->wal().counts();
     counter("helium_compute_wal_syncs_total", "Syncs of pg_wal by PostgreSQL", wal.syncs);
     counter("helium_compute_wal_spins_total", "WAL syncs that spun on an idle core instead of sleeping", wal.spins);
-    counter("helium_compute_wal_spins_in_vain_total", "WAL syncs whose spin timed out", wal.spins_in_vain);
+    counter("helium_compute_wal_spins_in_vain_total", "WAL syncs whose spin timed out", wal.spin_timeouts);
 
-    if (const auto* replica = dynamic_cast<const ReplicaWal*>(&life->role())) {
+    if (const auto* replica = dynamic_cast<const ReplicaWal*>(&compute_run->role())) {
       const ReplicaWal::Progress standby = replica->progress();
       gauge("helium_compute_standby_connected", "1 while the standby is connected to a safekeeper", standby.safekeeper_id != 0);
       gauge("helium_compute_standby_replayed_lsn", "End of the last record replayed", static_cast<double>(standby.replayed_lsn.bytes()));
@@ -138,7 +138,7 @@ class ComputeMetrics : public prometheus::Registry {
             static_cast<double>(standby.commit_lsn - standby.replayed_lsn));
       gauge("helium_compute_standby_lag_seconds", "Age of the oldest committed WAL that is not replayed", standby.lag.count());
     }
-    const PrimaryWal* primary = life->primary();
+    const PrimaryWal* primary = compute_run->primary();
     if (primary == nullptr) return families;
     gauge("helium_compute_term", "Term of this primary", static_cast<double>(primary->term()));
     gauge("helium_compute_shipped_lsn", "End of the last record sent to the safekeepers",
@@ -147,8 +147,8 @@ class ComputeMetrics : public prometheus::Registry {
           static_cast<double>(primary->commit_lsn().bytes()));
     gauge("helium_compute_commit_lag_bytes", "WAL that was sent but is not yet flushed by a majority of the "
                                              "safekeepers",
-          static_cast<double>(bytes_behind(primary->commit_lsn(), primary->shipped_lsn())));
-    const Pressure pressure = primary->throttle()->pressure();
+          static_cast<double>(lag_in_bytes(primary->commit_lsn(), primary->shipped_lsn())));
+    const Backpressure pressure = primary->throttle()->pressure();
     for (const LagKind kind : kLagKinds) {
       if (!pressure.positions[kind].is_valid()) continue;
       gauge(fmt::format("helium_compute_{}_lag_bytes", kLagNames[kind]).c_str(), "Lag of the pageserver in bytes of committed WAL",
@@ -164,13 +164,13 @@ class ComputeMetrics : public prometheus::Registry {
   const Compute& compute_;
 };
 
-void add_warmth(json& body, const ComputeLife& life) {
+void add_warm_start_status(json& body, const ComputeRun& compute_run) {
   constexpr const char* kStates[] = {"none", "running", "done", "full"};
-  const vfs::CacheMetrics cache = life.cache()->metrics();
-  body["start"] = {{"warm", life.why_cold().empty()}, {"why_cold", life.why_cold()}, {"adopted_bytes", cache.adopted_bytes}};
-  body["start"]["steps_ms"] = {{"elected", life.phases().elected_ms},
-                               {"bootstrapped", life.phases().bootstrapped_ms},
-                               {"prepared", life.phases().prepared_ms}};
+  const vfs::CacheMetrics cache = compute_run.cache()->metrics();
+  body["start"] = {{"warm", compute_run.why_cold().empty()}, {"why_cold", compute_run.why_cold()}, {"adopted_bytes", cache.adopted_bytes}};
+  body["start"]["steps_ms"] = {{"elected", compute_run.phases().elected_ms},
+                               {"bootstrapped", compute_run.phases().bootstrapped_ms},
+                               {"prepared", compute_run.phases().prepared_ms}};
   body["prewarm"] = {{"state", kStates[static_cast<size_t>(cache.prewarm.state)]},
                      {"listed_blocks", cache.prewarm.listed},
                      {"done_blocks", cache.prewarm.done},
@@ -178,12 +178,12 @@ void add_warmth(json& body, const ComputeLife& life) {
 }
 
 void add_cache_status(json& body, const vfs::CacheMetrics& cache) {
-  json staying;
-  for (size_t i = 0; i < cache.staying_bytes.size(); ++i) staying[std::string(vfs::kReasonsToStay[i])] = cache.staying_bytes[i];
+  json unevictable;
+  for (size_t i = 0; i < cache.unevictable_bytes.size(); ++i) unevictable[std::string(vfs::kUnevictableReasons[i])] = cache.unevictable_bytes[i];
   body["cache"] = {{"budget_bytes", cache.budget_bytes},
                    {"size_bytes", cache.size_bytes},
                    {"present_bytes", cache.present_bytes},
-                   {"staying_bytes", staying},
+                   {"staying_bytes", unevictable},
                    {"unstored_bytes", cache.unstored_bytes},
                    {"stalled", cache.is_stalled},
                    {"oldest_virtualxid", cache.oldest_virtual_xid},
@@ -195,11 +195,11 @@ void add_cache_status(json& body, const vfs::CacheMetrics& cache) {
                    {"fetch_max_seconds", micros_to_seconds(cache.fetches.longest_micros)}};
   json& waits = body["waits"] = json::array();
   for (const vfs::ProcessWait& wait : cache.waits)
-    waits.push_back({{"pid", wait.pid}, {"for", wait.what}, {"seconds", wait.seconds}});
+    waits.push_back({{"pid", wait.pid}, {"for", wait.description}, {"seconds", wait.seconds}});
 }
 
 json backpressure_json(const WalThrottle& throttle, const ByLag<LagLimit>& limits) {
-  const Pressure pressure = throttle.pressure();
+  const Backpressure pressure = throttle.pressure();
   json out{{"slowed_by", pressure.cause ? json(kLagNames[*pressure.cause]) : json()},
            {"delay_seconds_per_mb", pressure.delay_per_mb.count()},
            {"waited_seconds", throttle.waited().count()}};
@@ -220,16 +220,16 @@ void add_primary_status(json& body, const PrimaryWal& primary, const EndpointSpe
   json members = json::array();
   for (const auto& member : primary.safekeepers()) {
     members.push_back({{"id", member.id}, {"connected", member.connected}, {"flush_lsn", to_string(member.flush_lsn)}});
-    if (member.flush_lsn.is_valid()) members.back()["lag_bytes"] = bytes_behind(member.flush_lsn, primary.shipped_lsn());
+    if (member.flush_lsn.is_valid()) members.back()["lag_bytes"] = lag_in_bytes(member.flush_lsn, primary.shipped_lsn());
   }
   body["safekeepers"] = members;
   if (const WalThrottle* throttle = primary.throttle()) body["backpressure"] = backpressure_json(*throttle, spec.lag_limits);
 }
 
 void add_read_only_status(json& body, const WalRole& role) {
-  if (const auto* fixed = dynamic_cast<const StaticWal*>(&role)) {
+  if (const auto* static_wal = dynamic_cast<const StaticWal*>(&role)) {
     body["lsn"] = to_string(role.read_lsn());
-    body["lease_valid_until"] = fixed->lease().valid_until();
+    body["lease_valid_until"] = static_wal->lease().valid_until();
   } else if (const auto* replica = dynamic_cast<const ReplicaWal*>(&role)) {
     const ReplicaWal::Progress progress = replica->progress();
     body["lsn"] = to_string(progress.replayed_lsn);
@@ -261,7 +261,7 @@ std::string status_json(const Compute& compute) {
       {"restarts", state.restarts},
       {"start_milliseconds", state.start_milliseconds},
       // This route needs no token. The lines after the first are from PostgreSQL's log, which may contain statements.
-      {"error", auth::is_on() ? state.error.substr(0, state.error.find('\n')) : state.error},
+      {"error", auth::is_enabled() ? state.error.substr(0, state.error.find('\n')) : state.error},
       {"notices", state.notices},
   };
   if (state.status == ComputeStatus::kStopping) {
@@ -269,29 +269,29 @@ std::string status_json(const Compute& compute) {
     if (compute.is_saving()) stalled -= kSaveTimeout;
     body["stop_stalled_seconds"] = std::max(stalled.count(), 0.0);
   }
-  if (const std::shared_ptr<ComputeLife> life = compute.life()) {
-    if (life->cache() != nullptr) add_warmth(body, *life);
-    body["start_lsn"] = to_string(life->role().start_lsn());
-    const PageClient* client = life->page_client();
-    body["pageserver"] = {{"address", to_string(life->pageserver())}, {"connected", client != nullptr && client->connected()}};
-    if (life->cache() != nullptr) add_cache_status(body, life->cache()->metrics());
-    body["waiting_for"] = describe(life->waits());
-    if (const PrimaryWal* primary = life->primary()) add_primary_status(body, *primary, spec);
-    add_read_only_status(body, life->role());
+  if (const std::shared_ptr<ComputeRun> compute_run = compute.current_run()) {
+    if (compute_run->cache() != nullptr) add_warm_start_status(body, *compute_run);
+    body["start_lsn"] = to_string(compute_run->role().start_lsn());
+    const PageClient* client = compute_run->page_client();
+    body["pageserver"] = {{"address", to_string(compute_run->pageserver())}, {"connected", client != nullptr && client->connected()}};
+    if (compute_run->cache() != nullptr) add_cache_status(body, compute_run->cache()->metrics());
+    body["waiting_for"] = describe(compute_run->waits());
+    if (const PrimaryWal* primary = compute_run->primary()) add_primary_status(body, *primary, spec);
+    add_read_only_status(body, compute_run->role());
   }
   return body.dump();
 }
 
 http::Response stop(Compute& compute, const http::Request& request) {
   const auto mode = request.query.find("mode");
-  StopMode wanted = StopMode::kFast;
+  StopMode stop_mode = StopMode::kFast;
   if (mode != request.query.end() && mode->second == "immediate") {
-    wanted = StopMode::kImmediate;
+    stop_mode = StopMode::kImmediate;
   } else if (mode != request.query.end() && mode->second != "fast") {
     return http::error_response({ErrorCode::kInvalid, fmt::format("invalid stop mode '{}': it must be fast or "
                                                                   "immediate", mode->second)});
   }
-  compute.request_stop(wanted);
+  compute.request_stop(stop_mode);
   const bool ended = compute.wait_ended(std::chrono::duration_cast<std::chrono::milliseconds>(kStopWait));
   if (!ended) return http::error_response({.code = ErrorCode::kTimeout, .message = "PostgreSQL is still stopping", .hint = "Try mode=immediate."});
   json body{{"status", "stopped"}};
@@ -300,49 +300,49 @@ http::Response stop(Compute& compute, const http::Request& request) {
 }
 
 http::Response verify(Compute& compute, VerifyProgress& progress) {
-  const std::shared_ptr<ComputeLife> life = compute.life();
-  if (!life || compute.state().status != ComputeStatus::kRunning) {
+  const std::shared_ptr<ComputeRun> compute_run = compute.current_run();
+  if (!compute_run || compute.state().status != ComputeStatus::kRunning) {
     return http::error_response({ErrorCode::kUnavailable, "the compute is not running"});
   }
-  if (life->primary() == nullptr) return http::error_response({ErrorCode::kInvalid, "only a primary's pages can be verified"});
-  Result<VerifyReport> report = verify_pages(*life, compute.spec(), progress);
+  if (compute_run->primary() == nullptr) return http::error_response({ErrorCode::kInvalid, "only a primary's pages can be verified"});
+  Result<VerifyReport> report = verify_pages(*compute_run, compute.spec(), progress);
   if (!report) return http::error_response(report.error());
   return {200, to_json(*report)};
 }
 
-Result<std::string> catalog_after(const Compute& compute, OwnSession& own, std::optional<std::string_view> changes) {
+Result<std::string> change_and_list_catalog(const Compute& compute, AgentSession& session, std::optional<std::string_view> changes) {
   if (compute.state().status != ComputeStatus::kRunning) return fail(ErrorCode::kUnavailable, "the compute is not running");
-  if (!changes) return own.run(catalog_json);
-  HELIUM_ASSIGN(PgConnection connection, connect_quietly(compute.spec().pg_address));
+  if (!changes) return session.run(catalog_json);
+  HELIUM_ASSIGN(PgConnection connection, connect_without_logging(compute.spec().pg_address));
   HELIUM_TRY(change_catalog(compute.spec().pg_address, connection, *changes));
   return catalog_json(connection);
 }
 
-void add_catalog_routes(http::Server& server, const Compute& compute, OwnSession& own) {
-  const auto answer = [&](std::optional<std::string_view> changes) {
-    Result<std::string> catalog = catalog_after(compute, own, changes);
+void add_catalog_routes(http::Server& server, const Compute& compute, AgentSession& session) {
+  const auto respond = [&](std::optional<std::string_view> changes) {
+    Result<std::string> catalog = change_and_list_catalog(compute, session, changes);
     if (catalog) return http::Response{200, *catalog};
     // The endpoint may be suspending.
     if (catalog.error().code == ErrorCode::kInternal) catalog.error().code = ErrorCode::kUnavailable;
     return http::error_response(catalog.error());
   };
-  server.route("GET", "/v1/catalog", [answer](const http::Request&) { return answer(std::nullopt); });
-  server.route("POST", "/v1/catalog", [answer](const http::Request& request) { return answer(request.body); });
+  server.route("GET", "/v1/catalog", [respond](const http::Request&) { return respond(std::nullopt); });
+  server.route("POST", "/v1/catalog", [respond](const http::Request& request) { return respond(request.body); });
 }
 
-void add_sleep_routes(http::Server& server, Doorman& doorman) {
-  server.route("PUT", "/v1/suspend_timeout", [&doorman](const http::Request& request) {
+void add_suspend_routes(http::Server& server, SuspendController& suspend_controller) {
+  server.route("PUT", "/v1/suspend_timeout", [&suspend_controller](const http::Request& request) {
     const Result<double> seconds = parse_suspend_timeout(request.body);
     if (!seconds) return http::error_response(seconds.error());
-    doorman.set_suspend_timeout(*seconds);
+    suspend_controller.set_suspend_timeout(*seconds);
     return http::Response{200, "{}"};
   });
-  server.route("POST", "/v1/sleep", [&doorman](const http::Request&) {
-    doorman.try_to_sleep();
+  server.route("POST", "/v1/sleep", [&suspend_controller](const http::Request&) {
+    suspend_controller.try_suspend_now();
     return http::Response{200, "{}"};
   });
-  server.route("GET", "/v1/activity", [&doorman](const http::Request&) {
-    const IdleClock clock = doorman.activity();
+  server.route("GET", "/v1/activity", [&suspend_controller](const http::Request&) {
+    const IdleTracker clock = suspend_controller.activity();
     const double seconds = std::chrono::duration<double>(clock.idle()).count();
     return http::Response{200, json{{"idle_seconds", seconds}, {"keeps_awake", clock.keeps_awake()}}.dump()};
   });
@@ -354,11 +354,11 @@ std::shared_ptr<prometheus::Registry> make_metrics(const Compute& compute) {
   return std::make_shared<ComputeMetrics>(compute);
 }
 
-void add_routes(http::Server& server, Compute& compute, Doorman& doorman) {
+void add_routes(http::Server& server, Compute& compute, SuspendController& suspend_controller) {
   server.set_status([&compute] { return status_json(compute); });
   server.route("POST", "/v1/stop", [&compute](const http::Request& request) { return stop(compute, request); });
-  add_catalog_routes(server, compute, doorman.session());
-  add_sleep_routes(server, doorman);
+  add_catalog_routes(server, compute, suspend_controller.session());
+  add_suspend_routes(server, suspend_controller);
   server.route("PUT", "/v1/pageserver", [&compute](const http::Request& request) {
     Result<std::vector<HostPort>> pageservers = parse_pageservers(request.body);
     if (!pageservers) return http::error_response(pageservers.error());
@@ -390,4 +390,4 @@ void add_routes(http::Server& server, Compute& compute, Doorman& doorman) {
   });
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -6,13 +6,13 @@
 #include <memory>
 
 #include "compute/agent/compute.h"
-#include "compute/agent/server/doorman.h"
+#include "compute/agent/server/suspend_controller.h"
 #include "common/http/server.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 // Returns a registry that reads its metrics from the compute at each scrape.
 std::shared_ptr<prometheus::Registry> make_metrics(const Compute& compute);
-void add_routes(http::Server& server, Compute& compute, Doorman& doorman);
+void add_routes(http::Server& server, Compute& compute, SuspendController& suspend_controller);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -11,7 +11,7 @@
 #include "common/io/durable_file.h"
 #include "compute/vfs/preload/postgres/launcher.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 // This is PostgreSQL's default wal_sender_timeout, after which a stock primary gives up a silent standby.
@@ -24,7 +24,7 @@ std::filesystem::path backend_hold_path() { return std::filesystem::path(kPgdata
 Status FeedbackHandover::prepare(uint64_t term) {
   term_ = term;
   for (const HostPort& api : peers_.standby_apis()) {
-    const std::optional<Peers::Feedback> feedback = peers_.ask_for_feedback(api);
+    const std::optional<Peers::Feedback> feedback = peers_.fetch_feedback(api);
     if (feedback && feedback->xmin != 0) standbys_.emplace_back(api, feedback->xmin);
   }
   if (standbys_.empty()) return {};
@@ -56,7 +56,7 @@ void FeedbackHandover::run(const std::stop_token& stop, Lsn commit_lsn) {
   const auto current = [&] {
     if (is_ready_) {
       std::erase_if(standbys_, [&](const auto& standby) {
-        const std::optional<Peers::Feedback> feedback = peers_.ask_for_feedback(standby.first);
+        const std::optional<Peers::Feedback> feedback = peers_.fetch_feedback(standby.first);
         return std::chrono::steady_clock::now() >= deadline ||
                (feedback && (feedback->xmin == 0 || feedback->term == term_));
       });
@@ -64,14 +64,14 @@ void FeedbackHandover::run(const std::stop_token& stop, Lsn commit_lsn) {
     return FeedbackToSend{encode_feedback(oldest_xmin()), Lsn()};
   };
   const Peers::Primary self{spec_.pg_address, commit_lsn, ::getpid(), term_};
-  const Status passed = pass_feedback_on(self, "compute_ctl", current, stop, [&] {
+  const Status forwarded = forward_feedback(self, "compute_ctl", current, stop, [&] {
     log::info("applied the hot standby feedback of running standbys", {{"xmin", oldest_xmin()}});
     release_backends();
   });
-  if (!passed && !is_ready_) {
-    log::info("could not apply the hot standby feedback of running standbys", {{"error", passed.error()}});
+  if (!forwarded && !is_ready_) {
+    log::info("could not apply the hot standby feedback of running standbys", {{"error", forwarded.error()}});
   }
   release_backends();
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -15,7 +15,7 @@
 
 #include "compute/agent/peers.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class FeedbackHandover {
  public:
@@ -41,4 +41,4 @@ class FeedbackHandover {
   std::jthread thread_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

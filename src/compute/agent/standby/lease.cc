@@ -8,10 +8,10 @@
 #include "common/base/threads/periodic_task.h"
 #include "common/http/client.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
-constexpr Timeout kLeasePatience{5000};  // Also limits how long a request can delay a stop.
+constexpr Timeout kLeaseTimeout{5000};  // Also limits how long a request can delay a stop.
 constexpr Timeout kLeaseRetry{100};
 // A lease lasts ten minutes. Renewing a static endpoint's lease costs an upload. A standby's lease advances with its
 // replay.
@@ -20,35 +20,35 @@ constexpr std::chrono::seconds kStaticRenewal{60}, kStandbyRenewal{1};
 }  // namespace
 
 // Sends one lease request. While the tenant is moving, it goes to both pageservers.
-Result<Lsn> Lease::ask(Lsn lsn) {
+Result<Lsn> Lease::request_lease(Lsn lsn) {
   using nlohmann::json;
-  const bool follows = spec_.mode == EndpointMode::kStandby;
+  const bool is_standby = spec_.mode == EndpointMode::kStandby;
   const std::string path =
       fmt::format("/v1/tenant/{}/timeline/{}/lsn_lease", to_string(spec_.timeline.tenant), to_string(spec_.timeline.timeline));
   json request{{"lsn", to_string(lsn)}};
-  if (follows) request["standby"] = spec_.name;
+  if (is_standby) request["standby"] = spec_.name;
   else if (!valid_until().empty()) request["renewal"] = true;  // Renews exactly the LSN that was granted.
   Result<Lsn> granted = fail(ErrorCode::kUnavailable, "no pageserver has granted a lease");
   for (const HostPort& api : peers_.pageserver_apis()) {
-    const Result<std::string> text = http::expect_ok(http::request(api, "POST", path, request.dump(), kLeasePatience));
+    const Result<std::string> text = http::expect_ok(http::request(api, "POST", path, request.dump(), kLeaseTimeout));
     if (!text && !granted) granted = fail(text.error());
-    json answer = json::parse(text.value_or(""), nullptr, false);
-    if (!answer.is_object() || !answer["lsn"].is_string() || !answer["valid_until"].is_string()) continue;
-    granted = parse_lsn(answer["lsn"].get<std::string>());
-    if (const json& end = answer["last_record_lsn"]; end.is_string())
-      peers_.note_history(answer["term_history"], parse_lsn(end.get<std::string>()).value_or(Lsn()), "the pageserver");
-    due_ = std::chrono::steady_clock::now() + (follows ? kStandbyRenewal : kStaticRenewal);
+    json response = json::parse(text.value_or(""), nullptr, false);
+    if (!response.is_object() || !response["lsn"].is_string() || !response["valid_until"].is_string()) continue;
+    granted = parse_lsn(response["lsn"].get<std::string>());
+    if (const json& end = response["last_record_lsn"]; end.is_string())
+      peers_.check_term_history(response["term_history"], parse_lsn(end.get<std::string>()).value_or(Lsn()), "the pageserver");
+    renewal_due_at_ = std::chrono::steady_clock::now() + (is_standby ? kStandbyRenewal : kStaticRenewal);
     const MutexLock lock(mutex_);
-    valid_until_ = answer["valid_until"].get<std::string>();
+    valid_until_ = response["valid_until"].get<std::string>();
   }
   const MutexLock lock(mutex_);
-  trouble_ = granted ? "" : granted.error().full_text();
+  last_error_ = granted ? "" : granted.error().full_text();
   return granted;
 }
 
-Result<Lsn> Lease::take(Lsn lsn, const std::stop_token& stop) {
+Result<Lsn> Lease::acquire(Lsn lsn, const std::stop_token& stop) {
   do {
-    Result<Lsn> granted = ask(lsn);
+    Result<Lsn> granted = request_lease(lsn);
     if (granted) return granted;
     const ErrorCode code = granted.error().code;
     if (code == ErrorCode::kLsnTooOld || code == ErrorCode::kNotFound || code == ErrorCode::kInvalid) return granted;
@@ -57,8 +57,8 @@ Result<Lsn> Lease::take(Lsn lsn, const std::stop_token& stop) {
 }
 
 Status Lease::renew(Lsn lsn) {
-  if (std::chrono::steady_clock::now() < due_) return {};
-  const Result<Lsn> granted = ask(lsn);
+  if (std::chrono::steady_clock::now() < renewal_due_at_) return {};
+  const Result<Lsn> granted = request_lease(lsn);
   if (!granted && granted.error().code == ErrorCode::kLsnTooOld) return fail(granted.error());
   return {};
 }
@@ -70,8 +70,8 @@ std::string Lease::valid_until() const {
 
 std::vector<StorageWait> Lease::waits() const {
   const MutexLock lock(mutex_);
-  if (trouble_.empty()) return {};
-  return {{"a lease", trouble_, 0}};
+  if (last_error_.empty()) return {};
+  return {{"a lease", last_error_, 0}};
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -15,7 +15,7 @@
 #include "compute/agent/peers.h"
 #include "compute/agent/storage_watch.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class Lease {
  public:
@@ -23,7 +23,7 @@ class Lease {
 
   // Requests the lease, and retries until it is granted or refused, or until `stop` is requested (kCanceled). Returns
   // the position at or before `lsn` at which a compute can start.
-  Result<Lsn> take(Lsn lsn, const std::stop_token& stop);
+  Result<Lsn> acquire(Lsn lsn, const std::stop_token& stop);
   // Sends one renewal request if a renewal is due. Returns an error only if the history is gone. Only one thread may
   // call it.
   Status renew(Lsn lsn);
@@ -32,15 +32,15 @@ class Lease {
   std::vector<StorageWait> waits() const;  // Not empty while lease requests are failing.
 
  private:
-  Result<Lsn> ask(Lsn lsn);
+  Result<Lsn> request_lease(Lsn lsn);
 
   const EndpointSpec& spec_;
   Peers& peers_;
-  std::chrono::steady_clock::time_point due_;
+  std::chrono::steady_clock::time_point renewal_due_at_;
 
   mutable Mutex mutex_;
   std::string valid_until_ GUARDED_BY(mutex_);
-  std::string trouble_ GUARDED_BY(mutex_);
+  std::string last_error_ GUARDED_BY(mutex_);
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

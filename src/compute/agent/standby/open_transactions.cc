@@ -8,7 +8,7 @@
 #include "common/pg/constants.h"
 #include "common/redo/xact_record.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 constexpr uint32_t kXidsPerSubtransSegment = 32 * 2048;
@@ -151,4 +151,4 @@ std::optional<OpenTransactions> OpenTransactionScan::finish(const pg::Checkpoint
   return open;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -20,7 +20,7 @@
 #include "common/pg/wal/wal_record.h"
 #include "common/redo/side_effects.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 // Compares two transaction ids modulo 2^32, as TransactionIdPrecedes does.
 constexpr bool xid_precedes(uint32_t a, uint32_t b) { return static_cast<int32_t>(a - b) < 0; }
@@ -64,4 +64,4 @@ class OpenTransactionScan {
   std::vector<OpenTransactions::Lock> prepared_locks_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -10,7 +10,7 @@
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace helium;
   for (const int pg_version : {14, 15, 18}) {
-    compute::OpenTransactionScan scan(pg_version);
+    agent::OpenTransactionScan scan(pg_version);
     if (!scan.add_prepared(std::as_bytes(std::span(data, size)))) continue;
     (void)scan.finish(pg::Checkpoint(), [](uint32_t) { return Bytes(); });  // a shutdown checkpoint
   }

@@ -11,20 +11,20 @@
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 using walclient::PgSocket;
 using LinkClock = std::chrono::steady_clock;
 
-constexpr Timeout kPrimaryPatience{5000};
-constexpr Timeout kCheckpointPatience{60'000};
-constexpr Timeout kLinkTurn{200};
+constexpr Timeout kPrimaryTimeout{5000};
+constexpr Timeout kCheckpointTimeout{60'000};
+constexpr Timeout kLinkPollInterval{200};
 
-Status await_ready(PgSocket& socket, Timeout patience, const std::stop_token& stop) {
-  for (const auto deadline = LinkClock::now() + patience; LinkClock::now() < deadline;) {
+Status await_ready(PgSocket& socket, Timeout timeout, const std::stop_token& stop) {
+  for (const auto deadline = LinkClock::now() + timeout; LinkClock::now() < deadline;) {
     if (stop.stop_requested()) return fail(ErrorCode::kCanceled, "the compute is stopping");
-    HELIUM_ASSIGN(const auto message, socket.receive(kLinkTurn));
+    HELIUM_ASSIGN(const auto message, socket.receive(kLinkPollInterval));
     if (message && message->type == 'E') return fail(walclient::to_error(message->payload));
     if (message && message->type == 'Z') return {};
   }
@@ -33,33 +33,33 @@ Status await_ready(PgSocket& socket, Timeout patience, const std::stop_token& st
 
 // Agents know no password. So with authentication on, this connects to the Unix socket in the primary's directory,
 // which requires none.
-Result<Fd> reach_primary(const Peers::Primary& primary) {
-  if (!auth::is_on()) return tcp_connect(primary.pg_address, kPrimaryPatience);
-  HELIUM_ASSIGN(const Fd folder, open_file("/proc/" + std::to_string(primary.agent) + "/cwd/sock", O_RDONLY | O_DIRECTORY));
-  HELIUM_ASSIGN(Fd socket, connect_in(folder, ".s.PGSQL." + std::to_string(primary.pg_address.port)));
+Result<Fd> open_primary_socket(const Peers::Primary& primary) {
+  if (!auth::is_enabled()) return tcp_connect(primary.pg_address, kPrimaryTimeout);
+  HELIUM_ASSIGN(const Fd dir, open_file("/proc/" + std::to_string(primary.agent) + "/cwd/sock", O_RDONLY | O_DIRECTORY));
+  HELIUM_ASSIGN(Fd socket, connect_in(dir, ".s.PGSQL." + std::to_string(primary.pg_address.port)));
   ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
   return socket;
 }
 
 Result<PgSocket> connect_primary(const Peers::Primary& primary, const std::string& name,
                                  std::map<std::string, std::string> parameters, const std::stop_token& stop) {
-  HELIUM_ASSIGN(Fd fd, reach_primary(primary));
-  set_send_timeout(fd, kPrimaryPatience);
+  HELIUM_ASSIGN(Fd fd, open_primary_socket(primary));
+  set_send_timeout(fd, kPrimaryTimeout);
   PgSocket socket(std::move(fd));
   parameters.insert({{"user", "cloud_admin"}, {"application_name", name}});
   HELIUM_TRY(socket.send(wire::encode_startup_packet(parameters)));
-  HELIUM_TRY(await_ready(socket, kPrimaryPatience, stop));
+  HELIUM_TRY(await_ready(socket, kPrimaryTimeout, stop));
   return socket;
 }
 
-// Receives and discards WAL until kLinkTurn has passed or the primary requests a reply. Returns true if any message
+// Receives and discards WAL until kLinkPollInterval has passed or the primary requests a reply. Returns true if any message
 // arrived.
-Result<bool> drop_wal(PgSocket& socket, Lsn& received_lsn, const std::function<void()>& on_keepalive) {
-  bool heard = false;
-  for (const auto until = LinkClock::now() + kLinkTurn; LinkClock::now() < until;) {
-    HELIUM_ASSIGN(const auto message, socket.receive(kLinkTurn));
+Result<bool> discard_wal(PgSocket& socket, Lsn& received_lsn, const std::function<void()>& on_keepalive) {
+  bool received_any = false;
+  for (const auto until = LinkClock::now() + kLinkPollInterval; LinkClock::now() < until;) {
+    HELIUM_ASSIGN(const auto message, socket.receive(kLinkPollInterval));
     if (!message) break;
-    heard = true;
+    received_any = true;
     if (message->type == 'E') return fail(walclient::to_error(message->payload));
     if (message->type != 'd') continue;
     HELIUM_ASSIGN(const wire::FeedMessage content, wire::parse_feed_message(message->payload));
@@ -68,15 +68,15 @@ Result<bool> drop_wal(PgSocket& socket, Lsn& received_lsn, const std::function<v
     if (keepalive != nullptr) on_keepalive();
     if (keepalive != nullptr && keepalive->reply_requested) break;
   }
-  return heard;
+  return received_any;
 }
 
 }  // namespace
 
-Status ask_for_checkpoint(const Peers::Primary& primary, const std::string& name, const std::stop_token& stop) {
+Status request_checkpoint(const Peers::Primary& primary, const std::string& name, const std::stop_token& stop) {
   HELIUM_ASSIGN(PgSocket socket, connect_primary(primary, name, {{"database", "postgres"}}, stop));
   HELIUM_TRY(socket.send(wire::MessageWriter().begin('Q').text("CHECKPOINT").end().begin('X').end().view()));
-  return await_ready(socket, kCheckpointPatience, stop);
+  return await_ready(socket, kCheckpointTimeout, stop);
 }
 
 PrimarySubtrans::~PrimarySubtrans() {
@@ -95,7 +95,7 @@ Bytes PrimarySubtrans::read(uint32_t segment) {
 
 Result<Bytes> PrimarySubtrans::fetch(uint32_t segment) {
   if (!socket_) {
-    const std::optional<Peers::Primary> primary = peers_.ask_for_primary();
+    const std::optional<Peers::Primary> primary = peers_.find_primary();
     if (!primary) return fail(ErrorCode::kUnavailable, "no primary is running");
     // Override these settings, because the database's owner may have changed them and this session runs as a superuser.
     const auto connect = [&](const char* database) {
@@ -111,7 +111,7 @@ Result<Bytes> PrimarySubtrans::fetch(uint32_t segment) {
   HELIUM_TRY(socket_->send(wire::MessageWriter().begin('Q').text(query).end().view()));
   Bytes file;
   while (!stop_.stop_requested()) {
-    HELIUM_ASSIGN(const auto message, socket_->receive(kPrimaryPatience));
+    HELIUM_ASSIGN(const auto message, socket_->receive(kPrimaryTimeout));
     if (!message) return fail(ErrorCode::kTimeout, "the primary did not respond");
     if (message->type == 'E') return fail(walclient::to_error(message->payload));
     if (message->type == 'Z') return file;
@@ -149,31 +149,31 @@ uint64_t feedback_xmin(ByteView feedback) {
   return oldest;
 }
 
-bool holds_rows_back(ByteView feedback) { return feedback_xmin(feedback) != 0; }
+bool feedback_has_xmin(ByteView feedback) { return feedback_xmin(feedback) != 0; }
 
-Status pass_feedback_on(const Peers::Primary& primary, const std::string& name,
+Status forward_feedback(const Peers::Primary& primary, const std::string& name,
                         const std::function<FeedbackToSend()>& current, const std::stop_token& stop,
                         const std::function<void()>& on_applied) {
   // wal_sender_timeout limits how long a stopping primary waits for this connection.
   HELIUM_ASSIGN(PgSocket socket,
                 connect_primary(primary, name, {{"replication", "true"}, {"options", "-c wal_sender_timeout=15s"}}, stop));
   Lsn received_lsn = primary.commit_lsn;
-  HELIUM_TRY(walclient::start_copy(socket, "START_REPLICATION " + to_string(received_lsn), kPrimaryPatience));
+  HELIUM_TRY(walclient::start_copy(socket, "START_REPLICATION " + to_string(received_lsn), kPrimaryTimeout));
   // Each status requests a keepalive, and the walsender processes messages in order. So the first keepalive confirms
   // the feedback.
   bool is_applied = false;
   const auto on_keepalive = [&] {
     if (!std::exchange(is_applied, true)) on_applied();
   };
-  for (auto heard_at = LinkClock::now(); LinkClock::now() - heard_at < 3 * kPrimaryPatience;) {
+  for (auto last_received_at = LinkClock::now(); LinkClock::now() - last_received_at < 3 * kPrimaryTimeout;) {
     const FeedbackToSend state = current();
-    if (stop.stop_requested() || !holds_rows_back(state.message)) return socket.send_message('X', {});
+    if (stop.stop_requested() || !feedback_has_xmin(state.message)) return socket.send_message('X', {});
     HELIUM_TRY(socket.send_copy_data({state.message}));
     HELIUM_TRY(socket.send_copy_data({wire::encode_standby_status({received_lsn, Lsn(), state.replayed_lsn, true}, wire::pg_time_now())}));
-    HELIUM_ASSIGN(const bool heard, drop_wal(socket, received_lsn, on_keepalive));
-    if (heard) heard_at = LinkClock::now();
+    HELIUM_ASSIGN(const bool received_any, discard_wal(socket, received_lsn, on_keepalive));
+    if (received_any) last_received_at = LinkClock::now();
   }
   return fail(ErrorCode::kTimeout, "the primary did not respond");
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

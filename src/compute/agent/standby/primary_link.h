@@ -12,10 +12,10 @@
 #include "compute/agent/peers.h"
 #include "common/walclient/pg_socket.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 // Runs CHECKPOINT on the primary and waits up to a minute for it. `name` is the session's application_name.
-Status ask_for_checkpoint(const Peers::Primary& primary, const std::string& name, const std::stop_token& stop);
+Status request_checkpoint(const Peers::Primary& primary, const std::string& name, const std::stop_token& stop);
 
 // Reads files of the primary's pg_subtrans over one connection, which it opens when the first one is needed.
 // It returns no bytes for a file that does not exist, and for every file after an error.
@@ -41,7 +41,7 @@ Bytes encode_feedback(uint64_t xmin);
 uint64_t feedback_xmin(ByteView feedback);
 
 // Returns true if a hot standby feedback message names a transaction. It does not when hot_standby_feedback is off.
-bool holds_rows_back(ByteView feedback);
+bool feedback_has_xmin(ByteView feedback);
 
 struct FeedbackToSend {
   Bytes message;
@@ -52,8 +52,8 @@ struct FeedbackToSend {
 // from a client that streams WAL, so the function receives WAL and discards it. It reports no flush position, so it
 // never counts as a synchronous standby.
 // Calls `on_applied` once, when the primary has processed the first message.
-Status pass_feedback_on(const Peers::Primary& primary, const std::string& name,
+Status forward_feedback(const Peers::Primary& primary, const std::string& name,
                         const std::function<FeedbackToSend()>& current, const std::stop_token& stop,
                         const std::function<void()>& on_applied);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

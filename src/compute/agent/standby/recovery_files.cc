@@ -10,7 +10,7 @@
 #include "common/io/durable_file.h"
 #include "common/pg/wal/wal_position.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 // Replaces the synthetic checkpoint's segments with the page headers that PostgreSQL validates before it reads the
@@ -73,4 +73,4 @@ Status begin_replay_with(const std::filesystem::path& pgdata, const RecoveryStar
                                                                        control.system_identifier(), pg_version));
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

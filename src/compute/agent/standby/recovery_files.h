@@ -14,7 +14,7 @@
 #include "common/pg/files/control_file.h"
 #include "common/wire/page_service.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 struct RecoveryStart {
   // The checkpoint in the timeline's WAL at which replay begins. As with a base backup, the pages are newer than the
@@ -37,4 +37,4 @@ Status write_recovery_files(const std::filesystem::path& pgdata, const wire::Boo
 Status begin_replay_with(const std::filesystem::path& pgdata, const RecoveryStart::Checkpoint& checkpoint,
                          Lsn consistent_lsn, int pg_version);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -8,7 +8,7 @@
 #include "common/pg/wal/wal_position.h"
 #include "common/redo/xact_record.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 constexpr uint8_t kXlogNoopRecord = 0x20;
@@ -114,4 +114,4 @@ Result<ReplayPrologue> build_replay_prologue(const OpenTransactions& open, pg::C
   return prologue;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

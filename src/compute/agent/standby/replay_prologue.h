@@ -18,7 +18,7 @@
 #include "compute/agent/standby/open_transactions.h"
 #include "compute/agent/standby/recovery_files.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 struct ReplayPrologue {
   Lsn start_lsn;  // the start of a WAL page
@@ -32,4 +32,4 @@ struct ReplayPrologue {
 Result<ReplayPrologue> build_replay_prologue(const OpenTransactions& open, pg::Checkpoint checkpoint,
                                              Bytes first_record, uint64_t system_identifier, int pg_version);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

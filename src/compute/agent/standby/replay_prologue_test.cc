@@ -10,7 +10,7 @@
 #include "common/pg/wal/wal_stream.h"
 #include "common/redo/xact_record.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 // Holds the main data, which the decoded record points into.
@@ -95,4 +95,4 @@ TEST(OpenTransactions, ATruncatedTwoPhaseStateIsRefused) {
 }
 
 }  // namespace
-}  // namespace helium::compute
+}  // namespace helium::agent

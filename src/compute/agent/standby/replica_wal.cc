@@ -11,13 +11,13 @@
 #include "common/redo/side_effects.h"
 #include "common/redo/xact_record.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
-constexpr Timeout kReplicaTurn{200};
-constexpr Timeout kSafekeepersAsked{500};
+constexpr Timeout kReplicaPollInterval{200};
+constexpr Timeout kSafekeeperPollInterval{500};
 // The lease lags the read position, because requests in flight name earlier positions.
-constexpr std::chrono::seconds kLeaseBehind{60};
+constexpr std::chrono::seconds kLeaseLag{60};
 // With more WAL than this to replay, a checkpoint is requested from the primary.
 constexpr uint64_t kReplayedAtStartBytes = uint64_t{8} << 20;
 
@@ -33,7 +33,7 @@ bool may_remove_blocks(const pg::DecodedRecord& record, int pg_version) {
 }
 
 // Returns `limits`, raised to what this record requires of a standby.
-Result<pg::ServerLimits> limits_behind(const pg::DecodedRecord& record, const pg::ServerLimits& limits) {
+Result<pg::ServerLimits> limits_after(const pg::DecodedRecord& record, const pg::ServerLimits& limits) {
   if (!is_xlog_record(record, redo::kXlogParameterChange)) return limits;
   HELIUM_ASSIGN(pg::ServerLimits raised, pg::decode_server_limits(record.main_data));
   for (size_t i = 0; i < raised.size(); ++i) raised[i] = std::max(raised[i], limits[i]);
@@ -50,45 +50,45 @@ uint64_t oldest_xmin_after(const pg::Checkpoint& checkpoint) {
 
 // ---- Start
 
-void ReplicaWal::set_step(std::optional<StorageWait> step) {
+void ReplicaWal::set_startup_wait(std::optional<StorageWait> wait) {
   const MutexLock lock(mutex_);
-  step_ = std::move(step);
+  startup_wait_ = std::move(wait);
 }
 
 Status ReplicaWal::claim() {
   HELIUM_TRY(peers_.check_histories_agree());
-  set_step(StorageWait{"a safekeeper", "no safekeeper responds", 0});
-  for (peers_.ask_safekeepers(); peers_.wal_service().answering.empty(); peers_.ask_safekeepers()) {
-    if (!sleep_unless_stopped(stop_.get_token(), kReplicaTurn)) return fail(ErrorCode::kCanceled, "the compute is stopping");
+  set_startup_wait(StorageWait{"a safekeeper", "no safekeeper responds", 0});
+  for (peers_.poll_safekeepers(); peers_.wal_service().responding.empty(); peers_.poll_safekeepers()) {
+    if (!sleep_unless_stopped(stop_.get_token(), kReplicaPollInterval)) return fail(ErrorCode::kCanceled, "the compute is stopping");
   }
-  set_step(std::nullopt);
-  tasks_.emplace_back(kSafekeepersAsked, PeriodicTask::FirstRun::kAfterInterval, [this] { peers_.ask_safekeepers(); },
+  set_startup_wait(std::nullopt);
+  tasks_.emplace_back(kSafekeeperPollInterval, PeriodicTask::FirstRun::kAfterInterval, [this] { peers_.poll_safekeepers(); },
                       stop_.get_token());
   return {};
 }
 
 Result<wire::BootstrapReply> ReplicaWal::bootstrap_at_end(PageClient& client) {
   // Check the primary too, because safekeepers learn of a commit slightly later than the client.
-  if (const auto primary = peers_.ask_for_primary()) peers_.note_commit(primary->commit_lsn);
+  if (const auto primary = peers_.find_primary()) peers_.advance_commit_lsn(primary->commit_lsn);
   const Peers::WalService wal = peers_.wal_service();
   // This waits until the pageserver has reached the LSN. The pageserver cannot bootstrap at every record end, so the
   // lease response names the last position at which it can.
   Result<wire::BootstrapReply> at_end =
-      ask_for_bootstrap(client, spec_, wal.commit_lsn, wal.answering.empty() ? "" : to_string(wal.answering.front().wal));
+      request_bootstrap(client, spec_, wal.commit_lsn, wal.responding.empty() ? "" : to_string(wal.responding.front().wal));
   if (!at_end && at_end.error().code != ErrorCode::kInvalid) return at_end;
-  HELIUM_ASSIGN(const Lsn leased, lease_.take(wal.commit_lsn, stop_.get_token()));
+  HELIUM_ASSIGN(const Lsn leased, lease_.acquire(wal.commit_lsn, stop_.get_token()));
   if (at_end && at_end->lsn == leased) return at_end;
-  return ask_for_bootstrap(client, spec_, std::max(leased, wal.start_lsn), "");
+  return request_bootstrap(client, spec_, std::max(leased, wal.start_lsn), "");
 }
 
 Result<wire::BootstrapReply> ReplicaWal::bootstrap(PageClient& client) {
   HELIUM_ASSIGN(wire::BootstrapReply reply, bootstrap_at_end(client));
-  const bool is_far = reply.lsn > reply.checkpoint.redo + kReplayedAtStartBytes;
-  if (const auto primary = is_far ? peers_.ask_for_primary() : std::nullopt) {
-    set_step(StorageWait{"a checkpoint", "the primary at " + to_string(primary->pg_address), 0});
-    const Status made = ask_for_checkpoint(*primary, spec_.name, stop_.get_token());
-    if (!made) log::info("could not get a new checkpoint from the primary, so replay begins at an earlier one", {{"error", made.error()}});
-    set_step(std::nullopt);
+  const bool is_long_replay = reply.lsn > reply.checkpoint.redo + kReplayedAtStartBytes;
+  if (const auto primary = is_long_replay ? peers_.find_primary() : std::nullopt) {
+    set_startup_wait(StorageWait{"a checkpoint", "the primary at " + to_string(primary->pg_address), 0});
+    const Status checkpointed = request_checkpoint(*primary, spec_.name, stop_.get_token());
+    if (!checkpointed) log::info("could not get a new checkpoint from the primary, so replay begins at an earlier one", {{"error", checkpointed.error()}});
+    set_startup_wait(std::nullopt);
     HELIUM_ASSIGN(reply, bootstrap_at_end(client));
   }
   start_lsn_ = reply.lsn.bytes();
@@ -111,13 +111,13 @@ Result<wire::BootstrapReply> ReplicaWal::bootstrap(PageClient& client) {
 // that range and the last record that removes blocks.
 Status ReplicaWal::find_checkpoint(Lsn redo, Lsn upto) {
   scan_.emplace(spec_.pg_version);
-  const auto look = [&](const pg::WalRecordView& record) -> Status {
+  const auto scan_record = [&](const pg::WalRecordView& record) -> Status {
     HELIUM_TRY(pg::decode_record(record.bytes, spec_.pg_version, decoded_));
     if (record.start_lsn == pg::wal_record_start_after(pg::as_record_end(redo))) {
       first_record_.assign(record.bytes.begin(), record.bytes.end());
     }
     if (record.end_lsn <= start_lsn()) HELIUM_TRY(scan_->observe(decoded_));
-    HELIUM_ASSIGN(recovery_.limits, limits_behind(decoded_, recovery_.limits));
+    HELIUM_ASSIGN(recovery_.limits, limits_after(decoded_, recovery_.limits));
     if (record.end_lsn <= start_lsn() && may_remove_blocks(decoded_, spec_.pg_version)) last_removal_lsn_ = record.end_lsn;
     if (decoded_.rmgr == static_cast<uint8_t>(pg::Rmgr::kXact) && redo::xact_op(decoded_.info) == redo::kXactPrepare)
       recovery_.prepared_xids.insert(decoded_.xid);
@@ -132,15 +132,15 @@ Status ReplicaWal::find_checkpoint(Lsn redo, Lsn upto) {
     if (stop_.stop_requested()) return fail(ErrorCode::kCanceled, "the compute is stopping");
     HELIUM_ASSIGN(const ByteView wal, source.next());
     if (!wal.empty()) {
-      HELIUM_TRY(visit_records(decoder, wal, look));
+      HELIUM_TRY(visit_records(decoder, wal, scan_record));
       continue;
     }
-    const std::string left = fmt::format("{} MB remaining", (upto - source.position()) >> 20);
-    set_step(StorageWait{"WAL", source.safekeeper_id() != 0 ? left : source.trouble(), source.position().bytes()});
+    const std::string remaining = fmt::format("{} MB remaining", (upto - source.position()) >> 20);
+    set_startup_wait(StorageWait{"WAL", source.safekeeper_id() != 0 ? remaining : source.last_error(), source.position().bytes()});
     pollfd more{source.fd(), POLLIN, 0};
-    ::poll(&more, 1, static_cast<int>(kReplicaTurn.count()));
+    ::poll(&more, 1, static_cast<int>(kReplicaPollInterval.count()));
   }
-  set_step(std::nullopt);
+  set_startup_wait(std::nullopt);
   if (!recovery_.checkpoint) return fail(ErrorCode::kCorrupt, "the checkpoint record was not found");
   return {};
 }
@@ -187,16 +187,16 @@ Status ReplicaWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
       .first_feedback = encode_feedback(files.settings().sends_feedback ? oldest_xmin_after(checkpoint) : 0),
   });
   HELIUM_TRY(relay_->listen());
-  read_trail_.note(LsnTrail::Clock::now(), start_lsn());
+  read_history_.record(LsnHistory::Clock::now(), start_lsn());
   is_started_ = true;
   const std::stop_token stop = stop_.get_token();
   relay_thread_ = std::jthread([this, stop] {
-    if (const Status ran = relay_->run(stop); !ran) start_anew(ran.error());
+    if (const Status status = relay_->run(stop); !status) request_restart(status.error());
   });
   using enum PeriodicTask::FirstRun;
-  tasks_.emplace_back(kReplicaTurn, kAfterInterval, [this] { renew_lease(); }, stop);
-  tasks_.emplace_back(kReplicaTurn, kImmediately, [this] { feed_back(); }, stop);
-  tasks_.emplace_back(kReplicaTurn, kAfterInterval, [this] { progress(); }, stop);  // progress() samples the lag.
+  tasks_.emplace_back(kReplicaPollInterval, kAfterInterval, [this] { renew_lease(); }, stop);
+  tasks_.emplace_back(kReplicaPollInterval, kImmediately, [this] { send_feedback(); }, stop);
+  tasks_.emplace_back(kReplicaPollInterval, kAfterInterval, [this] { progress(); }, stop);  // progress() samples the lag.
   return {};
 }
 
@@ -209,7 +209,7 @@ Status ReplicaWal::check_record(const pg::WalRecordView& record) {
   if (open_transactions_ && record.end_lsn > start_lsn()) {
     HELIUM_TRY(open_transactions_->check_commit(decoded_, spec_.pg_version));
   }
-  HELIUM_ASSIGN(const pg::ServerLimits needed, limits_behind(decoded_, limits_));
+  HELIUM_ASSIGN(const pg::ServerLimits needed, limits_after(decoded_, limits_));
   for (size_t i = 0; i < needed.size(); ++i) {
     if (needed[i] == limits_[i]) continue;
     return fail(ErrorCode::kInvalid, fmt::format("the primary has raised {} to {}", pg::kServerLimitNames[i], needed[i]));
@@ -221,64 +221,64 @@ Status ReplicaWal::check_record(const pg::WalRecordView& record) {
 // space, and blocks that it writes beyond the pageserver's position cannot be evicted, so without this limit they would
 // fill the disk.
 bool ReplicaWal::is_near_pageserver(Lsn lsn, uint64_t distance_bytes, PageClient& client) {
-  const Lsn there = std::max({Lsn(pageserver_lsn_.load()), start_lsn(), client.progress().received_lsn});
-  pageserver_lsn_ = there.bytes();
-  if (lsn > there + distance_bytes / 2) client.ask_progress({});
-  is_held_back_ = lsn > there + distance_bytes;
-  return !is_held_back_;
+  const Lsn pageserver_lsn = std::max({Lsn(pageserver_lsn_.load()), start_lsn(), client.progress().received_lsn});
+  pageserver_lsn_ = pageserver_lsn.bytes();
+  if (lsn > pageserver_lsn + distance_bytes / 2) client.request_progress({});
+  is_throttled_ = lsn > pageserver_lsn + distance_bytes;
+  return !is_throttled_;
 }
 
-void ReplicaWal::start_anew(const Error& why) {
+void ReplicaWal::request_restart(const Error& reason) {
   if (!stop_.request_stop()) return;
-  log::warn("the standby cannot continue replay, restarting it", {{"why", why}});
-  events_.on_damaged();
+  log::warn("the standby cannot continue replay, restarting it", {{"why", reason}});
+  events_.on_restart_needed();
 }
 
 void ReplicaWal::renew_lease() {
   // Pages of one history and WAL of another would give wrong rows without an error.
-  if (const Status agree = peers_.check_histories_agree(); !agree) return start_anew(agree.error());
-  const auto now = LsnTrail::Clock::now();
-  read_trail_.note(now, read_lsn());
-  if (lease_.renew(read_trail_.lsn_at(now - kLeaseBehind))) return;
+  if (const Status agreement = peers_.check_histories_agree(); !agreement) return request_restart(agreement.error());
+  const auto now = LsnHistory::Clock::now();
+  read_history_.record(now, read_lsn());
+  if (lease_.renew(read_history_.lsn_at(now - kLeaseLag))) return;
   // The lease has expired, or was lost with a pageserver's disk before it was uploaded. The retained history may still
   // include the current position.
-  if (const Status renewed = lease_.renew(read_trail_.lsn_at(now)); !renewed) start_anew(renewed.error());
+  if (const Status renewed = lease_.renew(read_history_.lsn_at(now)); !renewed) request_restart(renewed.error());
 }
 
-void ReplicaWal::feed_back() {
-  const auto say = [this](std::string text) {
+void ReplicaWal::send_feedback() {
+  const auto set_state = [this](std::string text) {
     const MutexLock lock(mutex_);
     if (text != feedback_) log::info("hot standby feedback", {{"state", text}});
     feedback_ = std::move(text);
     has_tried_feedback_ = true;
   };
-  if (!holds_rows_back(relay_->state().feedback)) return say("off");
-  const std::optional<Peers::Primary> primary = peers_.ask_for_primary();
-  if (!primary) return say("no primary is running");
-  const std::string whom = "the primary at " + to_string(primary->pg_address);
+  if (!feedback_has_xmin(relay_->state().feedback)) return set_state("off");
+  const std::optional<Peers::Primary> primary = peers_.find_primary();
+  if (!primary) return set_state("no primary is running");
+  const std::string destination = "the primary at " + to_string(primary->pg_address);
   const auto current = [this] {
     WalRelay::State state = relay_->state();
     return FeedbackToSend{std::move(state.feedback), state.replayed_lsn};
   };
-  const Status passed = pass_feedback_on(*primary, spec_.name, current, stop_.get_token(), [&] {
+  const Status forwarded = forward_feedback(*primary, spec_.name, current, stop_.get_token(), [&] {
     feedback_term_ = primary->term;
-    say("sent to " + whom);
+    set_state("sent to " + destination);
   });
-  if (passed) return;
-  say(fmt::format("could not be sent to {}: {}", whom, passed.error().message));
+  if (forwarded) return;
+  set_state(fmt::format("could not be sent to {}: {}", destination, forwarded.error().message));
   // Back off, because the primary logs each refusal.
-  if (passed.error().code == ErrorCode::kInvalid) sleep_unless_stopped(stop_.get_token(), std::chrono::seconds(2));
+  if (forwarded.error().code == ErrorCode::kInvalid) sleep_unless_stopped(stop_.get_token(), std::chrono::seconds(2));
 }
 
 // ---- State
 
-Lsn ReplicaWal::in_storage(Lsn local_lsn) const {
+Lsn ReplicaWal::to_storage_lsn(Lsn local_lsn) const {
   return is_started_ && local_lsn <= synthetic_end_lsn_ ? start_lsn() : local_lsn;
 }
 
 // The walreceiver reports the position sooner, but the cache also knows it while no walreceiver is running.
 Lsn ReplicaWal::replayed_lsn() const {
-  return is_started_ ? in_storage(std::max(relay_->replayed_lsn(), cache_->replayed_lsn())) : Lsn();
+  return is_started_ ? to_storage_lsn(std::max(relay_->replayed_lsn(), cache_->replayed_lsn())) : Lsn();
 }
 
 ReplicaWal::Progress ReplicaWal::progress() const {
@@ -291,9 +291,9 @@ ReplicaWal::Progress ReplicaWal::progress() const {
   progress.feedback_xmin = feedback_xmin(relay.feedback);
   progress.feedback_term = feedback_term_;
   const MutexLock lock(mutex_);
-  const auto now = LsnTrail::Clock::now();
-  commit_trail_.note(now, progress.commit_lsn);
-  progress.lag = commit_trail_.time_beyond(progress.replayed_lsn, now);
+  const auto now = LsnHistory::Clock::now();
+  commit_history_.record(now, progress.commit_lsn);
+  progress.lag = commit_history_.time_since_exceeded(progress.replayed_lsn, now);
   progress.feedback = feedback_;
   return progress;
 }
@@ -302,15 +302,15 @@ std::vector<StorageWait> ReplicaWal::waits() const {
   std::vector<StorageWait> waits = lease_.waits();
   if (!is_started_) {
     const MutexLock lock(mutex_);
-    if (step_) waits.push_back(*step_);
+    if (startup_wait_) waits.push_back(*startup_wait_);
     return waits;
   }
   const WalRelay::State relay = relay_->state();
   const Lsn replayed = std::max(relay.replayed_lsn, replay_from_lsn_);
-  if (is_held_back_) {
+  if (is_throttled_) {
     waits.push_back({"the pageserver", "replay is too far ahead of it", pageserver_lsn_.load()});
   } else if (relay.safekeeper_id == 0) {
-    waits.push_back({"WAL", relay.trouble, 0});
+    waits.push_back({"WAL", relay.error, 0});
   } else if (!is_ready_ && replayed < start_lsn()) {
     waits.push_back({"replay", fmt::format("{} MB remaining", (start_lsn() - replayed) >> 20), replayed.bytes()});
   } else if (!is_ready_) {
@@ -319,4 +319,4 @@ std::vector<StorageWait> ReplicaWal::waits() const {
   return waits;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -16,12 +16,12 @@
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/periodic_task.h"
 #include "compute/agent/standby/lease.h"
-#include "compute/agent/wal/lsn_trail.h"
+#include "compute/agent/wal/lsn_history.h"
 #include "compute/agent/standby/wal_relay.h"
 #include "compute/agent/wal/wal_role.h"
 #include "common/pg/wal/wal_record.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class ReplicaWal final : public WalRole {
  public:
@@ -36,7 +36,7 @@ class ReplicaWal final : public WalRole {
   void cancel() override { stop_.request_stop(); }
   Lsn start_lsn() const override { return Lsn(start_lsn_.load()); }
   Lsn read_lsn() const override { return std::max(start_lsn(), replayed_lsn()); }
-  Lsn in_storage(Lsn local_lsn) const override;
+  Lsn to_storage_lsn(Lsn local_lsn) const override;
   bool writes_are_stored() const override { return is_started_ && replayed_lsn() >= last_removal_lsn_; }
   std::vector<StorageWait> waits() const override;
   // With hot_standby_feedback, the standby opens once the primary has its feedback or cannot be reached.
@@ -66,9 +66,9 @@ class ReplicaWal final : public WalRole {
   bool is_near_pageserver(Lsn lsn, uint64_t distance_bytes, PageClient& client);
   Lsn replayed_lsn() const;
   void renew_lease();
-  void feed_back();
-  void start_anew(const Error& why);
-  void set_step(std::optional<StorageWait> step);
+  void send_feedback();
+  void request_restart(const Error& reason);
+  void set_startup_wait(std::optional<StorageWait> wait);
 
   const EndpointSpec& spec_;
   Peers& peers_;
@@ -76,7 +76,7 @@ class ReplicaWal final : public WalRole {
   std::stop_source stop_;
   Lease lease_;
   std::atomic<uint64_t> start_lsn_{0};
-  std::atomic<bool> is_started_{false}, is_ready_{false}, is_held_back_{false};
+  std::atomic<bool> is_started_{false}, is_ready_{false}, is_throttled_{false};
   std::atomic<bool> has_tried_feedback_{false};
   std::atomic<uint64_t> feedback_term_{0};
   std::atomic<uint64_t> pageserver_lsn_{0};  // The highest position that the pageserver has reported.
@@ -96,15 +96,15 @@ class ReplicaWal final : public WalRole {
 
   // Decoding buffer, used first by the thread that prepares the run and then by the relay thread.
   pg::DecodedRecord decoded_;
-  LsnTrail read_trail_;        // Used only by the lease thread.
+  LsnHistory read_history_;        // Used only by the lease thread.
 
   mutable Mutex mutex_;
-  mutable LsnTrail commit_trail_ GUARDED_BY(mutex_);
-  std::optional<StorageWait> step_ GUARDED_BY(mutex_);  // What the start is currently waiting for.
+  mutable LsnHistory commit_history_ GUARDED_BY(mutex_);
+  std::optional<StorageWait> startup_wait_ GUARDED_BY(mutex_);  // What the start is currently waiting for.
   std::string feedback_ GUARDED_BY(mutex_) = "off";
 
   std::jthread relay_thread_;
   std::vector<PeriodicTask> tasks_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

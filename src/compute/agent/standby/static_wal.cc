@@ -2,10 +2,10 @@
 
 #include "common/base/log.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 Status StaticWal::claim() {
-  Result<Lsn> leased = lease_.take(spec_.lsn, stop_.get_token());
+  Result<Lsn> leased = lease_.acquire(spec_.lsn, stop_.get_token());
   if (leased) {
     lsn_ = leased->bytes();
     return {};
@@ -22,10 +22,10 @@ Status StaticWal::start(const LocalFiles&, vfs::CacheServer&, PageClient&) {
     const Status renewed = lease_.renew(start_lsn());
     if (renewed) return;
     log::error("could not renew the LSN lease", {{"error", renewed.error()}});
-    events_.on_damaged();  // The next run fails to get a lease and reports why.
+    events_.on_restart_needed();  // The next run fails to get a lease and reports why.
   };
   renewer_ = PeriodicTask(std::chrono::seconds(1), PeriodicTask::FirstRun::kAfterInterval, renew, stop_.get_token());
   return {};
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -10,7 +10,7 @@
 #include "compute/agent/standby/lease.h"
 #include "compute/agent/wal/wal_role.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class StaticWal final : public WalRole {
  public:
@@ -18,14 +18,14 @@ class StaticWal final : public WalRole {
       : spec_(spec), events_(std::move(events)), lease_(spec, peers) {}
 
   Status claim() override;
-  Result<wire::BootstrapReply> bootstrap(PageClient& client) override { return ask_for_bootstrap(client, spec_, start_lsn(), ""); }
+  Result<wire::BootstrapReply> bootstrap(PageClient& client) override { return request_bootstrap(client, spec_, start_lsn(), ""); }
   std::optional<RecoveryStart> recovery() const override { return RecoveryStart(); }
   Status start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) override;
 
   void cancel() override { stop_.request_stop(); }
   Lsn start_lsn() const override { return Lsn(lsn_.load()); }
   Lsn read_lsn() const override { return start_lsn(); }
-  Lsn in_storage(Lsn) const override { return start_lsn(); }
+  Lsn to_storage_lsn(Lsn) const override { return start_lsn(); }
   std::vector<StorageWait> waits() const override { return lease_.waits(); }
   void stop() override { renewer_ = {}; }
 
@@ -40,4 +40,4 @@ class StaticWal final : public WalRole {
   PeriodicTask renewer_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -13,12 +13,12 @@
 #include "common/base/threads/periodic_task.h"
 #include "compute/agent/postgres/settings.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
-constexpr Timeout kReceiverPatience{10'000};
+constexpr Timeout kReceiverTimeout{10'000};
 // Intervals for requesting PostgreSQL's position, while it has WAL to replay and while it has none.
-constexpr Timeout kAskedWhenBehind{20}, kAskedWhenIdle{1000};
+constexpr Timeout kStatusIntervalWhileReplaying{20}, kStatusIntervalWhileIdle{1000};
 constexpr Timeout kRelayIdle{100};  // Limits how long a stop takes.
 
 }  // namespace
@@ -43,31 +43,31 @@ Status WalRelay::listen() {
 
 Status WalRelay::run(const std::stop_token& stop) {
   const std::stop_callback wake(stop, [this] { shutdown_socket(listener_); });
-  Status going;
-  while (going && !stop.stop_requested()) {
+  Status status;
+  while (status && !stop.stop_requested()) {
     Fd accepted(::accept4(listener_.get(), nullptr, nullptr, SOCK_CLOEXEC));
     if (!accepted) {
       sleep_unless_stopped(stop, kRelayIdle);
       continue;
     }
     walclient::PgSocket receiver(std::move(accepted));
-    if (const Result<Lsn> asked_lsn = greet(receiver)) going = stream(receiver, *asked_lsn, stop);
+    if (const Result<Lsn> requested_lsn = handshake(receiver)) status = stream(receiver, *requested_lsn, stop);
     const MutexLock lock(mutex_);
     state_.safekeeper_id = 0;
-    state_.trouble = State().trouble;
+    state_.error = State().error;
   }
   ::unlink(kRelaySocket);
-  return going;
+  return status;
 }
 
 // Handles the startup and the commands up to START_REPLICATION. Returns the requested LSN.
-Result<Lsn> WalRelay::greet(walclient::PgSocket& receiver) const {
-  HELIUM_TRY(receiver.receive_startup(kReceiverPatience));
-  wire::MessageWriter welcome;
-  welcome.authentication_ok().parameter_status("server_version", fmt::format("{}.0 (Helium)", spec_.pg_version));
-  HELIUM_TRY(receiver.send(welcome.ready_for_query().view()));
+Result<Lsn> WalRelay::handshake(walclient::PgSocket& receiver) const {
+  HELIUM_TRY(receiver.receive_startup(kReceiverTimeout));
+  wire::MessageWriter startup_response;
+  startup_response.authentication_ok().parameter_status("server_version", fmt::format("{}.0 (Helium)", spec_.pg_version));
+  HELIUM_TRY(receiver.send(startup_response.ready_for_query().view()));
   while (true) {
-    HELIUM_ASSIGN(const auto message, receiver.receive(kReceiverPatience));
+    HELIUM_ASSIGN(const auto message, receiver.receive(kReceiverTimeout));
     if (!message || message->type != 'Q') return fail(ErrorCode::kClosed, "the walreceiver sent no command");
     const std::string_view text = as_text(message->payload);
     HELIUM_ASSIGN(const wire::WalCommand command, wire::parse_wal_command(text.substr(0, text.find('\0'))));
@@ -89,22 +89,22 @@ Result<Lsn> WalRelay::greet(walclient::PgSocket& receiver) const {
 
 // A walreceiver that disconnects is not an error. PostgreSQL starts another one, which requests WAL from the start of a
 // segment.
-Status WalRelay::stream(walclient::PgSocket& receiver, Lsn asked_lsn, const std::stop_token& stop) {
-  if (!send_prologue(receiver, asked_lsn)) return {};
-  CommittedWal source(spec_, peers_, std::clamp(asked_lsn, options_.from_lsn, decoder_.fed_lsn()));
-  while (!stop.stop_requested() && hear(receiver) && ask_and_tell(receiver, source)) {
+Status WalRelay::stream(walclient::PgSocket& receiver, Lsn requested_lsn, const std::stop_token& stop) {
+  if (!send_prologue(receiver, requested_lsn)) return {};
+  CommittedWal source(spec_, peers_, std::clamp(requested_lsn, options_.from_lsn, decoder_.fed_lsn()));
+  while (!stop.stop_requested() && receive_status(receiver) && exchange_status(receiver, source)) {
     const Lsn start = source.position(), replayed = replayed_lsn();
     // The limit counts only complete records, because one record may be longer than kAheadBytes.
-    const Lsn whole = decoder_.record_end_lsn();
-    const bool wants_more = start < decoder_.fed_lsn() ||
-                            (whole < std::max(replayed, options_.consistent_lsn) + kAheadBytes && options_.may_send(whole));
-    HELIUM_ASSIGN(const ByteView wal, wants_more ? source.next() : ByteView());
+    const Lsn complete_lsn = decoder_.record_end_lsn();
+    const bool may_read_more = start < decoder_.fed_lsn() ||
+                            (complete_lsn < std::max(replayed, options_.consistent_lsn) + kAheadBytes && options_.may_send(complete_lsn));
+    HELIUM_ASSIGN(const ByteView wal, may_read_more ? source.next() : ByteView());
     if (wal.empty()) {
-      pollfd fds[] = {{receiver.fd().get(), POLLIN, 0}, {wants_more ? source.fd() : -1, POLLIN, 0}};
-      ::poll(fds, 2, static_cast<int>((replayed < start ? kAskedWhenBehind : kRelayIdle).count()));
+      pollfd fds[] = {{receiver.fd().get(), POLLIN, 0}, {may_read_more ? source.fd() : -1, POLLIN, 0}};
+      ::poll(fds, 2, static_cast<int>((replayed < start ? kStatusIntervalWhileReplaying : kRelayIdle).count()));
       continue;
     }
-    HELIUM_TRY(look_at(start, wal));
+    HELIUM_TRY(decode_new_records(start, wal));
     const Lsn send_from = std::max(start, options_.prologue.end_lsn());
     if (send_from >= source.position()) continue;
     const auto header = wire::encode_wal_data_header(send_from, source.position(), wire::pg_time_now());
@@ -113,10 +113,10 @@ Status WalRelay::stream(walclient::PgSocket& receiver, Lsn asked_lsn, const std:
   return {};
 }
 
-Status WalRelay::send_prologue(walclient::PgSocket& receiver, Lsn asked_lsn) const {
+Status WalRelay::send_prologue(walclient::PgSocket& receiver, Lsn requested_lsn) const {
   constexpr uint64_t kMessageBytes = 1 << 20;
   const ReplayPrologue& prologue = options_.prologue;
-  for (Lsn at = std::max(asked_lsn, prologue.start_lsn); at < prologue.end_lsn(); at = at + kMessageBytes) {
+  for (Lsn at = std::max(requested_lsn, prologue.start_lsn); at < prologue.end_lsn(); at = at + kMessageBytes) {
     const uint64_t size = std::min(kMessageBytes, prologue.end_lsn() - at);
     const ByteView part = ByteView(prologue.wal).subspan(at - prologue.start_lsn, size);
     HELIUM_TRY(receiver.send_copy_data({wire::encode_wal_data_header(at, at + size, wire::pg_time_now()), part}));
@@ -124,7 +124,7 @@ Status WalRelay::send_prologue(walclient::PgSocket& receiver, Lsn asked_lsn) con
   return {};
 }
 
-Status WalRelay::hear(walclient::PgSocket& receiver) {
+Status WalRelay::receive_status(walclient::PgSocket& receiver) {
   while (true) {
     HELIUM_ASSIGN(const auto message, receiver.receive(Timeout(0)));
     if (!message) return {};
@@ -140,22 +140,22 @@ Status WalRelay::hear(walclient::PgSocket& receiver) {
   }
 }
 
-Status WalRelay::ask_and_tell(walclient::PgSocket& receiver, CommittedWal& source) {
+Status WalRelay::exchange_status(walclient::PgSocket& receiver, CommittedWal& source) {
   wire::StandbyStatus status;
   {
     const MutexLock lock(mutex_);
     state_.safekeeper_id = source.safekeeper_id();
-    if (state_.safekeeper_id == 0) state_.trouble = source.trouble();
+    if (state_.safekeeper_id == 0) state_.error = source.last_error();
     status = {state_.received_lsn, state_.received_lsn, state_.replayed_lsn};
   }
   const auto now = std::chrono::steady_clock::now();
-  if (now - asked_at_ < (status.applied < source.position() ? kAskedWhenBehind : kAskedWhenIdle)) return {};
-  asked_at_ = now;
+  if (now - requested_at_ < (status.applied < source.position() ? kStatusIntervalWhileReplaying : kStatusIntervalWhileIdle)) return {};
+  requested_at_ = now;
   source.report(status);
   return receiver.send_copy_data({wire::encode_keepalive({source.position(), true}, wire::pg_time_now())});
 }
 
-Status WalRelay::look_at(Lsn start, ByteView wal) {
+Status WalRelay::decode_new_records(Lsn start, ByteView wal) {
   const uint64_t seen = decoder_.fed_lsn() - start;
   if (seen >= wal.size()) return {};
   return visit_records(decoder_, wal.subspan(seen), options_.on_record);
@@ -171,4 +171,4 @@ Lsn WalRelay::replayed_lsn() const {
   return state_.replayed_lsn;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

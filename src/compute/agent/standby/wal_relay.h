@@ -16,7 +16,7 @@
 #include "compute/agent/wal/committed_wal.h"
 #include "compute/agent/standby/replay_prologue.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class WalRelay {
  public:
@@ -43,28 +43,28 @@ class WalRelay {
     Lsn received_lsn, replayed_lsn;  // As last reported by PostgreSQL.
     Bytes feedback;                  // PostgreSQL's last hot standby feedback message, unmodified.
     uint64_t safekeeper_id = 0;      // 0 if none is connected. The next field then has the reason.
-    std::string trouble = "PostgreSQL has not requested WAL";
+    std::string error = "PostgreSQL has not requested WAL";
   };
   State state() const;
   Lsn replayed_lsn() const;
 
  private:
-  Result<Lsn> greet(walclient::PgSocket& receiver) const;
-  Status stream(walclient::PgSocket& receiver, Lsn asked_lsn, const std::stop_token& stop);
-  Status send_prologue(walclient::PgSocket& receiver, Lsn asked_lsn) const;
-  Status hear(walclient::PgSocket& receiver);
-  Status ask_and_tell(walclient::PgSocket& receiver, CommittedWal& source);
-  Status look_at(Lsn start, ByteView wal);
+  Result<Lsn> handshake(walclient::PgSocket& receiver) const;
+  Status stream(walclient::PgSocket& receiver, Lsn requested_lsn, const std::stop_token& stop);
+  Status send_prologue(walclient::PgSocket& receiver, Lsn requested_lsn) const;
+  Status receive_status(walclient::PgSocket& receiver);
+  Status exchange_status(walclient::PgSocket& receiver, CommittedWal& source);
+  Status decode_new_records(Lsn start, ByteView wal);
 
   const EndpointSpec& spec_;
   Peers& peers_;
   const Options options_;
   Fd listener_;
   pg::WalStreamDecoder decoder_;
-  std::chrono::steady_clock::time_point asked_at_;
+  std::chrono::steady_clock::time_point requested_at_;
 
   mutable Mutex mutex_;
   State state_ GUARDED_BY(mutex_);
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -6,7 +6,7 @@
 
 #include "common/base/quantity.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 constexpr uint64_t kMegabyte = 1 << 20;
 }
@@ -29,8 +29,8 @@ Status set_lag_limit(ByLag<LagLimit>& limits, std::string_view name, std::string
   return {};
 }
 
-Pressure pressure_of(const ByLag<LagLimit>& limits, Lsn commit_lsn, const ByLag<Lsn>& positions) {
-  Pressure pressure{.positions = positions};
+Backpressure compute_backpressure(const ByLag<LagLimit>& limits, Lsn commit_lsn, const ByLag<Lsn>& positions) {
+  Backpressure pressure{.positions = positions};
   double x = 0;
   for (const LagKind kind : kLagKinds) {
     if (!positions[kind].is_valid() || positions[kind] >= commit_lsn) continue;
@@ -45,11 +45,11 @@ Pressure pressure_of(const ByLag<LagLimit>& limits, Lsn commit_lsn, const ByLag<
   return pressure;
 }
 
-void WalDebt::add(uint64_t bytes) { megabytes_ = std::min(megabytes_ + static_cast<double>(bytes) / kMegabyte, kLargestMb); }
+void PendingDelay::add(uint64_t bytes) { megabytes_ = std::min(megabytes_ + static_cast<double>(bytes) / kMegabyte, kLargestMb); }
 
-Seconds WalDebt::pay(Seconds elapsed, Seconds delay_per_mb) {
+Seconds PendingDelay::elapse(Seconds elapsed, Seconds delay_per_mb) {
   megabytes_ = elapsed >= megabytes_ * delay_per_mb ? 0 : megabytes_ - elapsed / delay_per_mb;
   return megabytes_ * delay_per_mb;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

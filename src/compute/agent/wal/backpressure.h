@@ -18,7 +18,7 @@
 #include "common/base/lsn.h"
 #include "common/base/result.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 using Seconds = std::chrono::duration<double>;
 inline constexpr Seconds kLongestDelayPerMb{10};
@@ -40,28 +40,28 @@ inline constexpr ByLag<LagLimit> kDefaultLagLimits{{{64ull << 20, 512ull << 20},
 // Parses and sets one limit. `name` is a lag's name such as "received", and `text` is "off" or like "64MB:512MB".
 Status set_lag_limit(ByLag<LagLimit>& limits, std::string_view name, std::string_view text);
 
-struct Pressure {
+struct Backpressure {
   ByLag<Lsn> positions;  // The pageserver's positions. 0 means unknown and counts as no lag.
   ByLag<uint64_t> lag_bytes{};
   std::optional<LagKind> cause;  // Empty if WAL is not slowed.
   Seconds delay_per_mb{0};
 };
 // Computes the lags and the resulting delay from the commit LSN and the pageserver's positions.
-Pressure pressure_of(const ByLag<LagLimit>& limits, Lsn commit_lsn, const ByLag<Lsn>& positions);
+Backpressure compute_backpressure(const ByLag<LagLimit>& limits, Lsn commit_lsn, const ByLag<Lsn>& positions);
 
 // Tracks the amount of WAL whose delay has not been served yet. The delay is applied after the WAL has been sent, at
 // the rate that is current at each moment. So a record of any size is sent at once, and later writers continue as soon
 // as the pageserver has caught up. Idle time earns no credit.
-class WalDebt {
+class PendingDelay {
  public:
   static constexpr double kLargestMb = 16;
 
   void add(uint64_t bytes);
   // Reduces the debt by the elapsed time. Returns the remaining delay at the given rate.
-  Seconds pay(Seconds elapsed, Seconds delay_per_mb);
+  Seconds elapse(Seconds elapsed, Seconds delay_per_mb);
 
  private:
   double megabytes_ = 0;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -5,18 +5,18 @@
 
 #include <gtest/gtest.h>
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 constexpr uint64_t kMb = 1 << 20;
 
-Pressure with_lags_mb(uint64_t received, uint64_t flushed, uint64_t uploaded, const ByLag<LagLimit>& limits = kDefaultLagLimits) {
-  const auto behind = [](uint64_t megabytes) { return Lsn(((1 << 20) - megabytes) * kMb); };
-  return pressure_of(limits, behind(0), {behind(received), behind(flushed), behind(uploaded)});
+Backpressure with_lags_mb(uint64_t received, uint64_t flushed, uint64_t uploaded, const ByLag<LagLimit>& limits = kDefaultLagLimits) {
+  const auto lag = [](uint64_t megabytes) { return Lsn(((1 << 20) - megabytes) * kMb); };
+  return compute_backpressure(limits, lag(0), {lag(received), lag(flushed), lag(uploaded)});
 }
 
 TEST(Backpressure, NothingIsSlowedUpToTheSoftLimits) {
-  const Pressure pressure = with_lags_mb(64, 1024, 8192);
+  const Backpressure pressure = with_lags_mb(64, 1024, 8192);
   EXPECT_FALSE(pressure.cause);
   EXPECT_EQ(pressure.delay_per_mb.count(), 0);
   EXPECT_EQ(pressure.lag_bytes[kFlushedLag], 1024 * kMb);
@@ -40,9 +40,9 @@ TEST(Backpressure, TheLagThatIsNearestToItsHardLimitCounts) {
   EXPECT_EQ(with_lags_mb(100, 2000, 60000).cause, kUploadedLag);
 }
 
-TEST(Backpressure, WhatIsUnknownAheadOrOffSlowsNobody) {
+TEST(Backpressure, UnknownNegativeOrDisabledLagsCauseNoDelay) {
   const Lsn far(1ull << 50);
-  EXPECT_FALSE(pressure_of(kDefaultLagLimits, far, {far + 8, Lsn(), Lsn()}).cause);
+  EXPECT_FALSE(compute_backpressure(kDefaultLagLimits, far, {far + 8, Lsn(), Lsn()}).cause);
   EXPECT_FALSE(with_lags_mb(100'000, 100'000, 100'000, {}).cause);
 }
 
@@ -56,23 +56,23 @@ TEST(Backpressure, LimitsAreReadOrRefused) {
   EXPECT_EQ(limits, (ByLag<LagLimit>{kDefaultLagLimits[0], LagLimit{2 * kMb, 1024 * kMb}, LagLimit()}));
 }
 
-TEST(Backpressure, AHugeRecordIsForgivenWhenThePageserverHasIt) {
-  WalDebt debt;
-  EXPECT_EQ(debt.pay(Seconds(3600), kLongestDelayPerMb).count(), 0);
+TEST(Backpressure, TheDelayOfAHugeRecordEndsWhenThePageserverHasIt) {
+  PendingDelay debt;
+  EXPECT_EQ(debt.elapse(Seconds(3600), kLongestDelayPerMb).count(), 0);
   debt.add(1000 * kMb);
-  EXPECT_EQ(debt.pay(Seconds(10), kLongestDelayPerMb).count(), 150);
-  EXPECT_EQ(debt.pay(Seconds(0), Seconds(0)).count(), 0);
-  EXPECT_EQ(debt.pay(Seconds(0), kLongestDelayPerMb).count(), 0);
+  EXPECT_EQ(debt.elapse(Seconds(10), kLongestDelayPerMb).count(), 150);
+  EXPECT_EQ(debt.elapse(Seconds(0), Seconds(0)).count(), 0);
+  EXPECT_EQ(debt.elapse(Seconds(0), kLongestDelayPerMb).count(), 0);
 }
 
 TEST(Backpressure, AFastWriterSettlesAtThePageserversSpeedBelowTheHardLimit) {
   for (const uint64_t mb_per_second : {1, 20, 200}) {
-    WalDebt debt;
-    Lsn written(8), received = written, told = written, second_ago;
+    PendingDelay debt;
+    Lsn written(8), received = written, reported = written, second_ago;
     for (int ms = 0; ms <= 120'000; ++ms) {  // The writer could write 1 MB per millisecond.
       received = std::min(written, received + mb_per_second * kMb / 1000);
-      if (ms % 50 == 0) told = received;
-      if (debt.pay(Seconds(0.001), pressure_of(kDefaultLagLimits, written, {told}).delay_per_mb) < Seconds(0.001)) {
+      if (ms % 50 == 0) reported = received;
+      if (debt.elapse(Seconds(0.001), compute_backpressure(kDefaultLagLimits, written, {reported}).delay_per_mb) < Seconds(0.001)) {
         debt.add(kMb);
         written = written + kMb;
       }
@@ -86,4 +86,4 @@ TEST(Backpressure, AFastWriterSettlesAtThePageserversSpeedBelowTheHardLimit) {
 }
 
 }  // namespace
-}  // namespace helium::compute
+}  // namespace helium::agent

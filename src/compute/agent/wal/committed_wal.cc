@@ -4,36 +4,36 @@
 
 #include <algorithm>
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
-constexpr Timeout kSourcePatience{2000};
+constexpr Timeout kSourceTimeout{2000};
 // Applies when the safekeeper has the WAL but may have to download it from the object store.
-constexpr Timeout kFetchBackPatience{30'000};
+constexpr Timeout kDownloadTimeout{30'000};
 constexpr Timeout kSourceRetry{200};
 
 }  // namespace
 
 // Connects to the reachable safekeeper whose last failure is the oldest.
 Status CommittedWal::connect() {
-  const std::vector<Peers::Safekeeper> answering = peers_.wal_service().answering;
-  const auto best = std::ranges::min_element(answering, {}, [this](const auto& each) { return failures_[each.id].at; });
-  if (best == answering.end() || Clock::now() - failures_[best->id].at < kSourceRetry) return {};
+  const std::vector<Peers::Safekeeper> responding = peers_.wal_service().responding;
+  const auto best = std::ranges::min_element(responding, {}, [this](const auto& each) { return failures_[each.id].at; });
+  if (best == responding.end() || Clock::now() - failures_[best->id].at < kSourceRetry) return {};
   source_ = *best;
-  HELIUM_ASSIGN(walclient::PgSocket socket, walclient::connect_wal_service(source_.wal, spec_.timeline, kSourcePatience, spec_.name));
-  set_send_timeout(socket.fd(), kSourcePatience);
-  HELIUM_TRY(walclient::start_copy(socket, "START_REPLICATION " + to_string(position_), kSourcePatience));
+  HELIUM_ASSIGN(walclient::PgSocket socket, walclient::connect_wal_service(source_.wal, spec_.timeline, kSourceTimeout, spec_.name));
+  set_send_timeout(socket.fd(), kSourceTimeout);
+  HELIUM_TRY(walclient::start_copy(socket, "START_REPLICATION " + to_string(position_), kSourceTimeout));
   socket_.emplace(std::move(socket));
-  content_at_ = Clock::now();
+  progress_at_ = Clock::now();
   return {};
 }
 
-Status CommittedWal::check_silence() {
+Status CommittedWal::check_stalled() {
   const Peers::WalService service = peers_.wal_service();
-  if (service.commit_lsn <= position_) content_at_ = Clock::now();
-  const auto itself = std::ranges::find(service.answering, source_.id, &Peers::Safekeeper::id);
-  const bool has_more = itself != service.answering.end() && itself->commit_lsn > position_;
-  if (Clock::now() - content_at_ < (has_more ? kFetchBackPatience : kSourcePatience)) return {};
+  if (service.commit_lsn <= position_) progress_at_ = Clock::now();
+  const auto source = std::ranges::find(service.responding, source_.id, &Peers::Safekeeper::id);
+  const bool has_more = source != service.responding.end() && source->commit_lsn > position_;
+  if (Clock::now() - progress_at_ < (has_more ? kDownloadTimeout : kSourceTimeout)) return {};
   return fail(ErrorCode::kTimeout, "timed out waiting for committed WAL");
 }
 
@@ -42,7 +42,7 @@ Result<ByteView> CommittedWal::receive() {
   while (socket_) {
     HELIUM_ASSIGN(const auto message, socket_->receive(Timeout(0)));
     if (!message) {
-      HELIUM_TRY(check_silence());
+      HELIUM_TRY(check_stalled());
       break;
     }
     if (message->type == 'E') return fail(walclient::to_error(message->payload));
@@ -53,9 +53,9 @@ Result<ByteView> CommittedWal::receive() {
     if (wal->start != position_) {
       return fail(ErrorCode::kCorrupt, fmt::format("received WAL at {}, but expected {}", to_string(wal->start), to_string(position_)));
     }
-    peers_.note_commit(wal->wal_end);
+    peers_.advance_commit_lsn(wal->wal_end);
     position_ = position_ + wal->bytes.size();
-    content_at_ = Clock::now();
+    progress_at_ = Clock::now();
     return wal->bytes;
   }
   return ByteView();
@@ -66,7 +66,7 @@ Result<ByteView> CommittedWal::next() {
   if (wal) return wal;
   socket_.reset();
   const Error& error = wal.error();
-  trouble_ = fmt::format("safekeeper {} at {}: {}", source_.id, to_string(source_.wal),
+  last_error_ = fmt::format("safekeeper {} at {}: {}", source_.id, to_string(source_.wal),
                          error.message.empty() ? "the connection was closed" : error.message);
   // Report expired WAL only when a safekeeper returns that error twice. By then the others have been tried too.
   const Failure before = std::exchange(failures_[source_.id], {Clock::now(), error.code});
@@ -87,4 +87,4 @@ Status visit_records(pg::WalStreamDecoder& decoder, ByteView wal, const RecordVi
   }
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -19,7 +19,7 @@
 #include "common/pg/wal/wal_stream.h"
 #include "common/walclient/pg_socket.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class CommittedWal {
  public:
@@ -34,7 +34,7 @@ class CommittedWal {
 
   void report(const wire::StandbyStatus& status);  // Sends the status that `helium safekeeper status` shows.
   uint64_t safekeeper_id() const { return socket_ ? source_.id : 0; }
-  const std::string& trouble() const { return trouble_; }  // Why the last stream ended.
+  const std::string& last_error() const { return last_error_; }  // Why the last stream ended.
 
  private:
   using Clock = std::chrono::steady_clock;
@@ -43,7 +43,7 @@ class CommittedWal {
     ErrorCode code = ErrorCode::kUnavailable;
   };
   Status connect();
-  Status check_silence();
+  Status check_stalled();
   Result<ByteView> receive();
 
   const EndpointSpec& spec_;
@@ -51,9 +51,9 @@ class CommittedWal {
   Lsn position_;
   Peers::Safekeeper source_;
   std::optional<walclient::PgSocket> socket_;
-  Clock::time_point content_at_;          // The last time that the safekeeper sent WAL or had none to send.
+  Clock::time_point progress_at_;          // The last time that the safekeeper sent WAL or had none to send.
   std::map<uint64_t, Failure> failures_;  // The most recent failure, by safekeeper id.
-  std::string trouble_ = "no safekeeper responds";
+  std::string last_error_ = "no safekeeper responds";
 };
 
 // visit_records() feeds `wal` to the decoder and calls the visitor for each record that is now complete.
@@ -61,4 +61,4 @@ class CommittedWal {
 using RecordVisitor = std::function<Status(const pg::WalRecordView&)>;
 Status visit_records(pg::WalStreamDecoder& decoder, ByteView wal, const RecordVisitor& visit);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

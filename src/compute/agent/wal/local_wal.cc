@@ -7,12 +7,12 @@
 #include "common/io/durable_file.h"
 #include "common/pg/constants.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 Status LocalWal::open_segment(uint64_t segno) {
   if (segment_ && segno_ == segno) return {};
   segment_.reset();
-  HELIUM_ASSIGN(segment_, open_file(folder_ / pg::wal_segment_name(1, segno), O_RDONLY));
+  HELIUM_ASSIGN(segment_, open_file(dir_ / pg::wal_segment_name(1, segno), O_RDONLY));
   segno_ = segno;
   return {};
 }
@@ -29,4 +29,4 @@ Status LocalWal::read(Lsn from, MutableByteView bytes) {
   return {};
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -15,11 +15,11 @@
 #include "common/base/result.h"
 #include "common/io/fd.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class LocalWal {
  public:
-  explicit LocalWal(std::filesystem::path folder) : folder_(std::move(folder)) {}
+  explicit LocalWal(std::filesystem::path dir) : dir_(std::move(dir)) {}
 
   // Reads the range [from, from + bytes.size()), which may span several segments.
   Status read(Lsn from, MutableByteView bytes);
@@ -27,9 +27,9 @@ class LocalWal {
  private:
   Status open_segment(uint64_t segno);
 
-  const std::filesystem::path folder_;
+  const std::filesystem::path dir_;
   Fd segment_;
   uint64_t segno_ = UINT64_MAX;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

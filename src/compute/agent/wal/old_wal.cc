@@ -10,10 +10,10 @@
 #include "common/io/durable_file.h"
 #include "common/pg/constants.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
-bool is_there(const std::filesystem::path& path) { return ::access(path.c_str(), F_OK) == 0; }
+bool path_exists(const std::filesystem::path& path) { return ::access(path.c_str(), F_OK) == 0; }
 
 int errno_for_reader(const Status& status) {
   if (status) return 0;
@@ -56,7 +56,7 @@ void OldWal::fill_first_page() {
 // archived is retained, because archive_command opens it by name later. The .done files also remain, because otherwise
 // a checkpoint that has already listed a segment would have it archived again.
 void OldWal::drop_segments() {
-  for (auto segno = fetched_.begin(); fetched_.size() >= kSegmentsKept;) {
+  for (auto segno = fetched_.begin(); fetched_.size() >= kSegmentsRetained;) {
     if (*segno == archive_segno()) ++segno;
     ::unlink(segment_path(*segno).c_str());
     segno = fetched_.erase(segno);
@@ -67,12 +67,12 @@ Status OldWal::add_segment(uint64_t segno) {
   std::erase(fetched_, segno);  // If it is listed, a checkpoint has removed the file.
   drop_segments();
   HELIUM_ASSIGN(const uint64_t available, free_disk_bytes(options_.pg_wal));
-  if (available < options_.keep_free_bytes + pg::kWalSegmentSize)
+  if (available < options_.min_free_bytes + pg::kWalSegmentSize)
     return fail(ErrorCode::kNoSpace, fmt::format("not enough disk space to fetch WAL: only {} MB are free", available >> 20),
                 "Free some space on the compute's disk.");
   HELIUM_ASSIGN(const Bytes wal, options_.fetch(pg::wal_segment_start(segno), pg::wal_segment_start(segno + 1)));
   // Without a .done file, a checkpoint would have the segment archived again.
-  if (!is_there(status_path(segno, ".ready"))) HELIUM_TRY(open_file(status_path(segno, ".done"), O_CREAT | O_WRONLY, 0600));
+  if (!path_exists(status_path(segno, ".ready"))) HELIUM_TRY(open_file(status_path(segno, ".done"), O_CREAT | O_WRONLY, 0600));
   const std::filesystem::path partial = options_.pg_wal / "fetched.tmp";
   HELIUM_ASSIGN(const Fd file, open_file(partial, O_CREAT | O_WRONLY, 0600));
   Status added = pwrite_all(file, wal, 0);
@@ -82,13 +82,13 @@ Status OldWal::add_segment(uint64_t segno) {
   return added;
 }
 
-bool OldWal::lacks(uint64_t segno) const {
-  if (segno == start_segno_) return !has_start_segment_ && is_there(segment_path(segno));
-  return segno < start_segno_ && !is_there(segment_path(segno));
+bool OldWal::is_missing(uint64_t segno) const {
+  if (segno == start_segno_) return !has_start_segment_ && path_exists(segment_path(segno));
+  return segno < start_segno_ && !path_exists(segment_path(segno));
 }
 
-Status OldWal::bring(uint64_t segno) {
-  if (const MutexLock lock(mutex_); !lacks(segno)) return {};
+Status OldWal::ensure_segment(uint64_t segno) {
+  if (const MutexLock lock(mutex_); !is_missing(segno)) return {};
   if (segno < start_segno_) return add_segment(segno);
   if (!has_first_page_ && options_.commit_lsn() <= first_page_lsn_ + pg::kWalPageSize)
     return fail(ErrorCode::kUnavailable, "PostgreSQL is still writing to its first WAL page",
@@ -110,36 +110,36 @@ Status OldWal::resume_archive(uint64_t from, uint64_t upto) {
 
 uint64_t OldWal::archive_segno() const {
   const MutexLock lock(mutex_);
-  if (!with_archiver_) return archive_from_;
-  return *with_archiver_ + (is_there(status_path(*with_archiver_, ".ready")) ? 0 : 1);
+  if (!archiving_segno_) return archive_from_;
+  return *archiving_segno_ + (path_exists(status_path(*archiving_segno_, ".ready")) ? 0 : 1);
 }
 
 // ---- Requests
 
-void OldWal::ask(vfs::WalRequest request) {
+void OldWal::handle_request(vfs::WalRequest request) {
   // Archive only fully committed segments. A segment may end with the start of a record that never reaches the quorum,
   // and the next compute would write different WAL there.
-  if (request.to_archive && options_.commit_lsn() < pg::wal_segment_start(request.segno + 1)) return request.answer(EAGAIN);
+  if (request.to_archive && options_.commit_lsn() < pg::wal_segment_start(request.segno + 1)) return request.respond(EAGAIN);
   const MutexLock lock(mutex_);
-  if (request.to_archive) with_archiver_ = request.segno;
-  if (!lacks(request.segno)) return request.answer(0);
+  if (request.to_archive) archiving_segno_ = request.segno;
+  if (!is_missing(request.segno)) return request.respond(0);
   requests_.push_back(std::move(request));
-  asked_.notify_one();
+  request_queued_.notify_one();
 }
 
 void OldWal::run(const std::stop_token& stop) {
   MutexLock lock(mutex_);
-  while (asked_.wait(lock, stop, [&]() REQUIRES(mutex_) { return !requests_.empty(); }) && !stop.stop_requested()) {
+  while (request_queued_.wait(lock, stop, [&]() REQUIRES(mutex_) { return !requests_.empty(); }) && !stop.stop_requested()) {
     const vfs::WalRequest request = std::move(requests_.front());
     requests_.pop_front();
     lock.unlock();
-    const Status brought = bring(request.segno);
+    const Status fetched = ensure_segment(request.segno);
     // Log the cause here, because the reader only gets a generic PostgreSQL error.
-    if (!brought && std::exchange(complained_of_, request.segno) != request.segno)
-      log::info("could not fetch old WAL", {{"segment", pg::wal_segment_name(1, request.segno)}, {"error", brought.error()}});
-    request.answer(errno_for_reader(brought));
+    if (!fetched && std::exchange(last_logged_segno_, request.segno) != request.segno)
+      log::info("could not fetch old WAL", {{"segment", pg::wal_segment_name(1, request.segno)}, {"error", fetched.error()}});
+    request.respond(errno_for_reader(fetched));
     lock.lock();
   }
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -24,18 +24,18 @@
 #include "common/base/threads/mutex.h"
 #include "compute/vfs/shared/wal_request.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class OldWal {
  public:
-  static constexpr size_t kSegmentsKept = 4;
+  static constexpr size_t kSegmentsRetained = 4;
 
   struct Options {
     std::filesystem::path pg_wal;
     Lsn start_lsn;
     std::function<Result<Bytes>(Lsn from, Lsn upto)> fetch;  // Returns the same errors as fetch_wal().
     std::function<Lsn()> commit_lsn;
-    uint64_t keep_free_bytes = uint64_t{64} << 20;
+    uint64_t min_free_bytes = uint64_t{64} << 20;
   };
   explicit OldWal(Options options);
 
@@ -43,20 +43,20 @@ class OldWal {
   // Fetches the part of the start LSN's page that precedes the start LSN. A failure is logged.
   void fill_first_page();
   // Fetches the segment on the calling thread, unless it is already in pg_wal.
-  Status bring(uint64_t segno);
+  Status ensure_segment(uint64_t segno);
   // Marks the segments [from, upto) as ready for archiving. PostgreSQL itself marks `upto` and later segments.
   Status resume_archive(uint64_t from, uint64_t upto);
 
   // Handles a process's request for a segment. Responds at once if no fetch is needed, and queues the request
   // otherwise.
-  void ask(vfs::WalRequest request);
+  void handle_request(vfs::WalRequest request);
   // Returns the first segment that is not archived yet. Call it after resume_archive().
   uint64_t archive_segno() const;
   void stop();  // Waits for a running fetch. Queued requests get no response.
 
  private:
   void run(const std::stop_token& stop);
-  bool lacks(uint64_t segno) const REQUIRES(mutex_);
+  bool is_missing(uint64_t segno) const REQUIRES(mutex_);
   Status fill_start_segment(Lsn from);
   Status add_segment(uint64_t segno);
   void drop_segments();
@@ -68,15 +68,15 @@ class OldWal {
   const Lsn first_page_lsn_;
   bool has_first_page_ = false;
   std::deque<uint64_t> fetched_;  // Fetched segments, oldest first.
-  std::optional<uint64_t> complained_of_;
+  std::optional<uint64_t> last_logged_segno_;
 
   mutable Mutex mutex_;
-  std::condition_variable_any asked_;
+  std::condition_variable_any request_queued_;
   std::deque<vfs::WalRequest> requests_ GUARDED_BY(mutex_);
   bool has_start_segment_ GUARDED_BY(mutex_) = false;
   uint64_t archive_from_ GUARDED_BY(mutex_) = 0;
-  std::optional<uint64_t> with_archiver_ GUARDED_BY(mutex_);  // The last segment that the archiver requested. It archives in order.
+  std::optional<uint64_t> archiving_segno_ GUARDED_BY(mutex_);  // The last segment that the archiver requested. It archives in order.
   std::jthread thread_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

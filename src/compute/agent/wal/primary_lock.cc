@@ -11,13 +11,13 @@
 #include "common/io/process_tree.h"
 #include "common/wire/term_limits.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 constexpr std::chrono::milliseconds kOldPrimaryGrace{250};  // A healthy agent learns of the election within this time.
 constexpr std::chrono::milliseconds kOldPrimaryKillTimeout{30'000};
 
-struct TermHolder {
+struct TermOwner {
   uint64_t term = 0;
   pid_t pid = 0;  // 0 if it is in another PID namespace
 };
@@ -32,15 +32,15 @@ struct flock lock_on_terms(short type, uint64_t begin, uint64_t end) {
 }
 
 // Returns the other processes that hold terms in [begin, end). F_GETLK reports one arbitrary holder per call.
-std::vector<TermHolder> term_holders(int fd, uint64_t begin, uint64_t end) {
+std::vector<TermOwner> term_owners(int fd, uint64_t begin, uint64_t end) {
   struct flock lock = lock_on_terms(F_WRLCK, begin, end);
   if (begin >= end || ::fcntl(fd, F_GETLK, &lock) != 0 || lock.l_type == F_UNLCK) return {};
   const uint64_t term = std::max(static_cast<uint64_t>(lock.l_start), begin);
-  std::vector<TermHolder> holders = term_holders(fd, begin, term);
-  holders.push_back({term, lock.l_pid});
-  if (lock.l_len != 1) return holders;  // not an agent's lock
-  for (const TermHolder& later : term_holders(fd, term + 1, end)) holders.push_back(later);
-  return holders;
+  std::vector<TermOwner> owners = term_owners(fd, begin, term);
+  owners.push_back({term, lock.l_pid});
+  if (lock.l_len != 1) return owners;  // not an agent's lock
+  for (const TermOwner& later : term_owners(fd, term + 1, end)) owners.push_back(later);
+  return owners;
 }
 
 }  // namespace
@@ -53,12 +53,12 @@ Status PrimaryLock::acquire(uint64_t term) {
   return {};
 }
 
-Status PrimaryLock::end_older_primaries() const {
+Status PrimaryLock::kill_older_primaries() const {
   if (term_ == 0) return {};
   const auto grace_end = std::chrono::steady_clock::now() + kOldPrimaryGrace;
-  while (!term_holders(fd_, 0, term_ + 1).empty() && std::chrono::steady_clock::now() < grace_end)
+  while (!term_owners(fd_, 0, term_ + 1).empty() && std::chrono::steady_clock::now() < grace_end)
     std::this_thread::sleep_for(std::chrono::milliseconds(2));
-  for (const TermHolder& older : term_holders(fd_, 0, term_ + 1)) {
+  for (const TermOwner& older : term_owners(fd_, 0, term_ + 1)) {
     if (older.pid <= 0 || living_descendants(older.pid).empty()) continue;
     log::info("killing the PostgreSQL of an older primary", {{"term", older.term}, {"agent_pid", older.pid}});
     if (kill_descendants(older.pid, kOldPrimaryKillTimeout)) continue;
@@ -66,7 +66,7 @@ Status PrimaryLock::end_older_primaries() const {
                                                  "which would serve stale rows", older.pid),
                 "Kill that process and its children, then start the endpoint again.");
   }
-  if (term_holders(fd_, term_ + 1, wire::kTermMax + 1).empty()) return {};
+  if (term_owners(fd_, term_ + 1, wire::kTermMax + 1).empty()) return {};
   return fail(ErrorCode::kFenced, "another compute on this machine took the timeline over");
 }
 
@@ -77,4 +77,4 @@ void PrimaryLock::release() {
   term_ = 0;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -16,7 +16,7 @@
 
 #include "common/base/result.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class PrimaryLock {
  public:
@@ -28,7 +28,7 @@ class PrimaryLock {
   // Kills the PostgreSQL of every agent with an older term, unless it exits by itself within a short grace period.
   // Those agents keep running, and learn that they are fenced when they reach storage again.
   // Errors: kFenced if an agent on this machine holds a newer term. kTimeout if a process survives SIGKILL.
-  Status end_older_primaries() const;
+  Status kill_older_primaries() const;
   // Call when this agent's PostgreSQL has ended.
   void release();
 
@@ -37,4 +37,4 @@ class PrimaryLock {
   uint64_t term_ = 0;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

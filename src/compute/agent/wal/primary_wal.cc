@@ -11,35 +11,35 @@
 #include "compute/agent/saved_state/sequences.h"
 #include "compute/agent/wal/wal_fetch.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 using std::chrono::milliseconds;
 
-constexpr milliseconds kElectionPatience{5000};  // Timeout of one attempt.
+constexpr milliseconds kElectionTimeout{5000};  // Timeout of one attempt.
 // Longer than a safekeeper's restart or another compute's election takes.
-constexpr milliseconds kAbandonedPatience{10000};
+constexpr milliseconds kAbandonedTimeout{10000};
 constexpr milliseconds kWalWait{200};            // WAL that is written but not synced is shipped after this time.
 constexpr size_t kLargePieceBytes = 256 * 1024;
-constexpr milliseconds kLastFilesPatience{5000};
-constexpr size_t kLastFilesBytesPerMs = 4096;  // The timeout grows by 1 ms for this many bytes.
+constexpr milliseconds kShutdownWalTimeout{5000};
+constexpr size_t kShutdownWalBytesPerMs = 4096;  // The timeout grows by 1 ms for this many bytes.
 
-bool definite(ErrorCode code) {
+bool is_permanent_election_error(ErrorCode code) {
   return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kTooNew;
 }
 
 }  // namespace
 
-PrimaryWal::PrimaryWal(const EndpointSpec& spec, const Peers& peers, Heritage heritage, Events events)
-    : spec_(spec), events_(std::move(events)), feedback_(spec, peers), heritage_(std::move(heritage)) {
+PrimaryWal::PrimaryWal(const EndpointSpec& spec, const Peers& peers, RestartState restart_state, Events events)
+    : spec_(spec), events_(std::move(events)), feedback_(spec, peers), restart_state_(std::move(restart_state)) {
   if (const auto claims = auth::own_claims()) {
-    heritage_.terms.owned = wire::TermRange::of_start(claims->number);
+    restart_state_.terms.owned = wire::TermRange::of_start(claims->number);
     // A machine that was restored to an earlier state issues the same start number again. A random first term
     // distinguishes the two starts in term histories, even if both begin at the same position.
-    heritage_.terms.owned.begin += random_u64() % (wire::kTermsPerStart / 2);
+    restart_state_.terms.owned.begin += random_u64() % (wire::kTermsPerStart / 2);
   }
-  if (!heritage_.wal_service.empty()) return;
-  for (const SafekeeperAddress& member : spec_.safekeepers) heritage_.wal_service.push_back({member.id, member.wal});
+  if (!restart_state_.wal_service.empty()) return;
+  for (const SafekeeperAddress& member : spec_.safekeepers) restart_state_.wal_service.push_back({member.id, member.wal});
 }
 
 // ---- Start
@@ -50,9 +50,9 @@ Result<walclient::WalProposer::Elected> PrimaryWal::elect() {
     walclient::WalProposer::Options options;
     options.timeline = spec_.timeline;
     options.pg_version = spec_.pg_version;
-    const Heritage known = heritage();
-    options.safekeepers = known.wal_service;
-    options.earlier = known.terms;
+    const RestartState state = restart_state();
+    options.safekeepers = state.wal_service;
+    options.earlier = state.terms;
     options.on_fenced = events_.on_fenced;
     options.on_commit = [this](Lsn commit_lsn) {
       if (WalShipper* shipper = shipping_.load(std::memory_order_acquire)) shipper->on_commit(commit_lsn);
@@ -62,16 +62,16 @@ Result<walclient::WalProposer::Elected> PrimaryWal::elect() {
     {
       const MutexLock lock(mutex_);
       if (canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
-      heritage_ = known;
+      restart_state_ = state;
       earlier = std::exchange(proposer_, proposer);
     }
     earlier.reset();
-    Result<walclient::WalProposer::Elected> elected = proposer->elect(kElectionPatience);
+    Result<walclient::WalProposer::Elected> elected = proposer->elect(kElectionTimeout);
     if (canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
     if (elected) return elected;
     proposer->stop();  // Otherwise it could still win the election unnoticed.
     const ErrorCode code = elected.error().code;
-    if (definite(code) || code == ErrorCode::kFenced) {
+    if (is_permanent_election_error(code) || code == ErrorCode::kFenced) {
       return fail(std::move(elected).error().context("could not win the election at the safekeepers"));
     }
     std::this_thread::sleep_for(milliseconds(50));
@@ -82,7 +82,7 @@ Status PrimaryWal::claim() {
   electing_ = true;
   HELIUM_ASSIGN(elected_, elect());
   electing_ = false;
-  if (const Lsn committed = heritage().commit_lsn; elected_.start_lsn < committed) {
+  if (const Lsn committed = restart_state().commit_lsn; elected_.start_lsn < committed) {
     return fail(ErrorCode::kExists,
                 fmt::format("the safekeepers were put back to an earlier state: their WAL ends at {}, but this "
                             "endpoint has committed WAL up to {}",
@@ -96,7 +96,7 @@ Status PrimaryWal::claim() {
 }
 
 Result<wire::BootstrapReply> PrimaryWal::bootstrap(PageClient& client) {
-  Result<wire::BootstrapReply> reply = ask_for_bootstrap(client, spec_, elected_.start_lsn, to_string(elected_.donor));
+  Result<wire::BootstrapReply> reply = request_bootstrap(client, spec_, elected_.start_lsn, to_string(elected_.donor));
   if (!reply) return reply;
   if (elected_.system_id != 0 && reply->system_identifier != elected_.system_id) {
     return fail(ErrorCode::kInvalid,
@@ -112,11 +112,11 @@ Result<Bytes> PrimaryWal::fetch_old_wal(Lsn from, Lsn upto) const {
   std::vector<HostPort> addresses;
   for (const auto& member : members) addresses.push_back(member.address);
   // The timeout is short for the first page, because a start can proceed without it.
-  const std::chrono::seconds patience(upto - from < pg::kWalPageSize ? 2 : 10);
-  return fetch_wal(addresses, {spec_.timeline, from, upto, patience, [this] { return canceled() || fenced(); }});
+  const std::chrono::seconds timeout(upto - from < pg::kWalPageSize ? 2 : 10);
+  return fetch_wal(addresses, {spec_.timeline, from, upto, timeout, [this] { return canceled() || fenced(); }});
 }
 
-Status PrimaryWal::start_keeping(const LocalFiles& files, PageClient& client) {
+Status PrimaryWal::start_state_saver(const LocalFiles& files, PageClient& client) {
   old_wal_ = std::make_unique<OldWal>(OldWal::Options{
       .pg_wal = std::filesystem::path(kPgdata) / "pg_wal",
       .start_lsn = start_lsn(),
@@ -124,8 +124,8 @@ Status PrimaryWal::start_keeping(const LocalFiles& files, PageClient& client) {
       .commit_lsn = [this] { return commit_lsn(); },
   });
   old_wal_->fill_first_page();
-  keeper_ = std::make_unique<StateKeeper>(spec_, files, *cache_, *old_wal_);
-  HELIUM_TRY(keeper_->start(client, start_lsn()));
+  state_saver_ = std::make_unique<StateSaver>(spec_, files, *cache_, *old_wal_);
+  HELIUM_TRY(state_saver_->start(client, start_lsn()));
   cache_->set_wal_handler(&wal_handler_);
   return {};
 }
@@ -133,23 +133,23 @@ Status PrimaryWal::start_keeping(const LocalFiles& files, PageClient& client) {
 Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) {
   cache_ = &cache;
   HELIUM_TRY(feedback_.prepare(term()));
-  HELIUM_TRY(start_keeping(files, client));
+  HELIUM_TRY(start_state_saver(files, client));
   elected_proposer().append(start_lsn(), files.checkpoint().wal);
   throttle_ = std::make_unique<WalThrottle>(spec_.lag_limits, client, elected_proposer());
   shipper_ = std::make_unique<WalShipper>(WalShipper::Options{
-      .wal_folder = std::filesystem::path(kPgdata) / "pg_wal",
+      .wal_dir = std::filesystem::path(kPgdata) / "pg_wal",
       .start = files.checkpoint().end_lsn,
       .pg_version = spec_.pg_version,
       .append =
           [this](Lsn start, ByteView wal) {
-            throttle_->pace(wal.size(), *loop_);
+            throttle_->throttle(wal.size(), *loop_);
             elected_proposer().append(start, wal);
             // Send this piece while the next one is being read.
-            if (wal.size() >= kLargePieceBytes) loop_->turn(Timeout(0));
+            if (wal.size() >= kLargePieceBytes) loop_->run_once(Timeout(0));
           },
       .commit_lsn = [this] { return elected_proposer().commit_lsn(); },
       .publish_flushed = [this](uint64_t seq) { cache_->wal().publish_flushed(seq); },
-      .publish_unclear = [this](uint64_t seq) { cache_->wal().publish_unclear(seq); },
+      .publish_unclear = [this](uint64_t seq) { cache_->wal().publish_incomplete(seq); },
   });
   shipping_.store(shipper_.get(), std::memory_order_release);
   shipping_thread_ = std::thread([this] { ship(); });
@@ -159,36 +159,36 @@ Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
 
 // The shipping thread's loop. This one thread handles a commit from PostgreSQL's WAL write until its sync returns.
 void PrimaryWal::ship() {
-  vfs::WalWords& words = cache_->wal();
-  loop_.emplace(elected_proposer(), words.bell());
-  for (uint64_t seen_seq = 0; !shipping_ends_;) {
-    if (!words.sleep(seen_seq, [this] { loop_->turn(kWalWait); })) loop_->turn(Timeout(0));
-    throttle_->look();
-    decide_on_spins();
-    const vfs::WalWords::Signal written = words.now();
+  vfs::WalChannel& words = cache_->wal();
+  loop_.emplace(elected_proposer(), words.wakeup_fd());
+  for (uint64_t seen_seq = 0; !stop_shipping_;) {
+    if (!words.sleep(seen_seq, [this] { loop_->run_once(kWalWait); })) loop_->run_once(Timeout(0));
+    throttle_->poll_pageserver();
+    update_spin_time();
+    const vfs::WalChannel::WriteState written = words.write_state();
     if (written.seq == std::exchange(seen_seq, written.seq)) continue;
     const Status shipped = shipper_->ship({written.seq, written.written_upto, written.insert_upto});
     if (shipped) continue;
     if (!canceled()) {
       log::error("could not send PostgreSQL's WAL to the safekeepers", {{"error", shipped.error()}});
-      events_.on_damaged();
+      events_.on_restart_needed();
     }
     break;
   }
   loop_.reset();
 }
 
-void PrimaryWal::decide_on_spins() {
+void PrimaryWal::update_spin_time() {
   const auto now = std::chrono::steady_clock::now();
   if (now - spins_decided_at_ < SpinPolicy::kPeriod) return;
   spins_decided_at_ = now;
-  cache_->wal().allow_spin(spins_.decide(cache_->wal().counts(), [] { return read_core_times(); }));
+  cache_->wal().set_spin_limit(spin_policy_.decide(cache_->wal().counts(), [] { return read_core_times(); }));
 }
 
 void PrimaryWal::stop_shipping() {
   if (!shipping_thread_.joinable()) return;
-  shipping_ends_ = true;
-  throttle_->lift();
+  stop_shipping_ = true;
+  throttle_->disable();
   cache_->wal().wake_waiter();
   shipping_thread_.join();
 }
@@ -213,43 +213,43 @@ std::vector<walclient::WalProposer::SafekeeperState> PrimaryWal::safekeepers() c
 
 // Describes the safekeepers that are being waited for. Without `upto`, these are the ones with an error during the
 // election. With it, they are the ones not known to have WAL up to `upto`.
-std::string PrimaryWal::whom_the_quorum_lacks(std::optional<Lsn> upto) const {
+std::string PrimaryWal::describe_missing_safekeepers(std::optional<Lsn> upto) const {
   std::string text;
   for (const auto& each : safekeepers()) {
     if (upto ? each.connected && each.flush_lsn >= *upto : each.error.empty()) continue;
-    const std::string why = each.error.empty() ? "no response" : each.error;
-    text += fmt::format("{}safekeeper {} at {}: {}", text.empty() ? "" : ", ", each.id, to_string(each.address), why);
+    const std::string reason = each.error.empty() ? "no response" : each.error;
+    text += fmt::format("{}safekeeper {} at {}: {}", text.empty() ? "" : ", ", each.id, to_string(each.address), reason);
   }
   return text;
 }
 
 std::vector<StorageWait> PrimaryWal::waits() const {
-  if (electing_) return {{"a majority of the safekeepers", whom_the_quorum_lacks(std::nullopt), 0}};
+  if (electing_) return {{"a majority of the safekeepers", describe_missing_safekeepers(std::nullopt), 0}};
   if (!started_) return {};
   const Lsn committed = commit_lsn(), shipped = shipped_lsn();
   if (shipped <= committed) return {};
-  return {{"a commit", whom_the_quorum_lacks(shipped), committed.bytes()}};
+  return {{"a commit", describe_missing_safekeepers(shipped), committed.bytes()}};
 }
 
-Heritage PrimaryWal::heritage() const {
+RestartState PrimaryWal::restart_state() const {
   const MutexLock lock(mutex_);
-  if (!proposer_) return heritage_;
-  Heritage present{.wal_service = {}, .terms = proposer_->terms()};
-  present.commit_lsn = std::max(heritage_.commit_lsn, proposer_->commit_lsn());
-  for (const auto& state : proposer_->safekeepers()) present.wal_service.push_back({state.id, state.address});
-  return present;
+  if (!proposer_) return restart_state_;
+  RestartState current{.wal_service = {}, .terms = proposer_->terms()};
+  current.commit_lsn = std::max(restart_state_.commit_lsn, proposer_->commit_lsn());
+  for (const auto& state : proposer_->safekeepers()) current.wal_service.push_back({state.id, state.address});
+  return current;
 }
 
-void PrimaryWal::look_after(std::chrono::steady_clock::time_point now) {
+void PrimaryWal::run_periodic_checks(std::chrono::steady_clock::time_point now) {
   const Lsn committed = elected_proposer().commit_lsn();
   if (!elected_proposer().is_abandoned() || committed != abandoned_at_) {
     abandoned_at_ = committed;
     abandoned_since_ = now;
-  } else if (now - abandoned_since_ >= kAbandonedPatience) {
+  } else if (now - abandoned_since_ >= kAbandonedTimeout) {
     log::warn("safekeepers needed for a quorum have promised a later term, which nobody won: restarting with a new "
               "election",
               {{"timeline", spec_.timeline.timeline}, {"term", term_.load()}, {"committed", committed}});
-    events_.on_damaged();
+    events_.on_restart_needed();
   }
 }
 
@@ -258,20 +258,20 @@ void PrimaryWal::look_after(std::chrono::steady_clock::time_point now) {
 void PrimaryWal::on_stopped() {
   stop_shipping();  // Everything that PostgreSQL synced has been shipped.
   const Lsn end_of_wal = shipper_->shipped_lsn();
-  keeper_->stop();
-  const std::vector<Bytes> messages = keeper_->last_messages(end_of_wal);
-  const Result<LastWal> last =
-      build_last_wal(kPgdata, end_of_wal, spec_.pg_version, spec_.timeline.timeline, read_sequences(*cache_), messages);
+  state_saver_->stop();
+  const std::vector<Bytes> messages = state_saver_->shutdown_messages(end_of_wal);
+  const Result<ShutdownWal> last =
+      build_shutdown_wal(kPgdata, end_of_wal, spec_.pg_version, spec_.timeline.timeline, read_sequences(*cache_), messages);
   if (!last) {
     log::warn("could not save the last state of statistics, slots and sequences", {{"error", last.error()}});
     return;
   }
   if (last->wal.empty()) return;
-  const milliseconds patience = kLastFilesPatience + milliseconds(last->wal.size() / kLastFilesBytesPerMs);
+  const milliseconds timeout = kShutdownWalTimeout + milliseconds(last->wal.size() / kShutdownWalBytesPerMs);
   elected_proposer().append(end_of_wal, last->wal);
   // Set the seal even if the wait below times out. The next start checks whether this WAL was committed.
-  if (spec_.warmth.keeps) seal_ = vfs::CacheSeal{spec_.timeline.timeline, last->end, keeper_->cache_token()};
-  if (const Status committed = elected_proposer().wait_commit(last->end, patience); !committed) {
+  if (spec_.warm_start.saves_cache) seal_ = vfs::CacheSeal{spec_.timeline.timeline, last->end, state_saver_->cache_token()};
+  if (const Status committed = elected_proposer().wait_commit(last->end, timeout); !committed) {
     if (fenced()) return;  // The compute that took over continues from what was committed.
     log::warn("the last state of statistics, slots and sequences may not have been saved", {{"error", committed.error()}});
     return;
@@ -293,10 +293,10 @@ void PrimaryWal::cancel() {
 void PrimaryWal::stop() {
   if (!started_) return;
   feedback_.stop();
-  keeper_->stop();
+  state_saver_->stop();
   old_wal_->stop();
   shipping_.store(nullptr, std::memory_order_release);
   stop_shipping();
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

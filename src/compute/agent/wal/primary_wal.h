@@ -2,7 +2,7 @@
 // the synthetic checkpoint as the term's first WAL, and then the WAL that PostgreSQL writes. Pages are read at the
 // position that it has shipped.
 //
-// Ownership: it owns the proposer, the shipper, the throttle, OldWal and StateKeeper.
+// Ownership: it owns the proposer, the shipper, the throttle, OldWal and StateSaver.
 // Errors and threads: see WalRole. Any thread may call the getters.
 
 #pragma once
@@ -17,16 +17,16 @@
 #include "compute/agent/endpoint_spec.h"
 #include "compute/agent/standby/feedback_handover.h"
 #include "compute/agent/pages/spin_policy.h"
-#include "compute/agent/saved_state/state_keeper.h"
+#include "compute/agent/saved_state/state_saver.h"
 #include "compute/agent/wal/wal_role.h"
 #include "compute/agent/wal/wal_shipper.h"
 #include "compute/agent/wal/wal_throttle.h"
 #include "common/walclient/wal_proposer.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 // The state that one run of a primary passes to the next run.
-struct Heritage {
+struct RestartState {
   std::vector<walclient::Safekeeper> wal_service;  // The safekeepers' addresses. If empty, those of the spec are used.
   // The terms of earlier runs. Once a run was elected, a later run never takes the timeline back from a compute that
   // took over in the meantime. claim() returns kFenced instead.
@@ -37,7 +37,7 @@ struct Heritage {
 
 class PrimaryWal final : public WalRole {
  public:
-  PrimaryWal(const EndpointSpec& spec, const Peers& peers, Heritage heritage, Events events);
+  PrimaryWal(const EndpointSpec& spec, const Peers& peers, RestartState restart_state, Events events);
 
   Status claim() override;
   Result<wire::BootstrapReply> bootstrap(PageClient& client) override;
@@ -51,9 +51,9 @@ class PrimaryWal final : public WalRole {
   std::vector<StorageWait> waits() const override;
 
   // Ends the run if the safekeepers have stopped following its term, although no other compute won a later one.
-  void look_after(std::chrono::steady_clock::time_point now) override;
-  bool is_ready() override { return feedback_.is_ready(commit_lsn()) && keeper_->is_ready(); }
-  void on_stop_asked() override { throttle_->lift(); }
+  void run_periodic_checks(std::chrono::steady_clock::time_point now) override;
+  bool is_ready() override { return feedback_.is_ready(commit_lsn()) && state_saver_->is_ready(); }
+  void on_stop_requested() override { throttle_->disable(); }
   // Appends the state that can no longer be logged through SQL (statistics, the final state of slots, the actual values
   // of sequences) to the WAL after the shutdown checkpoint. Waits a few seconds for the quorum. Failures are logged.
   void on_stopped() override;
@@ -66,7 +66,7 @@ class PrimaryWal final : public WalRole {
   std::vector<walclient::WalProposer::SafekeeperState> safekeepers() const;
   // Returns the state for the next run, as the safekeepers last reported it. Before the election starts, this is the
   // inherited state.
-  Heritage heritage() const;
+  RestartState restart_state() const;
 
   // These two return null until start() has succeeded.
   WalThrottle* throttle() const { return started_ ? throttle_.get() : nullptr; }
@@ -76,12 +76,12 @@ class PrimaryWal final : public WalRole {
   // Call it only after claim() has succeeded. It needs no lock, because proposer_ does not change after the election.
   walclient::WalProposer& elected_proposer() const NO_THREAD_SAFETY_ANALYSIS { return *proposer_; }
   Result<walclient::WalProposer::Elected> elect();
-  Status start_keeping(const LocalFiles& files, PageClient& client);
+  Status start_state_saver(const LocalFiles& files, PageClient& client);
   void ship();
-  void decide_on_spins();
+  void update_spin_time();
   void stop_shipping();
   Result<Bytes> fetch_old_wal(Lsn from, Lsn upto) const;
-  std::string whom_the_quorum_lacks(std::optional<Lsn> upto) const;
+  std::string describe_missing_safekeepers(std::optional<Lsn> upto) const;
   bool canceled() const { return canceled_.load(); }
   bool fenced() const { return events_.is_fenced(); }
 
@@ -104,23 +104,23 @@ class PrimaryWal final : public WalRole {
   std::chrono::steady_clock::time_point abandoned_since_;
 
   mutable Mutex mutex_;
-  Heritage heritage_ GUARDED_BY(mutex_);         // The state from before the current proposer was created.
+  RestartState restart_state_ GUARDED_BY(mutex_);         // The state from before the current proposer was created.
   std::shared_ptr<walclient::WalProposer> proposer_ GUARDED_BY(mutex_);
 
   vfs::CacheServer* cache_ = nullptr;
   std::unique_ptr<OldWal> old_wal_;
-  const vfs::WalRequestHandler wal_handler_ = [this](vfs::WalRequest request) { old_wal_->ask(std::move(request)); };
-  std::unique_ptr<StateKeeper> keeper_;
+  const vfs::WalRequestHandler wal_handler_ = [this](vfs::WalRequest request) { old_wal_->handle_request(std::move(request)); };
+  std::unique_ptr<StateSaver> state_saver_;
   std::unique_ptr<WalThrottle> throttle_;
   std::unique_ptr<WalShipper> shipper_;
   std::atomic<WalShipper*> shipping_{nullptr};  // Used by on_commit, which must not wait for mutex_.
-  std::atomic<bool> shipping_ends_{false};
+  std::atomic<bool> stop_shipping_{false};
 
   // Used only by the shipping thread.
   std::optional<walclient::WalProposer::Loop> loop_;
-  SpinPolicy spins_;
+  SpinPolicy spin_policy_;
   std::chrono::steady_clock::time_point spins_decided_at_;
   std::thread shipping_thread_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

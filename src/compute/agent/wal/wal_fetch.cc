@@ -7,14 +7,14 @@
 #include "common/base/threads/backoff.h"
 #include "common/walclient/pg_socket.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 using Clock = std::chrono::steady_clock;
-constexpr Timeout kTick{100};  // Interval between checks for cancellation.
+constexpr Timeout kCancelCheckInterval{100};  // Interval between checks for cancellation.
 constexpr Backoff<Timeout> kConnectTimeouts{Timeout(250), std::chrono::hours(24)};  // The deadline is the real limit.
 
-Status may_go_on(const WalFetch& fetch, Clock::time_point deadline) {
+Status check_deadline(const WalFetch& fetch, Clock::time_point deadline) {
   if (fetch.canceled && fetch.canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
   return Clock::now() < deadline ? Status() : fail(ErrorCode::kUnavailable, "timed out waiting for WAL from the safekeeper");
 }
@@ -22,9 +22,9 @@ Status may_go_on(const WalFetch& fetch, Clock::time_point deadline) {
 // A connection attempt cannot be canceled, so the first attempts have short timeouts.
 Result<walclient::PgSocket> connect_for(const WalFetch& fetch, const HostPort& safekeeper, Clock::time_point deadline) {
   for (Timeout attempt = kConnectTimeouts.first;; attempt = kConnectTimeouts.next(attempt)) {
-    HELIUM_TRY(may_go_on(fetch, deadline));
-    const Timeout left = std::max(std::chrono::ceil<Timeout>(deadline - Clock::now()), kTick);
-    auto socket = walclient::connect_wal_service(safekeeper, fetch.timeline, std::min(attempt, left), "compute_ctl");
+    HELIUM_TRY(check_deadline(fetch, deadline));
+    const Timeout remaining = std::max(std::chrono::ceil<Timeout>(deadline - Clock::now()), kCancelCheckInterval);
+    auto socket = walclient::connect_wal_service(safekeeper, fetch.timeline, std::min(attempt, remaining), "compute_ctl");
     if (socket || socket.error().code != ErrorCode::kTimeout) return socket;
   }
 }
@@ -32,12 +32,12 @@ Result<walclient::PgSocket> connect_for(const WalFetch& fetch, const HostPort& s
 // Appends to `wal` as much as this safekeeper sends, also if it fails partway.
 Status fetch_from(const HostPort& safekeeper, const WalFetch& fetch, Bytes& wal) {
   const auto at = [&] { return fetch.from + wal.size(); };
-  Clock::time_point deadline = Clock::now() + fetch.patience;
+  Clock::time_point deadline = Clock::now() + fetch.timeout;
   HELIUM_ASSIGN(walclient::PgSocket socket, connect_for(fetch, safekeeper, deadline));
   HELIUM_TRY(socket.send(wire::MessageWriter().begin('Q').text("START_REPLICATION " + to_string(at())).end().view()));
   while (at() < fetch.upto) {
-    HELIUM_TRY(may_go_on(fetch, deadline));
-    HELIUM_ASSIGN(const auto message, socket.receive(kTick));
+    HELIUM_TRY(check_deadline(fetch, deadline));
+    HELIUM_ASSIGN(const auto message, socket.receive(kCancelCheckInterval));
     if (message && message->type == 'E') return fail(walclient::to_error(message->payload));
     if (!message || message->type != 'd') continue;
     HELIUM_ASSIGN(const wire::FeedMessage parsed, wire::parse_feed_message(message->payload));
@@ -48,7 +48,7 @@ Status fetch_from(const HostPort& safekeeper, const WalFetch& fetch, Bytes& wal)
       return fail(ErrorCode::kUnavailable, fmt::format("received WAL at {}, but expected {}", to_string(data->start), to_string(at())));
     const ByteView more = data->bytes.first(std::min<uint64_t>(data->bytes.size(), fetch.upto - at()));
     wal.insert(wal.end(), more.begin(), more.end());
-    deadline = Clock::now() + fetch.patience;
+    deadline = Clock::now() + fetch.timeout;
     // A safekeeper disconnects a reader that sends no status, even if it is reading. A send error is ignored, because
     // WAL that was already sent is still usable.
     if (at() < fetch.upto) (void)socket.send_copy_data({wire::encode_standby_status({.written = at()}, wire::pg_time_now())});
@@ -74,4 +74,4 @@ Result<Bytes> fetch_wal(const std::vector<HostPort>& safekeepers, const WalFetch
   return fail(std::move(error).context(fmt::format("fetch WAL from {} to {}", to_string(fetch.from), to_string(fetch.upto))));
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

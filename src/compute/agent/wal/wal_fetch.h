@@ -18,17 +18,17 @@
 #include "common/base/result.h"
 #include "common/io/net.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 struct WalFetch {
   TenantTimelineId timeline;
   Lsn from;
   Lsn upto;
-  std::chrono::seconds patience;   // A safekeeper that sends no WAL for this long is abandoned.
+  std::chrono::seconds timeout;   // A safekeeper that sends no WAL for this long is abandoned.
   std::function<bool()> canceled;  // Polled several times a second, and between connection attempts.
 };
 
 // Tries the safekeepers in order. After a failure, the next one continues from the position reached.
 Result<Bytes> fetch_wal(const std::vector<HostPort>& safekeepers, const WalFetch& fetch);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -2,9 +2,9 @@
 
 #include <fmt/format.h>
 
-namespace helium::compute {
+namespace helium::agent {
 
-Result<wire::BootstrapReply> ask_for_bootstrap(PageClient& client, const EndpointSpec& spec, Lsn lsn, std::string wal_source) {
+Result<wire::BootstrapReply> request_bootstrap(PageClient& client, const EndpointSpec& spec, Lsn lsn, std::string wal_source) {
   Result<wire::BootstrapReply> reply = client.call<wire::BootstrapReply>(wire::BootstrapRequest{0, lsn, std::move(wal_source)});
   if (!reply) return fail(std::move(reply).error().context(fmt::format("get the timeline's initial state at {}", to_string(lsn))));
   if (reply->lsn != lsn || reply->pg_version != static_cast<uint32_t>(spec.pg_version)) {
@@ -15,4 +15,4 @@ Result<wire::BootstrapReply> ask_for_bootstrap(PageClient& client, const Endpoin
   return reply;
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -1,7 +1,7 @@
 // WalRole defines how one run of a compute uses the timeline's WAL: where it starts, at which LSN it reads pages, and
 // what it makes durable.
 //
-// ComputeLife calls claim(), bootstrap() and start() in this order from the thread that prepares the run, and stops at
+// ComputeRun calls claim(), bootstrap() and start() in this order from the thread that prepares the run, and stops at
 // the first error.
 // Ownership: arguments passed by reference must stay valid until after stop().
 // Errors: kCanceled after cancel(). kFenced, kNotFound and kInvalid are not retryable.
@@ -20,15 +20,15 @@
 #include "compute/agent/storage_watch.h"
 #include "compute/vfs/cache_server.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class WalRole {
  public:
-  // Callbacks through which a role ends its run. Any thread may call them. When on_fenced or on_damaged returns,
+  // Callbacks through which a role ends its run. Any thread may call them. When on_fenced or on_restart_needed returns,
   // PostgreSQL can do no further work.
   struct Events {
     std::function<void(uint64_t newer_term)> on_fenced;  // Ends the compute permanently.
-    std::function<void()> on_damaged;                    // Ends this run, and a new one starts.
+    std::function<void()> on_restart_needed;                    // Ends this run, and a new one starts.
     std::function<bool()> is_fenced;                     // True if any component has reported fencing.
   };
 
@@ -53,7 +53,7 @@ class WalRole {
   virtual Lsn read_lsn() const = 0;  // The LSN at which pages are read. It never decreases.
   // Converts a PostgreSQL position to the matching position in storage. They differ if the local WAL has a synthetic
   // checkpoint that was not shipped.
-  virtual Lsn in_storage(Lsn local_lsn) const { return local_lsn; }
+  virtual Lsn to_storage_lsn(Lsn local_lsn) const { return local_lsn; }
   // Returns false while PostgreSQL may write blocks that storage no longer has. No written block may be evicted during
   // that time.
   virtual bool writes_are_stored() const { return true; }
@@ -61,10 +61,10 @@ class WalRole {
   virtual std::vector<StorageWait> waits() const = 0;
 
   // --- Called from the main thread, after start()
-  virtual void look_after(std::chrono::steady_clock::time_point) {}  // Called about once a second.
+  virtual void run_periodic_checks(std::chrono::steady_clock::time_point) {}  // Called about once a second.
   virtual bool is_ready() { return true; }  // Polled once PostgreSQL accepts connections, until it returns true.
   virtual void on_ready() {}
-  virtual void on_stop_asked() {}
+  virtual void on_stop_requested() {}
   virtual void on_stopped() {}  // Called after PostgreSQL has exited on request.
   // Returns the timeline state that the cache is known to match. Valid after on_stopped().
   virtual std::optional<vfs::CacheSeal> seal() const { return std::nullopt; }
@@ -75,6 +75,6 @@ class WalRole {
 
 // Fetches the timeline's state at exactly `lsn`. `wal_source` is the address of a safekeeper that has WAL up to there,
 // or is empty.
-Result<wire::BootstrapReply> ask_for_bootstrap(PageClient& client, const EndpointSpec& spec, Lsn lsn, std::string wal_source);
+Result<wire::BootstrapReply> request_bootstrap(PageClient& client, const EndpointSpec& spec, Lsn lsn, std::string wal_source);
 
-}  // namespace helium::compute
+}  // namespace helium::agent

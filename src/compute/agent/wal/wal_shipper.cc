@@ -9,7 +9,7 @@
 #include "common/pg/constants.h"
 #include "common/pg/wal/wal_position.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 constexpr size_t kReadSize = 1024 * 1024;
@@ -28,7 +28,7 @@ bool must_be_complete(Lsn record_end, Lsn written_upto) {
 
 WalShipper::WalShipper(Options options)
     : options_(std::move(options)),
-      wal_(options_.wal_folder),
+      wal_(options_.wal_dir),
       decoder_(options_.start, options_.pg_version),
       shipped_(options_.start.bytes()) {}
 
@@ -57,12 +57,12 @@ Result<WalShipper::NextRecord> WalShipper::next_record(Lsn from, Lsn written_upt
     return NextRecord{Kind::kNone, record_start, {}};
   }
   const Lsn end = pg::record_end_of(record_start, total_len);
-  return NextRecord{end > written_upto ? Kind::kRunsOn : Kind::kWhole, record_start, end};
+  return NextRecord{end > written_upto ? Kind::kContinues : Kind::kComplete, record_start, end};
 }
 
 // Validates the header of a record that extends past the last written page. Nothing else of such a record can be
 // checked.
-Result<std::optional<Error>> WalShipper::doubt_header(const NextRecord& record, const Written& written) {
+Result<std::optional<Error>> WalShipper::check_partial_record_header(const NextRecord& record, const Written& written) {
   if (record.end > written.insert_upto) {
     return Error{ErrorCode::kCorrupt, fmt::format("WAL record at {} would end at {}, after PostgreSQL's insert "
                                                   "position {}",
@@ -91,22 +91,22 @@ WalShipper::Parsed WalShipper::parse(ByteView bytes, Lsn insert_upto) {
   }
 }
 
-Result<WalShipper::Stop> WalShipper::ship_some(const Written& written) {
+Result<WalShipper::ShipResult> WalShipper::ship_some(const Written& written) {
   const Lsn written_upto = written.written_upto;
   const Lsn from = shipped_lsn();
-  if (written_upto <= from) return Stop{};
+  if (written_upto <= from) return ShipResult{};
   HELIUM_ASSIGN(const NextRecord next, next_record(from, written_upto));
-  Stop stop{false, next.start, std::nullopt};
+  ShipResult stop{false, next.start, std::nullopt};
   // No record had been reserved at this position when PostgreSQL decided what to write.
-  const bool nothing_promised = next.start >= written.insert_upto;
+  const bool is_after_insert_position = next.start >= written.insert_upto;
   if (next.kind == NextRecord::Kind::kNotWritten) return stop;
   if (next.kind == NextRecord::Kind::kNone) {
-    if (!nothing_promised) stop.doubt = Error{ErrorCode::kCorrupt, fmt::format("no WAL record at {}", to_string(next.start))};
+    if (!is_after_insert_position) stop.suspected_damage = Error{ErrorCode::kCorrupt, fmt::format("no WAL record at {}", to_string(next.start))};
     return stop;
   }
-  if (next.kind == NextRecord::Kind::kRunsOn) {
-    if (nothing_promised) return stop;
-    HELIUM_ASSIGN(stop.doubt, doubt_header(next, written));
+  if (next.kind == NextRecord::Kind::kContinues) {
+    if (is_after_insert_position) return stop;
+    HELIUM_ASSIGN(stop.suspected_damage, check_partial_record_header(next, written));
     return stop;
   }
 
@@ -124,7 +124,7 @@ Result<WalShipper::Stop> WalShipper::ship_some(const Written& written) {
     if (parsed.error) {
       if (must_be_complete(next.end, written_upto))
         return fail(std::move(*parsed.error).context("parse the WAL that PostgreSQL wrote"));
-      if (!nothing_promised) stop.doubt = std::move(parsed.error);
+      if (!is_after_insert_position) stop.suspected_damage = std::move(parsed.error);
       return stop;
     }
   }
@@ -133,28 +133,28 @@ Result<WalShipper::Stop> WalShipper::ship_some(const Written& written) {
 
 Status WalShipper::ship(const Written& written) {
   read_from_ = read_upto_ = Lsn();  // Discard the buffer, because the last page has been rewritten.
-  Stop stop;
+  ShipResult stop;
   do {
     HELIUM_ASSIGN(stop, ship_some(written));
   } while (stop.shipped);
   if (buffer_.capacity() > 16 * kReadSize) Bytes().swap(buffer_);
-  if (stop.doubt) return wait_for_clarity(written.seq, std::move(stop));
+  if (stop.suspected_damage) return report_unclear(written.seq, std::move(stop));
   unclear_ = {};
-  remember(written.seq, shipped_lsn());
+  add_waiting_sync(written.seq, shipped_lsn());
   return {};
 }
 
-Status WalShipper::wait_for_clarity(uint64_t seq, Stop stop) {
+Status WalShipper::report_unclear(uint64_t seq, ShipResult stop) {
   const auto now = std::chrono::steady_clock::now();
   if (unclear_.record_start != stop.record_start) unclear_ = {stop.record_start, 0, now};
   ++unclear_.rounds;
-  if (unclear_.rounds >= kUnclearRoundsMin && now - unclear_.since >= options_.patience)
-    return fail(std::move(*stop.doubt).context("parse the last WAL page that PostgreSQL is syncing"));
+  if (unclear_.rounds >= kUnclearRoundsMin && now - unclear_.since >= options_.timeout)
+    return fail(std::move(*stop.suspected_damage).context("parse the last WAL page that PostgreSQL is syncing"));
   options_.publish_unclear(seq);
   return {};
 }
 
-void WalShipper::remember(uint64_t seq, Lsn position) {
+void WalShipper::add_waiting_sync(uint64_t seq, Lsn position) {
   {
     const MutexLock lock(mutex_);
     if (!waiting_.empty() && waiting_.back().position == position) {
@@ -163,12 +163,12 @@ void WalShipper::remember(uint64_t seq, Lsn position) {
       waiting_.push_back({seq, position});
     }
   }
-  release(options_.commit_lsn());
+  release_syncs(options_.commit_lsn());
 }
 
-void WalShipper::on_commit(Lsn commit_lsn) { release(commit_lsn); }
+void WalShipper::on_commit(Lsn commit_lsn) { release_syncs(commit_lsn); }
 
-void WalShipper::release(Lsn commit_lsn) {
+void WalShipper::release_syncs(Lsn commit_lsn) {
   const MutexLock lock(mutex_);
   uint64_t flushed = 0;
   while (!waiting_.empty() && waiting_.front().position <= commit_lsn) {
@@ -178,4 +178,4 @@ void WalShipper::release(Lsn commit_lsn) {
   if (flushed != 0) options_.publish_flushed(flushed);
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -37,7 +37,7 @@
 #include "compute/agent/wal/local_wal.h"
 #include "common/pg/wal/wal_stream.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class WalShipper {
  public:
@@ -47,7 +47,7 @@ class WalShipper {
     Lsn insert_upto;     // PostgreSQL's insert position before the write, or a later one.
   };
   struct Options {
-    std::filesystem::path wal_folder;
+    std::filesystem::path wal_dir;
     Lsn start;                                          // The end of a record. The WAL after it is shipped.
     int pg_version = 0;  // The timeline's major version, or 0 if unknown. WAL of another version counts as damaged.
     std::function<void(Lsn start, ByteView)> append;    // Passes WAL to the proposer. May block.
@@ -55,7 +55,7 @@ class WalShipper {
     std::function<void(uint64_t seq)> publish_flushed;  // Must not block.
     std::function<void(uint64_t seq)> publish_unclear;  // Must not block. This write is never published as flushed.
     // How long one record may stay unclear. This is long because its writer may be suspended.
-    std::chrono::milliseconds patience{30'000};
+    std::chrono::milliseconds timeout{30'000};
   };
 
   explicit WalShipper(Options options);
@@ -74,10 +74,10 @@ class WalShipper {
  private:
   // Describes what follows the last shipped record, judging only by its length field.
   struct NextRecord {
-    enum class Kind { kNotWritten, kNone, kRunsOn, kWhole };
+    enum class Kind { kNotWritten, kNone, kContinues, kComplete };
     Kind kind = Kind::kNotWritten;
     Lsn start;
-    Lsn end;               // Set for kRunsOn and kWhole.
+    Lsn end;               // Set for kContinues and kComplete.
   };
   // Returns the WAL from `from` up to at least `upto`. The bytes are valid until the next call.
   Result<ByteView> read(Lsn from, Lsn upto, Lsn written_upto);
@@ -89,18 +89,18 @@ class WalShipper {
   Parsed parse(ByteView bytes, Lsn insert_upto);
   // Describes why no more WAL could be shipped. If it has no error, there was nothing to ship or the next record is
   // still being written.
-  struct Stop {
+  struct ShipResult {
     bool shipped = false;  // True if records were shipped, so that the caller should continue.
     Lsn record_start;
-    std::optional<Error> doubt;
+    std::optional<Error> suspected_damage;
   };
   // Ships complete records that follow shipped_lsn().
-  Result<Stop> ship_some(const Written& written);
-  Result<std::optional<Error>> doubt_header(const NextRecord& record, const Written& written);
+  Result<ShipResult> ship_some(const Written& written);
+  Result<std::optional<Error>> check_partial_record_header(const NextRecord& record, const Written& written);
   // Publishes a write as unclear. Fails if the same record has been unclear for too long.
-  Status wait_for_clarity(uint64_t seq, Stop stop);
-  void remember(uint64_t seq, Lsn position);
-  void release(Lsn commit_lsn);
+  Status report_unclear(uint64_t seq, ShipResult stop);
+  void add_waiting_sync(uint64_t seq, Lsn position);
+  void release_syncs(Lsn commit_lsn);
 
   const Options options_;
   // Only ship() uses the following fields.
@@ -125,4 +125,4 @@ class WalShipper {
   std::deque<Waiting> waiting_ GUARDED_BY(mutex_);  // Ascending in both seq and position.
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

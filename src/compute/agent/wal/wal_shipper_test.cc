@@ -19,7 +19,7 @@
 #include "common/pg/wal/wal_build.h"
 #include "common/pg/wal/wal_position.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
 namespace fs = std::filesystem;
@@ -63,13 +63,13 @@ class WalShipperTest : public testing::Test {
  protected:
   WalShipperTest() {
     char name[] = "/tmp/helium-shipper-XXXXXX";
-    folder_ = ::mkdtemp(name);
+    dir_ = ::mkdtemp(name);
   }
-  ~WalShipperTest() override { fs::remove_all(folder_); }
+  ~WalShipperTest() override { fs::remove_all(dir_); }
 
   void write_at(Lsn at, ByteView bytes) {
     while (!bytes.empty()) {
-      const fs::path path = folder_ / pg::wal_segment_name(1, pg::wal_segment_number(at));
+      const fs::path path = dir_ / pg::wal_segment_name(1, pg::wal_segment_number(at));
       const Result<Fd> file = open_file(path, O_CREAT | O_WRONLY);
       ASSERT_TRUE(file);
       ASSERT_EQ(::ftruncate(file->get(), pg::kWalSegmentSize), 0);
@@ -95,7 +95,7 @@ class WalShipperTest : public testing::Test {
 
   WalShipper make_shipper(Lsn start) {
     return WalShipper(WalShipper::Options{
-        .wal_folder = folder_,
+        .wal_dir = dir_,
         .start = start,
         .append =
             [this, start](Lsn at, ByteView bytes) {
@@ -105,7 +105,7 @@ class WalShipperTest : public testing::Test {
         .commit_lsn = [this] { return commit_lsn_; },
         .publish_flushed = [this](uint64_t seq) { flushed_ = seq; },
         .publish_unclear = [this](uint64_t seq) { unclear_ = seq; },
-        .patience = patience_,
+        .timeout = timeout_,
     });
   }
 
@@ -114,12 +114,12 @@ class WalShipperTest : public testing::Test {
     EXPECT_TRUE(std::equal(shipped_.begin(), shipped_.end(), stream.bytes.begin()));
   }
 
-  fs::path folder_;
+  fs::path dir_;
   Bytes shipped_;
   Lsn commit_lsn_;
   uint64_t flushed_ = 0;
   uint64_t unclear_ = 0;
-  std::chrono::milliseconds patience_{30'000};
+  std::chrono::milliseconds timeout_{30'000};
   WalShipper::Written written_;
 };
 
@@ -144,8 +144,8 @@ TEST_F(WalShipperTest, AFreshShipperReadsAllAtOnceWhateverTheCut) {
   for (Lsn upto = stream.start; upto <= stream.end(); upto = upto + 1016) {
     shipped_.clear();
     written_ = {};
-    fs::remove_all(folder_);
-    fs::create_directory(folder_);
+    fs::remove_all(dir_);
+    fs::create_directory(dir_);
     write_pages(stream, upto);
     WalShipper shipper = make_shipper(stream.start);
     ASSERT_TRUE(shipper.ship(written_)) << to_string(upto);
@@ -153,7 +153,7 @@ TEST_F(WalShipperTest, AFreshShipperReadsAllAtOnceWhateverTheCut) {
   }
 }
 
-TEST_F(WalShipperTest, GarbageBehindTheLastWrittenPageIsNeverRead) {
+TEST_F(WalShipperTest, GarbageAfterTheLastWrittenPageIsNeverRead) {
   const Stream stream = make_stream(kMidPage, kSizes);
   const Stream older = make_stream(kMidPage, std::vector<size_t>(40, 777));  // Valid WAL at the same position.
   for (const Lsn upto : stream.ends) {
@@ -179,7 +179,7 @@ TEST_F(WalShipperTest, ARecordThatRunsIntoTheNextSegmentIsShippedWhole) {
   expect_shipped(stream, stream.end());
 }
 
-TEST_F(WalShipperTest, ASwitchShipsTheRestOfItsSegment) {
+TEST_F(WalShipperTest, ASwitchShipsTheRemainderOfItsSegment) {
   const Lsn start(0x1000000 + 5 * pg::kWalPageSize + 80);
   Stream stream = make_stream(start, {100});
   Lsn switch_end;
@@ -247,7 +247,7 @@ TEST_F(WalShipperTest, AWriteThatCompletesNothingNewIsSafeAtOnce) {
   EXPECT_EQ(flushed_, 2u);
 }
 
-TEST_F(WalShipperTest, DamageFarBehindTheLastPageIsAnErrorAndNotAWait) {
+TEST_F(WalShipperTest, DamageFarFromTheLastPageIsAnErrorAndNotAWait) {
   const Stream stream = make_stream(kMidPage, {100, 9000, 9000, 9000, 9000});
   write_pages(stream, stream.end());
   const std::byte wrong{0xEE};
@@ -315,7 +315,7 @@ TEST_F(WalShipperTest, AHalfCopiedRecordIsAcknowledgedWhenItsPageWasWrittenAgain
   EXPECT_EQ(shipper.shipped_lsn(), stream.ends[1]);
 }
 
-TEST_F(WalShipperTest, ARecordThatRunsOnIsNotWaitedForUnlessItsHeadIsWrong) {
+TEST_F(WalShipperTest, AnUnfinishedRecordDelaysNoSyncUnlessItsHeaderIsWrong) {
   const Stream stream = make_stream(kMidPage, {100, 9000, 50});
   commit_lsn_ = stream.end();
   const Lsn first_page_end = page_end(stream.ends[0]);
@@ -341,7 +341,7 @@ TEST_F(WalShipperTest, ARecordThatRunsOnIsNotWaitedForUnlessItsHeadIsWrong) {
 }
 
 TEST_F(WalShipperTest, ARecordThatStaysUnclearIsDamage) {
-  patience_ = std::chrono::milliseconds(0);
+  timeout_ = std::chrono::milliseconds(0);
   const Stream stream = make_stream(kMidPage, {100, 300});
   commit_lsn_ = stream.end();
   write_pages(stream, stream.end());
@@ -371,4 +371,4 @@ TEST(RecordEnd, CountsThePageHeadersThatTheLayoutHas) {
 }
 
 }  // namespace
-}  // namespace helium::compute
+}  // namespace helium::agent

@@ -12,12 +12,12 @@
 #include "common/io/durable_file.h"
 #include "common/pg/constants.h"
 
-namespace helium::compute {
+namespace helium::agent {
 namespace {
 
-constexpr const char* kSummaryFolder = "pg_wal/summaries";
+constexpr const char* kSummaryDir = "pg_wal/summaries";
 
-Status take_time_off(const std::filesystem::path& path) {
+Status restore_modification_time(const std::filesystem::path& path) {
   HELIUM_ASSIGN(const Fd file, open_file(path, O_RDWR));
   std::byte seconds[sizeof(int64_t)];
   const off_t size = ::lseek(file.get(), -off_t{sizeof seconds}, SEEK_END);
@@ -42,34 +42,34 @@ Bytes empty_summary() {
 
 }  // namespace
 
-std::vector<std::string> WalSummaries::present() const { return auxiliary_paths_in(pgdata_, kSummaryFolder); }
+std::vector<std::string> WalSummaries::list_files() const { return auxiliary_paths_in(pgdata_, kSummaryDir); }
 
 Status WalSummaries::resume(bool is_on, Lsn checkpoint_lsn, OldWal& old_wal) {
-  for (const std::string& path : present()) {
-    told_.insert(path);
-    if (is_on) HELIUM_TRY(take_time_off(pgdata_ / path));
+  for (const std::string& path : list_files()) {
+    saved_.insert(path);
+    if (is_on) HELIUM_TRY(restore_modification_time(pgdata_ / path));
     else ::unlink((pgdata_ / path).c_str());  // With the summarizer off, the file would never expire.
   }
-  if (is_on && !told_.empty()) {
+  if (is_on && !saved_.empty()) {
     // Fetch the segment to continue from, because the summarizer never starts before the oldest segment in pg_wal.
-    const Status brought = old_wal.bring(pg::wal_segment_number(end_of_summary(*told_.rbegin())));
-    if (brought) return {};
-    log::warn("WAL summaries have a gap: the next backup must be a full one", {{"error", brought.error()}});
+    const Status fetched = old_wal.ensure_segment(pg::wal_segment_number(end_of_summary(*saved_.rbegin())));
+    if (fetched) return {};
+    log::warn("WAL summaries have a gap: the next backup must be a full one", {{"error", fetched.error()}});
   }
   // Write an empty summary. Without one, the summarizer would start at a segment boundary, which may precede the
   // timeline's first record.
-  const std::string path = fmt::format("{0}/00000001{1:016X}{1:016X}.summary", kSummaryFolder, checkpoint_lsn.bytes());
-  if (!is_on) told_.insert(path);  // Do not save it. It is needed only if a reload enables the summarizer in this run.
+  const std::string path = fmt::format("{0}/00000001{1:016X}{1:016X}.summary", kSummaryDir, checkpoint_lsn.bytes());
+  if (!is_on) saved_.insert(path);  // Do not save it. It is needed only if a reload enables the summarizer in this run.
   HELIUM_ASSIGN(const Fd file, open_file(pgdata_ / path, O_CREAT | O_WRONLY, 0600));
   return pwrite_all(file, empty_summary(), 0);
 }
 
 void WalSummaries::add_changes(FileChanges& changes) const {
-  const std::vector<std::string> paths = present();
-  for (const std::string& path : told_)
+  const std::vector<std::string> paths = list_files();
+  for (const std::string& path : saved_)
     if (!std::ranges::binary_search(paths, path)) changes[path] = std::nullopt;
   for (const std::string& path : paths) {
-    if (told_.contains(path)) continue;
+    if (saved_.contains(path)) continue;
     struct stat file {};
     Result<Bytes> content = read_file(pgdata_ / path);
     if (!content || ::stat((pgdata_ / path).c_str(), &file) != 0) return;  // Saving the later files would leave a gap.
@@ -79,11 +79,11 @@ void WalSummaries::add_changes(FileChanges& changes) const {
   }
 }
 
-void WalSummaries::note_told(const FileChanges& changes) {
+void WalSummaries::mark_saved(const FileChanges& changes) {
   for (const auto& [path, content] : changes) {
-    if (!content) told_.erase(path);
-    else if (path.starts_with(kSummaryFolder)) told_.insert(path);
+    if (!content) saved_.erase(path);
+    else if (path.starts_with(kSummaryDir)) saved_.insert(path);
   }
 }
 
-}  // namespace helium::compute
+}  // namespace helium::agent

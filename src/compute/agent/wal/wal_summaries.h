@@ -14,7 +14,7 @@
 #include "compute/agent/saved_state/auxiliary_files.h"
 #include "compute/agent/wal/old_wal.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class WalSummaries {
  public:
@@ -27,13 +27,13 @@ class WalSummaries {
   // Adds to `changes` the summary files that were created or removed since they were last saved.
   void add_changes(FileChanges& changes) const;
   // Records that these changes are in WAL.
-  void note_told(const FileChanges& changes);
+  void mark_saved(const FileChanges& changes);
 
  private:
-  std::vector<std::string> present() const;
+  std::vector<std::string> list_files() const;
 
   const std::filesystem::path pgdata_;
-  std::set<std::string> told_;
+  std::set<std::string> saved_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

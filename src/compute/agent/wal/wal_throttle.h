@@ -13,41 +13,41 @@
 #include "compute/agent/pages/page_client.h"
 #include "common/walclient/wal_proposer.h"
 
-namespace helium::compute {
+namespace helium::agent {
 
 class WalThrottle {
  public:
   WalThrottle(const ByLag<LagLimit>& limits, PageClient& client, const walclient::WalProposer& proposer)
       : limits_(limits), client_(client), proposer_(proposer) {}
 
-  void look();  // Polls the pageserver. Call it at least several times a second.
-  void pace(uint64_t bytes, walclient::WalProposer::Loop& loop);  // Runs `loop` until `bytes` of WAL may be sent.
-  void lift() { is_lifted_ = true; }  // Disables throttling permanently, because the compute is stopping.
+  void poll_pageserver();  // Polls the pageserver. Call it at least several times a second.
+  void throttle(uint64_t bytes, walclient::WalProposer::Loop& loop);  // Runs `loop` until `bytes` of WAL may be sent.
+  void disable() { is_disabled_ = true; }  // Disables throttling permanently, because the compute is stopping.
 
-  Pressure pressure() const;
+  Backpressure pressure() const;
   Seconds waited() const { return Seconds(waited_seconds_.load()); }  // Total time that WAL was delayed.
 
  private:
   using Clock = std::chrono::steady_clock;
-  void ask(Clock::time_point now, const Pressure& present);
+  void send_progress_request(Clock::time_point now, const Backpressure& current);
   std::string next_wal_source(Lsn commit_lsn);
-  void tell_log(Clock::time_point now, const Pressure& present);
+  void log_transitions(Clock::time_point now, const Backpressure& current);
 
   const ByLag<LagLimit> limits_;
   PageClient& client_;
   const walclient::WalProposer& proposer_;
-  std::atomic<bool> is_lifted_{false};
+  std::atomic<bool> is_disabled_{false};
   std::atomic<double> waited_seconds_{0};
 
   // Only the shipper's thread uses the following fields.
-  WalDebt debt_;
-  Clock::time_point paid_at_, looked_at_, asked_at_;
+  PendingDelay pending_delay_;
+  Clock::time_point delay_updated_at_, polled_at_, requested_at_;
   Lsn received_lsn_;
   // When received_lsn_ last advanced or had no lag, or when a safekeeper was last suggested to the pageserver.
   Clock::time_point received_at_;
-  size_t sources_named_ = 0;
+  size_t sources_suggested_ = 0;
   // When writers were last slowed. Reset once the end of the slowdown is logged.
   std::optional<Clock::time_point> slowed_at_;
 };
 
-}  // namespace helium::compute
+}  // namespace helium::agent

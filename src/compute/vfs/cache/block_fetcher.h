@@ -29,15 +29,15 @@ class BlockFetcher {
  public:
   static constexpr std::chrono::milliseconds kOverdue{100};
 
-  BlockFetcher(Arena arena, CacheFiles& files, const DiskRoom& room, Mailboxes& mail)
-      : arena_(arena), files_(files), room_(room), mail_(mail) {}
+  BlockFetcher(Arena arena, CacheFiles& files, const DiskSpaceManager& disk_space, Mailboxes& mailboxes)
+      : arena_(arena), files_(files), disk_space_(disk_space), mailboxes_(mailboxes) {}
   void start(PageSource* source) { source_ = source; }
-  bool is_idle() const { return owed_.load() == 0; }
+  bool is_idle() const { return outstanding_.load() == 0; }
 
   // Fetches the blocks of `read`. Replies to the waiter when it should check the first block again.
-  void fetch(const Waiter& waiter, const Arena::Named& file, BlockRange read);
+  void fetch(const Waiter& waiter, const Arena::KeyedEntry& file, BlockRange read);
   // Prefetches the hinted ranges, as far as the limits allow. An empty range advances a readahead stream.
-  void take_hints(const Arena::Named& file, std::vector<BlockRange> hints);
+  void handle_hints(const Arena::KeyedEntry& file, std::vector<BlockRange> hints);
   // Makes the waiters of overdue prefetches retry. Call it every kOverdue while the fetcher is not idle.
   void release_overdue();
 
@@ -49,55 +49,55 @@ class BlockFetcher {
   static BlockId block_id(uint32_t entry, uint32_t blkno) { return uint64_t{entry} << 32 | blkno; }
   static BlockId block_id(const FillTicket& ticket) { return block_id(ticket.file.ref.index, ticket.blkno); }
 
-  struct Flight {  // One request to storage. It is immutable once it has been sent.
+  struct Request {  // One request to storage. It is immutable once it has been sent.
     Priority priority{};
     Clock::time_point started = Clock::now();
     std::vector<FillTicket> tickets;
-    std::vector<uint32_t> middles;  // Middle blocks of readahead windows.
+    std::vector<uint32_t> readahead_triggers;  // Middle blocks of readahead windows.
 
-    bool is_overdue() const { return priority == Priority::kAhead && Clock::now() - started >= kOverdue; }
+    bool is_overdue() const { return priority == Priority::kPrefetch && Clock::now() - started >= kOverdue; }
   };
-  using Flights = std::vector<std::shared_ptr<Flight>>;
-  struct Unread {
+  using Requests = std::vector<std::shared_ptr<Request>>;
+  struct UnreadBlock {
     BlockId block;
     uint32_t slot;
     Clock::time_point since;
   };
   using Replies = std::vector<std::pair<Waiter, int>>;
 
-  bool is_cramped() const REQUIRES(mutex_);
-  uint32_t ahead_max() const REQUIRES(mutex_);
-  uint32_t room_ahead() REQUIRES(mutex_);
-  uint32_t window_max() REQUIRES(mutex_);
-  ReadStreams& streams_of(const Arena::Named& file) REQUIRES(mutex_);
-  // Adds a block to `flights`. Returns false if the block need not be fetched or has no cell.
-  bool board(Flights& flights, const Arena::Named& file, uint32_t blkno, Priority priority) REQUIRES(mutex_);
-  void board_window(Flights& flights, const Arena::Named& file, BlockRange window) REQUIRES(mutex_);
-  void settle(const Flight& flight, const Fill& fill, Replies& replies) REQUIRES(mutex_);
+  bool is_short_of_slots() const REQUIRES(mutex_);
+  uint32_t prefetch_limit() const REQUIRES(mutex_);
+  uint32_t prefetch_allowance() REQUIRES(mutex_);
+  uint32_t max_window_size() REQUIRES(mutex_);
+  ReadStreams& streams_of(const Arena::KeyedEntry& file) REQUIRES(mutex_);
+  // Adds a block to `requests`. Returns false if the block need not be fetched or has no cell.
+  bool add_block(Requests& requests, const Arena::KeyedEntry& file, uint32_t blkno, Priority priority) REQUIRES(mutex_);
+  void add_window(Requests& requests, const Arena::KeyedEntry& file, BlockRange window) REQUIRES(mutex_);
+  void finish_block(const Request& request, const Fill& fill, Replies& replies) REQUIRES(mutex_);
 
-  void send(const Flights& flights);
-  std::vector<Fill> fills_of(const Flight& flight, std::span<const FetchedPage> pages);
-  void land(const Flight& flight, std::span<const FetchedPage> pages);
+  void send(const Requests& requests);
+  std::vector<Fill> make_fills(const Request& request, std::span<const FetchedPage> pages);
+  void handle_response(const Request& request, std::span<const FetchedPage> pages);
 
   const Arena arena_;
   CacheFiles& files_;
-  const DiskRoom& room_;
-  Mailboxes& mail_;
+  const DiskSpaceManager& disk_space_;
+  Mailboxes& mailboxes_;
   PageSource* source_ = nullptr;
-  std::atomic<size_t> owed_ = 0;  // Requested blocks that the source has not returned yet.
+  std::atomic<size_t> outstanding_ = 0;  // Requested blocks that the source has not returned yet.
 
   mutable Mutex mutex_;
-  std::unordered_map<BlockId, const Flight*> flights_ GUARDED_BY(mutex_);  // The latest request for each block.
-  std::unordered_multimap<BlockId, Waiter> waiters_ GUARDED_BY(mutex_);  // Processes that wait for blocks in flights_.
+  std::unordered_map<BlockId, const Request*> in_flight_ GUARDED_BY(mutex_);  // The latest request for each block.
+  std::unordered_multimap<BlockId, Waiter> waiters_ GUARDED_BY(mutex_);  // Processes that wait for blocks in in_flight_.
   std::unordered_map<uint32_t, ReadStreams> streams_ GUARDED_BY(mutex_);  // Keyed by entry index.
-  uint32_t ahead_in_flight_ GUARDED_BY(mutex_) = 0;
-  std::vector<Unread> unread_ GUARDED_BY(mutex_);  // Prefetched blocks. Some may have been read since.
-  Clock::time_point cramped_until_ GUARDED_BY(mutex_);
+  uint32_t prefetch_in_flight_ GUARDED_BY(mutex_) = 0;
+  std::vector<UnreadBlock> unread_ GUARDED_BY(mutex_);  // Prefetched blocks. Some may have been read since.
+  Clock::time_point prefetch_paused_until_ GUARDED_BY(mutex_);
   // Counters of blocks, for CacheMetrics.
-  uint64_t wanted_ GUARDED_BY(mutex_) = 0;
-  uint64_t ahead_ GUARDED_BY(mutex_) = 0;
-  uint64_t filled_ GUARDED_BY(mutex_) = 0;
-  uint64_t void_ GUARDED_BY(mutex_) = 0;
+  uint64_t blocks_awaited_ GUARDED_BY(mutex_) = 0;
+  uint64_t blocks_prefetched_ GUARDED_BY(mutex_) = 0;
+  uint64_t blocks_filled_ GUARDED_BY(mutex_) = 0;
+  uint64_t fills_discarded_ GUARDED_BY(mutex_) = 0;
   uint64_t errors_ GUARDED_BY(mutex_) = 0;
 };
 

@@ -18,13 +18,13 @@ namespace {
 
 off_t slot_bytes(uint32_t slots) { return off_t{slots} * kBlockSize; }
 
-bool punch(int fd, uint32_t first, uint32_t count) {
+bool punch_hole(int fd, uint32_t first, uint32_t count) {
   return fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, slot_bytes(first), slot_bytes(count)) == 0;
 }
 
-Status whole_block(ssize_t moved, const char* what) {
-  if (moved == ssize_t{kBlockSize}) return {};
-  return fail_errno(what, moved < 0 ? errno : EIO);
+Status check_full_transfer(ssize_t transferred, const char* action) {
+  if (transferred == ssize_t{kBlockSize}) return {};
+  return fail_errno(action, transferred < 0 ? errno : EIO);
 }
 
 }  // namespace
@@ -44,7 +44,7 @@ Status BlocksFile::finish(uint32_t end, const Holes& holes) {
   // Punching a hole may take a millisecond. A skipped hole only wastes disk space.
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(5);
   for (const auto& [first, count] : holes)
-    if (std::chrono::steady_clock::now() < deadline) punch(fd_.get(), first, count);
+    if (std::chrono::steady_clock::now() < deadline) punch_hole(fd_.get(), first, count);
   return fdatasync(fd_.get()) == 0 ? Status() : fail_errno("sync the cache's blocks file", errno);
 }
 
@@ -65,42 +65,42 @@ uint32_t BlocksFile::grow(uint32_t slots) {
   while (grown < slots) {
     const bool is_hole = !holes_.empty();
     const uint32_t first = is_hole ? holes_.begin()->first : end();
-    const uint32_t most = is_hole ? holes_.begin()->second : slots_.capacity() - first;
-    const uint32_t count = std::min(most, slots - grown);
+    const uint32_t available = is_hole ? holes_.begin()->second : slots_.capacity() - first;
+    const uint32_t count = std::min(available, slots - grown);
     if (count == 0) break;
     if (posix_fallocate(fd_.get(), slot_bytes(first), slot_bytes(count)) != 0) {
-      punch(fd_.get(), first, count);  // Part of the range may have been allocated.
+      punch_hole(fd_.get(), first, count);  // Part of the range may have been allocated.
       slots = grown + count / 2;
       continue;
     }
     if (is_hole) {
       holes_.erase(first);
-      if (count < most) holes_[first + count] = most - count;
+      if (count < available) holes_[first + count] = available - count;
     } else {
       slots_.head().end.store(end_ += count);
     }
     size_ += count;
     grown += count;
-    for (uint32_t i = 0; i < count; ++i) slots_.give(first + i);
+    for (uint32_t i = 0; i < count; ++i) slots_.release(first + i);
   }
   return grown;
 }
 
-uint32_t BlocksFile::shrink(uint32_t slots, uint32_t holes_max) {
+uint32_t BlocksFile::shrink(uint32_t slots, uint32_t max_holes) {
   std::vector<std::pair<uint32_t, uint32_t>> runs;
-  for (uint32_t i = 0; i < slots && runs.size() < holes_max; ++i) {
-    const std::optional<uint32_t> slot = slots_.take(Need::kStaying, {}, kUnread);
+  for (uint32_t i = 0; i < slots && runs.size() < max_holes; ++i) {
+    const std::optional<uint32_t> slot = slots_.allocate(SlotPriority::kUnevictable, {}, kUnread);
     if (!slot) break;
     if (runs.empty() || runs.back().first + runs.back().second != *slot) runs.emplace_back(*slot, 0);
     ++runs.back().second;
   }
   uint32_t shrunk = 0;
   for (const auto& [first, count] : runs) {
-    if (punch(fd_.get(), first, count)) {
+    if (punch_hole(fd_.get(), first, count)) {
       holes_[first] = count;
       shrunk += count;
     } else {
-      for (uint32_t i = 0; i < count; ++i) slots_.give(first + i);
+      for (uint32_t i = 0; i < count; ++i) slots_.release(first + i);
     }
   }
   size_ -= shrunk;
@@ -108,11 +108,11 @@ uint32_t BlocksFile::shrink(uint32_t slots, uint32_t holes_max) {
 }
 
 Status BlocksFile::read(uint32_t slot, MutableByteView page) const {
-  return whole_block(pread(fd_.get(), page.data(), page.size(), slot_bytes(slot)), "read a block from the cache");
+  return check_full_transfer(pread(fd_.get(), page.data(), page.size(), slot_bytes(slot)), "read a block from the cache");
 }
 
 Status BlocksFile::write(uint32_t slot, ByteView page) const {
-  return whole_block(pwrite(fd_.get(), page.data(), page.size(), slot_bytes(slot)), "write a block to the cache");
+  return check_full_transfer(pwrite(fd_.get(), page.data(), page.size(), slot_bytes(slot)), "write a block to the cache");
 }
 
 Status BlocksFile::write_run(uint32_t first_slot, std::span<const ByteView> pages) const {

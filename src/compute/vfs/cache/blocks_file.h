@@ -35,7 +35,7 @@ class BlocksFile {
   // Add or remove up to `slots` slots, and return the actual number. shrink() leaves the free slots that reads and
   // evictable blocks need.
   uint32_t grow(uint32_t slots);
-  uint32_t shrink(uint32_t slots, uint32_t holes_max);
+  uint32_t shrink(uint32_t slots, uint32_t max_holes);
 
   Status read(uint32_t slot, MutableByteView page) const;
   Status write(uint32_t slot, ByteView page) const;

@@ -22,11 +22,11 @@ EntryKey fork_key(const EntryKey& relation, int fork, uint32_t segno) {
 
 }  // namespace
 
-Status CacheFiles::make_folders() {
-  for (const char* folder : {"base", "global", "pg_xact", "pg_multixact", "pg_multixact/members", "pg_multixact/offsets",
+Status CacheFiles::make_dirs() {
+  for (const char* dir : {"base", "global", "pg_xact", "pg_multixact", "pg_multixact/members", "pg_multixact/offsets",
                              "pg_commit_ts"})
-    if (mkdirat(cache_dir_fd_, folder, 0700) != 0 && errno != EEXIST)
-      return fail_errno(std::string("create cache directory ") + folder, errno);
+    if (mkdirat(cache_dir_fd_, dir, 0700) != 0 && errno != EEXIST)
+      return fail_errno(std::string("create cache directory ") + dir, errno);
   return {};
 }
 
@@ -36,20 +36,20 @@ Status CacheFiles::make_tablespace(uint32_t oid, const std::string& location, co
   return {};
 }
 
-Status CacheFiles::make_database_folder(uint32_t spcnode, uint32_t dbnode) {
-  if (make_cache_folder(cache_dir_fd_, spcnode, dbnode, 0700) != 0)
+Status CacheFiles::make_database_dir(uint32_t spcnode, uint32_t dbnode) {
+  if (make_cache_dir(cache_dir_fd_, spcnode, dbnode, 0700) != 0)
     return fail_errno(fmt::format("create the cache directory of database {} in tablespace {}", dbnode, spcnode), errno);
   return {};
 }
 
-Status CacheFiles::make_name(const EntryKey& key) {
-  const std::string name = name_of(key);
+Status CacheFiles::create_empty_file(const EntryKey& key) {
+  const std::string name = cache_path_of(key);
   const auto create = [&] {
     return static_cast<bool>(Fd(openat(cache_dir_fd_, name.c_str(), O_RDONLY | O_CREAT | O_CLOEXEC, 0600)));
   };
   const auto make = [&] {
     return create() || (errno == ENOENT && key.kind == EntryKind::kRelFile &&
-                        make_cache_folder(cache_dir_fd_, key.spcnode, key.dbnode, 0700) == 0 && create());
+                        make_cache_dir(cache_dir_fd_, key.spcnode, key.dbnode, 0700) == 0 && create());
   };
   if (make()) return {};
   if (is_disk_full(errno) && release_wal_reserve(cache_dir_fd_, kBlockSize)) {  // A directory needs a disk block.
@@ -62,17 +62,17 @@ Status CacheFiles::make_name(const EntryKey& key) {
 Status CacheFiles::make_file(const EntryKey& key, uint32_t nblocks) {
   const EntryRef file = arena_.find_or_add(key);
   if (!file) return fail(ErrorCode::kNoSpace, "the cache's shared memory is full");
-  HELIUM_TRY(make_name(key));
+  HELIUM_TRY(create_empty_file(key));
   arena_.entry(file.index).limit.store(nblocks);
   arena_.set_size(file, nblocks * kBlockSize);
-  arena_.entry(file.index).flags.fetch_or(kFlagNamed);
+  arena_.entry(file.index).flags.fetch_or(kFlagHasFile);
   return {};
 }
 
-std::optional<uint32_t> CacheFiles::take_slot(Need need, BlockSlots::Owner owner, Heat heat) {
+std::optional<uint32_t> CacheFiles::allocate_slot(SlotPriority need, BlockSlots::Owner owner, Heat heat) {
   do {
-    if (const std::optional<uint32_t> slot = arena_.block_slots().take(need, owner, heat)) return slot;
-  } while (room_.make_slot(need) == Room::kThere);
+    if (const std::optional<uint32_t> slot = arena_.block_slots().allocate(need, owner, heat)) return slot;
+  } while (disk_space_.free_slot_for(need) == SpaceStatus::kAvailable);
   return {};
 }
 
@@ -83,46 +83,46 @@ Status CacheFiles::make_unlogged_main(const EntryKey& relation, uint32_t nblocks
   Entry& entry = arena_.entry(file.index);
   entry.flags.fetch_or(kFlagLocal | kFlagUnlogged);
   if (init_pages.size() != size_t{nblocks} * kBlockSize)
-    return fail(ErrorCode::kCorrupt, "incomplete init fork of " + name_of(key));
+    return fail(ErrorCode::kCorrupt, "incomplete init fork of " + cache_path_of(key));
   for (uint32_t blkno = 0; blkno < nblocks; ++blkno) {
-    const SeenBlock seen = arena_.touch(entry, blkno);
-    if (seen.cell == nullptr) return fail(ErrorCode::kNoSpace, "the cache's shared memory is full");
-    const WriteStep step = begin_write(seen.word, seen.side, pg::PageClass::kBesideItsLog);
+    const BlockSnapshot snapshot = arena_.touch_state(entry, blkno);
+    if (snapshot.cell == nullptr) return fail(ErrorCode::kNoSpace, "the cache's shared memory is full");
+    const WriteStep step = begin_write(snapshot.word, snapshot.side, pg::PageClass::kMayDifferFromWal);
     // The write is in place if an earlier attempt has already given the block a slot.
-    const auto slot = step.plan == WritePlan::kInPlace ? seen.slot : take_slot(Need::kUrgent, {file.index, blkno}, kCold);
-    if (!slot) return fail(ErrorCode::kNoSpace, "not enough disk space for unlogged relation " + name_of(key));
-    seen.cell->slot.store(*slot);
-    seen.cell->word.store(end_write(step.next).raw);
+    const auto slot = step.plan == WritePlan::kInPlace ? snapshot.slot : allocate_slot(SlotPriority::kUrgent, {file.index, blkno}, kCold);
+    if (!slot) return fail(ErrorCode::kNoSpace, "not enough disk space for unlogged relation " + cache_path_of(key));
+    snapshot.cell->slot.store(*slot);
+    snapshot.cell->word.store(end_write(step.next).raw);
     HELIUM_TRY(blocks_.write(*slot, init_pages.subspan(size_t{blkno} * kBlockSize, kBlockSize)));
   }
   arena_.set_size(file, nblocks * kBlockSize);
   return {};
 }
 
-void CacheFiles::finish_database(const EntryKey& database) {
-  const MutexLock lock(known_mutex_);
+void CacheFiles::mark_database_known(const EntryKey& database) {
+  const MutexLock lock(relations_mutex_);
   const EntryRef entry = arena_.find(database);
   if (!entry) return;
-  kept_.drop_rest_of_database(database.spcnode, database.dbnode);
+  saved_cache_.drop_remaining_relations(database.spcnode, database.dbnode);
   arena_.entry(entry.index).flags.fetch_or(kFlagResolved);
   const uint32_t used = arena_.header().entries_used.load();
   for (uint32_t index = 1; index < used; ++index) {
-    const Arena::Named each = arena_.named(index);
-    if (each.ref && each.key.kind == EntryKind::kRelation && each.key.spcnode == database.spcnode && each.key.dbnode == database.dbnode)
-      forget_relation(each.ref);
+    const Arena::KeyedEntry item = arena_.keyed_entry(index);
+    if (item.ref && item.key.kind == EntryKind::kRelation && item.key.spcnode == database.spcnode && item.key.dbnode == database.dbnode)
+      free_relation_entry(item.ref);
   }
 }
 
-void CacheFiles::forget_relation(EntryRef relation) {
-  arena_.entry(relation.index).life.fetch_add(1);
+void CacheFiles::free_relation_entry(EntryRef relation) {
+  arena_.entry(relation.index).incarnation.fetch_add(1);
   arena_.free(relation.index);
 }
 
-Status CacheFiles::make_relation_known(const Arena::Named& named, const ForkSizes& sizes, ByteView init_pages) {
-  const MutexLock lock(known_mutex_);
+Status CacheFiles::make_relation_known(const Arena::KeyedEntry& named, const ForkSizes& sizes, ByteView init_pages) {
+  const MutexLock lock(relations_mutex_);
   if (!arena_.is_alive(named.ref)) return {};
   if (arena_.is_database_known(named.key)) {  // The relation may have been dropped since storage responded.
-    forget_relation(named.ref);
+    free_relation_entry(named.ref);
     return {};
   }
   Entry& relation = arena_.entry(named.ref.index);
@@ -135,9 +135,9 @@ Status CacheFiles::make_relation_known(const Arena::Named& named, const ForkSize
     if (init && fork != static_cast<int>(pg::Fork::kInit)) continue;
     uint32_t done = 0;
     for (uint32_t segno = 0; segno == 0 || done < *nblocks; ++segno) {
-      const uint32_t here = std::min(*nblocks - done, kSegmentBlocks);
-      HELIUM_TRY(make_file(fork_key(named.key, fork, segno), here));
-      done += here;
+      const uint32_t segment_blocks = std::min(*nblocks - done, kSegmentBlocks);
+      HELIUM_TRY(make_file(fork_key(named.key, fork, segno), segment_blocks));
+      done += segment_blocks;
     }
   }
   HELIUM_ASSIGN(const bool is_complete, adopt(named.key, init.has_value()));
@@ -147,60 +147,60 @@ Status CacheFiles::make_relation_known(const Arena::Named& named, const ForkSize
 }
 
 Lsn CacheFiles::not_modified_since(const FillTicket& ticket) const {
-  return ticket.seen.word.state() == BlockState::kUntouched ? Lsn() : evictor_.horizon_lsn();
+  return ticket.snapshot.word.state() == BlockState::kUntouched ? Lsn() : evictor_.horizon_lsn();
 }
 
 // Once the block is claimed, a truncation or removal waits until the fill has ended.
 bool CacheFiles::claim(const FillTicket& ticket) {
-  const BlockWord mine = begin_fill(ticket.seen.word);
-  if (!ticket.seen.swap_in(mine)) return false;
-  if (fetchable(ticket.seen.word, side_of(ticket.blkno, arena_.entry(ticket.file.ref.index).limit.load()))) return true;
-  ticket.seen.cell->word.store(abort_fill(mine, Side::kLocal).raw);
+  const BlockWord filling = begin_fill(ticket.snapshot.word);
+  if (!ticket.snapshot.compare_and_swap(filling)) return false;
+  if (fetchable(ticket.snapshot.word, origin_of(ticket.blkno, arena_.entry(ticket.file.ref.index).limit.load()))) return true;
+  ticket.snapshot.cell->word.store(abort_fill(filling, BlockOrigin::kLocal).raw);
   return false;
 }
 
 void CacheFiles::write_claimed(std::span<Fill> run) {
   std::vector<ByteView> pages;
   std::vector<Bytes> with_residue;
-  for (const Fill& each : run) {
-    pages.push_back(each.page);
-    if (const std::optional<pg::PageResidue> residue = residues_.find(each.ticket->seen.cell->stamp.load())) {
-      Bytes& whole = with_residue.emplace_back(each.page.begin(), each.page.end());
-      pg::lay_over(*residue, whole, first_blkno(each.ticket->file.key) + each.ticket->blkno);
-      pages.back() = whole;
+  for (const Fill& item : run) {
+    pages.push_back(item.page);
+    if (const std::optional<pg::PageResidue> residue = residues_.find(item.ticket->snapshot.cell->stamp.load())) {
+      Bytes& merged = with_residue.emplace_back(item.page.begin(), item.page.end());
+      pg::apply_residue(*residue, merged, first_blkno(item.ticket->file.key) + item.ticket->blkno);
+      pages.back() = merged;
     }
   }
   const Status written = blocks_.write_run(*run.front().slot, pages);
-  for (Fill& each : run) {
-    BlockCell& cell = *each.ticket->seen.cell;
-    const BlockWord mine = begin_fill(each.ticket->seen.word);
+  for (Fill& item : run) {
+    BlockCell& cell = *item.ticket->snapshot.cell;
+    const BlockWord filling = begin_fill(item.ticket->snapshot.word);
     if (written) {
-      cell.slot.store(*each.slot);
-      cell.word.store(end_fill(mine).raw);
-      each.outcome = FillOutcome::kFilled;
+      cell.slot.store(*item.slot);
+      cell.word.store(end_fill(filling).raw);
+      item.outcome = FillOutcome::kFilled;
     } else {
-      cell.word.store(abort_fill(mine, Side::kStorageProvides).raw);
-      arena_.block_slots().give(*std::exchange(each.slot, std::nullopt));
-      each.outcome = fail(written.error());
+      cell.word.store(abort_fill(filling, BlockOrigin::kStorage).raw);
+      arena_.block_slots().release(*std::exchange(item.slot, std::nullopt));
+      item.outcome = fail(written.error());
     }
   }
 }
 
 void CacheFiles::fill_all(std::span<Fill> fills) {
   // Take all slots first, so that no block is held while space is being freed.
-  bool has_room = true;
-  for (Fill& each : fills) {
-    if (each.page.empty() || (!has_room && each.need != Need::kUrgent)) continue;
-    if (each.ticket->seen.cell->word.load() != each.ticket->seen.word.raw) continue;  // The ticket is already stale.
-    CHECK(each.page.size() == kBlockSize);
-    const auto heat = static_cast<Heat>(evictor_.heat_of_return(each.ticket->seen) | each.marks);
-    each.slot = take_slot(each.need, {each.ticket->file.ref.index, each.ticket->blkno}, heat);
-    if (each.slot) continue;
-    has_room = false;
-    if (each.need == Need::kUrgent) each.outcome = fail(ErrorCode::kNoSpace, "the disk is full, and no cached block can be evicted");
+  bool has_space = true;
+  for (Fill& item : fills) {
+    if (item.page.empty() || (!has_space && item.need != SlotPriority::kUrgent)) continue;
+    if (item.ticket->snapshot.cell->word.load() != item.ticket->snapshot.word.raw) continue;  // The ticket is already stale.
+    CHECK(item.page.size() == kBlockSize);
+    const auto heat = static_cast<Heat>(evictor_.heat_on_refetch(item.ticket->snapshot) | item.marks);
+    item.slot = allocate_slot(item.need, {item.ticket->file.ref.index, item.ticket->blkno}, heat);
+    if (item.slot) continue;
+    has_space = false;
+    if (item.need == SlotPriority::kUrgent) item.outcome = fail(ErrorCode::kNoSpace, "the disk is full, and no cached block can be evicted");
   }
-  for (Fill& each : fills)
-    if (each.slot && !claim(*each.ticket)) arena_.block_slots().give(*std::exchange(each.slot, std::nullopt));
+  for (Fill& item : fills)
+    if (item.slot && !claim(*item.ticket)) arena_.block_slots().release(*std::exchange(item.slot, std::nullopt));
   for (size_t first = 0, end = 1; first < fills.size(); first = end++) {
     if (!fills[first].slot) continue;
     while (end < fills.size() && fills[end].slot == *fills[end - 1].slot + 1) ++end;
@@ -208,8 +208,8 @@ void CacheFiles::fill_all(std::span<Fill> fills) {
   }
 }
 
-Result<FillOutcome> CacheFiles::fill(const FillTicket& ticket, ByteView page, Need need) {
-  Fill one{&ticket, page, need, 0, FillOutcome::kVoid, {}};
+Result<FillOutcome> CacheFiles::fill(const FillTicket& ticket, ByteView page, SlotPriority need) {
+  Fill one{&ticket, page, need, 0, FillOutcome::kDiscarded, {}};
   fill_all({&one, 1});
   return one.outcome;
 }

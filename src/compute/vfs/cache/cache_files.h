@@ -16,66 +16,66 @@
 #include "common/base/result.h"
 #include "common/base/threads/mutex.h"
 #include "common/pg/rel.h"
-#include "compute/vfs/eviction/disk_room.h"
+#include "compute/vfs/eviction/disk_space_manager.h"
 #include "compute/vfs/page_source.h"
 
 namespace helium::vfs {
 
-enum class FillOutcome : uint8_t { kFilled, kVoid };
+enum class FillOutcome : uint8_t { kFilled, kDiscarded };
 
 // The state of a block at the time when it was requested from storage. The fill succeeds only if the same cell still
 // has the same word.
 struct FillTicket {
-  Arena::Named file;
+  Arena::KeyedEntry file;
   uint32_t blkno = 0;
-  SeenBlock seen;
+  BlockSnapshot snapshot;
 };
 
 // A fetched page that is to be stored in the cache.
 struct Fill {
   const FillTicket* ticket = nullptr;
   ByteView page;  // If it is empty, the fill is skipped.
-  Need need = Need::kPassing;
+  SlotPriority need = SlotPriority::kEvictable;
   uint8_t marks = 0;  // Marks to set in the slot's heat byte.
 
-  Result<FillOutcome> outcome = FillOutcome::kVoid;
+  Result<FillOutcome> outcome = FillOutcome::kDiscarded;
   std::optional<uint32_t> slot;
 };
 
 class CacheFiles {
  public:
   CacheFiles(Arena arena, int cache_dir_fd, const BlocksFile& blocks, const Residues& residues, const Evictor& evictor,
-             DiskRoom& room, KeptCache& kept)
-      : arena_(arena), cache_dir_fd_(cache_dir_fd), blocks_(blocks), residues_(residues), evictor_(evictor), room_(room),
-        kept_(kept) {}
+             DiskSpaceManager& disk_space, SavedCache& saved)
+      : arena_(arena), cache_dir_fd_(cache_dir_fd), blocks_(blocks), residues_(residues), evictor_(evictor), disk_space_(disk_space),
+        saved_cache_(saved) {}
 
-  Status make_folders();
+  Status make_dirs();
   Status make_tablespace(uint32_t oid, const std::string& location, const std::string& link_path);
-  Status make_database_folder(uint32_t spcnode, uint32_t dbnode);
+  Status make_database_dir(uint32_t spcnode, uint32_t dbnode);
 
   // Creates the files of all forks of a relation with their sizes and limits, and finally sets kFlagResolved, which
   // publishes them to the PostgreSQL processes. A second call changes nothing. An unlogged relation (one with an init
   // fork) gets a copy of `init_pages` as its main fork.
-  Status make_relation_known(const Arena::Named& relation, const ForkSizes& sizes, ByteView init_pages);
+  Status make_relation_known(const Arena::KeyedEntry& relation, const ForkSizes& sizes, ByteView init_pages);
   // Creates the entry and the empty file for a segment of which storage provides `nblocks` blocks.
   Status make_file(const EntryKey& key, uint32_t nblocks);
 
   // Records that all relations that storage has in the database are known. From then on, a file without an entry does
   // not exist, so the relation entries are freed.
-  void finish_database(const EntryKey& database);
+  void mark_database_known(const EntryKey& database);
 
   // Returns the not_modified_since LSN with which to request the ticket's block.
   Lsn not_modified_since(const FillTicket& ticket) const;
-  // Stores a page from storage in the ticket's block. Returns kVoid and changes nothing if the block was written,
+  // Stores a page from storage in the ticket's block. Returns kDiscarded and changes nothing if the block was written,
   // truncated or removed meanwhile, or if the fill is not urgent and no slot is available.
-  Result<FillOutcome> fill(const FillTicket& ticket, ByteView page, Need need);
+  Result<FillOutcome> fill(const FillTicket& ticket, ByteView page, SlotPriority need);
   // Like fill(), for up to IOV_MAX pages. Pages in adjacent slots are written with one system call.
   void fill_all(std::span<Fill> fills);
 
  private:
-  void forget_relation(EntryRef relation) REQUIRES(known_mutex_);
-  Status make_name(const EntryKey& key);
-  std::optional<uint32_t> take_slot(Need need, BlockSlots::Owner owner, Heat heat);
+  void free_relation_entry(EntryRef relation) REQUIRES(relations_mutex_);
+  Status create_empty_file(const EntryKey& key);
+  std::optional<uint32_t> allocate_slot(SlotPriority need, BlockSlots::Owner owner, Heat heat);
   bool claim(const FillTicket& ticket);  // Returns false if the block has changed since the ticket was taken.
   void write_claimed(std::span<Fill> run);
   Status make_unlogged_main(const EntryKey& relation, uint32_t nblocks, ByteView init_pages);
@@ -83,17 +83,17 @@ class CacheFiles {
   // Takes over a relation's blocks from the saved cache. The relation's logged files must already exist. Returns false
   // if the relation is unlogged and must start empty.
   Result<bool> adopt(const EntryKey& relation, bool is_unlogged);
-  void adopt_logged(const KeptRelation& kept);
-  Status adopt_unlogged(const KeptRelation& kept);
+  void adopt_logged(const SavedRelation& saved);
+  Status adopt_unlogged(const SavedRelation& saved);
 
   const Arena arena_;
   const int cache_dir_fd_;
   const BlocksFile& blocks_;
   const Residues& residues_;
   const Evictor& evictor_;
-  DiskRoom& room_;
-  KeptCache& kept_;
-  Mutex known_mutex_;  // Serializes making relations known and forgetting them.
+  DiskSpaceManager& disk_space_;
+  SavedCache& saved_cache_;
+  Mutex relations_mutex_;  // Serializes making relations known and forgetting them.
 };
 
 }  // namespace helium::vfs

@@ -23,7 +23,7 @@ struct CachedBlock {
 
 // One segment file in the cache.
 struct CachedFile {
-  BlockFile what;            // The SLRU segment or relation fork.
+  BlockFile id;            // The SLRU segment or relation fork.
   uint32_t segno = 0;        // Segment number within a fork.
   uint32_t nblocks = 0;      // Current size of this segment file.
   uint32_t first_blkno = 0;  // segno * 131072
@@ -38,19 +38,19 @@ class CacheInspector {
   // visit_files() visits the known files that currently exist. `file` is valid only during the callback. visit_blocks()
   // visits the blocks whose state is not kUntouched.
   void visit_files(const std::function<void(const CachedFile& file)>& visit) const;
-  void visit_blocks(const BlockFile& what, const std::function<void(const CachedBlock&)>& visit) const;
+  void visit_blocks(const BlockFile& target, const std::function<void(const CachedBlock&)>& visit) const;
   // Returns whether the cache has looked up this relation or segment in storage, so that its local files are
   // authoritative.
-  bool is_known(const BlockFile& what) const;
+  bool is_known(const BlockFile& target) const;
   // Returns the fork's size over all segments, as PostgreSQL currently sees it. Returns nothing if the fork does not
   // exist locally or is not known.
-  std::optional<uint32_t> nblocks(const BlockFile& what) const;
+  std::optional<uint32_t> nblocks(const BlockFile& target) const;
   // Returns the contents of a present or zero block. The read is atomic with respect to fills and evictions, but not to
   // a concurrent write by PostgreSQL. Returns kNotFound if the block is not in the cache.
-  Result<Bytes> read_block(const BlockFile& what, uint32_t blkno) const;
+  Result<Bytes> read_block(const BlockFile& target, uint32_t blkno) const;
 
  private:
-  std::optional<uint32_t> blocks_of(EntryRef file) const;
+  std::optional<uint32_t> block_count(EntryRef file) const;
 
   const Arena arena_;
   const BlocksFile& file_;

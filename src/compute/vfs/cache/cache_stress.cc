@@ -7,29 +7,29 @@
 
 namespace helium::vfs {
 
-void CacheStress::drop_all(PageSource& source) {
+void CacheStress::evict_and_compare_all(PageSource& source) {
   constexpr size_t kBatch = 256;
-  std::map<EntryRef, std::vector<Resident>> by_file;
+  std::map<EntryRef, std::vector<ResidentBlock>> by_file;
   for (uint32_t slot = 0; slot < file_.end(); ++slot) {
-    const std::optional<Resident> block = resident_of(arena_, slot);
-    if (!block || !evictor_.may_leave(*block)) continue;
-    std::vector<Resident>& batch = by_file[block->file.ref];
+    const std::optional<ResidentBlock> block = resident_block_in(arena_, slot);
+    if (!block || !evictor_.is_evictable(*block)) continue;
+    std::vector<ResidentBlock>& batch = by_file[block->file.ref];
     batch.push_back(*block);
-    if (batch.size() == kBatch) drop(source, std::exchange(batch, {}));
+    if (batch.size() == kBatch) evict_and_compare(source, std::exchange(batch, {}));
   }
   for (const auto& [file, batch] : by_file)
-    if (!batch.empty()) drop(source, batch);
+    if (!batch.empty()) evict_and_compare(source, batch);
 }
 
-void CacheStress::drop(PageSource& source, const std::vector<Resident>& blocks) {
+void CacheStress::evict_and_compare(PageSource& source, const std::vector<ResidentBlock>& blocks) {
   const EntryKey key = blocks.front().file.key;
   std::vector<uint32_t> blknos;
-  for (const Resident& block : blocks) blknos.push_back(first_blkno(key) + block.blkno);
+  for (const ResidentBlock& block : blocks) blknos.push_back(first_blkno(key) + block.blkno);
   const auto stored = wait_for_pages(source, block_file(key), blknos, evictor_.horizon_lsn());
   for (size_t i = 0; i < blocks.size(); ++i) {
     std::byte local[kBlockSize];
-    // A block that evict() accepts has not been written since may_leave(), because the horizon has not moved.
-    if (!file_.read(blocks[i].seen.slot, local) || !evictor_.evict(blocks[i])) continue;
+    // A block that evict() accepts has not been written since is_evictable(), because the horizon has not moved.
+    if (!file_.read(blocks[i].snapshot.slot, local) || !evictor_.evict(blocks[i])) continue;
     const Result<Bytes>& page = stored.at(blknos[i]);
     if (!page) continue;  // Storage may learn of a drop first. If the file was not dropped, the next read fails.
     const std::optional<std::string> difference = compare_(block_file(key), blknos[i], local, *page);
@@ -38,7 +38,7 @@ void CacheStress::drop(PageSource& source, const std::vector<Resident>& blocks) 
     if (difference->empty()) continue;
     ++differences_;
     log::error("an evicted block differs from the page in storage",
-               {{"file", name_of(key)}, {"blkno", blknos[i]}, {"difference", *difference}, {"lsn", evictor_.horizon_lsn()}});
+               {{"file", cache_path_of(key)}, {"blkno", blknos[i]}, {"difference", *difference}, {"lsn", evictor_.horizon_lsn()}});
   }
 }
 

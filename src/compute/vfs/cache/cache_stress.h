@@ -2,7 +2,7 @@
 // fetched from storage.
 //
 // Errors: A difference is logged and counted.
-// Threads: The eviction thread calls drop_all(), which waits for storage.
+// Threads: The eviction thread calls evict_and_compare_all(), which waits for storage.
 
 #pragma once
 
@@ -19,11 +19,11 @@ class CacheStress {
   CacheStress(Arena arena, const BlocksFile& file, Evictor& evictor, ComparePages compare)
       : arena_(arena), file_(file), evictor_(evictor), compare_(std::move(compare)) {}
 
-  void drop_all(PageSource& source);
+  void evict_and_compare_all(PageSource& source);
   void add_metrics(CacheMetrics& metrics) const;
 
  private:
-  void drop(PageSource& source, const std::vector<Resident>& blocks);  // The blocks belong to one file.
+  void evict_and_compare(PageSource& source, const std::vector<ResidentBlock>& blocks);  // The blocks belong to one file.
 
   const Arena arena_;
   const BlocksFile& file_;

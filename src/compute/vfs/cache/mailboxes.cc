@@ -12,7 +12,7 @@
 namespace helium::vfs {
 namespace {
 
-constexpr std::chrono::milliseconds kAsksAgainWithin{250};
+constexpr std::chrono::milliseconds kRetryWindow{250};
 
 }  // namespace
 
@@ -36,34 +36,34 @@ std::optional<MailRequest> Mailboxes::take() {
       const bool is_backup = kind == MailKind::kFetchForBackup;
       const MailRequest request{{slot_index, posted.ticket(), is_backup},
                                 is_backup ? MailKind::kFetch : kind,
-                                {slot.entry.load(), slot.life.load()},
+                                {slot.entry.load(), slot.incarnation.load()},
                                 slot.blkno.load()};
       // The fields read above are consistent only if the mail word has not changed.
       if (!slot.mail.compare_exchange_strong(raw, MailWord::make(posted.ticket(), MailState::kTaken).raw)) continue;
-      if (bits != 0 && header.workers_asleep.load() != 0) futex_wake(header.doorbell, 1);
-      note_taken(request);
+      if (bits != 0 && header.workers_asleep.load() != 0) futex_wake(header.request_seq, 1);
+      record_wait(request);
       return request;
     }
   }
   return std::nullopt;
 }
 
-void Mailboxes::note_taken(const MailRequest& request) {
+void Mailboxes::record_wait(const MailRequest& request) {
   const MutexLock lock(mutex_);
   const Clock::time_point now = Clock::now();
   ++requests_;
   if (waits_.size() <= request.from.slot) waits_.resize(request.from.slot + 1);
   Wait& wait = waits_[request.from.slot];
-  const bool goes_on = now < wait.goes_on_until && request.kind == wait.request.kind && request.blkno == wait.request.blkno;
-  wait = {request, arena_.slot(request.from.slot).pid.load(), goes_on ? wait.since : now, {}};
+  const bool is_retry = now < wait.retry_deadline && request.kind == wait.request.kind && request.blkno == wait.request.blkno;
+  wait = {request, arena_.slot(request.from.slot).pid.load(), is_retry ? wait.since : now, {}};
 }
 
 std::map<uint32_t, std::vector<BlockRange>> Mailboxes::take_hints() {
   ArenaHeader& header = arena_.header();
   std::map<uint32_t, std::vector<BlockRange>> by_entry;
-  for (auto& place : header.hints) {
-    if (place.load(std::memory_order_relaxed) == 0) continue;
-    const uint64_t hint = place.exchange(0);
+  for (auto& hint_slot : header.hints) {
+    if (hint_slot.load(std::memory_order_relaxed) == 0) continue;
+    const uint64_t hint = hint_slot.exchange(0);
     const auto entry = static_cast<uint32_t>(hint >> 32);
     if (entry != 0 && entry < header.entries_used.load())
       by_entry[entry].push_back(BlockRange::unpack(static_cast<uint32_t>(hint)));
@@ -79,7 +79,7 @@ void Mailboxes::reply(const Waiter& waiter, int error) {
     const MutexLock lock(mutex_);
     if (!slot.mail.compare_exchange_strong(taken, done)) return;
     Wait& wait = waits_[waiter.slot];
-    if (error == EAGAIN) wait.goes_on_until = Clock::now() + kAsksAgainWithin;
+    if (error == EAGAIN) wait.retry_deadline = Clock::now() + kRetryWindow;
     else if (wait.request.kind == MailKind::kFetch)
       fetches_.add(static_cast<uint64_t>((Clock::now() - wait.since) / std::chrono::microseconds(1)));
   }
@@ -100,21 +100,21 @@ void Mailboxes::reap_dead_processes() {
 
 ProcessWait Mailboxes::describe(const Wait& wait, Clock::time_point now) const {
   const MailRequest& request = wait.request;
-  const auto is = [&](WaitKind kind, std::string what) {
-    return ProcessWait{wait.pid, kind, std::move(what), wait.since, std::chrono::duration<double>(now - wait.since).count()};
+  const auto make_wait = [&](WaitKind kind, std::string description) {
+    return ProcessWait{wait.pid, kind, std::move(description), wait.since, std::chrono::duration<double>(now - wait.since).count()};
   };
   const EntryKey key =
-      request.entry.index < arena_.header().entries_used.load() ? arena_.named(request.entry.index).key : EntryKey();
+      request.entry.index < arena_.header().entries_used.load() ? arena_.keyed_entry(request.entry.index).key : EntryKey();
   switch (request.kind) {
-    case MailKind::kResolve: return is(WaitKind::kPage, fmt::format("the size of relation {}/{}", key.dbnode, key.relnode));
-    case MailKind::kList: return is(WaitKind::kPage, fmt::format("the relations of database {}", key.dbnode));
+    case MailKind::kResolve: return make_wait(WaitKind::kPage, fmt::format("the size of relation {}/{}", key.dbnode, key.relnode));
+    case MailKind::kList: return make_wait(WaitKind::kPage, fmt::format("the relations of database {}", key.dbnode));
     case MailKind::kFetch:
-      return is(WaitKind::kPage, fmt::format("block {} of {}", BlockRange::unpack(request.blkno).first,
-                                             is_file(key) ? name_of(key) : "a removed file"));
+      return make_wait(WaitKind::kPage, fmt::format("block {} of {}", BlockRange::unpack(request.blkno).first,
+                                             is_file(key) ? cache_path_of(key) : "a removed file"));
     case MailKind::kTemporary:
-    case MailKind::kRoom: return is(WaitKind::kRoom, "free disk space");
-    case MailKind::kSlot: return is(WaitKind::kRoom, "free space in the cache");
-    default: return is(WaitKind::kWal, "a WAL segment");
+    case MailKind::kDiskSpace: return make_wait(WaitKind::kDiskSpace, "free disk space");
+    case MailKind::kSlot: return make_wait(WaitKind::kDiskSpace, "free space in the cache");
+    default: return make_wait(WaitKind::kWal, "a WAL segment");
   }
 }
 
@@ -129,8 +129,8 @@ void Mailboxes::add_metrics(CacheMetrics& metrics) const {
   metrics.fetches = fetches_;
   for (const Wait& wait : waits_) {
     const ProcessSlot& slot = arena_.slot(wait.request.from.slot);
-    const bool is_open = slot.mail.load() == MailWord::make(wait.request.from.ticket, MailState::kTaken).raw;
-    if (wait.pid != 0 && slot.pid.load() == wait.pid && (is_open || now < wait.goes_on_until))
+    const bool is_pending = slot.mail.load() == MailWord::make(wait.request.from.ticket, MailState::kTaken).raw;
+    if (wait.pid != 0 && slot.pid.load() == wait.pid && (is_pending || now < wait.retry_deadline))
       metrics.waits.push_back(describe(wait, now));
   }
   std::ranges::sort(metrics.waits, {}, &ProcessWait::since);

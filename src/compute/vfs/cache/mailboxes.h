@@ -58,9 +58,9 @@ class Mailboxes {
     MailRequest request;
     uint32_t pid = 0;
     Clock::time_point since;
-    Clock::time_point goes_on_until;  // After EAGAIN, a retry before this time continues the same wait.
+    Clock::time_point retry_deadline;  // After EAGAIN, a retry before this time continues the same wait.
   };
-  void note_taken(const MailRequest& request);
+  void record_wait(const MailRequest& request);
   ProcessWait describe(const Wait& wait, Clock::time_point now) const;
 
   const Arena arena_;

@@ -14,21 +14,21 @@
 namespace helium::vfs {
 namespace {
 
-constexpr std::chrono::seconds kOutboxPatience{60};
-constexpr std::chrono::microseconds kOutboxTick{20'000};
+constexpr std::chrono::seconds kOutboxTimeout{60};
+constexpr std::chrono::microseconds kOutboxPollInterval{20'000};
 
 }  // namespace
 
-Status Outbox::wait_done(const std::stop_token& stop) {
-  const auto deadline = std::chrono::steady_clock::now() + kOutboxPatience;
-  for (uint32_t done; (done = header_.outbox.done.load()) != header_.outbox.asked.load();) {
+Status Outbox::wait_for_completion(const std::stop_token& stop) {
+  const auto deadline = std::chrono::steady_clock::now() + kOutboxTimeout;
+  for (uint32_t done; (done = header_.outbox.done.load()) != header_.outbox.requested.load();) {
     if (stop.stop_requested()) return fail(ErrorCode::kCanceled, "the compute is stopping");
-    const uint32_t wal_writer = header_.errand_pids[0].load();  // 0 until the WAL writer first sleeps.
+    const uint32_t wal_writer = header_.task_runner_pids[0].load();  // 0 until the WAL writer first sleeps.
     const auto pid = static_cast<pid_t>(wal_writer);
-    const bool is_gone = pid > 1 && (has_ended({wal_writer, 0}) || kill(pid, SIGURG) != 0);
-    if (is_gone || std::chrono::steady_clock::now() > deadline)
+    const bool has_wal_writer_exited = pid > 1 && (has_exited({wal_writer, 0}) || kill(pid, SIGURG) != 0);
+    if (has_wal_writer_exited || std::chrono::steady_clock::now() > deadline)
       return fail(ErrorCode::kUnavailable, "PostgreSQL's WAL writer does not respond");
-    futex_wait(header_.outbox.done, done, kOutboxTick.count());
+    futex_wait(header_.outbox.done, done, kOutboxPollInterval.count());
   }
   return {};
 }
@@ -45,11 +45,11 @@ Status Outbox::write(std::span<const Bytes> messages) {
 
 Result<Lsn> Outbox::run(OutboxTask task, std::span<const Bytes> messages, const std::stop_token& stop) {
   const MutexLock lock(mutex_);
-  HELIUM_TRY(wait_done(stop));
+  HELIUM_TRY(wait_for_completion(stop));
   HELIUM_TRY(write(messages));
   header_.outbox.task.store(task);
-  header_.outbox.asked.fetch_add(1);
-  HELIUM_TRY(wait_done(stop));
+  header_.outbox.requested.fetch_add(1);
+  HELIUM_TRY(wait_for_completion(stop));
   const Lsn lsn(header_.outbox.lsn.load());
   if (!lsn.is_valid()) return fail(ErrorCode::kUnavailable, "PostgreSQL's WAL writer could not execute the agent's task");
   return lsn;
@@ -61,7 +61,7 @@ Result<Lsn> Outbox::copy_position(const std::stop_token& stop) {
   while (true) {
     Result<Lsn> lsn = run(OutboxTask::kCopyPosition, {}, stop);
     if (lsn || stop.stop_requested() || std::chrono::steady_clock::now() > deadline) return lsn;
-    std::this_thread::sleep_for(kOutboxTick);
+    std::this_thread::sleep_for(kOutboxPollInterval);
   }
 }
 

@@ -26,7 +26,7 @@ class Outbox {
 
   // Inserts one logical message record for each element, which is the record's main data. Returns a committed LSN after
   // the last record.
-  Result<Lsn> deliver(std::span<const Bytes> messages, const std::stop_token& stop) { return run(OutboxTask::kDeliver, messages, stop); }
+  Result<Lsn> insert_messages(std::span<const Bytes> messages, const std::stop_token& stop) { return run(OutboxTask::kDeliver, messages, stop); }
   // Returns a committed LSN to use as copied_lsn (common/pg/page/page_message.h) for pages that are copied from now on.
   Result<Lsn> copy_position(const std::stop_token& stop);
   // Makes PostgreSQL write its statistics to files (preload/postgres/statistics.h).
@@ -35,7 +35,7 @@ class Outbox {
  private:
   Result<Lsn> run(OutboxTask task, std::span<const Bytes> messages, const std::stop_token& stop);
   Status write(std::span<const Bytes> messages);
-  Status wait_done(const std::stop_token& stop);
+  Status wait_for_completion(const std::stop_token& stop);
 
   ArenaHeader& header_;
   const int cache_dir_fd_;

@@ -4,37 +4,37 @@
 
 namespace helium::vfs {
 
-BlockRange ReadStreams::on_miss(BlockRange read, uint32_t most) {
+BlockRange ReadStreams::on_miss(BlockRange read, uint32_t max_blocks) {
   const auto stream = std::ranges::find_if(streams_, [read](const Stream& each) {
     // Multi-block reads may arrive out of order, so they may leave a gap. Single-block reads that are merely close do
     // not start a stream.
-    const uint32_t gap = each.has_begun || (each.last.count > 1 && read.count > 1) ? kGapMax : 0;
+    const uint32_t gap = each.is_sequential || (each.last.count > 1 && read.count > 1) ? kGapMax : 0;
     return read.first >= each.last.end() && read.first <= each.last.end() + gap;
   });
-  if (stream != streams_.end() && most != 0) return advance(stream, read.end(), most);
-  remember({read, false});
+  if (stream != streams_.end() && max_blocks != 0) return advance(stream, read.end(), max_blocks);
+  add_stream({read, false});
   return {};
 }
 
-BlockRange ReadStreams::on_reached(uint32_t blkno, uint32_t most) {
+BlockRange ReadStreams::on_prefetch_hit(uint32_t blkno, uint32_t max_blocks) {
   const auto stream = std::ranges::find_if(
-      streams_, [blkno](const Stream& each) { return each.has_begun && blkno >= each.last.middle() && blkno < each.last.end(); });
-  return stream == streams_.end() || most == 0 ? BlockRange() : advance(stream, stream->last.end(), most);
+      streams_, [blkno](const Stream& each) { return each.is_sequential && blkno >= each.last.middle() && blkno < each.last.end(); });
+  return stream == streams_.end() || max_blocks == 0 ? BlockRange() : advance(stream, stream->last.end(), max_blocks);
 }
 
-BlockRange ReadStreams::advance(std::vector<Stream>::iterator stream, uint32_t from, uint32_t most) {
-  const BlockRange window{from, std::min(std::max(2 * stream->last.count, kFirstWindow), most)};
+BlockRange ReadStreams::advance(std::vector<Stream>::iterator stream, uint32_t from, uint32_t max_blocks) {
+  const BlockRange window{from, std::min(std::max(2 * stream->last.count, kFirstWindow), max_blocks)};
   streams_.erase(stream);
-  remember({window, true});
+  add_stream({window, true});
   return window;
 }
 
 // Streams and isolated misses are limited separately, so point reads cannot displace a concurrent scan.
-void ReadStreams::remember(Stream stream) {
+void ReadStreams::add_stream(Stream stream) {
   streams_.insert(streams_.begin(), stream);
-  size_t alike = 0;
+  size_t same_kind = 0;
   for (auto each = streams_.begin(); each != streams_.end(); ++each) {
-    if (each->has_begun != stream.has_begun || ++alike <= kStreamsMax) continue;
+    if (each->is_sequential != stream.is_sequential || ++same_kind <= kStreamsMax) continue;
     streams_.erase(each);
     return;
   }

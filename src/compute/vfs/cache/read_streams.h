@@ -4,7 +4,7 @@
 // I/O workers share one. A stream begins when a miss directly follows another miss. Each readahead window is twice as
 // large as the previous one, and is requested when the middle of the previous one is read.
 //
-// Unit: Blocks. The parameter `most` limits the size of a window. An empty window means that nothing is to be
+// Unit: Blocks. The parameter `max_blocks` limits the size of a window. An empty window means that nothing is to be
 // prefetched.
 // Threads: Not thread-safe.
 
@@ -25,17 +25,17 @@ class ReadStreams {
   static constexpr size_t kStreamsMax = 16;
 
   // Reports a read of blocks that have not been requested from storage. Returns the window to prefetch.
-  BlockRange on_miss(BlockRange read, uint32_t most);
+  BlockRange on_miss(BlockRange read, uint32_t max_blocks);
   // Reports a read of a block that has already been requested. Returns the window to prefetch.
-  BlockRange on_reached(uint32_t blkno, uint32_t most);
+  BlockRange on_prefetch_hit(uint32_t blkno, uint32_t max_blocks);
 
  private:
   struct Stream {
     BlockRange last;  // The last window, or the miss if the stream has not begun.
-    bool has_begun = false;
+    bool is_sequential = false;
   };
-  BlockRange advance(std::vector<Stream>::iterator stream, uint32_t from, uint32_t most);
-  void remember(Stream stream);
+  BlockRange advance(std::vector<Stream>::iterator stream, uint32_t from, uint32_t max_blocks);
+  void add_stream(Stream stream);
 
   std::vector<Stream> streams_;  // Most recent first.
 };

@@ -10,75 +10,75 @@
 namespace helium::vfs {
 namespace {
 
-constexpr std::chrono::milliseconds kSleep{500};
-constexpr std::chrono::milliseconds kHouse{2000};
-constexpr std::chrono::milliseconds kHouseWhenFull{200};
+constexpr std::chrono::milliseconds kIdleSleep{500};
+constexpr std::chrono::milliseconds kMaintenanceInterval{2000};
+constexpr std::chrono::milliseconds kMaintenanceIntervalWhenFull{200};
 
-int errno_of(Room room) { return room == Room::kThere ? 0 : room == Room::kSoon ? EAGAIN : ENOSPC; }
+int errno_of(SpaceStatus status) { return status == SpaceStatus::kAvailable ? 0 : status == SpaceStatus::kSoon ? EAGAIN : ENOSPC; }
 
 }  // namespace
 
 void RequestServer::start(PageSource* source) {
-  names_.start(source);
-  blocks_.start(source);
-  for (int i = 0; i < workers_; ++i) threads_.emplace_back([this] { work(); });
+  resolver_.start(source);
+  fetcher_.start(source);
+  for (int i = 0; i < workers_; ++i) threads_.emplace_back([this] { run_worker(); });
 }
 
 void RequestServer::stop() {
   if (threads_.empty()) return;
   stopping_.store(true);
-  arena_.header().doorbell.fetch_add(1);
-  futex_wake(arena_.header().doorbell, workers_);
+  arena_.header().request_seq.fetch_add(1);
+  futex_wake(arena_.header().request_seq, workers_);
   for (std::thread& thread : threads_) thread.join();
   threads_.clear();
-  while (!names_.is_idle() || !blocks_.is_idle()) std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  while (!resolver_.is_idle() || !fetcher_.is_idle()) std::this_thread::sleep_for(std::chrono::milliseconds(1));
 }
 
-void RequestServer::work() {
+void RequestServer::run_worker() {
   ArenaHeader& header = arena_.header();
-  auto kept = std::chrono::steady_clock::now(), released = kept;
+  auto last_maintenance = std::chrono::steady_clock::now(), last_release = last_maintenance;
   while (!stopping_.load()) {
-    turns_.fetch_add(1, std::memory_order_relaxed);
-    const uint32_t bell = header.doorbell.load();
+    iterations_.fetch_add(1, std::memory_order_relaxed);
+    const uint32_t last_seq = header.request_seq.load();
     const auto now = std::chrono::steady_clock::now();
-    if (now - kept > (header.disk_full.load() != 0 ? kHouseWhenFull : kHouse)) {
-      kept = now;
-      mail_.reap_dead_processes();
-      room_.look();
+    if (now - last_maintenance > (header.disk_full.load() != 0 ? kMaintenanceIntervalWhenFull : kMaintenanceInterval)) {
+      last_maintenance = now;
+      mailboxes_.reap_dead_processes();
+      disk_space_.run_maintenance();
     }
-    if (now - released >= BlockFetcher::kOverdue) {
-      released = now;
-      blocks_.release_overdue();
+    if (now - last_release >= BlockFetcher::kOverdue) {
+      last_release = now;
+      fetcher_.release_overdue();
     }
     // Alternate between requests, hints and jobs, so that none of them starves.
-    const std::optional<MailRequest> request = mail_.take();
+    const std::optional<MailRequest> request = mailboxes_.take();
     if (request) handle(*request);
-    take_hints();
+    dispatch_hints();
     if (run_job() || request) continue;
-    const std::chrono::microseconds sleep = blocks_.is_idle() ? kSleep : BlockFetcher::kOverdue;
+    const std::chrono::microseconds sleep = fetcher_.is_idle() ? kIdleSleep : BlockFetcher::kOverdue;
     header.workers_asleep.fetch_add(1);
-    if (!stopping_.load()) futex_wait(header.doorbell, bell, static_cast<uint32_t>(sleep.count()));
+    if (!stopping_.load()) futex_wait(header.request_seq, last_seq, static_cast<uint32_t>(sleep.count()));
     header.workers_asleep.fetch_sub(1);
   }
 }
 
-void RequestServer::take_hints() {
-  for (auto& [entry, hints] : mail_.take_hints())
-    if (const Arena::Named file = arena_.named(entry); file.ref && is_file(file.key)) blocks_.take_hints(file, std::move(hints));
+void RequestServer::dispatch_hints() {
+  for (auto& [entry, hints] : mailboxes_.take_hints())
+    if (const Arena::KeyedEntry file = arena_.keyed_entry(entry); file.ref && is_file(file.key)) fetcher_.handle_hints(file, std::move(hints));
 }
 
-void RequestServer::post(NameResolver::Job job) {
+void RequestServer::post(RelationResolver::Job job) {
   {
     const MutexLock lock(mutex_);
     jobs_.push_back(std::move(job));
   }
-  arena_.ring_doorbell();
+  arena_.notify_workers();
 }
 
 bool RequestServer::run_job() {
   MutexLock lock(mutex_);
   if (jobs_.empty()) return false;
-  const NameResolver::Job job = std::move(jobs_.front());
+  const RelationResolver::Job job = std::move(jobs_.front());
   jobs_.pop_front();
   lock.unlock();
   job();
@@ -86,47 +86,47 @@ bool RequestServer::run_job() {
 }
 
 void RequestServer::handle(const MailRequest& request) {
-  if (request.kind == MailKind::kRoom)
-    return mail_.reply(request.from, errno_of(room_.make_room_to_grow(uint64_t{request.blkno} * kBlockSize)));
+  if (request.kind == MailKind::kDiskSpace)
+    return mailboxes_.reply(request.from, errno_of(disk_space_.free_space_for_file(uint64_t{request.blkno} * kBlockSize)));
   if (request.kind == MailKind::kTemporary)
-    return mail_.reply(request.from, errno_of(temporary_.grant(uint64_t{request.blkno} * kBlockSize)));
+    return mailboxes_.reply(request.from, errno_of(temporary_files_.grant(uint64_t{request.blkno} * kBlockSize)));
   if (request.kind == MailKind::kSlot)
-    return mail_.reply(request.from, errno_of(room_.make_slot(std::min(Need{request.blkno}, Need::kStaying))));
+    return mailboxes_.reply(request.from, errno_of(disk_space_.free_slot_for(std::min(SlotPriority{request.blkno}, SlotPriority::kUnevictable))));
   if (request.kind == MailKind::kWalToRead || request.kind == MailKind::kWalToArchive) {
-    const auto answer = [this, from = request.from](int error) { mail_.reply(from, error); };
+    const auto respond = [this, from = request.from](int error) { mailboxes_.reply(from, error); };
     const WalRequestHandler* handler = wal_handler_.load();
-    return handler == nullptr ? answer(0) : (*handler)({request.blkno, request.kind == MailKind::kWalToArchive, answer});
+    return handler == nullptr ? respond(0) : (*handler)({request.blkno, request.kind == MailKind::kWalToArchive, respond});
   }
   // PostgreSQL runs user code, so values from shared memory are validated before the agent uses them.
-  if (request.entry.index >= arena_.header().entries_used.load()) return mail_.reply(request.from, EINVAL);
-  const Arena::Named what = arena_.named(request.entry.index);
+  if (request.entry.index >= arena_.header().entries_used.load()) return mailboxes_.reply(request.from, EINVAL);
+  const Arena::KeyedEntry target = arena_.keyed_entry(request.entry.index);
   // The entry was removed. The process checks again.
-  if (what.ref != request.entry) return mail_.reply(request.from, 0);
+  if (target.ref != request.entry) return mailboxes_.reply(request.from, 0);
   switch (request.kind) {
     case MailKind::kResolve:
-      if (what.key.kind == EntryKind::kRelation) return names_.make_known(request.from, what);
+      if (target.key.kind == EntryKind::kRelation) return resolver_.make_known(request.from, target);
       break;
     case MailKind::kList:
-      if (what.key.kind == EntryKind::kDatabase) return names_.make_known(request.from, what);
+      if (target.key.kind == EntryKind::kDatabase) return resolver_.make_known(request.from, target);
       break;
     case MailKind::kFetch:
-      if (is_file(what.key)) return blocks_.fetch(request.from, what, BlockRange::unpack(request.blkno));
+      if (is_file(target.key)) return fetcher_.fetch(request.from, target, BlockRange::unpack(request.blkno));
       break;
     case MailKind::kFetchForBackup:
     case MailKind::kSlot:
     case MailKind::kWalToRead:
     case MailKind::kWalToArchive:
     case MailKind::kTemporary:
-    case MailKind::kRoom: break;
+    case MailKind::kDiskSpace: break;
   }
-  mail_.reply(request.from, EINVAL);
+  mailboxes_.reply(request.from, EINVAL);
 }
 
 void RequestServer::add_metrics(CacheMetrics& metrics) const {
-  metrics.worker_turns = turns_.load(std::memory_order_relaxed);
-  mail_.add_metrics(metrics);
-  names_.add_metrics(metrics);
-  blocks_.add_metrics(metrics);
+  metrics.worker_iterations = iterations_.load(std::memory_order_relaxed);
+  mailboxes_.add_metrics(metrics);
+  resolver_.add_metrics(metrics);
+  fetcher_.add_metrics(metrics);
 }
 
 }  // namespace helium::vfs

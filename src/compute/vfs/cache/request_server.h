@@ -1,6 +1,6 @@
 // RequestServer runs the worker threads that serve the mailbox requests of the PostgreSQL processes.
 //
-// It dispatches lookups to NameResolver, block reads to BlockFetcher, and requests for space to DiskRoom. No worker
+// It dispatches lookups to RelationResolver, block reads to BlockFetcher, and requests for space to DiskSpaceManager. No worker
 // waits for storage.
 //
 // Ownership: The objects passed in, including the source, must outlive it.
@@ -16,9 +16,9 @@
 
 #include "common/base/threads/mutex.h"
 #include "compute/vfs/cache/block_fetcher.h"
-#include "compute/vfs/eviction/disk_room.h"
+#include "compute/vfs/eviction/disk_space_manager.h"
 #include "compute/vfs/cache/mailboxes.h"
-#include "compute/vfs/cache/name_resolver.h"
+#include "compute/vfs/cache/relation_resolver.h"
 #include "compute/vfs/cache/temporary_files.h"
 #include "compute/vfs/shared/wal_request.h"
 
@@ -26,8 +26,8 @@ namespace helium::vfs {
 
 class RequestServer {
  public:
-  RequestServer(Arena arena, CacheFiles& files, DiskRoom& room, TemporaryFiles& temporary, int workers)
-      : arena_(arena), files_(files), room_(room), temporary_(temporary), workers_(workers) {}
+  RequestServer(Arena arena, CacheFiles& files, DiskSpaceManager& disk_space, TemporaryFiles& temporary, int workers)
+      : arena_(arena), files_(files), disk_space_(disk_space), temporary_files_(temporary), workers_(workers) {}
   ~RequestServer() { stop(); }
 
   void start(PageSource* source);
@@ -36,27 +36,27 @@ class RequestServer {
   void add_metrics(CacheMetrics& metrics) const;
 
  private:
-  void work();
+  void run_worker();
   void handle(const MailRequest& request);
-  void take_hints();
-  void post(NameResolver::Job job);
+  void dispatch_hints();
+  void post(RelationResolver::Job job);
   bool run_job();  // Returns false if there is no job.
 
   const Arena arena_;
   CacheFiles& files_;
-  DiskRoom& room_;
-  TemporaryFiles& temporary_;
+  DiskSpaceManager& disk_space_;
+  TemporaryFiles& temporary_files_;
   const int workers_;
-  Mailboxes mail_{arena_};
-  NameResolver names_{arena_, files_, mail_, [this](NameResolver::Job job) { post(std::move(job)); }};
-  BlockFetcher blocks_{arena_, files_, room_, mail_};
+  Mailboxes mailboxes_{arena_};
+  RelationResolver resolver_{arena_, files_, mailboxes_, [this](RelationResolver::Job job) { post(std::move(job)); }};
+  BlockFetcher fetcher_{arena_, files_, disk_space_, mailboxes_};
   std::atomic<const WalRequestHandler*> wal_handler_ = nullptr;
   std::vector<std::thread> threads_;
   std::atomic<bool> stopping_ = false;
-  std::atomic<uint64_t> turns_ = 0;
+  std::atomic<uint64_t> iterations_ = 0;
 
   Mutex mutex_;
-  std::deque<NameResolver::Job> jobs_ GUARDED_BY(mutex_);  // It has at most one job for each pending lookup.
+  std::deque<RelationResolver::Job> jobs_ GUARDED_BY(mutex_);  // It has at most one job for each pending lookup.
 };
 
 }  // namespace helium::vfs

@@ -16,19 +16,19 @@ TEST(ReadStreams, TheNextWindowIsDueAtTheMiddleAndTwiceAsLarge) {
   ReadStreams streams;
   EXPECT_EQ(streams.on_miss({0, 1}, 20).count, 0u);
   EXPECT_EQ(streams.on_miss({1, 1}, 20), (BlockRange{2, 8}));
-  EXPECT_EQ(streams.on_reached(5, 20).count, 0u);
-  EXPECT_EQ(streams.on_reached(6, 20), (BlockRange{10, 16}));
-  EXPECT_EQ(streams.on_reached(7, 20).count, 0u);
-  EXPECT_EQ(streams.on_reached(18, 0).count, 0u);
+  EXPECT_EQ(streams.on_prefetch_hit(5, 20).count, 0u);
+  EXPECT_EQ(streams.on_prefetch_hit(6, 20), (BlockRange{10, 16}));
+  EXPECT_EQ(streams.on_prefetch_hit(7, 20).count, 0u);
+  EXPECT_EQ(streams.on_prefetch_hit(18, 0).count, 0u);
   EXPECT_EQ(streams.on_miss({30, 1}, 20), (BlockRange{31, 20})) << "over a gap";
 }
 
-TEST(ReadStreams, PointReadsBeginNoStreamAndEndNone) {
+TEST(ReadStreams, PointReadsNeitherStartNorEndAStream) {
   ReadStreams streams;
   streams.on_miss({0, 1}, 64);
   streams.on_miss({1, 1}, 64);
   for (uint32_t blkno = 1000; blkno < 2000; blkno += 2) ASSERT_EQ(streams.on_miss({blkno, 1}, 64).count, 0u);
-  EXPECT_EQ(streams.on_reached(6, 64).count, 16u);
+  EXPECT_EQ(streams.on_prefetch_hit(6, 64).count, 16u);
 }
 
 TEST(ReadStreams, WorkersOfAParallelScanSeldomMiss) {
@@ -41,7 +41,7 @@ TEST(ReadStreams, WorkersOfAParallelScanSeldomMiss) {
       const uint32_t own = step / kWorkers, blkno = (own / chunk * kWorkers + step % kWorkers) * chunk + own % chunk;
       BlockRange window;
       if (!asked[blkno]) window = streams.on_miss({blkno, 1}, 256);
-      else if (marked[blkno]) window = streams.on_reached(blkno, 256);
+      else if (marked[blkno]) window = streams.on_prefetch_hit(blkno, 256);
       misses += !asked[blkno];
       asked[blkno] = true;
       uint32_t middle = window.middle();
@@ -64,7 +64,7 @@ TEST(LatencyHistogram, PercentilesAreBoundsOfBuckets) {
 
 class ColdReads : public Preload {
  protected:
-  using Question = DirectorySource::Question;
+  using Question = DirectorySource::RequestKind;
 
   ColdReads() {
     options_.workers = 1;  // If the only worker ever waited, all requests would stall.
@@ -73,11 +73,11 @@ class ColdReads : public Preload {
   void SetUp() override {
     Preload::SetUp();
     put_remote("base/5/400", 1000, 'a');
-    source_->schedule = [this](Question question, const DirectorySource::Answer& answer) {
+    source_->schedule = [this](Question kind, const DirectorySource::Responder& response) {
       MutexLock lock(mutex_);
-      if (stalled_.contains(question)) return held_.push_back(answer);
+      if (stalled_.contains(kind)) return held_.push_back(response);
       lock.unlock();
-      answer();
+      response();
     };
     // The lock in metrics() also orders the change above before the worker's use.
     EXPECT_EQ(cache_->metrics().requests, 0u);
@@ -86,9 +86,9 @@ class ColdReads : public Preload {
     release();
     Preload::TearDown();
   }
-  void stall(std::set<Question> questions) {
+  void stall(std::set<Question> kinds) {
     const MutexLock lock(mutex_);
-    stalled_ = std::move(questions);
+    stalled_ = std::move(kinds);
   }
   size_t held() {
     const MutexLock lock(mutex_);
@@ -97,11 +97,11 @@ class ColdReads : public Preload {
   void release() {
     stall({});
     MutexLock lock(mutex_);
-    const std::vector<DirectorySource::Answer> responses = std::exchange(held_, {});
+    const std::vector<DirectorySource::Responder> responses = std::exchange(held_, {});
     lock.unlock();
     for (const auto& respond : responses) respond();
   }
-  static bool soon(const std::function<bool()>& condition) {
+  static bool eventually(const std::function<bool()>& condition) {
     for (int i = 0; i < 30'000; ++i, usleep(1000))
       if (condition()) return true;
     return false;
@@ -113,45 +113,45 @@ class ColdReads : public Preload {
  private:
   Mutex mutex_;
   std::set<Question> stalled_ GUARDED_BY(mutex_);
-  std::vector<DirectorySource::Answer> held_ GUARDED_BY(mutex_);
+  std::vector<DirectorySource::Responder> held_ GUARDED_BY(mutex_);
 };
 
-TEST_F(ColdReads, TheNextWindowComesBeforeAnybodyMissesIt) {
+TEST_F(ColdReads, NextWindowIsPrefetchedBeforeAMiss) {
   Program p = program();
-  const std::string fd = opened(p, "base/5/400");
+  const std::string fd = open_in(p, "base/5/400");
   read(p, fd, 0, 2);
-  EXPECT_TRUE(soon([&] { return cache_->metrics().blocks_filled == 10; }));
+  EXPECT_TRUE(eventually([&] { return cache_->metrics().blocks_filled == 10; }));
   read(p, fd, 2, 7);
-  EXPECT_TRUE(soon([&] { return cache_->metrics().blocks_filled == 26; }));
+  EXPECT_TRUE(eventually([&] { return cache_->metrics().blocks_filled == 26; }));
   read(p, fd, 0, 3);
   const CacheMetrics metrics = cache_->metrics();
   EXPECT_EQ(metrics.fetches.count(), 2u);
   EXPECT_EQ(metrics.misses, 7u);
   EXPECT_EQ(metrics.hits, 3u);
   read(p, fd, 7, 1000);
-  EXPECT_LT(cache_->metrics().blocks_wanted, 250u);
+  EXPECT_LT(cache_->metrics().blocks_awaited, 250u);
 }
 
-TEST_F(ColdReads, ACallAsksOnceAndItsFillSparesWhatWasWrittenMeanwhile) {
+TEST_F(ColdReads, OneReadSendsOneRequestAndItsFillSkipsWrittenBlocks) {
   Program reader = program(), writer = program();
-  const std::string r = opened(reader, "base/5/400"), w = opened(writer, "base/5/400");
+  const std::string r = open_in(reader, "base/5/400"), w = open_in(writer, "base/5/400");
   stall({Question::kAwaited});
   reader.send("read " + r + " 0 5");
-  EXPECT_TRUE(soon([&] { return held() == 1; }));
+  EXPECT_TRUE(eventually([&] { return held() == 1; }));
   EXPECT_EQ(writer("write " + w + " 2 77"), "8192");
   release();
   EXPECT_EQ(reader.receive(), "40960 97 98 77 100 101");
   EXPECT_EQ(cache_->metrics().fetches.count(), 1u);
 }
 
-TEST_F(ColdReads, WhatIsFetchedAheadIsBoundedAndHoldsNobodyUp) {
+TEST_F(ColdReads, PrefetchIsBoundedAndDelaysNoReader) {
   Program p = program();
-  const std::string fd = opened(p, "base/5/400");
-  stall({Question::kAhead});
+  const std::string fd = open_in(p, "base/5/400");
+  stall({Question::kPrefetch});
   for (int i = 0; i < 100; ++i) p(fmt::format("advise {} {}", fd, 2 * i));
   read(p, fd, 900, 901);
   read(p, fd, 0, 1);
-  EXPECT_TRUE(soon([&] { return cache_->metrics().blocks_readahead >= 64; }));
+  EXPECT_TRUE(eventually([&] { return cache_->metrics().blocks_readahead >= 64; }));
   EXPECT_EQ(cache_->metrics().blocks_readahead, 64u) << "an eighth of the cache";
   failing_ = true;
   release();
@@ -159,21 +159,21 @@ TEST_F(ColdReads, WhatIsFetchedAheadIsBoundedAndHoldsNobodyUp) {
   read(p, fd, 2, 3);
 }
 
-TEST_F(ColdReads, StalledQuestionsDelayNobodyElseAndAreShown) {
+TEST_F(ColdReads, StalledRequestsDelayNoOtherProcessAndAreReported) {
   Program lister = program(), unlogged = program(), sizer = program(), other = program();
   stall({Question::kListing, Question::kAwaited});
   lister.send("ls base/5");
-  EXPECT_TRUE(soon([&] { return held() == 1; }));
+  EXPECT_TRUE(eventually([&] { return held() == 1; }));
   unlogged.send("stat base/5/200");  // This needs the init fork.
-  EXPECT_TRUE(soon([&] { return held() == 2; }));
+  EXPECT_TRUE(eventually([&] { return held() == 2; }));
   stall({Question::kSizes});
   sizer.send("stat base/5/300");
-  EXPECT_TRUE(soon([&] { return held() == 3; }));
+  EXPECT_TRUE(eventually([&] { return held() == 3; }));
   stall({});
-  read(other, opened(other, "base/5/400"), 5, 6);
+  read(other, open_in(other, "base/5/400"), 5, 6);
 
   std::string waits;
-  for (const ProcessWait& wait : cache_->metrics().waits) waits += wait.what + "; ";
+  for (const ProcessWait& wait : cache_->metrics().waits) waits += wait.description + "; ";
   EXPECT_EQ(waits, "the relations of database 5; the size of relation 5/200; the size of relation 5/300; ");
   release();
   EXPECT_NE(lister.receive().find("200_init"), std::string::npos);

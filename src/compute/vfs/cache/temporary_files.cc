@@ -16,15 +16,15 @@ constexpr uint64_t kCreditBytesMax = uint64_t{64} << 20;
 uint64_t temporary_bytes_below(const std::filesystem::path& directory, const std::string& name) {
   namespace fs = std::filesystem;
   uint64_t bytes = 0;
-  std::error_code error, gone;
+  std::error_code error, entry_error;
   for (fs::directory_iterator entry(directory, error), end; !error && entry != end; entry.increment(error)) {
     const std::string path = name + "/" + entry->path().filename().native();
-    if (entry->is_symlink(gone)) continue;
-    if (entry->is_directory(gone)) {
+    if (entry->is_symlink(entry_error)) continue;
+    if (entry->is_directory(entry_error)) {
       bytes += temporary_bytes_below(entry->path(), path);
     } else if (is_temporary_path(path.c_str())) {
-      const uint64_t size = entry->file_size(gone);
-      if (!gone) bytes += size;
+      const uint64_t size = entry->file_size(entry_error);
+      if (!entry_error) bytes += size;
     }
   }
   return bytes;
@@ -32,31 +32,31 @@ uint64_t temporary_bytes_below(const std::filesystem::path& directory, const std
 
 }  // namespace
 
-uint64_t TemporaryFiles::measure() const {
+uint64_t TemporaryFiles::total_bytes() const {
   uint64_t bytes = 0;
-  for (const std::filesystem::path& each : directories_) bytes += temporary_bytes_below(each, each.filename());
+  for (const std::filesystem::path& directory : directories_) bytes += temporary_bytes_below(directory, directory.filename());
   return bytes;
 }
 
-Room TemporaryFiles::grant(uint64_t bytes) {
+SpaceStatus TemporaryFiles::grant(uint64_t bytes) {
   const MutexLock lock(mutex_);
   std::atomic<int64_t>& credit = arena_.header().temporary_credit;
   if (credit.fetch_sub(static_cast<int64_t>(bytes)) >= static_cast<int64_t>(bytes))
-    return Room::kThere;  // The credit was renewed meanwhile.
-  const uint64_t used = measure();
+    return SpaceStatus::kAvailable;  // The credit was renewed meanwhile.
+  const uint64_t used = total_bytes();
   const uint64_t limit =
-      limit_bytes_ != 0 ? limit_bytes_ : default_temporary_limit(used + room_.cache_bytes() + room_.unreserved_bytes());
+      limit_bytes_ != 0 ? limit_bytes_ : default_temporary_limit(used + disk_space_.cache_bytes() + disk_space_.unreserved_bytes());
   if (used + bytes > limit) {
     if (const auto now = std::chrono::steady_clock::now(); now >= next_log_) {
       next_log_ = now + std::chrono::seconds(10);
       log::info("temporary files have reached the endpoint's limit", {{"bytes", used}, {"limit_bytes", limit}});
     }
-    return Room::kNone;
+    return SpaceStatus::kNone;
   }
-  if (const Room room = room_.make_unreserved_room(bytes); room != Room::kThere) return room;
+  if (const SpaceStatus status = disk_space_.free_unreserved_space(bytes); status != SpaceStatus::kAvailable) return status;
   // Other endpoints share the free space, and have credit of their own.
-  credit.store(static_cast<int64_t>(std::min({limit - used - bytes, room_.unreserved_bytes() / 8, kCreditBytesMax})));
-  return Room::kThere;
+  credit.store(static_cast<int64_t>(std::min({limit - used - bytes, disk_space_.unreserved_bytes() / 8, kCreditBytesMax})));
+  return SpaceStatus::kAvailable;
 }
 
 }  // namespace helium::vfs

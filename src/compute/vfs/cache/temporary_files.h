@@ -16,7 +16,7 @@
 #include <vector>
 
 #include "common/base/threads/mutex.h"
-#include "compute/vfs/eviction/disk_room.h"
+#include "compute/vfs/eviction/disk_space_manager.h"
 
 namespace helium::vfs {
 
@@ -27,17 +27,17 @@ constexpr uint64_t default_temporary_limit(uint64_t available) { return availabl
 class TemporaryFiles {
  public:
   // `limit_bytes` 0 selects the default. All temporary files lie below `directories`.
-  TemporaryFiles(Arena arena, DiskRoom& room, uint64_t limit_bytes, std::vector<std::filesystem::path> directories)
-      : arena_(arena), room_(room), limit_bytes_(limit_bytes), directories_(std::move(directories)) {}
+  TemporaryFiles(Arena arena, DiskSpaceManager& disk_space, uint64_t limit_bytes, std::vector<std::filesystem::path> directories)
+      : arena_(arena), disk_space_(disk_space), limit_bytes_(limit_bytes), directories_(std::move(directories)) {}
 
   // Decides whether a temporary file may grow by `bytes`, and renews the credit if so. Lists the directories.
-  Room grant(uint64_t bytes);
+  SpaceStatus grant(uint64_t bytes);
 
  private:
-  uint64_t measure() const;
+  uint64_t total_bytes() const;
 
   const Arena arena_;
-  DiskRoom& room_;
+  DiskSpaceManager& disk_space_;
   const uint64_t limit_bytes_;
   const std::vector<std::filesystem::path> directories_;
   Mutex mutex_;  // Serializes grant().

@@ -6,15 +6,15 @@ namespace {
 bool fold_chunk(const Arena& arena, const Residues& residues, EntryRef file, uint32_t chunk) {
   Entry& entry = arena.entry(file.index);
   if (arena.cell(entry, chunk * kChunkBlocks) == nullptr) return false;
-  const TriedShapeLock lock(arena, file);
+  const TryResizeLock lock(arena, file);
   if (!lock || arena.cell(entry, chunk * kChunkBlocks) == nullptr) return false;
-  SeenBlock blocks[kChunkBlocks];
+  BlockSnapshot blocks[kChunkBlocks];
   for (uint32_t i = 0; i < kChunkBlocks; ++i) {
-    blocks[i] = arena.look(entry, chunk * kChunkBlocks + i);
+    blocks[i] = arena.read_state(entry, chunk * kChunkBlocks + i);
     if (blocks[i].plan() != ReadPlan::kFetch || residues.find(blocks[i].cell->stamp.load())) return false;
   }
   for (uint32_t held = 0; held < kChunkBlocks; ++held) {
-    if (blocks[held].swap_in(begin_fill(blocks[held].word))) continue;
+    if (blocks[held].compare_and_swap(begin_fill(blocks[held].word))) continue;
     for (uint32_t i = 0; i < held; ++i) blocks[i].cell->word.store(abort_write(blocks[i].word).raw);
     return false;
   }
@@ -27,7 +27,7 @@ bool fold_chunk(const Arena& arena, const Residues& residues, EntryRef file, uin
 uint32_t fold_chunks(const Arena& arena, const Residues& residues) {
   uint32_t folded = 0;
   for (uint32_t index = 1; index < arena.header().entries_used.load(); ++index) {
-    const Arena::Named file = arena.named(index);
+    const Arena::KeyedEntry file = arena.keyed_entry(index);
     if (file.key.kind != EntryKind::kRelFile) continue;
     for (uint32_t chunk = 0; chunk < arena.size(file.ref) / kBlockSize / kChunkBlocks; ++chunk)
       folded += fold_chunk(arena, residues, file.ref, chunk);

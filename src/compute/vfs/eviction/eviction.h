@@ -19,45 +19,45 @@ enum class Verdict : uint8_t {
   // With these verdicts, the block cannot be evicted.
   kUnlogged,
   kMap,   // A free space map, a visibility map or an SLRU.
-  kKept,  // The block has the unreplayable bit (block_state.h). Metrics report it as "kept".
-  kHeld,  // It must stay until transactions have ended.
+  kUnreplayable,  // The block has the unreplayable bit (block_state.h). Metrics report it as "kept".
+  kHeldByTransaction,  // It must stay until transactions have ended.
   // With these verdicts, the block can be evicted now or soon.
-  kOnceCarried,  // After it was sent to storage in a page message (page_carrier.h).
+  kAfterPageMessage,  // After it was sent to storage in a page message (index_page_sender.h).
   kSoon,  // After storage has caught up.
   kWithResidue,
   kNow,
 };
-inline constexpr std::array<const char*, 4> kReasonsToStay = {"unlogged", "maps", "kept", "held"};
+inline constexpr std::array<const char*, 4> kUnevictableReasons = {"unlogged", "maps", "kept", "held"};
 
 // Decides whether a present block may be evicted. A locally created file may be a copy that is not logged yet, or may
 // still get an init fork. So unless the verdict is kNow, the caller must also confirm that storage has such a file.
-inline Verdict judge(const EntryKey& file, bool is_unlogged, BlockWord word, uint32_t stamp, const Horizon& horizon) {
+inline Verdict eviction_verdict(const EntryKey& file, bool is_unlogged, BlockWord word, uint32_t stamp, const Horizon& horizon) {
   if (!word.written()) return Verdict::kNow;
   if (is_unlogged) return Verdict::kUnlogged;
   const auto fork = static_cast<pg::Fork>(file.sub);
   if (file.kind == EntryKind::kSlruFile || fork == pg::Fork::kFsm || fork == pg::Fork::kVm) return Verdict::kMap;
-  if (word.kept()) return Verdict::kKept;
+  if (word.unreplayable()) return Verdict::kUnreplayable;
   if (horizon.is_settled(stamp)) return Verdict::kNow;
   return horizon.is_logged(stamp) ? Verdict::kWithResidue : Verdict::kSoon;
 }
 
 // Counts the blocks that remained after one eviction sweep over all slots.
-struct Census {
-  std::array<uint32_t, kReasonsToStay.size()> stay{};  // Blocks that cannot be evicted, indexed by Verdict.
-  uint32_t soon = 0;
-  uint32_t to_carry = 0;  // The part of `soon` that needs a page message.
+struct SweepStats {
+  std::array<uint32_t, kUnevictableReasons.size()> unevictable_by_reason{};  // Blocks that cannot be evicted, indexed by Verdict.
+  uint32_t evictable_soon = 0;
+  uint32_t to_send = 0;  // The part of `evictable_soon` that needs a page message.
   uint32_t unread = 0;
   uint32_t hot = 0;
 
-  uint32_t staying() const { return std::accumulate(stay.begin(), stay.end(), 0u); }
+  uint32_t unevictable() const { return std::accumulate(unevictable_by_reason.begin(), unevictable_by_reason.end(), 0u); }
   // Returns whether hot blocks should cool down. That happens only when they take more than three quarters of the
   // evictable space, so a scan of any length uses only the last quarter.
-  bool is_too_hot(uint32_t size) const { return hot > (size - std::min(size, staying())) / 4 * 3; }
+  bool is_too_hot(uint32_t size) const { return hot > (size - std::min(size, unevictable())) / 4 * 3; }
 };
 
 // Returns the size that the cache needs: the blocks that cannot be evicted, plus a quarter of the budget for other
 // blocks.
-constexpr uint64_t size_needed(uint32_t budget, uint32_t staying) { return uint64_t{staying} + budget / 4; }
+constexpr uint64_t size_needed(uint32_t budget, uint32_t unevictable) { return uint64_t{unevictable} + budget / 4; }
 // Returns the number of slots in one margin (block_slots.h).
 constexpr uint32_t margin_for(uint32_t budget) { return std::clamp(budget / 256, 4u, 256u); }
 

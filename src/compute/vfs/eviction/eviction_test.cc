@@ -54,7 +54,7 @@ class Eviction : public Preload {
   }
   std::string p(const std::string& command) { return (*backend_)(command); }
   std::string wal_writer(const std::string& command) { return (*wal_writer_)(command); }
-  std::string open(const std::string& path) { return opened(*backend_, path, "create"); }
+  std::string open(const std::string& path) { return open_in(*backend_, path, "create"); }
   void write(const std::string& fd, uint32_t blkno, const Bytes& page) {
     std::ofstream(root_ + "/page", std::ios::binary) << as_text(page);
     EXPECT_EQ(p(fmt::format("page {} {} {}/page", fd, blkno, root_)), "8192");
@@ -72,9 +72,9 @@ class Eviction : public Preload {
 };
 
 // Uses stress mode, so every evictable block is evicted.
-class WhatLeaves : public Eviction {
+class EvictionRules : public Eviction {
  protected:
-  WhatLeaves() {
+  EvictionRules() {
     options_.stress = [](const BlockFile&, uint32_t, ByteView, ByteView) { return ""; };
   }
   // Returns the number of blocks that remain after the eviction thread has had time to run.
@@ -91,7 +91,7 @@ class WhatLeaves : public Eviction {
   }
 };
 
-TEST_F(WhatLeaves, AWrittenBlockWaitsForTransactionsAndForStorage) {
+TEST_F(EvictionRules, AWrittenBlockWaitsForTransactionsAndForStorage) {
   const std::string fd = open("base/5/100");
   wal_writer("running 5");
   EXPECT_EQ(p("write " + fd + " 3 70"), "8192");
@@ -104,16 +104,16 @@ TEST_F(WhatLeaves, AWrittenBlockWaitsForTransactionsAndForStorage) {
   EXPECT_EQ(wal_writer("wal"), "flushed 8192");
   source_->served_lsn = 8192;
   EXPECT_EQ(stay(), 0u);
-  source_->newest_wanted = 0;
+  source_->newest_requested_lsn = 0;
   p("read " + fd + " 3");
-  EXPECT_EQ(source_->newest_wanted, 8192u) << "what the transaction logged after the write counts, too";
+  EXPECT_EQ(source_->newest_requested_lsn, 8192u) << "what the transaction logged after the write counts, too";
 }
 
-TEST_F(WhatLeaves, AWriteBehindTheVerdictKeepsTheBlockThoughItsWordIsTheSame) {
+TEST_F(EvictionRules, WriteAfterTheVerdictPreventsEvictionThoughTheWordIsUnchanged) {
   const std::string fd = open("base/5/100");
   gate_.close();
   EXPECT_EQ(p("write " + fd + " 3 70"), "8192");
-  gate_.wait_for_somebody();  // The block is evictable, and its page has been requested for the comparison.
+  gate_.wait_for_waiter();  // The block is evictable, and its page has been requested for the comparison.
   wal_writer("running 5");
   EXPECT_EQ(p("write " + fd + " 3 71"), "8192");
   gate_.open();
@@ -121,7 +121,7 @@ TEST_F(WhatLeaves, AWriteBehindTheVerdictKeepsTheBlockThoughItsWordIsTheSame) {
   EXPECT_EQ(p("read " + fd + " 3"), "8192 71");
 }
 
-TEST_F(WhatLeaves, TheBackgroundWriterAnswersWhenTheWalWriterDoesNot) {
+TEST_F(EvictionRules, BackgroundWriterTakesTheSampleIfTheWalWriterDoesNot) {
   wal_writer("be stuck");
   Program background_writer = program();
   background_writer("be background writer");
@@ -129,7 +129,7 @@ TEST_F(WhatLeaves, TheBackgroundWriterAnswersWhenTheWalWriterDoesNot) {
   EXPECT_EQ(stay(), 0u);
 }
 
-TEST_F(WhatLeaves, ALongTransactionHoldsNoPageOfGinOrGist) {
+TEST_F(EvictionRules, ALongTransactionHoldsNoPageOfGinOrGist) {
   const std::string fd = open("base/5/100");
   wal_writer("running 5");
   write(fd, 1, index_page(8, uint64_t{2} << 48));
@@ -139,7 +139,7 @@ TEST_F(WhatLeaves, ALongTransactionHoldsNoPageOfGinOrGist) {
   EXPECT_EQ(stay(), 1u) << "nobody knows what redo loses of an extension's page";
 }
 
-TEST_F(WhatLeaves, APreparedTransactionHoldsNothing) {
+TEST_F(EvictionRules, APreparedTransactionHoldsNothing) {
   wal_writer("running 5");
   EXPECT_EQ(p("write " + open("base/5/100") + " 3 70"), "8192");
   EXPECT_EQ(stay(), 1u);
@@ -147,7 +147,7 @@ TEST_F(WhatLeaves, APreparedTransactionHoldsNothing) {
   EXPECT_EQ(stay(), 0u);
 }
 
-TEST_F(WhatLeaves, InRecoveryABlockWaitsForTheEndOfTheRecord) {
+TEST_F(EvictionRules, InRecoveryABlockWaitsForTheEndOfTheRecord) {
   wal_writer("replay 300 200");
   write(open("base/5/100"), 0, heap_page({700}, 0));
   EXPECT_EQ(stay(), 1u);
@@ -156,7 +156,7 @@ TEST_F(WhatLeaves, InRecoveryABlockWaitsForTheEndOfTheRecord) {
   EXPECT_EQ(stay(), 0u);
 }
 
-TEST_F(WhatLeaves, WhatWalDoesNotDescribeStays) {
+TEST_F(EvictionRules, BlocksNotCoveredByWalAreNotEvicted) {
   uint64_t blocks = 0;
   for (const char* path : {"base/5/100_vm", "base/5/100_fsm", "pg_xact/0000", "pg_commit_ts/0000"}) {
     EXPECT_EQ(p("write " + open(path) + " 0 70"), "8192");
@@ -179,7 +179,7 @@ TEST_F(WhatLeaves, WhatWalDoesNotDescribeStays) {
   EXPECT_EQ(stay(), blocks + 2) << "unlogged";
 }
 
-TEST_F(WhatLeaves, ANewFileStaysUntilStorageHasIt) {
+TEST_F(EvictionRules, ANewFileStaysUntilStorageHasIt) {
   wal_writer("running 5");
   write(open("base/5/500"), 0, heap_page({3}, 0));  // A copy, which is logged only when complete.
   write(open("base/5/600"), 0, heap_page({3}, 0));  // Its init fork is created last.
@@ -191,7 +191,7 @@ TEST_F(WhatLeaves, ANewFileStaysUntilStorageHasIt) {
   EXPECT_EQ(stay(), 1u);
 }
 
-TEST_F(WhatLeaves, WhatRedoLosesComesBackUntilTheTransactionEnds) {
+TEST_F(EvictionRules, ResidueIsRestoredUntilTheTransactionEnds) {
   constexpr uint16_t kCombo = 0x20;
   Bytes ours = heap_page({700, 701}, 9, kCombo), redone = heap_page({700, 701}, 0), speculative = ours;
   pg::set_page_checksum(ours, 0), pg::set_page_checksum(redone, 0);
@@ -213,13 +213,13 @@ TEST_F(WhatLeaves, WhatRedoLosesComesBackUntilTheTransactionEnds) {
 }
 
 TEST(PageResidue, PagesOfOneStatementShareOneAndOldTuplesHaveNone) {
-  EXPECT_EQ(pg::residue_of(heap_page({700}, 4), 0, 700), pg::residue_of(heap_page({700, 700, 700}, 4), 1, 700));
-  EXPECT_TRUE(pg::residue_of(heap_page({699}, 4), 0, 700)->empty());
-  EXPECT_FALSE(pg::residue_of(heap_page({699}, 4, 0x1000), 0, 700)->empty()) << "a multixact";
-  EXPECT_TRUE(pg::residue_of(heap_page({701}, 4, 0x0100), 0, 700)->empty()) << "it has committed, and an older one runs";
-  EXPECT_FALSE(pg::residue_of(heap_page({5}, 4), 0, UINT32_MAX)->empty()) << "xids wrap";
-  EXPECT_FALSE(pg::residue_of(index_page(8, 0xF093'0001ull << 32), 1, 700)) << "BRIN evacuates it";
-  for (const uint64_t id : {0xFF84, 0xFF90}) EXPECT_EQ(pg::residue_of(index_page(8, id << 48), 1, 700), pg::PageResidue()) << "pgvector";
+  EXPECT_EQ(pg::extract_residue(heap_page({700}, 4), 0, 700), pg::extract_residue(heap_page({700, 700, 700}, 4), 1, 700));
+  EXPECT_TRUE(pg::extract_residue(heap_page({699}, 4), 0, 700)->empty());
+  EXPECT_FALSE(pg::extract_residue(heap_page({699}, 4, 0x1000), 0, 700)->empty()) << "a multixact";
+  EXPECT_TRUE(pg::extract_residue(heap_page({701}, 4, 0x0100), 0, 700)->empty()) << "it has committed, and an older one runs";
+  EXPECT_FALSE(pg::extract_residue(heap_page({5}, 4), 0, UINT32_MAX)->empty()) << "xids wrap";
+  EXPECT_FALSE(pg::extract_residue(index_page(8, 0xF093'0001ull << 32), 1, 700)) << "BRIN evacuates it";
+  for (const uint64_t id : {0xFF84, 0xFF90}) EXPECT_EQ(pg::extract_residue(index_page(8, id << 48), 1, 700), pg::PageResidue()) << "pgvector";
 }
 
 TEST_F(Eviction, AWriteThatFailsLeavesTheBlockAsItWas) {
@@ -246,14 +246,14 @@ class PageMessages : public Eviction {
 
 TEST_F(PageMessages, NoneIsWrittenOnceTheShutdownCheckpointHasBegun) {
   const Bytes messages[] = {{std::byte{0xAB}}};
-  EXPECT_TRUE(cache_->outbox().deliver(messages, {}));
+  EXPECT_TRUE(cache_->outbox().insert_messages(messages, {}));
   EXPECT_EQ(wal_writer("wal"), "flushed 101 21:ab");
   set_state(kShuttingDown);
-  EXPECT_FALSE(cache_->outbox().deliver(messages, {}));
+  EXPECT_FALSE(cache_->outbox().insert_messages(messages, {}));
   EXPECT_EQ(wal_writer("wal"), "flushed 101");
 }
 
-TEST_F(PageMessages, NoPageIsCopiedBetweenTheRecordOfATruncationAndItsCut) {
+TEST_F(PageMessages, NoPageIsCopiedWhileATruncationIsInProgress) {
   wal_writer("truncating 1");
   auto position = std::async(std::launch::async, [&] { return cache_->outbox().copy_position({}); });
   position.wait_for(std::chrono::milliseconds(100));
@@ -268,7 +268,7 @@ class Budget : public Eviction {
   static constexpr uint64_t kBudget = 256 * kBlockSize;
   Budget() {
     options_.budget_bytes = kBudget;
-    options_.patience = std::chrono::hours(1);
+    options_.stall_timeout = std::chrono::hours(1);
     arena_bytes_ = 1 << 20;
   }
   uint64_t size() { return cache_->metrics().size_bytes; }
@@ -295,27 +295,27 @@ TEST_F(Budget, AWriterWaitsForStorageWhileOthersGoOn) {
   const std::string fd = open("base/5/900");
   source_->served_lsn = 0;
   backend_->send("write " + fd + " 0 70 256");
-  EXPECT_TRUE(comes_true([&] { return cache_->metrics().room_waits > 2; }));
+  EXPECT_TRUE(comes_true([&] { return cache_->metrics().space_waits > 2; }));
   EXPECT_TRUE(comes_true([&] {
     const std::vector<ProcessWait> waits = cache_->metrics().waits;
     // The wait spans several pauses.
-    return waits.size() == 1 && waits[0].kind == WaitKind::kRoom && waits[0].seconds > 0.05;
+    return waits.size() == 1 && waits[0].kind == WaitKind::kDiskSpace && waits[0].seconds > 0.05;
   }));
   EXPECT_EQ(size(), kBudget);
   Program other = program();
-  const std::string old = opened(other, "base/5/100");
+  const std::string old = open_in(other, "base/5/100");
   EXPECT_EQ(other("read " + old + " 2"), "8192 99");
   other("cancel 1 0 0");
   EXPECT_EQ(other("write " + old + " 9 1"), "8192") << "it does not wait: PostgreSQL ends the query itself";
   other("cancel 0 0 0");
-  EXPECT_EQ(other("write " + opened(other, "pg_xact/0000") + " 0 1 32"), "262144");
+  EXPECT_EQ(other("write " + open_in(other, "pg_xact/0000") + " 0 1 32"), "262144");
   other("critical 1");
   EXPECT_EQ(other("write " + old + " 10 1 30"), "245760");
   source_->served_lsn = UINT64_MAX;
   EXPECT_EQ(backend_->receive(), "2097152");
 }
 
-TEST_F(Budget, TheLastCheckpointMakesItsOwnRoom) {
+TEST_F(Budget, ShutdownCheckpointFreesSpaceItself) {
   wal_writer_.reset();
   p("be checkpointer");
   const std::string fd = open("base/5/900");
@@ -323,10 +323,10 @@ TEST_F(Budget, TheLastCheckpointMakesItsOwnRoom) {
   EXPECT_LE(size(), kBudget + kBudget / 8);
 }
 
-TEST_F(Budget, ItGrowsForWhatMustStayAndShrinksAgain) {
+TEST_F(Budget, CacheGrowsForUnevictableBlocksAndShrinksAgain) {
   const std::string fd = open("base/5/200");
   for (int block = 0; block < 768; block += 256) EXPECT_EQ(p(fmt::format("write {} {} 70 256", fd, block)), "2097152");
-  EXPECT_TRUE(comes_true([&] { return cache_->metrics().staying_bytes[0] == 3 * kBudget; }));
+  EXPECT_TRUE(comes_true([&] { return cache_->metrics().unevictable_bytes[0] == 3 * kBudget; }));
   EXPECT_EQ(p("read " + fd + " 0"), "8192 70");
   EXPECT_EQ(p("truncate " + fd + " 0"), "0");
   EXPECT_TRUE(comes_true([&] { return size() == kBudget; }));
@@ -337,19 +337,19 @@ TEST_F(Budget, ABuildLeavesTheSlotsOfOthersAlone) {
   const std::string table = open("base/5/900"), index = open("base/5/901");
   EXPECT_EQ(p("allocate " + index + " 8"), "0");
   EXPECT_EQ(p("write " + table + " 0 70 249"), std::to_string(249 * kBlockSize));
-  EXPECT_EQ(cache_->metrics().room_waits, 0u);
+  EXPECT_EQ(cache_->metrics().space_waits, 0u);
   std::thread build([&] { write(index, 0, index_page(8, 0, 0)); });
-  EXPECT_TRUE(comes_true([&] { return cache_->metrics().room_waits > 0; }));
+  EXPECT_TRUE(comes_true([&] { return cache_->metrics().space_waits > 0; }));
   source_->served_lsn = UINT64_MAX;
   build.join();
 }
 
-class ImpatientBudget : public Budget {
+class BudgetWithShortTimeout : public Budget {
  protected:
-  ImpatientBudget() { options_.patience = std::chrono::milliseconds(50); }
+  BudgetWithShortTimeout() { options_.stall_timeout = std::chrono::milliseconds(50); }
 };
 
-TEST_F(ImpatientBudget, WithoutSamplesNothingWrittenLeaves) {
+TEST_F(BudgetWithShortTimeout, WithoutSamplesNoWrittenBlockIsEvicted) {
   wal_writer_.reset();
   const std::string fd = open("base/5/900");
   for (int block = 0; block < 512; block += 256) EXPECT_EQ(p(fmt::format("write {} {} 70 256", fd, block)), "2097152");
@@ -357,7 +357,7 @@ TEST_F(ImpatientBudget, WithoutSamplesNothingWrittenLeaves) {
   EXPECT_EQ(cache_->metrics().blocks_evicted, 0u);
 }
 
-TEST_F(ImpatientBudget, WithoutSamplesAWriterDoesNotWaitBehindHotBlocks) {
+TEST_F(BudgetWithShortTimeout, WithoutSamplesAWriterEvictsHotBlocksInsteadOfWaiting) {
   wal_writer_.reset();
   put_remote("base/5/500", 100, 'a');
   const std::string hot = open("base/5/500"), fd = open("base/5/900");
@@ -370,7 +370,7 @@ TEST_F(ImpatientBudget, WithoutSamplesAWriterDoesNotWaitBehindHotBlocks) {
 
 // The arena has 600 chunks, and the large file has 2,048. Each process uses its own blocks of the large file or of a
 // small one, and checks every read.
-TEST_F(Budget, ReadsSeeTheLastWriteWhileBlocksLeaveAndChunksFold) {
+TEST_F(Budget, ReadsSeeTheLastWriteDuringEvictionAndFolding) {
   put_remote("base/5/400", 0, 0);
   fs::resize_file(root_ + "/remote/base/5/400", uint64_t{kSegmentBlocks} * kBlockSize);
   put_remote("base/5/500", 0, 0);
@@ -384,9 +384,9 @@ TEST_F(Budget, ReadsSeeTheLastWriteWhileBlocksLeaveAndChunksFold) {
   for (auto& each : programs) EXPECT_EQ(each->receive(), "0");
   const std::string fd = open("base/5/400");
   for (uint32_t block = 9; block < kSegmentBlocks; block += 64) {
-    std::string answer;  // On a slow machine, such a small arena may be full for a moment.
-    comes_true([&] { return (answer = p(fmt::format("read {} {}", fd, block))) != errno_answer(ENOSPC); });
-    ASSERT_EQ(answer, "8192 0");
+    std::string response;  // On a slow machine, such a small arena may be full for a moment.
+    comes_true([&] { return (response = p(fmt::format("read {} {}", fd, block))) != errno_response(ENOSPC); });
+    ASSERT_EQ(response, "8192 0");
   }
   EXPECT_GT(cache_->metrics().chunks_folded, 1400u);
   // After a truncation, folded blocks beyond the new end also read as zeros.

@@ -7,7 +7,7 @@ namespace {
 
 uint64_t memory_of(const pg::PageResidue& residue) {
   constexpr uint64_t kNodes = 144;
-  return kNodes + residue.commands.capacity() * sizeof(pg::PageResidue::Command);
+  return kNodes + residue.commands.capacity() * sizeof(pg::PageResidue::CommandIdRange);
 }
 
 }  // namespace

@@ -48,16 +48,16 @@ class WriteClock {
   // recovery.
   void add_sample(uint32_t epoch, const std::vector<uint64_t>& running, Lsn lsn, uint32_t oldest_xid);
   // Returns the latest horizon that storage serves, or nothing if there is no new one.
-  std::optional<Horizon> advance(const std::function<bool(Lsn)>& serves);
+  std::optional<Horizon> advance(const std::function<bool(Lsn)>& can_serve);
 
-  size_t unserved() const { return unserved_.size(); }
+  size_t pending_samples() const { return pending_.size(); }
   // The oldest virtual transaction of the last sample, or 0.
   uint64_t oldest_running() const { return oldest_running_; }
 
  private:
   std::map<uint64_t, uint32_t> first_seen_;  // The epoch in which each running transaction was first sampled.
   uint64_t oldest_running_ = 0;
-  std::deque<Horizon> unserved_;
+  std::deque<Horizon> pending_;
 };
 
 }  // namespace helium::vfs

@@ -70,7 +70,7 @@ class ClockSearch {
   const ClockBug bug_;
 };
 
-TEST(WriteClock, NoInterleavingLetsABlockGoTooEarly) {
+TEST(WriteClock, NoInterleavingEvictsABlockTooEarly) {
   const ClockSearch search(ClockBug::kNone);
   EXPECT_EQ(search.failure, "");
   EXPECT_GT(search.settled, 100);
@@ -82,14 +82,14 @@ TEST(WriteClock, TheSearchFindsPlantedBugs) {
     EXPECT_NE(ClockSearch(bug).failure, "") << "bug " << static_cast<int>(bug);
 }
 
-TEST(WriteClock, TransactionsThatOverlapForEverHoldNothingForEver) {
+TEST(WriteClock, OverlappingTransactionsDoNotStopTheHorizon) {
   WriteClock clock;
   uint32_t epoch = UINT32_MAX - 3;
   clock.add_sample(epoch++, {1}, Lsn(1), 700);
   for (uint64_t i = 1; i < 10; ++i, ++epoch) {
     clock.add_sample(epoch, {i + 1, i}, Lsn(100 + i), 700);
     clock.advance([&](Lsn lsn) { return lsn < Lsn(100 + i); });
-    EXPECT_EQ(clock.unserved(), 1u);
+    EXPECT_EQ(clock.pending_samples(), 1u);
     const Horizon horizon = *clock.advance([](Lsn) { return true; });
     EXPECT_TRUE(horizon.is_settled(epoch - 3) && !horizon.is_settled(epoch - 2));
     EXPECT_TRUE(horizon.is_logged(epoch - 1) && !horizon.is_logged(epoch));

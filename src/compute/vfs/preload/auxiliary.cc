@@ -33,66 +33,66 @@ struct WalFunctions {
   bool is_complete;
 
   bool load() {
-    return symbol(begin_insert, "XLogBeginInsert") &&
-           symbol(register_data, "XLogRegisterData") &&
-           symbol(set_record_flags, "XLogSetRecordFlags") &&
-           symbol(insert, "XLogInsert") &&
-           symbol(flush, "XLogFlush") &&
-           symbol(am_walsender, "am_walsender");
+    return find_symbol(begin_insert, "XLogBeginInsert") &&
+           find_symbol(register_data, "XLogRegisterData") &&
+           find_symbol(set_record_flags, "XLogSetRecordFlags") &&
+           find_symbol(insert, "XLogInsert") &&
+           find_symbol(flush, "XLogFlush") &&
+           find_symbol(am_walsender, "am_walsender");
   }
 };
 
 // Reads up to `size` bytes at `offset` from a file in the data directory, which is PostgreSQL's working directory.
-size_t read_start(const char* name, off_t offset, char* buffer, size_t size) {
+size_t read_at(const char* name, off_t offset, char* buffer, size_t size) {
   const int fd = REAL(open)(name, O_RDONLY | O_CLOEXEC);
   if (fd < 0) return 0;
-  const ssize_t got = REAL(pread)(fd, buffer, size, offset);
+  const ssize_t bytes_read = REAL(pread)(fd, buffer, size, offset);
   REAL(close)(fd);
-  return got < 0 ? 0 : static_cast<size_t>(got);
+  return bytes_read < 0 ? 0 : static_cast<size_t>(bytes_read);
 }
 
 bool in_production() {
   uint32_t state = 0;
-  return read_start("global/pg_control", kControlStateAt, reinterpret_cast<char*>(&state), sizeof state) == sizeof state &&
+  return read_at("global/pg_control", kControlStateAt, reinterpret_cast<char*>(&state), sizeof state) == sizeof state &&
          state == kInProduction;
 }
 
 // Inserts the record and returns its end.
 uint64_t insert(const pg::AuxiliaryMessage& message) {
-  const pg::AuxiliaryHead head = pg::auxiliary_head(message);
+  const pg::AuxiliaryHeader head = pg::auxiliary_header(message);
   pg::AuxiliaryKey key;
   memcpy(key.data(), g_process.arena.header().auxiliary_key, key.size());
-  const Sha256::Digest code = pg::auxiliary_code(key, head.view(), message.content);
+  const Sha256::Digest mac = pg::auxiliary_hmac(key, head.view(), message.content);
   constexpr size_t kPrefixSize = pg::kAuxiliaryPrefix.size() + 1;
-  const auto record_head = pg::logical_message_head(kPrefixSize, head.size + message.content.size() + code.size());
+  const auto record_head = pg::logical_message_header(kPrefixSize, head.size + message.content.size() + mac.size());
   // A string literal, so its terminating zero is readable.
   const ByteView prefix = as_bytes(std::string_view(pg::kAuxiliaryPrefix.data(), kPrefixSize));
-  return insert_logical_message({record_head, prefix, head.view(), message.content, code});
+  return insert_logical_message({record_head, prefix, head.view(), message.content, mac});
 }
 
 bool same_file(int fd, const char* name) {
-  struct stat open_one, named;
-  return fstat(fd, &open_one) == 0 && REAL(stat)(name, &named) == 0 && open_one.st_dev == named.st_dev &&
-         open_one.st_ino == named.st_ino;
+  struct stat opened, named;
+  return fstat(fd, &opened) == 0 && REAL(stat)(name, &named) == 0 && opened.st_dev == named.st_dev &&
+         opened.st_ino == named.st_ino;
 }
 
 // The path of the auxiliary file that a sync applies to, or empty if there is none. A replication slot is synced
 // through its directory, and other files directly.
-struct Synced {
+struct SyncedFile {
   char path[pg::kAuxiliaryPathMax] = {};
 };
-Synced file_of(int fd) {
-  Synced synced;
+SyncedFile synced_file_of(int fd) {
+  SyncedFile synced;
   char link[64], target[kPathSize];
   snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
   const ssize_t size = REAL(readlink)(link, target, sizeof target - 1);
   if (size <= 0) return synced;
   target[size] = 0;
-  for (const char* folder : {"/pg_replslot/", "/pg_logical/"}) {
+  for (const char* dir : {"/pg_replslot/", "/pg_logical/"}) {
     const char* last = nullptr;
-    for (const char* at = target; (at = strstr(at, folder)) != nullptr; ++at) last = at;
+    for (const char* at = target; (at = strstr(at, dir)) != nullptr; ++at) last = at;
     if (last == nullptr || strlen(last) + 8 >= sizeof synced.path) continue;
-    const bool slot = strcmp(folder, "/pg_replslot/") == 0;
+    const bool slot = strcmp(dir, "/pg_replslot/") == 0;
     if (!same_file(fd, last + 1)) continue;
     snprintf(synced.path, sizeof synced.path, "%s%s", last + 1, slot ? "/state" : "");
     const AuxiliaryKind kind = pg::auxiliary_kind(synced.path);
@@ -107,7 +107,7 @@ int fail_with(int error) {
   return -1;
 }
 
-int carry(const char* path, int fd) {
+int log_file_contents(const char* path, int fd) {
   struct stat file;
   if (fstat(fd, &file) != 0) return -1;
   if (pg::is_auxiliary_mark(file.st_mtim, file.st_size)) return 0;
@@ -132,7 +132,7 @@ int carry(const char* path, int fd) {
 
 bool postmaster_is_stopping() {
   char text[1024];
-  const size_t size = read_start("postmaster.pid", 0, text, sizeof text - 1);
+  const size_t size = read_at("postmaster.pid", 0, text, sizeof text - 1);
   text[size] = 0;
   return strstr(text, "\nstopping") != nullptr;
 }
@@ -156,44 +156,44 @@ uint64_t insert_logical_message(std::initializer_list<ByteView> main_data) {
 void flush_wal(uint64_t lsn) { postgres_symbols<WalFunctions>().flush(lsn); }
 
 int sync_auxiliary(int fd) {
-  const int saved = errno;
-  const Synced synced = file_of(fd);
+  const int saved_errno = errno;
+  const SyncedFile synced = synced_file_of(fd);
   if (synced.path[0] == 0 || !may_write_wal()) {
-    errno = saved;
+    errno = saved_errno;
     return 0;
   }
   const int file = REAL(open)(synced.path, O_RDONLY | O_CLOEXEC);
   if (file < 0) {
     // The directory of a slot that is being created has no state file yet.
     if (errno != ENOENT) return -1;
-    errno = saved;
+    errno = saved_errno;
     return 0;
   }
-  const int result = carry(synced.path, file);
+  const int result = log_file_contents(synced.path, file);
   const int error = errno;
   REAL(close)(file);
-  errno = result == 0 ? saved : error;
+  errno = result == 0 ? saved_errno : error;
   return result;
 }
 
 // PostgreSQL drops a replication slot by renaming its directory.
-void note_renamed(const char* from) {
+void on_renamed(const char* from) {
   if (strncmp(from, "pg_replslot/", 12) != 0) return;
   char path[pg::kAuxiliaryPathMax];
   const int size = snprintf(path, sizeof path, "%s/state", from);
   if (size <= 0 || static_cast<size_t>(size) >= sizeof path || pg::auxiliary_kind(path) != AuxiliaryKind::kSlot) return;
-  const int saved = errno;
+  const int saved_errno = errno;
   if (may_write_wal()) postgres_symbols<WalFunctions>().flush(insert({path, true, {}}));
-  errno = saved;
+  errno = saved_errno;
 }
 
 // Logs the removal of an old snapshot or mapping. The record is not flushed, because the next checkpoint removes a
 // leftover file again.
-void note_unlinked(const char* name) {
+void on_unlinked(const char* name) {
   if (strncmp(name, "pg_logical/", 11) != 0 || pg::auxiliary_kind(name) == AuxiliaryKind::kNone) return;
-  const int saved = errno;
+  const int saved_errno = errno;
   if (may_write_wal()) insert({name, true, {}});
-  errno = saved;
+  errno = saved_errno;
 }
 
 }  // namespace helium::vfs

@@ -34,7 +34,7 @@ void flush_wal(uint64_t lsn);
 // Handles fsync of a file or directory that holds neither blocks nor WAL. Returns 0, or -1 with errno.
 int sync_auxiliary(int fd);
 // Call these after a successful rename(from, …) or unlink(name).
-void note_renamed(const char* from);
-void note_unlinked(const char* name);
+void on_renamed(const char* from);
+void on_unlinked(const char* name);
 
 }  // namespace helium::vfs

@@ -7,14 +7,14 @@
 #include "compute/vfs/preload/hook.h"
 #include "compute/vfs/preload/io_vector.h"
 #include "compute/vfs/preload/real.h"
-#include "compute/vfs/preload/room.h"
+#include "compute/vfs/preload/full_disk.h"
 
 namespace helium::vfs {
 namespace {
 
 constexpr off_t kFileBytesMax = off_t{kSegmentBlocks} * kBlockSize;
 constexpr std::byte kZeros[kBlockSize] = {};
-constexpr int kLookAgain = -1, kNoSlot = -2;  // Results that are distinct from all errno values.
+constexpr int kRetry = -1, kNoSlot = -2;  // Results that are distinct from all errno values.
 
 struct BlockWrite {
   EntryRef file;
@@ -25,7 +25,7 @@ struct BlockWrite {
 
 // Stamps a held block with the current epoch. The fence ensures that the sample for any later epoch sees the
 // transaction that produced these bytes.
-void stamp(BlockCell& cell) {
+void stamp_with_epoch(BlockCell& cell) {
   const std::atomic<uint32_t>& epoch = g_process.arena.header().epoch;
   std::atomic_thread_fence(std::memory_order_seq_cst);
   for (uint32_t now = epoch.load();; now = epoch.load()) {
@@ -34,60 +34,60 @@ void stamp(BlockCell& cell) {
   }
 }
 
-int write_slot(const BlockWrite& write, const SeenBlock& seen, WriteStep step, Need need) {
+int write_slot(const BlockWrite& write, const BlockSnapshot& snapshot, WriteStep step, SlotPriority need) {
   const BlockSlots slots = g_process.arena.block_slots();
   const bool is_new = step.plan == WritePlan::kNewSlot;
-  const HeldSignals held;
-  const std::optional<uint32_t> slot = is_new ? slots.take(need, {write.file.index, write.blkno}, kCold) : seen.slot;
+  const SignalBlocker blocker;
+  const std::optional<uint32_t> slot = is_new ? slots.allocate(need, {write.file.index, write.blkno}, kCold) : snapshot.slot;
   if (!slot) return kNoSlot;
-  if (!seen.swap_in(step.next)) {
-    if (is_new) slots.give(*slot);
-    return kLookAgain;
+  if (!snapshot.compare_and_swap(step.next)) {
+    if (is_new) slots.release(*slot);
+    return kRetry;
   }
-  const ssize_t put = REAL(pwrite)(slots_fd(), write.page, kBlockSize, off_t{*slot} * kBlockSize);
-  const int error = put == ssize_t{kBlockSize} ? 0 : put < 0 ? errno : EIO;
+  const ssize_t written = REAL(pwrite)(blocks_file_fd(), write.page, kBlockSize, off_t{*slot} * kBlockSize);
+  const int error = written == ssize_t{kBlockSize} ? 0 : written < 0 ? errno : EIO;
   if (error != 0 && is_new) {
-    seen.cell->word.store(abort_write(seen.word).raw);
-    slots.give(*slot);
+    snapshot.cell->word.store(abort_write(snapshot.word).raw);
+    slots.release(*slot);
     return error;
   }
-  seen.cell->slot.store(*slot);
+  snapshot.cell->slot.store(*slot);
   slots.heat(*slot).fetch_and(static_cast<uint8_t>(~kTriedMark), std::memory_order_relaxed);
-  stamp(*seen.cell);
+  stamp_with_epoch(*snapshot.cell);
   g_process.arena.raise_size(write.file, write.size);
-  uint64_t raw = seen.cell->word.load();
-  while (!seen.cell->word.compare_exchange_weak(raw, end_write({raw}).raw)) {
+  uint64_t raw = snapshot.cell->word.load();
+  while (!snapshot.cell->word.compare_exchange_weak(raw, end_write({raw}).raw)) {
   }
   return error;
 }
 
 // Returns 0 or an errno.
-int write_block(const BlockWrite& write, bool is_whole = true) {
+int write_block(const BlockWrite& write, bool is_full_page = true) {
   const Arena& arena = g_process.arena;
   Entry& entry = arena.entry(write.file.index);
   const EntryKey key = entry.key.load();
   // An unlogged relation gets its slots when it is extended, even for zeros. If the write failed later, the dirty
   // buffer could never be flushed and would block other sessions.
-  const pg::PageClass page = is_whole && !arena.is_unlogged(key)
+  const pg::PageClass page = is_full_page && !arena.is_unlogged(key)
                                  ? pg::page_class({write.page, kBlockSize}, first_blkno(key) + write.blkno)
-                                 : pg::PageClass::kBesideItsLog;
+                                 : pg::PageClass::kMayDifferFromWal;
   // Index builds and unlogged relations grow without bound. Other pages that cannot be evicted are few.
-  const bool piles_up = page == pg::PageClass::kNeverLogged || write.size > arena.size(write.file);
-  Need need = need_of_write(key, key.sub == 0 && piles_up && is_kept(page, side_of(write.blkno, entry.limit.load())));
+  const bool may_accumulate = page == pg::PageClass::kNeverLogged || write.size > arena.size(write.file);
+  SlotPriority need = slot_priority_of_write(key, key.sub == 0 && may_accumulate && is_unreplayable_write(page, origin_of(write.blkno, entry.limit.load())));
   for (int pauses = 0; arena.is_alive(write.file);) {
-    const SeenBlock seen = arena.touch(entry, write.blkno);
+    const BlockSnapshot snapshot = arena.touch_state(entry, write.blkno);
     if (!arena.is_alive(write.file)) break;  // Checked after reading the word, to be sure that it was this file's.
-    if (seen.cell == nullptr) return ENOSPC;
-    const WriteStep step = begin_write(seen.word, seen.side, page);
+    if (snapshot.cell == nullptr) return ENOSPC;
+    const WriteStep step = begin_write(snapshot.word, snapshot.side, page);
     if (step.plan == WritePlan::kWait) {
       pause_briefly(pauses++);
     } else if (step.plan == WritePlan::kZeros) {
-      if (!seen.swap_in(step.next)) continue;
+      if (!snapshot.compare_and_swap(step.next)) continue;
       arena.raise_size(write.file, write.size);
       return 0;
-    } else if (const int outcome = write_slot(write, seen, step, need); outcome == kNoSlot) {
+    } else if (const int outcome = write_slot(write, snapshot, step, need); outcome == kNoSlot) {
       if (const int error = wait_for_slot(need)) return error;
-    } else if (outcome != kLookAgain) {
+    } else if (outcome != kRetry) {
       return outcome;
     }
   }
@@ -101,8 +101,8 @@ int write_within_block(int fd, const IoVector& from, size_t done, uint32_t offse
   BlockWrite write{g_process.file(fd).ref(), offset / kBlockSize, page, offset + bytes};
   if (bytes < kBlockSize) {
     memset(page, 0, sizeof page);
-    const iovec whole{page, sizeof page};
-    if (read_blocks(fd, &whole, 1, off_t{write.blkno} * kBlockSize) < 0) return g_process.arena.is_alive(write.file) ? errno : 0;
+    const iovec full_page{page, sizeof page};
+    if (read_blocks(fd, &full_page, 1, off_t{write.blkno} * kBlockSize) < 0) return g_process.arena.is_alive(write.file) ? errno : 0;
   }
   void* to = page + offset % kBlockSize;
   from.visit(done, bytes, [&](const std::byte* at, size_t size) {
@@ -124,16 +124,16 @@ int write_zeros(int fd, off_t from, off_t to) {
 }  // namespace
 
 ssize_t write_blocks(int fd, const iovec* iov, int count, off_t offset) {
-  if (!g_process.file(fd).is_writable) return refuse(EBADF);
-  if (offset < 0 || count < 0) return refuse(EINVAL);
+  if (!g_process.file(fd).is_writable) return fail_with_errno(EBADF);
+  if (offset < 0 || count < 0) return fail_with_errno(EINVAL);
   const IoVector from(iov, count);
-  if (offset > kFileBytesMax || from.size() > static_cast<size_t>(kFileBytesMax - offset)) return refuse(EFBIG);
+  if (offset > kFileBytesMax || from.size() > static_cast<size_t>(kFileBytesMax - offset)) return fail_with_errno(EFBIG);
   size_t done = 0;
   while (done < from.size()) {
     const auto at = static_cast<uint32_t>(static_cast<size_t>(offset) + done);
     const auto bytes = static_cast<uint32_t>(std::min<size_t>(from.size() - done, kBlockSize - at % kBlockSize));
     if (const int error = write_within_block(fd, from, done, at, bytes))
-      return done == 0 ? refuse(error) : static_cast<ssize_t>(done);
+      return done == 0 ? fail_with_errno(error) : static_cast<ssize_t>(done);
     done += bytes;
   }
   return static_cast<ssize_t>(done);
@@ -144,15 +144,15 @@ void discard_from(Entry& entry, uint32_t from) {
   if (entry.limit.load() > from) entry.limit.store(from);
   int pauses = 0;
   for (uint32_t blkno = from; blkno < kSegmentBlocks;) {
-    const SeenBlock seen = arena.look(entry, blkno);
-    if (seen.cell == nullptr) {
-      if (!arena.forget_folded(entry, blkno / kChunkBlocks)) continue;
+    const BlockSnapshot snapshot = arena.read_state(entry, blkno);
+    if (snapshot.cell == nullptr) {
+      if (!arena.reset_folded_chunk(entry, blkno / kChunkBlocks)) continue;
       if (entry.directory.load() == 0) return;
       blkno = (blkno / kChunkBlocks + 1) * kChunkBlocks;
-    } else if (const std::optional<BlockWord> next = discard(seen.word); !next) {
+    } else if (const std::optional<BlockWord> next = discard(snapshot.word); !next) {
       pause_briefly(pauses++);
-    } else if (seen.swap_in(*next)) {
-      if (seen.word.state() == BlockState::kPresent) arena.block_slots().give(seen.slot);
+    } else if (snapshot.compare_and_swap(*next)) {
+      if (snapshot.word.state() == BlockState::kPresent) arena.block_slots().release(snapshot.slot);
       ++blkno;
     }
   }
@@ -161,15 +161,15 @@ void discard_from(Entry& entry, uint32_t from) {
 int truncate_blocks(int fd, off_t length) {
   const Arena& arena = g_process.arena;
   const EntryRef file = g_process.file(fd).ref();
-  if (length < 0 || !g_process.file(fd).is_writable) return refuse(EINVAL);
-  if (length > kFileBytesMax) return refuse(EFBIG);
+  if (length < 0 || !g_process.file(fd).is_writable) return fail_with_errno(EINVAL);
+  if (length > kFileBytesMax) return fail_with_errno(EFBIG);
   const auto blocks = static_cast<uint32_t>((length + kBlockSize - 1) / kBlockSize);
-  if (const int error = write_zeros(fd, length, std::min(blocks * kBlockSize, arena.size(file)))) return refuse(error);
+  if (const int error = write_zeros(fd, length, std::min(blocks * kBlockSize, arena.size(file)))) return fail_with_errno(error);
   Entry& entry = arena.entry(file.index);
-  const ShapeLock lock(entry);
+  const ResizeLock lock(entry);
   if (!arena.is_alive(file)) return 0;
-  if (blocks % kChunkBlocks != 0 && arena.touch_cell(entry, blocks) == nullptr) return refuse(ENOSPC);
-  const ShapeChange change(entry);
+  if (blocks % kChunkBlocks != 0 && arena.touch_cell(entry, blocks) == nullptr) return fail_with_errno(ENOSPC);
+  const ResizeGuard change(entry);
   if (length < arena.size(file)) discard_from(entry, blocks);
   arena.set_size(file, static_cast<uint32_t>(length));
   return 0;

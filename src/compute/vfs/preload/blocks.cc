@@ -18,7 +18,7 @@ constexpr uint32_t kRemovalPollMicros = 20'000;
 constexpr uint64_t kRemovalTimeoutMicros = 60'000'000;
 
 // The part of a read call that is still to be done.
-struct Rest {
+struct RemainingRead {
   const IoVector& into;
   size_t done;
   uint32_t offset;  // Byte offset in the file.
@@ -30,20 +30,20 @@ struct Rest {
 };
 
 // Updates the heat and the hit counters, and notifies the agent when the middle of a readahead window is read.
-void note_reads(EntryRef file, BlockRange blocks, uint32_t first_slot) {
+void record_reads(EntryRef file, BlockRange blocks, uint32_t first_slot) {
   const BlockSlots slots = g_process.arena.block_slots();
-  ProcessSlot& mine = g_process.arena.slot(g_process.slot);
+  ProcessSlot& own_slot = g_process.arena.slot(g_process.slot);
   for (uint32_t i = 0; i < blocks.count; ++i) {
     const uint8_t marks = slots.note_read(first_slot + i);
-    std::atomic<uint64_t>& counter = (marks & kFetchedMark) != 0 ? mine.misses : mine.hits;
+    std::atomic<uint64_t>& counter = (marks & kFetchedMark) != 0 ? own_slot.misses : own_slot.hits;
     counter.store(counter.load(std::memory_order_relaxed) + 1, std::memory_order_relaxed);
-    if (marks & kMiddleMark) hint(file.index, {blocks.first + i, 0});
+    if (marks & kReadaheadMark) send_prefetch_hint(file.index, {blocks.first + i, 0});
   }
 }
 
 // Reads `first` and the following blocks that are in consecutive slots. Returns 0 if one of them was evicted or
 // discarded meanwhile.
-ssize_t read_run(EntryRef file, const SeenBlock& first, const Rest& rest) {
+ssize_t read_run(EntryRef file, const BlockSnapshot& first, const RemainingRead& remaining) {
   const Entry& entry = g_process.arena.entry(file.index);
   struct {
     const BlockCell* cell;
@@ -51,25 +51,25 @@ ssize_t read_run(EntryRef file, const SeenBlock& first, const Rest& rest) {
   } run[kRunBlocks];
   run[0] = {first.cell, first.word.raw};
   uint32_t blocks = 1;
-  for (; blocks < kRunBlocks && rest.bytes_in(blocks) < rest.bytes; ++blocks) {
-    const SeenBlock next = g_process.arena.look(entry, rest.blkno() + blocks);
+  for (; blocks < kRunBlocks && remaining.bytes_in(blocks) < remaining.bytes; ++blocks) {
+    const BlockSnapshot next = g_process.arena.read_state(entry, remaining.blkno() + blocks);
     if (next.plan() != ReadPlan::kRead || next.slot != first.slot + blocks) break;
     run[blocks] = {next.cell, next.word.raw};
   }
   __builtin_prefetch(&g_process.arena.block_slots().heat(first.slot));  // Loads during the system call.
   iovec pieces[kRunBlocks];
   int count = 0;
-  rest.into.visit(rest.done, rest.bytes_in(blocks), [&](std::byte* at, size_t size) {
+  remaining.into.visit(remaining.done, remaining.bytes_in(blocks), [&](std::byte* at, size_t size) {
     if (count < int{kRunBlocks}) pieces[count++] = {at, size};
   });
-  const off_t at = off_t{first.slot} * kBlockSize + rest.offset % kBlockSize;
-  const ssize_t got = count == 1 ? REAL(pread)(slots_fd(), pieces[0].iov_base, pieces[0].iov_len, at)
-                                 : REAL(preadv)(slots_fd(), pieces, count, at);
+  const off_t at = off_t{first.slot} * kBlockSize + remaining.offset % kBlockSize;
+  const ssize_t bytes_read = count == 1 ? REAL(pread)(blocks_file_fd(), pieces[0].iov_base, pieces[0].iov_len, at)
+                                 : REAL(preadv)(blocks_file_fd(), pieces, count, at);
   std::atomic_thread_fence(std::memory_order_acquire);
   for (uint32_t i = 0; i < blocks; ++i)
     if (!still_valid({run[i].word}, {run[i].cell->word.load(std::memory_order_relaxed)})) return 0;
-  note_reads(file, {rest.blkno(), blocks}, first.slot);
-  return got == 0 ? refuse(EIO) : got;
+  record_reads(file, {remaining.blkno(), blocks}, first.slot);
+  return bytes_read == 0 ? fail_with_errno(EIO) : bytes_read;
 }
 
 // Storage learns of a drop or truncation from WAL, before PostgreSQL changes the file. A base backup that finds a block
@@ -78,11 +78,11 @@ ssize_t read_run(EntryRef file, const SeenBlock& first, const Rest& rest) {
 ssize_t wait_for_removal(EntryRef file, uint32_t blkno) {
   const uint64_t deadline = now_micros() + kRemovalTimeoutMicros;
   const Entry& entry = g_process.arena.entry(file.index);
-  while (g_process.arena.is_alive(file) && g_process.arena.look(entry, blkno).plan() == ReadPlan::kFetch) {
-    if (now_micros() >= deadline) return refuse(EIO);
-    if (is_wanted_out()) {
+  while (g_process.arena.is_alive(file) && g_process.arena.read_state(entry, blkno).plan() == ReadPlan::kFetch) {
+    if (now_micros() >= deadline) return fail_with_errno(EIO);
+    if (is_cancel_pending()) {
       report_failure_as_interrupt();
-      return refuse(ECANCELED);
+      return fail_with_errno(ECANCELED);
     }
     usleep(kRemovalPollMicros);
     check_alive();
@@ -92,20 +92,20 @@ ssize_t wait_for_removal(EntryRef file, uint32_t blkno) {
 
 // Reads the first block and any that can be read along with it, because a small cache may never hold all blocks of a
 // call at once. Returns 0 if the caller should retry.
-ssize_t read_some(EntryRef file, const Rest& rest, int& pauses, const void* caller) {
+ssize_t read_some(EntryRef file, const RemainingRead& remaining, int& pauses, const void* caller) {
   const Entry& entry = g_process.arena.entry(file.index);
-  const SeenBlock first = g_process.arena.look(entry, rest.blkno());
+  const BlockSnapshot first = g_process.arena.read_state(entry, remaining.blkno());
   switch (first.plan()) {
-    case ReadPlan::kRead: return read_run(file, first, rest);
+    case ReadPlan::kRead: return read_run(file, first, remaining);
     case ReadPlan::kZeros:
-      rest.into.visit(rest.done, rest.bytes_in(1), [](std::byte* at, size_t size) { memset(at, 0, size); });
-      return rest.bytes_in(1);
+      remaining.into.visit(remaining.done, remaining.bytes_in(1), [](std::byte* at, size_t size) { memset(at, 0, size); });
+      return remaining.bytes_in(1);
     case ReadPlan::kFetch: {
-      const BlockRange wanted{rest.blkno(), std::min(rest.blocks(), BlockRange::kPackedCountMax)};
+      const BlockRange range{remaining.blkno(), std::min(remaining.blocks(), BlockRange::kPackedCountMax)};
       const MailKind kind = is_backup_read() ? MailKind::kFetchForBackup : MailKind::kFetch;
-      const int error = ask(kind, file, wanted.packed(), Cancel::kAllowed, caller);
-      if (error == ENOENT) return wait_for_removal(file, wanted.first);
-      return error == 0 || error == EAGAIN ? 0 : refuse(error);
+      const int error = send_request(kind, file, range.packed(), Cancel::kAllowed, caller);
+      if (error == ENOENT) return wait_for_removal(file, range.first);
+      return error == 0 || error == EAGAIN ? 0 : fail_with_errno(error);
     }
     case ReadPlan::kWait: pause_briefly(pauses++); break;
   }
@@ -115,28 +115,28 @@ ssize_t read_some(EntryRef file, const Rest& rest, int& pauses, const void* call
 }  // namespace
 
 ssize_t read_blocks(int fd, const iovec* iov, int count, off_t offset, const void* caller) {
-  if (offset < 0 || count < 0) return refuse(EINVAL);
+  if (offset < 0 || count < 0) return fail_with_errno(EINVAL);
   const EntryRef file = g_process.file(fd).ref();
   const Entry& entry = g_process.arena.entry(file.index);
   const IoVector into(iov, count);
   size_t done = 0;
   for (int pauses = 0; done < into.size();) {
-    const uint32_t shape = entry.shape.load(std::memory_order_acquire);
-    if (shape % 2 != 0) {
+    const uint32_t resize_seq = entry.resize_seq.load(std::memory_order_acquire);
+    if (resize_seq % 2 != 0) {
       pause_briefly(pauses++);
       continue;
     }
-    if (!g_process.arena.is_alive(file)) {  // Checked after `shape`, so that at least one of the two shows a removal.
+    if (!g_process.arena.is_alive(file)) {  // Checked after `resize_seq`, so that at least one of the two shows a removal.
       if (is_backup_read()) break;  // The backup pads the file with zeros, and replay of its WAL removes the file.
-      return refuse(EIO);
+      return fail_with_errno(EIO);
     }
     const uint64_t size = g_process.arena.size(file), at = static_cast<uint64_t>(offset) + done;
     const auto left = static_cast<uint32_t>(at < size ? std::min(size - at, into.size() - done) : 0);
-    const ssize_t got = left == 0 ? 0 : read_some(file, {into, done, static_cast<uint32_t>(at), left}, pauses, caller);
-    if (entry.shape.load() != shape) continue;
-    if (got < 0) return -1;
+    const ssize_t bytes_read = left == 0 ? 0 : read_some(file, {into, done, static_cast<uint32_t>(at), left}, pauses, caller);
+    if (entry.resize_seq.load() != resize_seq) continue;
+    if (bytes_read < 0) return -1;
     if (left == 0) break;
-    done += static_cast<size_t>(got);
+    done += static_cast<size_t>(bytes_read);
   }
   return static_cast<ssize_t>(done);
 }
@@ -147,28 +147,28 @@ void advise_blocks(int fd, off_t offset, off_t length) {
   if (offset < 0 || offset >= size) return;
   const off_t end = std::min(size, offset + std::clamp<off_t>(length, 1, kAdviceBlocks * kBlockSize));
   BlockRange absent, slots;
-  const auto tell_kernel = [&slots] {
+  const auto advise_kernel = [&slots] {
     if (slots.count == 0) return;
-    REAL(posix_fadvise)(slots_fd(), off_t{slots.first} * kBlockSize, off_t{slots.count} * kBlockSize, POSIX_FADV_WILLNEED);
+    REAL(posix_fadvise)(blocks_file_fd(), off_t{slots.first} * kBlockSize, off_t{slots.count} * kBlockSize, POSIX_FADV_WILLNEED);
   };
   for (auto blkno = static_cast<uint32_t>(offset / kBlockSize); off_t{blkno} * kBlockSize < end; ++blkno) {
-    const SeenBlock seen = g_process.arena.look(g_process.arena.entry(file.index), blkno);
-    if (seen.plan() == ReadPlan::kFetch) {
+    const BlockSnapshot snapshot = g_process.arena.read_state(g_process.arena.entry(file.index), blkno);
+    if (snapshot.plan() == ReadPlan::kFetch) {
       if (absent.count == 0) absent.first = blkno;
       absent.count = blkno + 1 - absent.first;
-    } else if (seen.plan() == ReadPlan::kRead) {
-      if (seen.slot != slots.end()) {
-        tell_kernel();
-        slots = {seen.slot, 0};
+    } else if (snapshot.plan() == ReadPlan::kRead) {
+      if (snapshot.slot != slots.end()) {
+        advise_kernel();
+        slots = {snapshot.slot, 0};
       }
       ++slots.count;
     }
   }
-  tell_kernel();
-  if (absent.count != 0) hint(file.index, absent);
+  advise_kernel();
+  if (absent.count != 0) send_prefetch_hint(file.index, absent);
 }
 
-void tell_size(EntryRef file, struct stat& result) {
+void fill_stat_size(EntryRef file, struct stat& result) {
   result.st_size = g_process.arena.size(file);
   result.st_blocks = (result.st_size + 511) / 512;
 }

@@ -26,20 +26,20 @@ int allocate_blocks(int fd, off_t offset, off_t length);
 // Implements POSIX_FADV_WILLNEED: the agent prefetches the absent blocks, and the kernel the present ones.
 void advise_blocks(int fd, off_t offset, off_t length);
 // Replaces the size in a stat result from the kernel with the file's size from the arena.
-void tell_size(EntryRef file, struct stat& result);
+void fill_stat_size(EntryRef file, struct stat& result);
 
 // Discards all blocks from `from` on, so that they read as zeros if the file grows again. The caller must hold the
-// file's ShapeLock. If `from` lies inside a chunk, that chunk must have cells.
+// file's ResizeLock. If `from` lies inside a chunk, that chunk must have cells.
 void discard_from(Entry& entry, uint32_t from);
 
 // Makes readers of a file wait while it is truncated or removed, because discarded blocks look like zeros before the
-// size has changed. Use it under the file's ShapeLock, around discard_from() and the change of size or the removal.
-class ShapeChange {
+// size has changed. Use it under the file's ResizeLock, around discard_from() and the change of size or the removal.
+class ResizeGuard {
  public:
-  explicit ShapeChange(Entry& entry) : entry_(entry) { entry_.shape.fetch_add(1); }
-  ~ShapeChange() { entry_.shape.fetch_add(1); }
-  ShapeChange(const ShapeChange&) = delete;
-  ShapeChange& operator=(const ShapeChange&) = delete;
+  explicit ResizeGuard(Entry& entry) : entry_(entry) { entry_.resize_seq.fetch_add(1); }
+  ~ResizeGuard() { entry_.resize_seq.fetch_add(1); }
+  ResizeGuard(const ResizeGuard&) = delete;
+  ResizeGuard& operator=(const ResizeGuard&) = delete;
 
  private:
   Entry& entry_;

@@ -8,11 +8,11 @@
 #include <unistd.h>
 
 #include "compute/vfs/preload/blocks.h"
-#include "compute/vfs/preload/fd_place.h"
+#include "compute/vfs/preload/fd_location.h"
 #include "compute/vfs/preload/postgres/new_files.h"
 #include "compute/vfs/preload/read_only.h"
 #include "compute/vfs/preload/real.h"
-#include "compute/vfs/preload/room.h"
+#include "compute/vfs/preload/full_disk.h"
 #include "compute/vfs/shared/tablespace_files.h"
 #include "compute/vfs/shared/temporary_path.h"
 
@@ -26,15 +26,15 @@ int fail_with(int error) {
 
 // The result of looking up a file, after the agent has resolved its relation. A file has no entry if it was removed, or
 // if it was neither in storage nor created locally. Such a file is known not to exist without a system call.
-struct Found {
+struct FileLookup {
   EntryRef entry;
   int error = 0;
   char name[kCachePathMax];
 };
-Found find_file(const MappedPath& path, Cancel cancel) {
-  Found found;
+FileLookup find_file(const MappedPath& path, Cancel cancel) {
+  FileLookup found;
   const EntryKey key = file_key(path);
-  found.error = resolve(key, cancel);
+  found.error = resolve_relation(key, cancel);
   if (found.error == 0) {
     found.entry = g_process.arena.find(key);
     if (!found.entry) found.error = ENOENT;
@@ -45,42 +45,42 @@ Found find_file(const MappedPath& path, Cancel cancel) {
 
 int create_file(EntryRef ref, const MappedPath& path, const char* name, int flags, mode_t mode) {
   Entry& entry = g_process.arena.entry(ref.index);
-  ShapeLock lock(entry);
+  ResizeLock lock(entry);
   if (!g_process.arena.is_alive(ref)) return fail_with(EEXIST);  // It existed when this entry was found.
   int fd = REAL(openat)(g_process.cache_fd, name, (flags & ~O_TRUNC) | O_CREAT | O_EXCL, mode);
   if (fd < 0 && errno == ENOENT) {
     // So far, the database's directory exists only in pgdata. (In a tablespace it exists in both places from the
     // start.)
-    MappedPath folder = path;
-    folder.kind = path.kind == PathKind::kSlruFile ? PathKind::kSlruDir : PathKind::kRelDir;
-    char folder_name[kCachePathMax];
-    format_cache_path(folder, folder_name);
-    if (path.kind == PathKind::kRelFile && REAL(access)(folder_name, F_OK) == 0)
-      REAL(syscall)(SYS_mkdirat, g_process.cache_fd, folder_name, 0700);
+    MappedPath dir = path;
+    dir.kind = path.kind == PathKind::kSlruFile ? PathKind::kSlruDir : PathKind::kRelDir;
+    char dir_name[kCachePathMax];
+    format_cache_path(dir, dir_name);
+    if (path.kind == PathKind::kRelFile && REAL(access)(dir_name, F_OK) == 0)
+      REAL(syscall)(SYS_mkdirat, g_process.cache_fd, dir_name, 0700);
     fd = REAL(openat)(g_process.cache_fd, name, (flags & ~O_TRUNC) | O_CREAT | O_EXCL, mode);
   }
   if (fd >= 0) {
-    entry.flags.fetch_or(kFlagLocal | kFlagNamed);
+    entry.flags.fetch_or(kFlagLocal | kFlagHasFile);
     return fd;
   }
-  const int saved = errno;
+  const int saved_errno = errno;
   // The file may never be created, so free its entry.
   if (REAL(faccessat)(g_process.cache_fd, name, F_OK, 0) != 0 && errno == ENOENT) {
-    entry.life.fetch_add(1);
+    entry.incarnation.fetch_add(1);
     g_process.arena.free(ref.index);
   }
-  errno = saved;
+  errno = saved_errno;
   return fd;
 }
 
-int track(int fd, FdKind kind, uint32_t entry, uint32_t life) {
+int track_fd(int fd, FdKind kind, uint32_t entry, uint32_t incarnation) {
   // Between vfork and exec, the descriptor table in memory belongs to the parent.
-  const bool borrowed = static_cast<uint32_t>(getpid()) != g_process.pid;
-  if (fd >= Process::kFds || borrowed) {
+  const bool is_vfork_child = static_cast<uint32_t>(getpid()) != g_process.pid;
+  if (fd >= Process::kFds || is_vfork_child) {
     REAL(close)(fd);
-    return fail_with(borrowed ? EOPNOTSUPP : EMFILE);
+    return fail_with(is_vfork_child ? EOPNOTSUPP : EMFILE);
   }
-  g_process.fds[fd] = {kind, entry, life};
+  g_process.fds[fd] = {kind, entry, incarnation};
   return fd;
 }
 
@@ -93,14 +93,14 @@ constexpr int kMergedStreams = 64;
 MergedStream g_merged[kMergedStreams];
 int g_merged_count = 0;
 
-MergedStream* merged(DIR* stream) {
+MergedStream* find_merged_stream(DIR* stream) {
   if (g_merged_count == 0 || stream == nullptr) return nullptr;
   for (MergedStream& candidate : g_merged)
     if (candidate.first == stream) return &candidate;
   return nullptr;
 }
 
-DIR* open_cache_folder(const MappedPath& path) {
+DIR* open_cache_dir(const MappedPath& path) {
   char name[kCachePathMax];
   format_cache_path(path, name);
   const int fd = REAL(openat)(g_process.cache_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -116,7 +116,7 @@ int list_database(const MappedPath& path) {
   while (!g_process.arena.is_database_known(key)) {
     const EntryRef database = g_process.arena.find_or_add(key);
     if (!database) return ENOSPC;
-    if (const int error = ask(MailKind::kList, database, 0, Cancel::kAllowed)) return error;
+    if (const int error = send_request(MailKind::kList, database, 0, Cancel::kAllowed)) return error;
   }
   return 0;
 }
@@ -137,13 +137,13 @@ int open_blocks(const MappedPath& path, int flags, mode_t mode, Cancel cancel) {
   const bool may_create = flags & O_CREAT;
   if (may_create) note_creating_file(path);
   for (int round = 0;; ++round) {
-    Found found = find_file(path, may_create ? Cancel::kNever : cancel);
+    FileLookup found = find_file(path, may_create ? Cancel::kNever : cancel);
     if (found.error == ENOENT && may_create) {
       found.entry = g_process.arena.find_or_add(file_key(path));
       found.error = found.entry ? 0 : ENOSPC;
     }
     if (found.error != 0) return fail_with(found.error);
-    if (found.entry.life % 2 != 0) {  // Another process is removing the file.
+    if (found.entry.incarnation % 2 != 0) {  // Another process is removing the file.
       pause_briefly(round);
       continue;
     }
@@ -161,7 +161,7 @@ int open_blocks(const MappedPath& path, int flags, mode_t mode, Cancel cancel) {
       REAL(close)(fd);
       continue;
     }
-    fd = track(fd, FdKind::kBlocks, found.entry.index, found.entry.life);
+    fd = track_fd(fd, FdKind::kBlocks, found.entry.index, found.entry.incarnation);
     if (fd >= 0) g_process.fds[fd].is_writable = is_writable;
     if (fd >= 0 && is_writable && (flags & O_TRUNC) && truncate_blocks(fd, 0) != 0) {
       REAL(close)(fd);
@@ -175,20 +175,20 @@ int open_blocks(const MappedPath& path, int flags, mode_t mode, Cancel cancel) {
 namespace {
 // Returns the kind of a block file or WAL file, and kPlain for all other files.
 PathKind kind_of(const FdName& name) {
-  const PathKind kind = name.place == FdPlace::kElsewhere ? PathKind::kPlain : map_path(name.below).kind;
+  const PathKind kind = name.location == FdLocation::kElsewhere ? PathKind::kPlain : map_path(name.relative_path).kind;
   const bool blocks = kind == PathKind::kRelFile || kind == PathKind::kSlruFile;
   const bool wal = kind == PathKind::kWalFile || kind == PathKind::kWalTemp;
-  return (blocks && name.place == FdPlace::kCache) || (wal && name.place == FdPlace::kDataDirectory) ? kind : PathKind::kPlain;
+  return (blocks && name.location == FdLocation::kCache) || (wal && name.location == FdLocation::kDataDirectory) ? kind : PathKind::kPlain;
 }
-bool means_blocks(const FdName& name) {
+bool names_block_file(const FdName& name) {
   const PathKind kind = kind_of(name);
   return kind == PathKind::kRelFile || kind == PathKind::kSlruFile;
 }
 }  // namespace
 
-bool is_block_file(int fd) { return means_blocks(name_of_fd(fd)); }
+bool is_block_file(int fd) { return names_block_file(name_of_fd(fd)); }
 
-PathKind kind_behind(const char* name) {
+PathKind kind_of_target(const char* name) {
   const int fd = REAL(open)(name, O_PATH | O_CLOEXEC);
   if (fd < 0) return PathKind::kPlain;
   const PathKind kind = kind_of(name_of_fd(fd));
@@ -199,31 +199,31 @@ PathKind kind_behind(const char* name) {
 int open_plain(int directory, const char* name, int flags, mode_t mode) {
   if (!g_process.active() || (flags & (O_PATH | O_DIRECTORY)) != 0) return REAL(openat)(directory, name, flags, mode);
   // Delay O_TRUNC until the kind of file is known.
-  const bool cuts = (flags & O_TRUNC) && (flags & O_ACCMODE) != O_RDONLY;
-  const int fd = REAL(openat)(directory, name, cuts ? flags & ~O_TRUNC : flags, mode);
+  const bool truncates = (flags & O_TRUNC) && (flags & O_ACCMODE) != O_RDONLY;
+  const int fd = REAL(openat)(directory, name, truncates ? flags & ~O_TRUNC : flags, mode);
   if (fd < 0) return fd;
   if (fd < Process::kFds && static_cast<uint32_t>(getpid()) == g_process.pid) g_process.fds[fd] = {};
   const FdName found = name_of_fd(fd);
-  if (means_blocks(found)) {
+  if (names_block_file(found)) {
     REAL(close)(fd);
-    return found.removed ? fail_with(ESTALE) : open_blocks(map_path(found.below), flags, mode);
+    return found.removed ? fail_with(ESTALE) : open_blocks(map_path(found.relative_path), flags, mode);
   }
   if (kind_of(found) != PathKind::kPlain && !found.removed && (flags & O_ACCMODE) != O_RDONLY) {
     char link[32];
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    const int wal = open_wal(link, map_path(found.below), flags & ~(O_CREAT | O_EXCL), mode);
-    const int saved = errno;
+    const int wal = open_wal(link, map_path(found.relative_path), flags & ~(O_CREAT | O_EXCL), mode);
+    const int saved_errno = errno;
     REAL(close)(fd);
-    errno = saved;
+    errno = saved_errno;
     return wal;
   }
   struct stat opened;
-  if (cuts && fstat(fd, &opened) == 0 && S_ISREG(opened.st_mode) && REAL(ftruncate)(fd, 0) != 0) {
-    const int saved = errno;
+  if (truncates && fstat(fd, &opened) == 0 && S_ISREG(opened.st_mode) && REAL(ftruncate)(fd, 0) != 0) {
+    const int saved_errno = errno;
     REAL(close)(fd);
-    return fail_with(saved);
+    return fail_with(saved_errno);
   }
-  if ((flags & O_ACCMODE) != O_RDONLY && is_temporary_path(found.below) && fd < Process::kFds &&
+  if ((flags & O_ACCMODE) != O_RDONLY && is_temporary_path(found.relative_path) && fd < Process::kFds &&
       static_cast<uint32_t>(getpid()) == g_process.pid)
     g_process.fds[fd].is_temporary = true;
   return fd;
@@ -232,23 +232,23 @@ int open_plain(int directory, const char* name, int flags, mode_t mode) {
 int open_wal(const char* name, const MappedPath& path, int flags, mode_t mode) {
   const int fd = write_with_reserve(0, [&] { return REAL(open)(name, flags, mode); });
   if (fd < 0) return fd;
-  if (path.kind == PathKind::kWalTemp) return track(fd, FdKind::kWalTemp, 0, 0);
+  if (path.kind == PathKind::kWalTemp) return track_fd(fd, FdKind::kWalTemp, 0, 0);
   const uint64_t per_log = (uint64_t{1} << 32) / g_process.arena.header().wal_segment_bytes;
   const uint64_t segment = uint64_t{path.wal_log} * per_log + path.segno;
-  return track(fd, FdKind::kWal, static_cast<uint32_t>(segment), static_cast<uint32_t>(segment >> 32));
+  return track_fd(fd, FdKind::kWal, static_cast<uint32_t>(segment), static_cast<uint32_t>(segment >> 32));
 }
 
 int stat_blocks(const MappedPath& path, struct stat* result) {
-  const Found found = find_file(path, Cancel::kAllowed);
+  const FileLookup found = find_file(path, Cancel::kAllowed);
   if (found.error != 0) return fail_with(found.error);
   if (REAL(fstatat)(g_process.cache_fd, found.name, result, 0) != 0) return -1;
-  tell_size(found.entry, *result);
+  fill_stat_size(found.entry, *result);
   return 0;
 }
 
 int access_blocks(const MappedPath& path, int mode) {
   // The wait must not be canceled, because PostgreSQL takes any failure to mean that the name is unused.
-  const Found found = find_file(path, Cancel::kNever);
+  const FileLookup found = find_file(path, Cancel::kNever);
   if (found.error != 0) return fail_with(found.error);
   return REAL(faccessat)(g_process.cache_fd, found.name, mode, 0);
 }
@@ -257,29 +257,29 @@ int access_blocks(const MappedPath& path, int mode) {
 // exist.
 int unlink_blocks(const MappedPath& path) {
   for (;;) {
-    const Found found = find_file(path, Cancel::kNever);
+    const FileLookup found = find_file(path, Cancel::kNever);
     if (found.error != 0) return fail_with(found.error);
     Entry& entry = g_process.arena.entry(found.entry.index);
-    ShapeLock lock(entry);
+    ResizeLock lock(entry);
     if (!g_process.arena.is_alive(found.entry)) continue;  // Another process removed it.
-    if ((entry.flags.load() & kFlagNamed) == 0) return fail_with(ENOENT);
-    entry.life.fetch_add(1);  // Now odd: open() waits, and existing descriptors are stale.
-    int result, saved;
+    if ((entry.flags.load() & kFlagHasFile) == 0) return fail_with(ENOENT);
+    entry.incarnation.fetch_add(1);  // Now odd: open() waits, and existing descriptors are stale.
+    int result, saved_errno;
     {
-      const ShapeChange change(entry);
+      const ResizeGuard change(entry);
       discard_from(entry, 0);
-      g_process.arena.set_size({found.entry.index, found.entry.life + 2}, 0);
+      g_process.arena.set_size({found.entry.index, found.entry.incarnation + 2}, 0);
       result = REAL(unlinkat)(g_process.cache_fd, found.name, 0);
-      saved = errno;
+      saved_errno = errno;
     }
     if (result == 0) {
       g_process.arena.free(found.entry.index);
     } else {
-      entry.flags.fetch_and(~(kFlagUnlogged | kFlagStored));
+      entry.flags.fetch_and(~(kFlagUnlogged | kFlagInStorage));
       entry.flags.fetch_or(kFlagLocal);  // The file still exists, but has lost its blocks.
-      entry.life.fetch_add(1);
+      entry.incarnation.fetch_add(1);
     }
-    errno = saved;
+    errno = saved_errno;
     return result;
   }
 }
@@ -288,7 +288,7 @@ int make_database(const char* name, const MappedPath& path, mode_t mode) {
   note_creating_database(path);
   if (REAL(mkdir)(name, mode) != 0) return -1;
   make_database_local(path);
-  return make_cache_folder(g_process.cache_fd, path.spcnode, path.dbnode, mode);
+  return make_cache_dir(g_process.cache_fd, path.spcnode, path.dbnode, mode);
 }
 
 int remove_database(const char* name, const MappedPath& path) {
@@ -298,7 +298,7 @@ int remove_database(const char* name, const MappedPath& path) {
   char cache_name[kCachePathMax];
   format_cache_path(path, cache_name);
   // Remove any remaining files, so that a later database with this OID does not inherit their entries.
-  if (DIR* stream = open_cache_folder(path)) {
+  if (DIR* stream = open_cache_dir(path)) {
     while (const dirent* item = REAL(readdir)(stream)) {
       char full[kCachePathMax + 260];
       snprintf(full, sizeof full, "%s/%s", cache_name, item->d_name);
@@ -312,20 +312,20 @@ int remove_database(const char* name, const MappedPath& path) {
 }
 
 namespace {
-char g_version_folder[64];
+char g_version_dir[64];
 }  // namespace
 
-int note_version_folder(const char* folder) {
-  if (strlen(folder) >= sizeof g_version_folder) return fail_with(ENAMETOOLONG);
-  strcpy(g_version_folder, folder);
+int remember_version_dir(const char* dir) {
+  if (strlen(dir) >= sizeof g_version_dir) return fail_with(ENAMETOOLONG);
+  strcpy(g_version_dir, dir);
   return 0;
 }
 
 int link_tablespace(const char* location, const char* name, const MappedPath& path) {
-  const HeldSignals held;
+  const SignalBlocker blocker;
   const int result = make_tablespace(g_process.cache_fd, path.spcnode, location,
-                                     g_version_folder[0] != 0 ? g_version_folder : nullptr, name);
-  g_version_folder[0] = 0;
+                                     g_version_dir[0] != 0 ? g_version_dir : nullptr, name);
+  g_version_dir[0] = 0;
   return result;
 }
 
@@ -336,13 +336,13 @@ ssize_t read_tablespace_link(const char* name, const MappedPath& path, char* buf
 
 int unlink_tablespace(const char* name, const MappedPath& path) {
   if (REAL(unlink)(name) != 0) return -1;
-  forget_tablespace(g_process.cache_fd, path.spcnode);
+  remove_tablespace_files(g_process.cache_fd, path.spcnode);
   return 0;
 }
 
-int remove_tablespace_folder(const char* name, const MappedPath& path) {
+int remove_tablespace_dir(const char* name, const MappedPath& path) {
   if (REAL(rmdir)(name) != 0) return -1;
-  forget_tablespace(g_process.cache_fd, path.spcnode);
+  remove_tablespace_files(g_process.cache_fd, path.spcnode);
   return 0;
 }
 
@@ -352,51 +352,51 @@ DIR* open_merged(const char* name, const MappedPath& path) {
   // The postmaster only searches for temporary files, which are in pgdata.
   if (stream == nullptr || is_postmaster() || is_before_replay()) return stream;
   const int error = list_database(path);
-  DIR* second = error == 0 ? open_cache_folder(path) : nullptr;
-  MergedStream* place = nullptr;
+  DIR* second = error == 0 ? open_cache_dir(path) : nullptr;
+  MergedStream* free_entry = nullptr;
   for (MergedStream& candidate : g_merged)
-    if (candidate.first == nullptr && place == nullptr) place = &candidate;
+    if (candidate.first == nullptr && free_entry == nullptr) free_entry = &candidate;
   if (error == 0 && second == nullptr && errno == ENOENT) return stream;  // The database has no block files.
-  if (second == nullptr || place == nullptr) {
+  if (second == nullptr || free_entry == nullptr) {
     if (second != nullptr) REAL(closedir)(second);
     REAL(closedir)(stream);
     errno = error != 0 ? error : EMFILE;
     return nullptr;
   }
-  *place = {stream, second, false};
+  *free_entry = {stream, second, false};
   ++g_merged_count;
   return stream;
 }
 
-DIR* open_slru_folder(const MappedPath& path) { return open_cache_folder(path); }
+DIR* open_slru_dir(const MappedPath& path) { return open_cache_dir(path); }
 
 dirent* read_merged(DIR* stream) {
-  MergedStream* both = merged(stream);
-  if (both == nullptr) return REAL(readdir)(stream);
-  if (!both->in_second) {
+  MergedStream* pair = find_merged_stream(stream);
+  if (pair == nullptr) return REAL(readdir)(stream);
+  if (!pair->in_second) {
     errno = 0;
     if (dirent* item = REAL(readdir)(stream)) return item;
     if (errno != 0) return nullptr;
-    both->in_second = true;
+    pair->in_second = true;
   }
-  dirent* item = REAL(readdir)(both->second);
-  while (item != nullptr && item->d_name[0] == '.') item = REAL(readdir)(both->second);
+  dirent* item = REAL(readdir)(pair->second);
+  while (item != nullptr && item->d_name[0] == '.') item = REAL(readdir)(pair->second);
   return item;
 }
 
 int close_merged(DIR* stream) {
-  if (MergedStream* both = merged(stream)) {
-    REAL(closedir)(both->second);
-    *both = {};
+  if (MergedStream* pair = find_merged_stream(stream)) {
+    REAL(closedir)(pair->second);
+    *pair = {};
     --g_merged_count;
   }
   return REAL(closedir)(stream);
 }
 
 void rewind_merged(DIR* stream) {
-  if (MergedStream* both = merged(stream)) {
-    REAL(rewinddir)(both->second);
-    both->in_second = false;
+  if (MergedStream* pair = find_merged_stream(stream)) {
+    REAL(rewinddir)(pair->second);
+    pair->in_second = false;
   }
   REAL(rewinddir)(stream);
 }

@@ -19,7 +19,7 @@ int open_plain(int directory, const char* name, int flags, mode_t mode);
 bool is_block_file(int fd);
 // Returns the kind of file that an unrecognized path leads to: a block file, a WAL file, or else kPlain. It has no side
 // effects.
-PathKind kind_behind(const char* name);
+PathKind kind_of_target(const char* name);
 // Opens a WAL file for writing, and tracks the descriptor so that its writes and syncs are reported to the agent.
 int open_wal(const char* name, const MappedPath& path, int flags, mode_t mode);
 // These first look up the relation in storage if necessary, and then act on the file in the cache directory.
@@ -34,14 +34,14 @@ int remove_database(const char* name, const MappedPath& path);
 int link_tablespace(const char* location, const char* name, const MappedPath& path);
 ssize_t read_tablespace_link(const char* name, const MappedPath& path, char* buffer, size_t size);
 int unlink_tablespace(const char* name, const MappedPath& path);
-int remove_tablespace_folder(const char* name, const MappedPath& path);  // For an in-place tablespace.
+int remove_tablespace_dir(const char* name, const MappedPath& path);  // For an in-place tablespace.
 // PostgreSQL creates LOCATION/PG_… before the link. This records the directory's name, so that this process's next
 // link_tablespace() creates it.
-int note_version_folder(const char* folder);
+int remember_version_dir(const char* dir);
 
 // A merged stream lists a directory of pgdata followed by its counterpart in the cache directory.
 DIR* open_merged(const char* name, const MappedPath& path);
-DIR* open_slru_folder(const MappedPath& path);
+DIR* open_slru_dir(const MappedPath& path);
 dirent* read_merged(DIR* stream);
 int close_merged(DIR* stream);
 void rewind_merged(DIR* stream);

@@ -16,7 +16,7 @@
 namespace helium::vfs {
 
 // Sets errno and returns -1.
-inline int refuse(int error) {
+inline int fail_with_errno(int error) {
   errno = error;
   return -1;
 }

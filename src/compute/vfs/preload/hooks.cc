@@ -1,5 +1,5 @@
 // The replacements for the libc functions that PostgreSQL uses. Each one decides by path or descriptor whether the file
-// layer handles the call, and passes all other calls to libc. other_ways.cc has the functions that PostgreSQL itself
+// layer handles the call, and passes all other calls to libc. extension_hooks.cc has the functions that PostgreSQL itself
 // does not use.
 
 #include <errno.h>
@@ -21,17 +21,17 @@
 #include "compute/vfs/preload/postgres/base_backup.h"
 #include "compute/vfs/preload/blocks.h"
 #include "compute/vfs/preload/postgres/cancellation.h"
-#include "compute/vfs/preload/postgres/errand.h"
-#include "compute/vfs/preload/fd_place.h"
+#include "compute/vfs/preload/postgres/backend_tasks.h"
+#include "compute/vfs/preload/fd_location.h"
 #include "compute/vfs/preload/files.h"
 #include "compute/vfs/preload/hook.h"
 #include "compute/vfs/preload/postgres/new_files.h"
 #include "compute/vfs/preload/postgres/old_wal.h"
-#include "compute/vfs/preload/place.h"
+#include "compute/vfs/preload/resolved_path.h"
 #include "compute/vfs/preload/read_only.h"
 #include "compute/vfs/preload/real.h"
 #include "compute/vfs/preload/postgres/shutdown.h"
-#include "compute/vfs/preload/room.h"
+#include "compute/vfs/preload/full_disk.h"
 #include "compute/vfs/preload/postgres/system_settings.h"
 #include "compute/vfs/preload/wal.h"
 
@@ -47,18 +47,18 @@ bool active() {
 
 // Returns true between vfork and exec. The child then has its own descriptors but shares the parent's memory, so it
 // must not change the descriptor table.
-bool borrows_memory() { return static_cast<uint32_t>(getpid()) != g_process.pid; }
+bool is_vfork_child() { return static_cast<uint32_t>(getpid()) != g_process.pid; }
 
 int open_any(int directory, const char* name, int flags, mode_t mode) {
-  if (flags & O_CREAT) refuse_if_for_primary(name);
+  if (flags & O_CREAT) reject_if_primary_only(name);
   save_slots_at_shutdown(name, flags);
   if (directory == AT_FDCWD || (name != nullptr && *name == '/')) {
-    const Place place(name);
-    if (place.is_file()) return open_blocks(place.path, flags, mode);
+    const ResolvedPath resolved(name);
+    if (resolved.is_file()) return open_blocks(resolved.path, flags, mode);
     // A read-only WAL descriptor is not tracked, because fclose() may close it without going through the hooks.
-    if (place.is_wal() && (flags & O_ACCMODE) != O_RDONLY) return open_wal(name, place.path, flags, mode);
-    if (const int error = place.is(PathKind::kWalFile) ? await_wal_to_read(name, place.path) : 0) return refuse(error);
-    return write_plain(-1, 0, [&] { return open_plain(AT_FDCWD, place.name, flags, mode); });
+    if (resolved.is_wal() && (flags & O_ACCMODE) != O_RDONLY) return open_wal(name, resolved.path, flags, mode);
+    if (const int error = resolved.is(PathKind::kWalFile) ? await_wal_to_read(name, resolved.path) : 0) return fail_with_errno(error);
+    return write_plain(-1, 0, [&] { return open_plain(AT_FDCWD, resolved.name, flags, mode); });
   }
   return open_plain(directory, name, flags, mode);
 }
@@ -78,38 +78,38 @@ template <typename Transfer>
 ssize_t at_position(int fd, Transfer transfer) {
   const off_t position = REAL(lseek)(fd, 0, SEEK_CUR);
   if (position < 0) return -1;
-  const ssize_t moved = transfer(position);
-  if (moved > 0) REAL(lseek)(fd, position + moved, SEEK_SET);
-  return moved;
+  const ssize_t transferred = transfer(position);
+  if (transferred > 0) REAL(lseek)(fd, position + transferred, SEEK_SET);
+  return transferred;
 }
 
 // Records that `to` is a duplicate of `from`. A duplicate of a block file is closed on exec, because another program
 // would see an empty file.
 int copy_tracking(int from, int to) {
   if (to < 0 || !g_process.active()) return to;
-  if (g_process.has_blocks(from)) REAL(fcntl)(to, F_SETFD, FD_CLOEXEC);
-  if (borrows_memory()) return to;
+  if (g_process.is_block_fd(from)) REAL(fcntl)(to, F_SETFD, FD_CLOEXEC);
+  if (is_vfork_child()) return to;
   if (to < Process::kFds) {
     g_process.fds[to] = static_cast<unsigned>(from) < static_cast<unsigned>(Process::kFds) ? g_process.fds[from] : OpenFile{};
-  } else if (g_process.tracked(from)) {
+  } else if (g_process.is_tracked(from)) {
     REAL(close)(to);
-    return refuse(EMFILE);
+    return fail_with_errno(EMFILE);
   }
   return to;
 }
 
-void forget_range(unsigned first, unsigned last) {
-  if (!g_process.active() || borrows_memory()) return;
+void untrack_range(unsigned first, unsigned last) {
+  if (!g_process.active() || is_vfork_child()) return;
   for (unsigned fd = first; fd <= last && fd < static_cast<unsigned>(Process::kFds); ++fd) g_process.fds[fd] = {};
 }
 
 // Opens a file. If the wait was canceled, raises PostgreSQL's pending interrupt where possible, because PostgreSQL
 // would otherwise report a misleading error about the file.
-int open_or_leave(const char* path, int flags, mode_t mode, const void* caller) {
+int open_or_raise_interrupt(const char* path, int flags, mode_t mode, const void* caller) {
   const int fd = open_any(AT_FDCWD, path, flags, mode);
   if (fd >= 0 || errno != ECANCELED || (flags & O_CREAT) != 0) return fd;
-  leave_by_interrupt(caller);
-  return refuse(ECANCELED);
+  raise_pending_interrupt(caller);
+  return fail_with_errno(ECANCELED);
 }
 
 }  // namespace
@@ -121,11 +121,11 @@ HOOK_AS(int, open, (const char* path, int flags, ...)) {
   va_start(args, flags);
   const mode_t mode = mode_argument(flags, args);
   va_end(args);
-  return open_or_leave(path, flags, mode, __builtin_return_address(0));
+  return open_or_raise_interrupt(path, flags, mode, __builtin_return_address(0));
 }
 HOOK_ALIAS(open64, open)
 
-HOOK_AS(int, __open_2, (const char* path, int flags)) { return open_or_leave(path, flags, 0, __builtin_return_address(0)); }
+HOOK_AS(int, __open_2, (const char* path, int flags)) { return open_or_raise_interrupt(path, flags, 0, __builtin_return_address(0)); }
 HOOK_ALIAS(__open64_2, __open_2)
 
 HOOK_AS(int, openat, (int directory, const char* path, int flags, ...)) {
@@ -143,13 +143,13 @@ HOOK_AS(int, creat, (const char* path, mode_t mode)) { return open_any(AT_FDCWD,
 HOOK_ALIAS(creat64, creat)
 
 HOOK_AS(int, close, (int fd)) {
-  if (g_process.active() && (g_process.tracked(fd) || g_process.has_temporary(fd)) && !borrows_memory())
+  if (g_process.active() && (g_process.is_tracked(fd) || g_process.is_temporary_fd(fd)) && !is_vfork_child())
     g_process.fds[fd] = {};
   return REAL(close)(fd);
 }
 HOOK_AS(int, close_range, (unsigned first, unsigned last, int flags)) {
   const auto result = static_cast<int>(REAL(syscall)(SYS_close_range, first, last, flags));
-  if (result == 0 && (static_cast<unsigned>(flags) & CLOSE_RANGE_CLOEXEC) == 0) forget_range(first, last);
+  if (result == 0 && (static_cast<unsigned>(flags) & CLOSE_RANGE_CLOEXEC) == 0) untrack_range(first, last);
   return result;
 }
 HOOK_AS(void, closefrom, (int first)) { helium_close_range(first < 0 ? 0 : static_cast<unsigned>(first), UINT_MAX, 0); }
@@ -168,7 +168,7 @@ HOOK_AS(int, fcntl, (int fd, int command, ...)) {
   va_start(args, command);
   void* argument = va_arg(args, void*);
   va_end(args);
-  if (command == F_SETFD && g_process.has_blocks(fd)) argument = reinterpret_cast<void*>(intptr_t{FD_CLOEXEC});
+  if (command == F_SETFD && g_process.is_block_fd(fd)) argument = reinterpret_cast<void*>(intptr_t{FD_CLOEXEC});
   const int result = REAL(fcntl)(fd, command, argument);
   return command == F_DUPFD || command == F_DUPFD_CLOEXEC ? copy_tracking(fd, result) : result;
 }
@@ -177,7 +177,7 @@ HOOK_ALIAS(fcntl64, fcntl)
 // --- Reading ---
 
 HOOK_AS(ssize_t, pread, (int fd, void* buffer, size_t size, off_t offset)) {
-  if (!g_process.has_blocks(fd)) return REAL(pread)(fd, buffer, size, offset);
+  if (!g_process.is_block_fd(fd)) return REAL(pread)(fd, buffer, size, offset);
   check_fence();
   const iovec iov{buffer, size};
   return read_blocks(fd, &iov, 1, offset, __builtin_return_address(0));
@@ -189,14 +189,14 @@ HOOK_AS(ssize_t, __pread_chk, (int fd, void* buffer, size_t size, off_t offset, 
 HOOK_ALIAS(__pread64_chk, __pread_chk)
 
 HOOK_AS(ssize_t, preadv, (int fd, const iovec* iov, int count, off_t offset)) {
-  if (!g_process.has_blocks(fd)) return REAL(preadv)(fd, iov, count, offset);
+  if (!g_process.is_block_fd(fd)) return REAL(preadv)(fd, iov, count, offset);
   check_fence();
   return read_blocks(fd, iov, count, offset, __builtin_return_address(0));
 }
 HOOK_ALIAS(preadv64, preadv)
 
 HOOK_AS(ssize_t, read, (int fd, void* buffer, size_t size)) {
-  if (!g_process.has_blocks(fd)) return REAL(read)(fd, buffer, size);
+  if (!g_process.is_block_fd(fd)) return REAL(read)(fd, buffer, size);
   check_fence();
   const iovec iov{buffer, size};
   return at_position(fd, [&](off_t position) { return read_blocks(fd, &iov, 1, position); });
@@ -204,7 +204,7 @@ HOOK_AS(ssize_t, read, (int fd, void* buffer, size_t size)) {
 HOOK_AS(ssize_t, __read_chk, (int fd, void* buffer, size_t size, size_t)) { return helium_read(fd, buffer, size); }
 
 HOOK_AS(ssize_t, readv, (int fd, const iovec* iov, int count)) {
-  if (!g_process.has_blocks(fd)) return REAL(readv)(fd, iov, count);
+  if (!g_process.is_block_fd(fd)) return REAL(readv)(fd, iov, count);
   check_fence();
   return at_position(fd, [&](off_t position) { return read_blocks(fd, iov, count, position); });
 }
@@ -213,56 +213,56 @@ HOOK_AS(ssize_t, readv, (int fd, const iovec* iov, int count)) {
 
 HOOK_AS(ssize_t, pwritev, (int fd, const iovec* iov, int count, off_t offset)) {
   if (!may_write(fd, offset, bytes_of(iov, count))) return -1;
-  if (!g_process.tracked(fd)) return write_plain(fd, bytes_of(iov, count), [&] { return REAL(pwritev)(fd, iov, count, offset); });
+  if (!g_process.is_tracked(fd)) return write_plain(fd, bytes_of(iov, count), [&] { return REAL(pwritev)(fd, iov, count, offset); });
   check_fence();
-  return g_process.has_blocks(fd) ? write_blocks(fd, iov, count, offset) : write_wal(fd, iov, count, offset);
+  return g_process.is_block_fd(fd) ? write_blocks(fd, iov, count, offset) : write_wal(fd, iov, count, offset);
 }
 HOOK_ALIAS(pwritev64, pwritev)
 
 HOOK_AS(ssize_t, pwrite, (int fd, const void* buffer, size_t size, off_t offset)) {
   if (!may_write(fd, offset, size)) return -1;
-  if (!g_process.tracked(fd)) return write_plain(fd, size, [&] { return REAL(pwrite)(fd, buffer, size, offset); });
+  if (!g_process.is_tracked(fd)) return write_plain(fd, size, [&] { return REAL(pwrite)(fd, buffer, size, offset); });
   check_fence();
   const iovec iov{const_cast<void*>(buffer), size};
-  return g_process.has_blocks(fd) ? write_blocks(fd, &iov, 1, offset) : write_wal(fd, &iov, 1, offset);
+  return g_process.is_block_fd(fd) ? write_blocks(fd, &iov, 1, offset) : write_wal(fd, &iov, 1, offset);
 }
 HOOK_ALIAS(pwrite64, pwrite)
 
 HOOK_AS(ssize_t, writev, (int fd, const iovec* iov, int count)) {
   if (!may_write(fd, -1, bytes_of(iov, count))) return -1;
-  if (!g_process.tracked(fd)) return write_plain(fd, 0, [&] { return REAL(writev)(fd, iov, count); });
+  if (!g_process.is_tracked(fd)) return write_plain(fd, 0, [&] { return REAL(writev)(fd, iov, count); });
   check_fence();
-  if (!g_process.has_blocks(fd)) return write_wal(fd, iov, count, -1);
+  if (!g_process.is_block_fd(fd)) return write_wal(fd, iov, count, -1);
   return at_position(fd, [&](off_t position) { return write_blocks(fd, iov, count, position); });
 }
 
 HOOK_AS(ssize_t, write, (int fd, const void* buffer, size_t size)) {
   if (!may_write(fd, -1, size)) return -1;
-  if (fd == STDERR_FILENO && cut_log_message(buffer, size)) return static_cast<ssize_t>(size);
-  if (!g_process.tracked(fd)) return write_plain_on(fd, buffer, size);
+  if (fd == STDERR_FILENO && truncate_log_message(buffer, size)) return static_cast<ssize_t>(size);
+  if (!g_process.is_tracked(fd)) return write_plain_at_position(fd, buffer, size);
   const iovec iov{const_cast<void*>(buffer), size};
   return helium_writev(fd, &iov, 1);
 }
 
 // If either descriptor is tracked, the data is copied through memory instead of inside the kernel.
 HOOK_AS(ssize_t, copy_file_range, (int in, off_t* in_offset, int out, off_t* out_offset, size_t size, unsigned flags)) {
-  if (!g_process.active() || (!g_process.tracked(in) && !g_process.tracked(out)))
+  if (!g_process.active() || (!g_process.is_tracked(in) && !g_process.is_tracked(out)))
     return REAL(syscall)(SYS_copy_file_range, in, in_offset, out, out_offset, size, flags);
   char buffer[8 * kBlockSize];
   if (size > sizeof buffer) size = sizeof buffer;
-  const ssize_t got = in_offset != nullptr ? helium_pread(in, buffer, size, *in_offset) : helium_read(in, buffer, size);
-  if (got <= 0) return got;
-  const ssize_t put = out_offset != nullptr ? helium_pwrite(out, buffer, static_cast<size_t>(got), *out_offset)
-                                            : helium_write(out, buffer, static_cast<size_t>(got));
-  const ssize_t moved = put < 0 ? 0 : put;
-  if (in_offset != nullptr) *in_offset += moved;
-  else if (moved < got) REAL(lseek)(in, moved - got, SEEK_CUR);
-  if (out_offset != nullptr) *out_offset += moved;
-  return put;
+  const ssize_t bytes_read = in_offset != nullptr ? helium_pread(in, buffer, size, *in_offset) : helium_read(in, buffer, size);
+  if (bytes_read <= 0) return bytes_read;
+  const ssize_t written = out_offset != nullptr ? helium_pwrite(out, buffer, static_cast<size_t>(bytes_read), *out_offset)
+                                            : helium_write(out, buffer, static_cast<size_t>(bytes_read));
+  const ssize_t transferred = written < 0 ? 0 : written;
+  if (in_offset != nullptr) *in_offset += transferred;
+  else if (transferred < bytes_read) REAL(lseek)(in, transferred - bytes_read, SEEK_CUR);
+  if (out_offset != nullptr) *out_offset += transferred;
+  return written;
 }
 
 HOOK_AS(ssize_t, sendfile, (int out, int in, off_t* offset, size_t size)) {
-  if (!g_process.active() || (!g_process.tracked(in) && !g_process.tracked(out)))
+  if (!g_process.active() || (!g_process.is_tracked(in) && !g_process.is_tracked(out)))
     return REAL(syscall)(SYS_sendfile, out, in, offset, size);
   return helium_copy_file_range(in, offset, out, nullptr, size, 0);
 }
@@ -272,18 +272,18 @@ HOOK_ALIAS(sendfile64, sendfile)
 
 // A block file appears to have no holes, regardless of which blocks are cached.
 HOOK_AS(off_t, lseek, (int fd, off_t offset, int whence)) {
-  if (!g_process.has_blocks(fd) || (whence != SEEK_END && whence != SEEK_DATA && whence != SEEK_HOLE))
+  if (!g_process.is_block_fd(fd) || (whence != SEEK_END && whence != SEEK_DATA && whence != SEEK_HOLE))
     return REAL(lseek)(fd, offset, whence);
   const off_t size = g_process.arena.size(g_process.file(fd).ref());
   if (whence == SEEK_END) return REAL(lseek)(fd, size + offset, SEEK_SET);
-  if (offset < 0 || offset >= size) return refuse(ENXIO);
+  if (offset < 0 || offset >= size) return fail_with_errno(ENXIO);
   return REAL(lseek)(fd, whence == SEEK_DATA ? offset : size, SEEK_SET);
 }
 HOOK_ALIAS(lseek64, lseek)
 
 HOOK_AS(int, fstat, (int fd, struct stat* result)) {
   if (REAL(fstat)(fd, result) != 0) return -1;
-  if (g_process.has_blocks(fd)) tell_size(g_process.file(fd).ref(), *result);
+  if (g_process.is_block_fd(fd)) fill_stat_size(g_process.file(fd).ref(), *result);
   return 0;
 }
 HOOK_ALIAS(fstat64, fstat)
@@ -291,7 +291,7 @@ HOOK_AS(int, __fxstat, (int, int fd, struct stat* result)) { return helium_fstat
 HOOK_ALIAS(__fxstat64, __fxstat)
 
 HOOK_AS(int, ftruncate, (int fd, off_t length)) {
-  if (!g_process.has_blocks(fd)) return REAL(ftruncate)(fd, length);
+  if (!g_process.is_block_fd(fd)) return REAL(ftruncate)(fd, length);
   check_fence();
   return truncate_blocks(fd, length);
 }
@@ -300,22 +300,22 @@ HOOK_ALIAS(ftruncate64, ftruncate)
 HOOK_AS(int, truncate, (const char* name, off_t length)) {
   if (!active()) return REAL(truncate)(name, length);
   // PostgreSQL truncates the files of a dropped relation after the commit, where a cancel must not stop it.
-  const Place place(name);
-  const int fd = place.is_file() ? open_blocks(place.path, O_WRONLY, 0, Cancel::kNever)
+  const ResolvedPath resolved(name);
+  const int fd = resolved.is_file() ? open_blocks(resolved.path, O_WRONLY, 0, Cancel::kNever)
                                  // This detects other names for a block file.
                                  : open_any(AT_FDCWD, name, O_WRONLY | O_CLOEXEC, 0);
   if (fd < 0) return -1;
   const int result = helium_ftruncate(fd, length);
-  const int saved = errno;
+  const int saved_errno = errno;
   helium_close(fd);
-  errno = saved;
+  errno = saved_errno;
   return result;
 }
 HOOK_ALIAS(truncate64, truncate)
 
 HOOK_AS(int, posix_fallocate, (int fd, off_t offset, off_t length)) {
   if (!may_write(fd, offset, static_cast<uint64_t>(length))) return ENOSPC;
-  if (!g_process.has_blocks(fd)) return REAL(posix_fallocate)(fd, offset, length);
+  if (!g_process.is_block_fd(fd)) return REAL(posix_fallocate)(fd, offset, length);
   check_fence();
   return allocate_blocks(fd, offset, length);
 }
@@ -323,11 +323,11 @@ HOOK_ALIAS(posix_fallocate64, posix_fallocate)
 
 HOOK_AS(int, fallocate, (int fd, int mode, off_t offset, off_t length)) {
   if (!may_write(fd, offset, static_cast<uint64_t>(length))) return -1;
-  if (!g_process.has_blocks(fd)) return REAL(fallocate)(fd, mode, offset, length);
+  if (!g_process.is_block_fd(fd)) return REAL(fallocate)(fd, mode, offset, length);
   check_fence();
-  if (mode != 0) return refuse(EOPNOTSUPP);
+  if (mode != 0) return fail_with_errno(EOPNOTSUPP);
   const int error = allocate_blocks(fd, offset, length);
-  return error == 0 ? 0 : refuse(error);
+  return error == 0 ? 0 : fail_with_errno(error);
 }
 HOOK_ALIAS(fallocate64, fallocate)
 
@@ -339,29 +339,29 @@ HOOK_ALIAS(fallocate64, fallocate)
 
 HOOK_AS(int, fdatasync, (int fd)) {
   if (!active()) return REAL(fdatasync)(fd);
-  if (g_process.has_wal(fd)) return sync_wal(fd);
-  return !g_process.tracked(fd) && is_elsewhere(fd) ? REAL(fdatasync)(fd) : 0;
+  if (g_process.is_wal_fd(fd)) return sync_wal(fd);
+  return !g_process.is_tracked(fd) && is_outside_data_dirs(fd) ? REAL(fdatasync)(fd) : 0;
 }
 HOOK_AS(int, fsync, (int fd)) {
   if (!active()) return REAL(fsync)(fd);
-  if (g_process.has_wal(fd)) return sync_wal(fd);
-  if (g_process.tracked(fd)) return 0;
-  if (is_elsewhere(fd)) return REAL(fsync)(fd);
+  if (g_process.is_wal_fd(fd)) return sync_wal(fd);
+  if (g_process.is_tracked(fd)) return 0;
+  if (is_outside_data_dirs(fd)) return REAL(fsync)(fd);
   int result = 0;
   return sync_system_settings(fd, result) ? result : sync_auxiliary(fd);
 }
 HOOK_AS(int, sync_file_range, (int fd, off_t offset, off_t length, unsigned flags)) {
-  if (active() && (g_process.tracked(fd) || !is_elsewhere(fd))) return 0;
+  if (active() && (g_process.is_tracked(fd) || !is_outside_data_dirs(fd))) return 0;
   return static_cast<int>(REAL(syscall)(SYS_sync_file_range, fd, offset, length, flags));
 }
 HOOK_AS(int, syncfs, (int fd)) {
-  if (active() && (g_process.tracked(fd) || !is_elsewhere(fd))) return 0;
+  if (active() && (g_process.is_tracked(fd) || !is_outside_data_dirs(fd))) return 0;
   return static_cast<int>(REAL(syscall)(SYS_syncfs, fd));
 }
 // sync() is not intercepted, because it does not refer to a file.
 
 HOOK_AS(int, posix_fadvise, (int fd, off_t offset, off_t length, int advice)) {
-  if (!g_process.has_blocks(fd)) return REAL(posix_fadvise)(fd, offset, length, advice);
+  if (!g_process.is_block_fd(fd)) return REAL(posix_fadvise)(fd, offset, length, advice);
   check_fence();
   if (advice == POSIX_FADV_WILLNEED) advise_blocks(fd, offset, length);
   return 0;
@@ -369,7 +369,7 @@ HOOK_AS(int, posix_fadvise, (int fd, off_t offset, off_t length, int advice)) {
 HOOK_ALIAS(posix_fadvise64, posix_fadvise)
 
 HOOK_AS(void*, mmap, (void* address, size_t size, int protection, int flags, int fd, off_t offset)) {
-  if (g_process.has_blocks(fd)) {
+  if (g_process.is_block_fd(fd)) {
     errno = ENODEV;  // Absent blocks would appear as zeros.
     return MAP_FAILED;
   }
@@ -380,17 +380,17 @@ HOOK_ALIAS(mmap64, mmap)
 // --- Names ---
 
 HOOK_AS(int, stat, (const char* name, struct stat* result)) {
-  const Place place(name);
-  if (place.is_file()) return stat_blocks(place.path, result);
-  if (place.new_version_folder() != nullptr) return refuse(ENOENT);
-  if (const int error = place.is(PathKind::kWalFile) ? await_wal_to_archive(place.path) : 0) return refuse(error);
-  return REAL(stat)(place.name, result);
+  const ResolvedPath resolved(name);
+  if (resolved.is_file()) return stat_blocks(resolved.path, result);
+  if (resolved.new_version_dir() != nullptr) return fail_with_errno(ENOENT);
+  if (const int error = resolved.is(PathKind::kWalFile) ? await_wal_to_archive(resolved.path) : 0) return fail_with_errno(error);
+  return REAL(stat)(resolved.name, result);
 }
 HOOK_ALIAS(stat64, stat)
 HOOK_AS(int, lstat, (const char* name, struct stat* result)) {
   before_backup_of_control_file(name);
-  const Place place(name);
-  return place.is_file() ? stat_blocks(place.path, result) : REAL(lstat)(place.name, result);
+  const ResolvedPath resolved(name);
+  return resolved.is_file() ? stat_blocks(resolved.path, result) : REAL(lstat)(resolved.name, result);
 }
 HOOK_ALIAS(lstat64, lstat)
 HOOK_AS(int, __xstat, (int, const char* name, struct stat* result)) { return helium_stat(name, result); }
@@ -400,10 +400,10 @@ HOOK_ALIAS(__lxstat64, __lxstat)
 
 HOOK_AS(int, fstatat, (int directory, const char* name, struct stat* result, int flags)) {
   if (directory == AT_FDCWD || (name != nullptr && *name == '/')) {
-    const Place place(name);
-    return place.is_file() ? stat_blocks(place.path, result) : REAL(fstatat)(directory, place.name, result, flags);
+    const ResolvedPath resolved(name);
+    return resolved.is_file() ? stat_blocks(resolved.path, result) : REAL(fstatat)(directory, resolved.name, result, flags);
   }
-  if (g_process.has_blocks(directory) && (flags & AT_EMPTY_PATH)) return helium_fstat(directory, result);
+  if (g_process.is_block_fd(directory) && (flags & AT_EMPTY_PATH)) return helium_fstat(directory, result);
   return REAL(fstatat)(directory, name, result, flags);
 }
 HOOK_ALIAS(fstatat64, fstatat)
@@ -413,107 +413,107 @@ HOOK_AS(int, __fxstatat, (int, int directory, const char* name, struct stat* res
 HOOK_ALIAS(__fxstatat64, __fxstatat)
 
 HOOK_AS(int, access, (const char* name, int mode)) {
-  const Place place(name);
-  if (!place.is_file()) return REAL(access)(place.name, mode);
-  const int result = access_blocks(place.path, mode);
-  if (result != 0) note_unused_file_name(place.path, __builtin_return_address(0));
+  const ResolvedPath resolved(name);
+  if (!resolved.is_file()) return REAL(access)(resolved.name, mode);
+  const int result = access_blocks(resolved.path, mode);
+  if (result != 0) note_unused_file_name(resolved.path, __builtin_return_address(0));
   return result;
 }
 HOOK_AS(int, faccessat, (int directory, const char* name, int mode, int flags)) {
   if (directory == AT_FDCWD || (name != nullptr && *name == '/')) {
-    const Place place(name);
-    return place.is_file() ? access_blocks(place.path, mode) : REAL(faccessat)(directory, place.name, mode, flags);
+    const ResolvedPath resolved(name);
+    return resolved.is_file() ? access_blocks(resolved.path, mode) : REAL(faccessat)(directory, resolved.name, mode, flags);
   }
   return REAL(faccessat)(directory, name, mode, flags);
 }
 
 namespace {
-int unlink_place(const Place& place) {
-  if (place.is_file()) return unlink_blocks(place.path);
-  if (place.is(PathKind::kTablespaceLink)) return unlink_tablespace(place.name, place.path);
-  const int result = REAL(unlink)(place.name);
-  if (result == 0 && g_process.active()) note_unlinked(place.name);
+int unlink_path(const ResolvedPath& resolved) {
+  if (resolved.is_file()) return unlink_blocks(resolved.path);
+  if (resolved.is(PathKind::kTablespaceLink)) return unlink_tablespace(resolved.name, resolved.path);
+  const int result = REAL(unlink)(resolved.name);
+  if (result == 0 && g_process.active()) on_unlinked(resolved.name);
   return result;
 }
-int rmdir_place(const Place& place) {
-  if (place.is_database()) return remove_database(place.name, place.path);
-  if (place.is(PathKind::kTablespaceLink)) return remove_tablespace_folder(place.name, place.path);
-  return REAL(rmdir)(place.name);
+int rmdir_path(const ResolvedPath& resolved) {
+  if (resolved.is_database()) return remove_database(resolved.name, resolved.path);
+  if (resolved.is(PathKind::kTablespaceLink)) return remove_tablespace_dir(resolved.name, resolved.path);
+  return REAL(rmdir)(resolved.name);
 }
 }  // namespace
 
-HOOK_AS(int, unlink, (const char* name)) { return unlink_place(Place(name)); }
+HOOK_AS(int, unlink, (const char* name)) { return unlink_path(ResolvedPath(name)); }
 HOOK_AS(int, remove, (const char* name)) {
-  const Place place(name);
-  if (place.is_database()) return remove_database(place.name, place.path);
-  if (unlink_place(place) == 0) return 0;
-  return errno == EISDIR ? rmdir_place(place) : -1;
+  const ResolvedPath resolved(name);
+  if (resolved.is_database()) return remove_database(resolved.name, resolved.path);
+  if (unlink_path(resolved) == 0) return 0;
+  return errno == EISDIR ? rmdir_path(resolved) : -1;
 }
 HOOK_AS(int, unlinkat, (int directory, const char* name, int flags)) {
   if (directory == AT_FDCWD || (name != nullptr && *name == '/')) {
-    const Place place(name);
-    return flags & AT_REMOVEDIR ? rmdir_place(place) : unlink_place(place);
+    const ResolvedPath resolved(name);
+    return flags & AT_REMOVEDIR ? rmdir_path(resolved) : unlink_path(resolved);
   }
   return REAL(unlinkat)(directory, name, flags);
 }
 
 // PostgreSQL never renames or links block files. An attempt fails with EXDEV, as if they were on another file system.
 HOOK_AS(int, rename, (const char* from, const char* to)) {
-  const Place source(from), target(to);
-  if (source.is_file() || target.is_file()) return refuse(EXDEV);
+  const ResolvedPath source(from), target(to);
+  if (source.is_file() || target.is_file()) return fail_with_errno(EXDEV);
   const int result = REAL(rename)(source.name, target.name);
-  if (result == 0 && g_process.active()) note_renamed(source.name);
+  if (result == 0 && g_process.active()) on_renamed(source.name);
   return result;
 }
 HOOK_AS(int, renameat, (int from_directory, const char* from, int to_directory, const char* to)) {
-  if ((from_directory == AT_FDCWD && Place(from).is_file()) || (to_directory == AT_FDCWD && Place(to).is_file())) return refuse(EXDEV);
+  if ((from_directory == AT_FDCWD && ResolvedPath(from).is_file()) || (to_directory == AT_FDCWD && ResolvedPath(to).is_file())) return fail_with_errno(EXDEV);
   return REAL(renameat)(from_directory, from, to_directory, to);
 }
 HOOK_AS(int, link, (const char* from, const char* to)) {
-  const Place source(from), target(to);
-  if (source.is_file() || target.is_file()) return refuse(EXDEV);
+  const ResolvedPath source(from), target(to);
+  if (source.is_file() || target.is_file()) return fail_with_errno(EXDEV);
   return REAL(link)(source.name, target.name);
 }
 HOOK_AS(int, chmod, (const char* name, mode_t mode)) {
-  const Place place(name);
-  if (place.is_file()) return 0;  // Files in the cache belong to the agent.
+  const ResolvedPath resolved(name);
+  if (resolved.is_file()) return 0;  // Files in the cache belong to the agent.
   // CREATE TABLESPACE calls chmod() to check that LOCATION exists. The directory must not be changed.
   // In replay, LOCATION was on the primary's machine.
-  if (place.is_absolute() && process_kind() == ProcessKind::kStartup) return 0;
-  struct stat folder;
-  if (place.is_absolute() && REAL(stat)(place.name, &folder) == 0 && S_ISDIR(folder.st_mode)) return 0;
-  return REAL(chmod)(place.name, mode);
+  if (resolved.is_absolute() && process_kind() == ProcessKind::kStartup) return 0;
+  struct stat dir;
+  if (resolved.is_absolute() && REAL(stat)(resolved.name, &dir) == 0 && S_ISDIR(dir.st_mode)) return 0;
+  return REAL(chmod)(resolved.name, mode);
 }
 
 // PostgreSQL creates a tablespace as a link from pg_tblspc to its location. The hook makes the link point into the
 // cache directory instead.
 HOOK_AS(int, symlink, (const char* target, const char* name)) {
-  const Place place(name);
-  if (place.is(PathKind::kTablespaceLink)) return link_tablespace(target, place.name, place.path);
-  return REAL(symlink)(target, place.name);
+  const ResolvedPath resolved(name);
+  if (resolved.is(PathKind::kTablespaceLink)) return link_tablespace(target, resolved.name, resolved.path);
+  return REAL(symlink)(target, resolved.name);
 }
 namespace {
 ssize_t read_link(const char* name, char* buffer, size_t size) {
-  const Place place(name);
-  if (place.is(PathKind::kTablespaceLink)) return read_tablespace_link(place.name, place.path, buffer, size);
-  return REAL(readlink)(place.name, buffer, size);
+  const ResolvedPath resolved(name);
+  if (resolved.is(PathKind::kTablespaceLink)) return read_tablespace_link(resolved.name, resolved.path, buffer, size);
+  return REAL(readlink)(resolved.name, buffer, size);
 }
 }  // namespace
 HOOK_AS(ssize_t, readlink, (const char* name, char* buffer, size_t size)) { return read_link(name, buffer, size); }
 HOOK_AS(ssize_t, __readlink_chk, (const char* name, char* buffer, size_t size, size_t)) { return read_link(name, buffer, size); }
 HOOK_AS(int, mkdir, (const char* name, mode_t mode)) {
-  const Place place(name);
-  if (place.is_database()) return make_database(place.name, place.path, mode);
-  if (const char* folder = place.new_version_folder()) return note_version_folder(folder);
-  return REAL(mkdir)(place.name, mode);
+  const ResolvedPath resolved(name);
+  if (resolved.is_database()) return make_database(resolved.name, resolved.path, mode);
+  if (const char* dir = resolved.new_version_dir()) return remember_version_dir(dir);
+  return REAL(mkdir)(resolved.name, mode);
 }
-HOOK_AS(int, rmdir, (const char* name)) { return rmdir_place(Place(name)); }
+HOOK_AS(int, rmdir, (const char* name)) { return rmdir_path(ResolvedPath(name)); }
 
 HOOK_AS(DIR*, opendir, (const char* name)) {
-  const Place place(name);
-  if (place.is(PathKind::kRelDir)) return open_merged(place.name, place.path);
-  if (place.is(PathKind::kSlruDir)) return open_slru_folder(place.path);
-  return REAL(opendir)(place.name);
+  const ResolvedPath resolved(name);
+  if (resolved.is(PathKind::kRelDir)) return open_merged(resolved.name, resolved.path);
+  if (resolved.is(PathKind::kSlruDir)) return open_slru_dir(resolved.path);
+  return REAL(opendir)(resolved.name);
 }
 HOOK_AS(dirent*, readdir, (DIR* stream)) { return read_merged(stream); }
 HOOK_ALIAS(readdir64, readdir)
@@ -522,17 +522,17 @@ HOOK_AS(void, rewinddir, (DIR* stream)) { rewind_merged(stream); }
 
 // --- Processes ---
 
-HOOK_AS(int, epoll_wait, (int set, epoll_event* events, int most, int timeout)) {
-  if (!g_process.active()) return REAL(epoll_wait)(set, events, most, timeout);
-  do_errands();
-  return epoll_wait_or_finish_exit(set, events, most, timeout);
+HOOK_AS(int, epoll_wait, (int set, epoll_event* events, int max_events, int timeout)) {
+  if (!g_process.active()) return REAL(epoll_wait)(set, events, max_events, timeout);
+  run_backend_tasks();
+  return epoll_wait_or_finish_exit(set, events, max_events, timeout);
 }
 
 HOOK_AS(pid_t, fork, ()) {
   if (!active()) return REAL(fork)();
   const pid_t parent = getpid();
   const pid_t child = REAL(fork)();
-  if (child == 0) become_child(parent);
+  if (child == 0) init_after_fork(parent);
   return child;
 }
 HOOK_ALIAS(_Fork, fork)
@@ -550,7 +550,7 @@ HOOK_AS(int, prctl, (int option, ...)) {
 }
 
 HOOK_AS(void, _exit, (int status)) {
-  leave();
+  release_process_slot();
   REAL(syscall)(SYS_exit_group, status);
   __builtin_unreachable();
 }

@@ -5,7 +5,7 @@
 
 #include "compute/vfs/shared/futex.h"
 #include "compute/vfs/preload/auxiliary.h"
-#include "compute/vfs/preload/postgres/errand.h"
+#include "compute/vfs/preload/postgres/backend_tasks.h"
 #include "compute/vfs/preload/process.h"
 #include "compute/vfs/preload/real.h"
 #include "compute/vfs/preload/postgres/statistics.h"
@@ -32,15 +32,15 @@ bool may_be_truncating() {
   constexpr int kDelayComplete = 2;  // DELAY_CHKPT_COMPLETE. PostgreSQL 14 has a separate function for it.
   void* (*delaying)(int* count, int type);
   void (*release)(void*);
-  symbol(delaying, "GetVirtualXIDsDelayingChkptEnd");
-  if (delaying == nullptr) symbol(delaying, "GetVirtualXIDsDelayingChkpt");
-  symbol(release, "pfree");
+  find_symbol(delaying, "GetVirtualXIDsDelayingChkptEnd");
+  if (delaying == nullptr) find_symbol(delaying, "GetVirtualXIDsDelayingChkpt");
+  find_symbol(release, "pfree");
   int count = 1;
   if (delaying != nullptr && release != nullptr) release(delaying(&count, kDelayComplete));
   return count != 0;
 }
 
-uint64_t do_task(const OutboxWords& outbox) {
+uint64_t do_task(const OutboxState& outbox) {
   const OutboxTask task = outbox.task.load();
   if (!may_write_wal() || !insert_messages(outbox.bytes.load())) return 0;
   if (task == OutboxTask::kWriteStatistics) write_statistics();
@@ -52,15 +52,15 @@ uint64_t do_task(const OutboxWords& outbox) {
 
 }  // namespace
 
-void empty_outbox() {
-  static uint32_t begun = 0;
-  OutboxWords& outbox = g_process.arena.header().outbox;
-  const uint32_t asked = outbox.asked.load();
-  if (asked == outbox.done.load()) return;
-  const bool was_left_by_error = begun == asked;
-  begun = asked;
-  outbox.lsn.store(was_left_by_error ? 0 : do_task(outbox));
-  outbox.done.store(asked);
+void run_outbox_task() {
+  static uint32_t started = 0;
+  OutboxState& outbox = g_process.arena.header().outbox;
+  const uint32_t requested = outbox.requested.load();
+  if (requested == outbox.done.load()) return;
+  const bool was_aborted_by_error = started == requested;
+  started = requested;
+  outbox.lsn.store(was_aborted_by_error ? 0 : do_task(outbox));
+  outbox.done.store(requested);
   futex_wake(outbox.done, 1);
 }
 

@@ -8,6 +8,6 @@
 namespace helium::vfs {
 
 // Executes the pending task, if there is one. Call it in the WAL writer, with no lock held.
-void empty_outbox();
+void run_outbox_task();
 
 }  // namespace helium::vfs

@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #include "compute/vfs/preload/postgres/cancellation.h"
-#include "compute/vfs/preload/fd_place.h"
+#include "compute/vfs/preload/fd_location.h"
 #include "compute/vfs/preload/real.h"
 
 namespace helium::vfs {
@@ -57,12 +57,12 @@ struct PostgresSymbols {
   void (*request_checkpoint)(int) = nullptr;
 } g_postgres;
 
-[[noreturn]] void refuse(const char* what, const char* detail) {
+[[noreturn]] void exit_with_error(const char* what, const char* detail) {
   dprintf(2, "libhelium_vfs: %s: %s\n", what, detail);
   _exit(1);
 }
 
-bool take_free_slot() {
+bool try_acquire_process_slot() {
   ArenaHeader& header = g_process.arena.header();
   for (uint32_t index = 0; index < kProcessSlots; ++index) {
     ProcessSlot& slot = g_process.arena.slot(index);
@@ -78,21 +78,21 @@ bool take_free_slot() {
   return false;
 }
 
-void take_slot() {
-  if (take_free_slot()) return;
+void acquire_process_slot() {
+  if (try_acquire_process_slot()) return;
   for (uint32_t index = 0; index < kProcessSlots; ++index) {
     ProcessSlot& slot = g_process.arena.slot(index);
-    if (const ProcessIdentity owner = slot.owner(); owner.pid != 0 && has_ended(owner)) slot.release(owner.pid);
+    if (const ProcessIdentity owner = slot.owner(); owner.pid != 0 && has_exited(owner)) slot.release(owner.pid);
   }
-  if (!take_free_slot()) refuse("too many PostgreSQL processes", "lower max_connections");
+  if (!try_acquire_process_slot()) exit_with_error("too many PostgreSQL processes", "lower max_connections");
 }
 
 // Returns whether the holder of a file's lock has ended. A live holder is the agent or has a process slot.
-bool has_lock_owner_ended(uint32_t pid) {
+bool has_lock_owner_exited(uint32_t pid) {
   const ArenaHeader& header = g_process.arena.header();
   if (pid == header.agent_pid) return false;  // check_alive() monitors the agent.
   for (uint32_t index = 0; index < header.slots_used.load(); ++index) {
-    if (const ProcessIdentity owner = g_process.arena.slot(index).owner(); owner.pid == pid && !has_ended(owner))
+    if (const ProcessIdentity owner = g_process.arena.slot(index).owner(); owner.pid == pid && !has_exited(owner))
       return false;
   }
   return true;
@@ -108,19 +108,19 @@ bool is_ending_transaction() {
 
 void add_alias(const char* name, size_t size) {
   if (size == 0) return;
-  if (g_alias_count == kAliases || size >= sizeof g_aliases[0]) refuse("the data directory has too many aliases, or this path is too long", name);
+  if (g_alias_count == kAliases || size >= sizeof g_aliases[0]) exit_with_error("the data directory has too many aliases, or this path is too long", name);
   memcpy(g_aliases[g_alias_count], name, size);
   g_aliases[g_alias_count++][size] = 0;
 }
 
 // Records the names of the data directory. Without them, every file would count as outside of it, and replication slots
 // and ALTER SYSTEM settings would be lost.
-void learn_names(const char* data_directory, const char* aliases) {
-  struct stat folder;
-  if (data_directory == nullptr || *data_directory != '/' || (REAL(stat)(data_directory, &folder) != 0 && errno == ENOENT))
-    refuse("HELIUM_VFS_PGDATA does not name the data directory", "start postgres through compute_ctl");
+void set_data_directory_names(const char* data_directory, const char* aliases) {
+  struct stat dir;
+  if (data_directory == nullptr || *data_directory != '/' || (REAL(stat)(data_directory, &dir) != 0 && errno == ENOENT))
+    exit_with_error("HELIUM_VFS_PGDATA does not name the data directory", "start postgres through compute_ctl");
   add_alias(data_directory, strlen(data_directory));
-  learn_places(data_directory, g_process.cache_fd);
+  set_known_directories(data_directory, g_process.cache_fd);
   for (const char* at = aliases; at != nullptr && *at != 0;) {
     const char* end = strchrnul(at, ':');
     add_alias(at, static_cast<size_t>(end - at));
@@ -128,33 +128,33 @@ void learn_names(const char* data_directory, const char* aliases) {
   }
 }
 
-void find_postgres() {
-  symbol(g_postgres.insert_lsn, "GetXLogInsertRecPtr");
-  symbol(g_postgres.backend_type, "MyBackendType");
-  symbol(g_postgres.describe_type, "GetBackendTypeDesc");
-  symbol(g_postgres.is_under_postmaster, "IsUnderPostmaster");
-  symbol(g_postgres.postmaster_pid, "PostmasterPid");
-  symbol(g_postgres.query_cancel_pending, "QueryCancelPending");
-  symbol(g_postgres.proc_die_pending, "ProcDiePending");
-  symbol(g_postgres.transaction_timeout_pending, "TransactionTimeoutPending");
-  symbol(g_postgres.shutdown_request_pending, "ShutdownRequestPending");
-  symbol(g_postgres.crit_section_count, "CritSectionCount");
-  symbol(g_postgres.interrupt_holdoff_count, "InterruptHoldoffCount");
-  symbol(g_postgres.query_cancel_holdoff_count, "QueryCancelHoldoffCount");
-  symbol(g_postgres.process_interrupts, "ProcessInterrupts");
-  symbol(g_postgres.lwlock_held_by_me, "LWLockHeldByMe");
-  symbol(g_postgres.main_lwlocks, "MainLWLockArray");
-  symbol(g_postgres.request_checkpoint, "RequestCheckpoint");
+void load_postgres_symbols() {
+  find_symbol(g_postgres.insert_lsn, "GetXLogInsertRecPtr");
+  find_symbol(g_postgres.backend_type, "MyBackendType");
+  find_symbol(g_postgres.describe_type, "GetBackendTypeDesc");
+  find_symbol(g_postgres.is_under_postmaster, "IsUnderPostmaster");
+  find_symbol(g_postgres.postmaster_pid, "PostmasterPid");
+  find_symbol(g_postgres.query_cancel_pending, "QueryCancelPending");
+  find_symbol(g_postgres.proc_die_pending, "ProcDiePending");
+  find_symbol(g_postgres.transaction_timeout_pending, "TransactionTimeoutPending");
+  find_symbol(g_postgres.shutdown_request_pending, "ShutdownRequestPending");
+  find_symbol(g_postgres.crit_section_count, "CritSectionCount");
+  find_symbol(g_postgres.interrupt_holdoff_count, "InterruptHoldoffCount");
+  find_symbol(g_postgres.query_cancel_holdoff_count, "QueryCancelHoldoffCount");
+  find_symbol(g_postgres.process_interrupts, "ProcessInterrupts");
+  find_symbol(g_postgres.lwlock_held_by_me, "LWLockHeldByMe");
+  find_symbol(g_postgres.main_lwlocks, "MainLWLockArray");
+  find_symbol(g_postgres.request_checkpoint, "RequestCheckpoint");
   if (g_postgres.query_cancel_pending == nullptr || g_postgres.proc_die_pending == nullptr)
     g_postgres.crit_section_count = nullptr;
   // Without these symbols, a commit that follows an incomplete record would be acknowledged (docs/internals/file-layer.md,
   // "WAL").
   if (g_postgres.insert_lsn != nullptr && (g_postgres.lwlock_held_by_me == nullptr || g_postgres.main_lwlocks == nullptr))
-    refuse("could not find the PostgreSQL symbols that show who holds WALWriteLock", "use a build that exports LWLockHeldByMe and MainLWLockArray");
+    exit_with_error("could not find the PostgreSQL symbols that show who holds WALWriteLock", "use a build that exports LWLockHeldByMe and MainLWLockArray");
 }
 
 // Verifies that the program's calls reach this library, by checking that each symbol resolves to it.
-void prove_interception() {
+void verify_interception() {
   // The union of what PostgreSQL 14 to 18 use: preadv from 17 on, copy_file_range from 18 on, link until 15, the __x…
   // names in builds for an old libc, the others everywhere.
   static constexpr const char* kNames[] = {
@@ -162,15 +162,15 @@ void prove_interception() {
       "ftruncate", "truncate", "posix_fallocate", "fdatasync", "fsync", "sync_file_range", "posix_fadvise", "mmap",
       "stat", "lstat", "__xstat", "__lxstat", "access", "unlink", "rename", "link", "mkdir", "rmdir", "opendir",
       "readdir", "closedir", "fopen", "fork", "_exit", "lseek", "fstat", "__fxstat", "epoll_wait"};
-  Dl_info mine;
-  dladdr(reinterpret_cast<void*>(&prove_interception), &mine);
+  Dl_info own_library;
+  dladdr(reinterpret_cast<void*>(&verify_interception), &own_library);
   for (const char* name : kNames) {
     Dl_info found;
     void* address = dlsym(RTLD_DEFAULT, name);
-    if (address == nullptr || dladdr(address, &found) == 0 || found.dli_fbase != mine.dli_fbase)
-      refuse("calls are not intercepted (load this library first in LD_PRELOAD)", name);
+    if (address == nullptr || dladdr(address, &found) == 0 || found.dli_fbase != own_library.dli_fbase)
+      exit_with_error("calls are not intercepted (load this library first in LD_PRELOAD)", name);
   }
-  g_process.arena.header().interception.store(1);
+  g_process.arena.header().interception_verified.store(1);
 }
 
 void die_with_parent(pid_t parent) {
@@ -183,34 +183,34 @@ int environment_fd(const char* name) {
   const char* text = getenv(name);
   if (text == nullptr || *text < '0' || *text > '9') return -1;
   const int fd = atoi(text);
-  if (REAL(fcntl)(fd, F_GETFD) < 0) refuse("an inherited file descriptor is closed", name);
+  if (REAL(fcntl)(fd, F_GETFD) < 0) exit_with_error("an inherited file descriptor is closed", name);
   REAL(fcntl)(fd, F_SETFD, FD_CLOEXEC);
   return fd;
 }
 
 // Waits for the agent, which starts PostgreSQL before it has written the data directory (compute/agent/postgres/postgres_process.h).
-void wait_at_gate() {
+void wait_for_start_signal() {
   const int gate_fd = environment_fd("HELIUM_VFS_GATE_FD");
   if (gate_fd < 0) return;
   for (uint64_t opened = 0; REAL(read)(gate_fd, &opened, sizeof opened) < 0;)
-    if (errno != EINTR) refuse("could not wait for compute_ctl", strerror(errno));
+    if (errno != EINTR) exit_with_error("could not wait for compute_ctl", strerror(errno));
   REAL(close)(gate_fd);
   unsetenv("HELIUM_VFS_GATE_FD");
 }
 
 __attribute__((constructor)) void start_process() {
-  real::look_up_all();
-  wait_at_gate();
+  real::load_libc_functions();
+  wait_for_start_signal();
   const int arena_fd = environment_fd("HELIUM_VFS_FD");
   if (arena_fd < 0) return;
   g_process.cache_fd = environment_fd("HELIUM_VFS_CACHE_FD");
-  if (g_process.cache_fd < 0) refuse("HELIUM_VFS_CACHE_FD is not set", "start postgres through compute_ctl");
-  g_process.bell_fd = environment_fd("HELIUM_VFS_BELL_FD");
-  if (g_process.bell_fd < 0 || g_process.bell_fd >= Process::kFds)
-    refuse("HELIUM_VFS_BELL_FD is not set", "use compute_ctl and libhelium_vfs.so from the same build");
-  g_process.fds[g_process.bell_fd] = {FdKind::kBell};
+  if (g_process.cache_fd < 0) exit_with_error("HELIUM_VFS_CACHE_FD is not set", "start postgres through compute_ctl");
+  g_process.wakeup_fd = environment_fd("HELIUM_VFS_BELL_FD");
+  if (g_process.wakeup_fd < 0 || g_process.wakeup_fd >= Process::kFds)
+    exit_with_error("HELIUM_VFS_BELL_FD is not set", "use compute_ctl and libhelium_vfs.so from the same build");
+  g_process.fds[g_process.wakeup_fd] = {FdKind::kWakeup};
   g_process.segments_fd = environment_fd("HELIUM_VFS_SEGMENTS_FD");
-  learn_names(getenv("HELIUM_VFS_PGDATA"), getenv("HELIUM_VFS_PGDATA_ALIASES"));
+  set_data_directory_names(getenv("HELIUM_VFS_PGDATA"), getenv("HELIUM_VFS_PGDATA_ALIASES"));
   for (const char* name : {"HELIUM_VFS_FD", "HELIUM_VFS_BELL_FD", "HELIUM_VFS_CACHE_FD", "HELIUM_VFS_PGDATA",
                            "HELIUM_VFS_PGDATA_ALIASES", "HELIUM_VFS_SEGMENTS_FD", "LD_PRELOAD"})
     unsetenv(name);
@@ -219,27 +219,27 @@ __attribute__((constructor)) void start_process() {
   fstat(arena_fd, &arena_stat);
   void* base = REAL(mmap)(nullptr, static_cast<size_t>(arena_stat.st_size), PROT_READ | PROT_WRITE,
                           MAP_SHARED | MAP_NORESERVE, arena_fd, 0);
-  if (base == MAP_FAILED) refuse("could not map the cache's shared memory", strerror(errno));
+  if (base == MAP_FAILED) exit_with_error("could not map the cache's shared memory", strerror(errno));
   madvise(base, static_cast<size_t>(arena_stat.st_size), MADV_DONTDUMP);
   const auto& header = *static_cast<const ArenaHeader*>(base);
   if (header.magic != kArenaMagic || header.version != kArenaVersion)
-    refuse("the cache's shared memory has an incompatible version", "use compute_ctl and libhelium_vfs.so from the same build");
+    exit_with_error("the cache's shared memory has an incompatible version", "use compute_ctl and libhelium_vfs.so from the same build");
   g_process.arena = Arena(base);
   REAL(close)(arena_fd);
 
   g_process.pid = static_cast<uint32_t>(getpid());
-  find_postgres();
-  prove_interception();
-  take_slot();
-  if (slots_fd() < 0) refuse("could not open the cache's blocks file", strerror(errno));
+  load_postgres_symbols();
+  verify_interception();
+  acquire_process_slot();
+  if (blocks_file_fd() < 0) exit_with_error("could not open the cache's blocks file", strerror(errno));
   die_with_parent(getppid());
   check_alive();
 }
 
-__attribute__((destructor)) void end_process() { leave(); }
+__attribute__((destructor)) void end_process() { release_process_slot(); }
 
 // Returns `path` relative to `directory`, or null if it is not in that directory.
-const char* below(const char* path, const char* directory, size_t size) {
+const char* path_relative_to(const char* path, const char* directory, size_t size) {
   if (strncmp(path, directory, size) != 0 || path[size] != '/') return nullptr;
   path += size;
   while (*path == '/') ++path;
@@ -248,7 +248,7 @@ const char* below(const char* path, const char* directory, size_t size) {
 
 // Returns the relative part of /proc/self/fd/N/… or /proc/PID/fd/N/… if descriptor N is the working directory, or else
 // null.
-const char* below_proc_fd(const char* path) {
+const char* path_relative_to_proc_fd(const char* path) {
   if (strncmp(path, "/proc/", 6) != 0) return nullptr;
   const char* p = path + 6;
   if (strncmp(p, "self", 4) == 0) {
@@ -268,25 +268,25 @@ const char* below_proc_fd(const char* path) {
   memcpy(name, path, size);
   name[size] = 0;
   struct stat named, here;
-  const int saved = errno;
+  const int saved_errno = errno;
   const bool same = REAL(stat)(name, &named) == 0 && REAL(stat)(".", &here) == 0 && named.st_dev == here.st_dev &&
                     named.st_ino == here.st_ino;
-  errno = saved;
-  return same ? below(path, name, size) : nullptr;
+  errno = saved_errno;
+  return same ? path_relative_to(path, name, size) : nullptr;
 }
 
 }  // namespace
 
-bool is_of_postgres(const void* address) {
+bool is_postgres_code(const void* address) {
   Dl_info here, postgres;
   return address != nullptr && dladdr(address, &here) != 0 &&
          dladdr(reinterpret_cast<const void*>(g_postgres.process_interrupts), &postgres) != 0 && here.dli_fbase == postgres.dli_fbase;
 }
 
-void leave_by_interrupt(const void* caller) {
+void raise_pending_interrupt(const void* caller) {
   if (g_postgres.process_interrupts == nullptr || g_postgres.interrupt_holdoff_count == nullptr ||
       g_postgres.query_cancel_holdoff_count == nullptr || *g_postgres.interrupt_holdoff_count != 0 ||
-      *g_postgres.query_cancel_holdoff_count != 0 || !is_of_postgres(caller))
+      *g_postgres.query_cancel_holdoff_count != 0 || !is_postgres_code(caller))
     return;
   g_postgres.process_interrupts();
 }
@@ -298,25 +298,25 @@ void die() {
 
 void check_alive() {
   check_fence();
-  // Every commit comes here, and has_ended() is too slow for that.
+  // Every commit comes here, and has_exited() is too slow for that.
   static uint64_t next_check = 0;
   const uint64_t now = now_micros();
   if (now < next_check) return;
   next_check = now + kAgentCheckMicros;
   const ArenaHeader& header = g_process.arena.header();
-  if (has_ended({header.agent_pid, header.agent_start_ticks})) die();
+  if (has_exited({header.agent_pid, header.agent_start_ticks})) die();
 }
 
-MappedPath map(const char* path) {
+MappedPath classify_path(const char* path) {
   if (path == nullptr) return {};
   if (*path != '/') return map_path(path);
   for (int i = 0; i < g_alias_count; ++i)
-    if (const char* rest = below(path, g_aliases[i], strlen(g_aliases[i]))) return map_path(rest);
-  if (const char* rest = below_proc_fd(path)) return map_path(rest);
+    if (const char* relative = path_relative_to(path, g_aliases[i], strlen(g_aliases[i]))) return map_path(relative);
+  if (const char* relative = path_relative_to_proc_fd(path)) return map_path(relative);
   return {};
 }
 
-int resolve(const EntryKey& file, Cancel cancel) {
+int resolve_relation(const EntryKey& file, Cancel cancel) {
   if (file.kind == EntryKind::kSlruFile) return 0;  // All segments are known from the bootstrap.
   const Arena& arena = g_process.arena;
   const EntryKey key = relation_key(file.spcnode, file.dbnode, file.relnode);
@@ -327,11 +327,11 @@ int resolve(const EntryKey& file, Cancel cancel) {
     const EntryRef relation = arena.find_or_add(key);
     if (!relation) return ENOSPC;
     if (is_ending_transaction()) cancel = Cancel::kNever;
-    if (const int error = ask(MailKind::kResolve, relation, 0, cancel)) return error;
+    if (const int error = send_request(MailKind::kResolve, relation, 0, cancel)) return error;
   }
 }
 
-int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void* caller) {
+int send_request(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void* caller) {
   ArenaHeader& header = g_process.arena.header();
   ProcessSlot& slot = g_process.arena.slot(g_process.slot);
 
@@ -339,7 +339,7 @@ int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void
   // ticket shows whether the mail word still refers to this request.
   MailWord posted;
   {
-    HeldSignals held;
+    SignalBlocker blocker;
     uint32_t raw = slot.mail.load(std::memory_order_acquire);
     const MailWord before{raw};
     const auto ticket = static_cast<uint16_t>(before.ticket() + 1);
@@ -348,30 +348,30 @@ int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void
     }
     slot.kind.store(static_cast<uint32_t>(kind), std::memory_order_relaxed);
     slot.entry.store(entry.index, std::memory_order_relaxed);
-    slot.life.store(entry.life, std::memory_order_relaxed);
+    slot.incarnation.store(entry.incarnation, std::memory_order_relaxed);
     slot.blkno.store(blkno, std::memory_order_relaxed);
     posted = MailWord::make(ticket, MailState::kPosted);
     slot.mail.store(posted.raw, std::memory_order_release);
     header.mail_bits[g_process.slot / 64].fetch_or(uint64_t{1} << (g_process.slot % 64));
-    g_process.arena.ring_doorbell();
+    g_process.arena.notify_workers();
   }
 
   uint64_t started = 0;
   for (;;) {
-    const MailWord seen{slot.mail.load(std::memory_order_acquire)};
+    const MailWord current{slot.mail.load(std::memory_order_acquire)};
     // A signal handler replaced the request. The caller checks again and retries.
-    if (seen.ticket() != posted.ticket()) return 0;
-    if (seen.state() == MailState::kDone) return seen.error();
-    futex_wait(slot.mail, seen.raw, kTickMicros);
+    if (current.ticket() != posted.ticket()) return 0;
+    if (current.state() == MailState::kDone) return current.error();
+    futex_wait(slot.mail, current.raw, kTickMicros);
     check_fence();
-    if (slot.mail.load(std::memory_order_relaxed) != seen.raw) continue;
+    if (slot.mail.load(std::memory_order_relaxed) != current.raw) continue;
     check_alive();
-    if (cancel == Cancel::kAllowed && is_wanted_out()) {
+    if (cancel == Cancel::kAllowed && is_cancel_pending()) {
       if (started == 0) started = now_micros();
       // PostgreSQL 18 may try a whole batch of reads before it checks the result of the first.
       if (now_micros() - started >= kCancelAfterMicros || has_canceled_call()) {
         slot.mail.store(MailWord::make(posted.ticket(), MailState::kIdle).raw);  // Withdraw the request.
-        leave_by_interrupt(caller);
+        raise_pending_interrupt(caller);
         report_failure_as_interrupt();
         return ECANCELED;
       }
@@ -379,14 +379,14 @@ int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void
   }
 }
 
-void hint(uint32_t entry, BlockRange blocks) {
+void send_prefetch_hint(uint32_t entry, BlockRange blocks) {
   ArenaHeader& header = g_process.arena.header();
-  auto& place = header.hints[header.hint_head.fetch_add(1, std::memory_order_relaxed) % ArenaHeader::kHints];
+  auto& hint_slot = header.hints[header.hint_head.fetch_add(1, std::memory_order_relaxed) % ArenaHeader::kHints];
   uint64_t empty = 0;
-  if (place.compare_exchange_strong(empty, uint64_t{entry} << 32 | blocks.packed())) g_process.arena.ring_doorbell();
+  if (hint_slot.compare_exchange_strong(empty, uint64_t{entry} << 32 | blocks.packed())) g_process.arena.notify_workers();
 }
 
-bool is_wanted_out() {
+bool is_cancel_pending() {
   if (g_postgres.crit_section_count == nullptr) return false;
   const auto is_set = [](const volatile sig_atomic_t* flag) { return flag != nullptr && *flag != 0; };
   const bool is_pending = is_set(g_postgres.query_cancel_pending) || is_set(g_postgres.proc_die_pending) ||
@@ -413,7 +413,7 @@ ProcessKind process_kind() {
   return known;
 }
 
-int slots_fd() {
+int blocks_file_fd() {
   if (has_slots_fd()) [[likely]] return g_slots_fd;
   const int fd = REAL(openat)(g_process.cache_fd, kBlocksFileName, O_RDWR | O_CLOEXEC);
   if (fd >= Process::kFds) {
@@ -438,7 +438,7 @@ bool holds_wal_write_lock() {
          g_postgres.lwlock_held_by_me(*g_postgres.main_lwlocks + kWalWriteLock * kPaddedSize);
 }
 
-void ask_for_checkpoint() {
+void request_checkpoint() {
   constexpr int kImmediate = 4;  // CHECKPOINT_IMMEDIATE in xlog.h of 14 to 17, CHECKPOINT_FAST in 18
   // A server without a postmaster would run the checkpoint inside this call.
   if (g_postgres.request_checkpoint != nullptr && g_postgres.is_under_postmaster != nullptr && *g_postgres.is_under_postmaster)
@@ -461,40 +461,40 @@ void pause_briefly(int round) {
     sched_yield();
     return;
   }
-  const timespec nap{0, 50'000};
-  nanosleep(&nap, nullptr);
+  const timespec sleep_time{0, 50'000};
+  nanosleep(&sleep_time, nullptr);
   if (round % 1000 == 999) check_alive();
   else check_fence();
 }
 
-ShapeLock::ShapeLock(Entry& entry) : entry_(entry) {
+ResizeLock::ResizeLock(Entry& entry) : entry_(entry) {
   sigset_t all;
   sigfillset(&all);
   for (int round = 0;; ++round) {
-    pthread_sigmask(SIG_SETMASK, &all, &before_);
+    pthread_sigmask(SIG_SETMASK, &all, &saved_mask_);
     uint32_t owner = 0;
     if (entry_.lock.compare_exchange_strong(owner, g_process.pid, std::memory_order_acquire)) return;
-    pthread_sigmask(SIG_SETMASK, &before_, nullptr);
+    pthread_sigmask(SIG_SETMASK, &saved_mask_, nullptr);
     // An owner that died with the lock may have left a change half done. PostgreSQL is about to be restarted anyway.
-    if (round % 100 == 99 && has_lock_owner_ended(owner) && entry_.lock.load() == owner) die();
+    if (round % 100 == 99 && has_lock_owner_exited(owner) && entry_.lock.load() == owner) die();
     pause_briefly(round);
   }
 }
 
-ShapeLock::~ShapeLock() {
+ResizeLock::~ResizeLock() {
   entry_.lock.store(0, std::memory_order_release);
-  pthread_sigmask(SIG_SETMASK, &before_, nullptr);
+  pthread_sigmask(SIG_SETMASK, &saved_mask_, nullptr);
 }
 
-void become_child(pid_t parent) {
+void init_after_fork(pid_t parent) {
   g_process.pid = static_cast<uint32_t>(getpid());
-  take_slot();
+  acquire_process_slot();
   if (has_slots_fd()) close(g_slots_fd);
-  slots_fd();
+  blocks_file_fd();
   die_with_parent(parent);
 }
 
-void leave() {
+void release_process_slot() {
   if (!g_process.active() || g_process.pid != static_cast<uint32_t>(getpid())) return;
   g_process.arena.slot(g_process.slot).release(g_process.pid);
 }

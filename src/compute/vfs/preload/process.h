@@ -5,7 +5,7 @@
 // libc.
 // Errors: Errors are errno values. If the agent dies or the fence is set, the process kills itself with SIGKILL.
 // Threads: PostgreSQL processes have one thread. If there are several, their requests only slow each other down.
-// Signals: Wherever the process waits, it holds nothing, so a signal handler may run and need not return. HeldSignals
+// Signals: Wherever the process waits, it holds nothing, so a signal handler may run and need not return. SignalBlocker
 // blocks signals in the short sections where something is held.
 
 #pragma once
@@ -20,14 +20,14 @@
 
 namespace helium::vfs {
 
-enum class FdKind : uint8_t { kNone = 0, kBlocks = 1, kWal = 2, kWalTemp = 3, kSlots = 4, kBell = 5 };
+enum class FdKind : uint8_t { kNone = 0, kBlocks = 1, kWal = 2, kWalTemp = 3, kSlots = 4, kWakeup = 5 };
 struct OpenFile {
   FdKind kind = FdKind::kNone;
   uint32_t entry = 0;  // For kBlocks, the file's entry. For kWal, the segment number's low half.
-  uint32_t life = 0;   // For kBlocks, the incarnation at open. For kWal, the high half.
+  uint32_t incarnation = 0;   // For kBlocks, the incarnation at open. For kWal, the high half.
   bool is_writable = false;  // For kBlocks. The underlying descriptor is always read-only.
   bool is_temporary = false;  // For kNone: a temporary file that is open for writing.
-  EntryRef ref() const { return {entry, life}; }
+  EntryRef ref() const { return {entry, incarnation}; }
 };
 
 enum class Cancel : uint8_t { kNever, kAllowed };
@@ -38,34 +38,34 @@ struct Process {
   Arena arena;
   uint32_t slot = 0;
   int cache_fd = -1;
-  int bell_fd = -1;  // The eventfd that wakes the agent's WAL loop.
+  int wakeup_fd = -1;  // The eventfd that wakes the agent's WAL loop.
   int segments_fd = -1;  // The directory for dynamic shared memory, if there is one.
   uint32_t pid = 0;
   OpenFile fds[kFds];
 
   bool active() const { return static_cast<bool>(arena); }
   OpenFile& file(int fd) { return fds[fd]; }
-  bool tracked(int fd) const {
+  bool is_tracked(int fd) const {
     return static_cast<unsigned>(fd) < static_cast<unsigned>(kFds) && fds[fd].kind != FdKind::kNone;
   }
-  bool has_blocks(int fd) const {
+  bool is_block_fd(int fd) const {
     return static_cast<unsigned>(fd) < static_cast<unsigned>(kFds) && fds[fd].kind == FdKind::kBlocks;
   }
-  bool has_temporary(int fd) const {
+  bool is_temporary_fd(int fd) const {
     return static_cast<unsigned>(fd) < static_cast<unsigned>(kFds) && fds[fd].is_temporary;
   }
-  bool has_wal(int fd) const {
+  bool is_wal_fd(int fd) const {
     return static_cast<unsigned>(fd) < static_cast<unsigned>(kFds) && fds[fd].kind == FdKind::kWal;
   }
 };
 extern Process g_process;
 
 // Returns whether the code at `address` belongs to the PostgreSQL executable, as opposed to a library.
-bool is_of_postgres(const void* address);
+bool is_postgres_code(const void* address);
 // Lets PostgreSQL process its pending interrupt, which ends the query with its own error (57014, 57P01). Returns if
 // that is not safe now: if `caller` is in another library, whose frames must not be skipped, or if interrupts are held
 // off, as they are under a lock.
-void leave_by_interrupt(const void* caller);
+void raise_pending_interrupt(const void* caller);
 
 // die() kills this process. check_fence() calls it if the fence is set. Every call into the file layer begins with
 // check_fence().
@@ -80,19 +80,19 @@ void check_alive();
 // Classifies a path. A relative path starts at the data directory, which is always PostgreSQL's working directory. An
 // absolute path is matched against the known names of the data directory. Returns kPlain for all paths that the file
 // layer does not manage.
-MappedPath map(const char* path);
+MappedPath classify_path(const char* path);
 
 // Makes every fork of the relation that `file` belongs to known. Returns 0 or an errno.
-int resolve(const EntryKey& file, Cancel cancel);
+int resolve_relation(const EntryKey& file, Cancel cancel);
 // Sends a request to the agent and waits for the response. Returns 0 or an errno. The entry may have been reused by
 // then, so the caller must check it again.
 //
 // If `cancel` allows it, a query cancel or termination ends the wait with ECANCELED. If `caller` is not null,
 // PostgreSQL may instead raise its own ERROR from inside this call. `caller` must be a return address at which that is
 // safe: PostgreSQL is reading a block, nothing is held, and a read error would unwind the same way.
-int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void* caller = nullptr);
+int send_request(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void* caller = nullptr);
 // Sends a prefetch hint to the agent. The hint is dropped if the ring is full.
-void hint(uint32_t entry, BlockRange blocks);
+void send_prefetch_hint(uint32_t entry, BlockRange blocks);
 
 // Returns PostgreSQL's WAL insert position, in any process, or UINT64_MAX if the program does not export it.
 uint64_t insert_position();
@@ -100,7 +100,7 @@ uint64_t insert_position();
 bool holds_wal_write_lock();
 // Requests a checkpoint without waiting for it. Call it only after writing WAL, where PostgreSQL itself also requests
 // checkpoints.
-void ask_for_checkpoint();
+void request_checkpoint();
 // Returns true in the postmaster, which lists directories only to clean up temporary files.
 bool is_postmaster();
 
@@ -110,48 +110,48 @@ enum class ProcessKind : uint8_t {
 };
 ProcessKind process_kind();
 // Returns whether a query cancel or termination is pending and an ERROR is allowed here.
-bool is_wanted_out();
+bool is_cancel_pending();
 // Returns this process's descriptor of cache/blocks, or -1 with errno. Each process has its own, because the kernel
 // tracks readahead per open file.
-int slots_fd();
+int blocks_file_fd();
 
 uint64_t now_micros();  // Monotonic clock.
 // Pauses briefly while waiting for another process to finish a system call.
 void pause_briefly(int round);
 
 // Blocks all signals until the end of the scope.
-class HeldSignals {
+class SignalBlocker {
  public:
-  HeldSignals() {
+  SignalBlocker() {
     sigset_t all;
     sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before_);
+    pthread_sigmask(SIG_SETMASK, &all, &saved_mask_);
   }
-  ~HeldSignals() { pthread_sigmask(SIG_SETMASK, &before_, nullptr); }
-  HeldSignals(const HeldSignals&) = delete;
-  HeldSignals& operator=(const HeldSignals&) = delete;
+  ~SignalBlocker() { pthread_sigmask(SIG_SETMASK, &saved_mask_, nullptr); }
+  SignalBlocker(const SignalBlocker&) = delete;
+  SignalBlocker& operator=(const SignalBlocker&) = delete;
 
  private:
-  sigset_t before_;
+  sigset_t saved_mask_;
 };
 
 // Locks a file against concurrent creation, truncation and removal. Signals are blocked while the lock is held, but not
 // while waiting for it.
-class ShapeLock {
+class ResizeLock {
  public:
-  explicit ShapeLock(Entry& entry);
-  ~ShapeLock();
-  ShapeLock(const ShapeLock&) = delete;
-  ShapeLock& operator=(const ShapeLock&) = delete;
+  explicit ResizeLock(Entry& entry);
+  ~ResizeLock();
+  ResizeLock(const ResizeLock&) = delete;
+  ResizeLock& operator=(const ResizeLock&) = delete;
 
  private:
   Entry& entry_;
-  sigset_t before_;
+  sigset_t saved_mask_;
 };
 
 // Initializes the state of the child after fork().
-void become_child(pid_t parent);
+void init_after_fork(pid_t parent);
 // Releases the process slot at exit.
-void leave();
+void release_process_slot();
 
 }  // namespace helium::vfs

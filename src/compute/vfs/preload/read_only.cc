@@ -12,7 +12,7 @@ namespace {
 
 bool g_read_only = false;
 
-__attribute__((constructor)) void learn_mode() {
+__attribute__((constructor)) void read_mode_from_environment() {
   g_read_only = getenv("HELIUM_VFS_READ_ONLY") != nullptr;
   unsetenv("HELIUM_VFS_READ_ONLY");
 }
@@ -23,7 +23,7 @@ bool is_read_only() { return g_read_only; }
 
 bool is_hidden(const char* name) { return g_read_only && (strcmp(name, "promote") == 0 || strcmp(name, "./promote") == 0); }
 
-void refuse_if_for_primary(const char* name) {
+void reject_if_primary_only(const char* name) {
   if (!g_read_only || name == nullptr) return;
   if (is_hidden(name)) {
     raise_error("0A000", "cannot promote a read-only endpoint",
@@ -46,7 +46,7 @@ int sync_received_wal() {
 bool is_before_replay() {
   if (!g_read_only || process_kind() != ProcessKind::kStartup) return false;
   uint64_t (*replayed)(uint32_t*);
-  symbol(replayed, "GetXLogReplayRecPtr");
+  find_symbol(replayed, "GetXLogReplayRecPtr");
   return replayed != nullptr && replayed(nullptr) == 0;
 }
 

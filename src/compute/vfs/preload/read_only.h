@@ -16,7 +16,7 @@ bool is_read_only();
 bool is_hidden(const char* name);
 // Call it before a file is opened for writing. On a read-only endpoint, it raises PostgreSQL's ERROR for the files of
 // pg_promote() and ALTER SYSTEM, and then does not return.
-void refuse_if_for_primary(const char* name);
+void reject_if_primary_only(const char* name);
 // Replaces a sync of WAL. There is nothing to wait for, because the WAL that a standby receives is already committed.
 int sync_received_wal();
 // Returns true in the startup process before replay begins. It then lists every database to find unlogged relations, of

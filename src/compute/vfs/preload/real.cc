@@ -11,7 +11,7 @@ HELIUM_REAL_FUNCTIONS(X)
 #undef X
 
 namespace {
-void* look_up(const char* name) {
+void* find_in_libc(const char* name) {
   void* found = dlsym(RTLD_NEXT, name);
   if (found == nullptr) {
     dprintf(2, "libhelium_vfs: could not find function %s in libc\n", name);
@@ -21,8 +21,8 @@ void* look_up(const char* name) {
 }
 }  // namespace
 
-void look_up_all() {
-#define X(name) name##_ptr = reinterpret_cast<decltype(name##_ptr)>(look_up(#name));
+void load_libc_functions() {
+#define X(name) name##_ptr = reinterpret_cast<decltype(name##_ptr)>(find_in_libc(#name));
   HELIUM_REAL_FUNCTIONS(X)
 #undef X
 }

@@ -36,10 +36,10 @@ HELIUM_REAL_FUNCTIONS(X)
 #undef X
 
 // Looks up all functions. Aborts the process if one is missing.
-void look_up_all();
+void load_libc_functions();
 
 }  // namespace helium::vfs::real
 
 // Calls the original function, for example REAL(open)(path, flags).
 #define REAL(name) \
-  (::helium::vfs::real::name##_ptr != nullptr ? void(0) : ::helium::vfs::real::look_up_all(), ::helium::vfs::real::name##_ptr)
+  (::helium::vfs::real::name##_ptr != nullptr ? void(0) : ::helium::vfs::real::load_libc_functions(), ::helium::vfs::real::name##_ptr)

@@ -8,7 +8,7 @@
 
 #include "compute/vfs/preload/read_only.h"
 #include "compute/vfs/preload/real.h"
-#include "compute/vfs/preload/room.h"
+#include "compute/vfs/preload/full_disk.h"
 #include "compute/vfs/shared/wal_reserve.h"
 
 namespace helium::vfs {
@@ -21,10 +21,10 @@ constexpr size_t kContinuedAt = 16;   // xlp_rem_len
 constexpr size_t kShortPageHeader = 24, kLongPageHeader = 40, kRecordHeader = 24;
 constexpr uint64_t kWalPerCheckpoint = kWalReserveBytes / 8;
 // Wake the agent at this interval too, because a bulk load writes WAL without syncing it.
-constexpr uint64_t kWalPerRing = 512 * 1024;
+constexpr uint64_t kWalBytesPerWakeup = 512 * 1024;
 
 uint64_t segment_start(const OpenFile& file) {
-  return (uint64_t{file.life} << 32 | file.entry) * g_process.arena.header().wal_segment_bytes;
+  return (uint64_t{file.incarnation} << 32 | file.entry) * g_process.arena.header().wal_segment_bytes;
 }
 
 ssize_t write_at(int fd, const iovec* iov, int count, off_t offset) {
@@ -33,23 +33,23 @@ ssize_t write_at(int fd, const iovec* iov, int count, off_t offset) {
 }
 
 // Wakes the agent if it sleeps. If other code has closed the eventfd, the agent still polls several times a second.
-void ring_bell(const ArenaHeader& header) {
+void wake_agent(const ArenaHeader& header) {
   constexpr uint64_t kOnce = 1;
-  if (header.wal_seq_waiters.load() != 0 && g_process.file(g_process.bell_fd).kind == FdKind::kBell)
-    REAL(write)(g_process.bell_fd, &kOnce, sizeof kOnce);
+  if (header.wal_seq_waiters.load() != 0 && g_process.file(g_process.wakeup_fd).kind == FdKind::kWakeup)
+    REAL(write)(g_process.wakeup_fd, &kOnce, sizeof kOnce);
 }
 
 // Records where the last written page is in PostgreSQL's WAL buffers. PostgreSQL writes whole pages, and the last one
 // may still receive more data.
-void remember_last_page(ArenaHeader& header, const iovec* iov, int count, ssize_t put, uint64_t upto) {
-  const bool pages = count == 1 && put >= ssize_t{kWalPageSize} && upto % kWalPageSize == 0 && holds_wal_write_lock();
-  header.wal_page_address.store(pages ? reinterpret_cast<uint64_t>(iov[0].iov_base) + static_cast<uint64_t>(put) - kWalPageSize : 0);
+void remember_last_page(ArenaHeader& header, const iovec* iov, int count, ssize_t written, uint64_t upto) {
+  const bool pages = count == 1 && written >= ssize_t{kWalPageSize} && upto % kWalPageSize == 0 && holds_wal_write_lock();
+  header.wal_page_address.store(pages ? reinterpret_cast<uint64_t>(iov[0].iov_base) + static_cast<uint64_t>(written) - kWalPageSize : 0);
   header.wal_page_lsn.store(upto - kWalPageSize);
 }
 
 // Returns the offset, in a page of the WAL buffers, of the first record of which nothing has been copied yet, or
 // kWalPageSize if there is none. PostgreSQL zeroes a page before it is used, and no record has an all-zero header.
-uint64_t first_record_not_begun(const char* page, size_t page_header) {
+uint64_t first_uncopied_record(const char* page, size_t page_header) {
   constexpr char kBlank[kRecordHeader] = {};
   const auto aligned_length_at = [&](uint64_t at) {
     uint32_t length;
@@ -83,54 +83,54 @@ bool write_last_page_again(int fd) {
   if (page_lsn != lsn) return false;
   const auto write = [&] { return REAL(pwrite)(fd, page, sizeof page, static_cast<off_t>(lsn - start)); };
   if (write_with_reserve(sizeof page, write) != ssize_t{sizeof page}) return false;
-  const uint64_t blank = first_record_not_begun(page, lsn == start ? kLongPageHeader : kShortPageHeader);
+  const uint64_t blank = first_uncopied_record(page, lsn == start ? kLongPageHeader : kShortPageHeader);
   if (blank < kWalPageSize && lsn + blank < header.wal_insert_upto.load()) header.wal_insert_upto.store(lsn + blank);
   header.wal_seq.fetch_add(1);
-  ring_bell(header);
+  wake_agent(header);
   return true;
 }
 
 // Spins until the agent responds, for as long as the agent allows (compute/agent/pages/spin_policy.h). Only the holder of
 // WALWriteLock spins, and the others wait for that lock. A spin also counts as wasted if the response came while
 // another process had the core, because a sleeping process would have been woken instead.
-void spin_for_answer(ArenaHeader& header, uint64_t seq) {
+void spin_until_flushed(ArenaHeader& header, uint64_t seq) {
   const uint32_t micros = header.spin_micros.load(std::memory_order_relaxed);
   if (micros == 0 || !holds_wal_write_lock() || process_kind() == ProcessKind::kWalWriter) return;
   header.wal_spins.fetch_add(1, std::memory_order_relaxed);
   for (const uint64_t until = now_micros() + micros; now_micros() < until; sched_yield()) {
-    if (header.flushed_seq.load() >= seq || header.unclear_seq.load() >= seq) return;
+    if (header.flushed_seq.load() >= seq || header.incomplete_seq.load() >= seq) return;
   }
-  header.wal_spins_in_vain.fetch_add(1, std::memory_order_relaxed);
+  header.wal_spin_timeouts.fetch_add(1, std::memory_order_relaxed);
 }
 
 }  // namespace
 
 ssize_t write_wal(int fd, const iovec* iov, int count, off_t offset) {
-  const bool moves = offset < 0;
-  if (moves) offset = REAL(lseek)(fd, 0, SEEK_CUR);
+  const bool advances_position = offset < 0;
+  if (advances_position) offset = REAL(lseek)(fd, 0, SEEK_CUR);
   // Every record that this write must flush was complete before the write, so it lies below the current insert
   // position.
-  if (g_process.has_wal(fd)) g_process.arena.header().wal_insert_upto.store(insert_position());
+  if (g_process.is_wal_fd(fd)) g_process.arena.header().wal_insert_upto.store(insert_position());
   uint64_t bytes = 0;
   for (int i = 0; i < count; ++i) bytes += iov[i].iov_len;
-  const ssize_t put = write_with_reserve(bytes, [&] { return write_at(fd, iov, count, offset); });
-  if (put <= 0) return put;
-  if (moves) REAL(lseek)(fd, offset + put, SEEK_SET);
+  const ssize_t written = write_with_reserve(bytes, [&] { return write_at(fd, iov, count, offset); });
+  if (written <= 0) return written;
+  if (advances_position) REAL(lseek)(fd, offset + written, SEEK_SET);
 
-  if (!g_process.has_wal(fd)) return put;  // A segment that is still being created.
+  if (!g_process.is_wal_fd(fd)) return written;  // A segment that is still being created.
   ArenaHeader& header = g_process.arena.header();
-  const uint64_t upto = segment_start(g_process.file(fd)) + static_cast<uint64_t>(offset + put);
-  uint64_t known = header.wal_written_upto.load(std::memory_order_relaxed);
-  while (known < upto && !header.wal_written_upto.compare_exchange_weak(known, upto)) {
+  const uint64_t upto = segment_start(g_process.file(fd)) + static_cast<uint64_t>(offset + written);
+  uint64_t current = header.wal_written_upto.load(std::memory_order_relaxed);
+  while (current < upto && !header.wal_written_upto.compare_exchange_weak(current, upto)) {
   }
-  remember_last_page(header, iov, count, put, upto);
+  remember_last_page(header, iov, count, written, upto);
   header.wal_seq.fetch_add(1);
-  const auto crosses = [&](uint64_t step) { return upto / step != (upto - static_cast<uint64_t>(put)) / step; };
-  if (crosses(kWalPerRing)) ring_bell(header);
+  const auto crosses = [&](uint64_t step) { return upto / step != (upto - static_cast<uint64_t>(written)) / step; };
+  if (crosses(kWalBytesPerWakeup)) wake_agent(header);
   // Only a checkpoint removes WAL. On a full disk, request one without waiting for max_wal_size, which may be far
   // larger than the reserve.
-  if (crosses(kWalPerCheckpoint) && header.disk_full.load(std::memory_order_relaxed) != 0) ask_for_checkpoint();
-  return put;
+  if (crosses(kWalPerCheckpoint) && header.disk_full.load(std::memory_order_relaxed) != 0) request_checkpoint();
+  return written;
 }
 
 int sync_wal(int fd) {
@@ -138,34 +138,34 @@ int sync_wal(int fd) {
   ArenaHeader& header = g_process.arena.header();
   // A new segment that is still empty.
   if (segment_start(g_process.file(fd)) >= header.wal_written_upto.load()) return 0;
-  uint64_t wanted = header.wal_seq.load();
+  uint64_t target_seq = header.wal_seq.load();
   header.wal_syncs.fetch_add(1, std::memory_order_relaxed);
-  if (header.flushed_seq.load() >= wanted) return 0;
-  uint64_t known = header.wanted_seq.load(std::memory_order_relaxed);
-  while (known < wanted && !header.wanted_seq.compare_exchange_weak(known, wanted)) {
+  if (header.flushed_seq.load() >= target_seq) return 0;
+  uint64_t current = header.requested_flush_seq.load(std::memory_order_relaxed);
+  while (current < target_seq && !header.requested_flush_seq.compare_exchange_weak(current, target_seq)) {
   }
-  ring_bell(header);
-  spin_for_answer(header, wanted);
+  wake_agent(header);
+  spin_until_flushed(header, target_seq);
   header.flushed_waiters.fetch_add(1);
-  bool refused = false;
+  bool failed = false;
   for (int round = 0;;) {
     const uint64_t flushed = header.flushed_seq.load();
-    if (flushed >= wanted) break;
-    if (header.unclear_seq.load() >= wanted) {
+    if (flushed >= target_seq) break;
+    if (header.incomplete_seq.load() >= target_seq) {
       // A process without the lock is syncing a rename (durable_rename) or changing wal_sync_method, so no commit
       // depends on this sync.
       if (!holds_wal_write_lock()) break;
       if (round != 0) pause_briefly(round);
       ++round;
-      if ((refused = !write_last_page_again(fd))) break;
-      wanted = header.wal_seq.load();
+      if ((failed = !write_last_page_again(fd))) break;
+      target_seq = header.wal_seq.load();
       continue;
     }
     futex_wait(low_half(header.flushed_seq), static_cast<uint32_t>(flushed), kTickMicros);
     check_alive();
   }
   header.flushed_waiters.fetch_sub(1);
-  if (!refused) return 0;
+  if (!failed) return 0;
   errno = EIO;  // This causes a PANIC, which is better than acknowledging a commit that is not stored.
   return -1;
 }

@@ -37,21 +37,21 @@ class ArenaLock {
   explicit ArenaLock(pthread_mutex_t& mutex) : mutex_(mutex) {
     sigset_t all;
     sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before_);
-    const int saved = errno;
+    pthread_sigmask(SIG_SETMASK, &all, &saved_mask_);
+    const int saved_errno = errno;
     for (int round = 0;; ++round) {
       const int result = pthread_mutex_trylock(&mutex_);
       if (result == EOWNERDEAD) pthread_mutex_consistent(&mutex_);
       if (result == 0 || result == EOWNERDEAD) break;
-      const timespec nap{0, 50'000};
+      const timespec sleep_time{0, 50'000};
       if (round < kYields) sched_yield();
-      else nanosleep(&nap, nullptr);
+      else nanosleep(&sleep_time, nullptr);
     }
-    errno = saved;
+    errno = saved_errno;
   }
   ~ArenaLock() {
     pthread_mutex_unlock(&mutex_);
-    pthread_sigmask(SIG_SETMASK, &before_, nullptr);
+    pthread_sigmask(SIG_SETMASK, &saved_mask_, nullptr);
   }
   ArenaLock(const ArenaLock&) = delete;
   ArenaLock& operator=(const ArenaLock&) = delete;
@@ -68,7 +68,7 @@ class ArenaLock {
  private:
   static constexpr int kYields = 16;
   pthread_mutex_t& mutex_;
-  sigset_t before_;
+  sigset_t saved_mask_;
 };
 
 }  // namespace
@@ -103,7 +103,7 @@ void Arena::format(void* base, uint64_t bytes, uint32_t block_slots, uint32_t wa
   header.magic = kArenaMagic;
 }
 
-std::atomic<uint32_t>& Arena::head(const EntryKey& key) const {
+std::atomic<uint32_t>& Arena::bucket_head(const EntryKey& key) const {
   return at<std::atomic<uint32_t>>(header().heads_offset, hash(key) & (header().bucket_count - 1));
 }
 
@@ -113,61 +113,61 @@ EntryRef Arena::find(const EntryKey& key) const {
   const std::atomic<uint32_t>& removals = header().removals;
   for (;;) {
     const uint32_t before = removals.load(std::memory_order_acquire);
-    uint32_t index = head(key).load(std::memory_order_acquire);
+    uint32_t index = bucket_head(key).load(std::memory_order_acquire);
     // An entry that is unlinked from this chain may be reused meanwhile, and then leads into another chain.
-    bool is_whole = true;
-    while (index != 0 && is_whole) {
-      const Entry& each = entry(index);
-      const uint32_t life = each.life.load(std::memory_order_acquire);
-      const bool is_it = each.key.load() == key;
-      is_whole = each.life.load(std::memory_order_acquire) == life;
-      if (is_it && is_whole) return {index, life};
-      index = each.next.load(std::memory_order_acquire);
-      is_whole = is_whole && removals.load(std::memory_order_acquire) == before;
+    bool is_consistent = true;
+    while (index != 0 && is_consistent) {
+      const Entry& candidate = entry(index);
+      const uint32_t incarnation = candidate.incarnation.load(std::memory_order_acquire);
+      const bool matches = candidate.key.load() == key;
+      is_consistent = candidate.incarnation.load(std::memory_order_acquire) == incarnation;
+      if (matches && is_consistent) return {index, incarnation};
+      index = candidate.next.load(std::memory_order_acquire);
+      is_consistent = is_consistent && removals.load(std::memory_order_acquire) == before;
     }
-    if (is_whole && removals.load(std::memory_order_acquire) == before) return {};
+    if (is_consistent && removals.load(std::memory_order_acquire) == before) return {};
   }
 }
 
 EntryRef Arena::find_or_add(const EntryKey& key) const {
-  if (const EntryRef known = find(key); known && known.life % 2 == 0) return known;
+  if (const EntryRef existing = find(key); existing && existing.incarnation % 2 == 0) return existing;
   const ArenaLock lock(header().lock);
-  if (const EntryRef known = find(key)) return known;  // Another process added it first.
-  const uint32_t index = take_entry();
+  if (const EntryRef existing = find(key)) return existing;  // Another process added it first.
+  const uint32_t index = allocate_entry();
   if (index == 0) return {};
-  Entry& mine = entry(index);
-  const uint32_t life = (mine.life.load() | 1) + 1;
-  mine.life.store(life - 1);
-  mine.key.store(key);
-  mine.flags.store(0);
-  mine.limit.store(0);
-  set_size({index, life}, 0);
-  mine.life.store(life);
-  std::atomic<uint32_t>& first = head(key);
-  mine.next.store(first.load());
+  Entry& added = entry(index);
+  const uint32_t incarnation = (added.incarnation.load() | 1) + 1;
+  added.incarnation.store(incarnation - 1);
+  added.key.store(key);
+  added.flags.store(0);
+  added.limit.store(0);
+  set_size({index, incarnation}, 0);
+  added.incarnation.store(incarnation);
+  std::atomic<uint32_t>& first = bucket_head(key);
+  added.next.store(first.load());
   first.store(index);
-  return {index, life};
+  return {index, incarnation};
 }
 
-Arena::Named Arena::named(uint32_t index) const {
-  const Entry& each = entry(index);
-  const uint32_t life = each.life.load(std::memory_order_acquire);
-  const EntryKey key = each.key.load();
-  const bool is_whole = life % 2 == 0 && key.kind != EntryKind::kNone && each.life.load(std::memory_order_acquire) == life;
-  return is_whole ? Named{{index, life}, key} : Named{};
+Arena::KeyedEntry Arena::keyed_entry(uint32_t index) const {
+  const Entry& candidate = entry(index);
+  const uint32_t incarnation = candidate.incarnation.load(std::memory_order_acquire);
+  const EntryKey key = candidate.key.load();
+  const bool is_consistent = incarnation % 2 == 0 && key.kind != EntryKind::kNone && candidate.incarnation.load(std::memory_order_acquire) == incarnation;
+  return is_consistent ? KeyedEntry{{index, incarnation}, key} : KeyedEntry{};
 }
 
 uint32_t Arena::flags_of(const EntryKey& key) const {
   for (;;) {
     const EntryRef ref = find(key);
-    if (!ref || ref.life % 2 != 0) return 0;  // Odd means being removed, or not yet initialized.
+    if (!ref || ref.incarnation % 2 != 0) return 0;  // Odd means being removed, or not yet initialized.
     const uint32_t flags = entry(ref.index).flags.load(std::memory_order_acquire);
-    if (entry(ref.index).life.load(std::memory_order_acquire) == ref.life) return flags;
+    if (entry(ref.index).incarnation.load(std::memory_order_acquire) == ref.incarnation) return flags;
   }
 }
 
-bool Arena::is_database_known(const EntryKey& of) const {
-  const EntryRef database = find(database_key(of.spcnode, of.dbnode));
+bool Arena::is_database_known(const EntryKey& key) const {
+  const EntryRef database = find(database_key(key.spcnode, key.dbnode));
   if (!database) return header().databases_known.load(std::memory_order_acquire) != 0;  // Created here, or dropped.
   return (entry(database.index).flags.load(std::memory_order_acquire) & (kFlagResolved | kFlagLocal)) != 0;
 }
@@ -182,87 +182,87 @@ bool Arena::is_unlogged(EntryKey file) const {
 
 void Arena::raise_size(EntryRef file, uint32_t bytes) const {
   std::atomic<uint64_t>& size = entry(file.index).size;
-  const uint64_t wanted = uint64_t{file.life} << 32 | bytes;
-  uint64_t known = size.load();
-  while (known >> 32 == file.life && known < wanted && !size.compare_exchange_weak(known, wanted)) {
+  const uint64_t desired = uint64_t{file.incarnation} << 32 | bytes;
+  uint64_t current = size.load();
+  while (current >> 32 == file.incarnation && current < desired && !size.compare_exchange_weak(current, desired)) {
   }
 }
 
 // Not inlined, so that a debugger can stop a process here while it holds the lock.
-[[gnu::noinline]] uint32_t Arena::take_entry() const {
-  ArenaHeader& all = header();
-  if (const uint32_t index = all.free_entry.load(); index != 0) {
-    all.free_entry.store(entry(index).next.load());
-    all.entries_free.fetch_sub(1);
+[[gnu::noinline]] uint32_t Arena::allocate_entry() const {
+  ArenaHeader& shared = header();
+  if (const uint32_t index = shared.free_entry.load(); index != 0) {
+    shared.free_entry.store(entry(index).next.load());
+    shared.entries_free.fetch_sub(1);
     return index;
   }
-  const uint32_t index = all.entries_used.load();
-  if (index >= all.entry_count) return 0;
-  all.entries_used.store(index + 1);
+  const uint32_t index = shared.entries_used.load();
+  if (index >= shared.entry_count) return 0;
+  shared.entries_used.store(index + 1);
   return index;
 }
 
 void Arena::free(uint32_t index) const {
-  Entry& gone = entry(index);
+  Entry& removed = entry(index);
   // A process that still uses the removed file may allocate a chunk concurrently. That chunk stays attached, with all
   // blocks untouched, for the next user of this entry or directory.
-  free_chunk(gone.first_chunk);
-  const uint32_t directory = gone.directory.load();
+  free_chunk(removed.first_chunk);
+  const uint32_t directory = removed.directory.load();
   for (uint32_t chunk = 1; directory != 0 && chunk < kChunksPerFile; ++chunk) free_chunk(directory_slot(directory, chunk));
 
   const ArenaLock lock(header().lock);
-  ArenaHeader& all = header();
+  ArenaHeader& shared = header();
   if (directory != 0) {
-    gone.directory.store(0);
-    directory_slot(directory, 0).store(all.free_directory.load());  // Unused otherwise: chunk 0 is in the entry.
-    all.free_directory.store(directory);
-    all.units_free.fetch_add(kDirectoryUnits);
+    removed.directory.store(0);
+    directory_slot(directory, 0).store(shared.free_directory.load());  // Unused otherwise: chunk 0 is in the entry.
+    shared.free_directory.store(directory);
+    shared.units_free.fetch_add(kDirectoryUnits);
   }
-  std::atomic<uint32_t>* link = &head(gone.key.load());
+  std::atomic<uint32_t>* link = &bucket_head(removed.key.load());
   while (link->load() != index && link->load() != 0) link = &entry(link->load()).next;
-  if (link->load() == index) link->store(gone.next.load());
-  all.removals.fetch_add(1);  // Must happen before `next` changes.
-  gone.key.store({});
-  gone.next.store(all.free_entry.load());
-  all.free_entry.store(index);
-  all.entries_free.fetch_add(1);
+  if (link->load() == index) link->store(removed.next.load());
+  shared.removals.fetch_add(1);  // Must happen before `next` changes.
+  removed.key.store({});
+  removed.next.store(shared.free_entry.load());
+  shared.free_entry.store(index);
+  shared.entries_free.fetch_add(1);
 }
 
 // --- Cells ---
 
-uint32_t Arena::take_new_units(uint32_t count) const {
+uint32_t Arena::allocate_new_units(uint32_t count) const {
   const uint32_t unit = header().units_used.load();
   if (unit > header().unit_count - count) return 0;
   header().units_used.store(unit + count);
   return unit;
 }
 
-uint32_t Arena::take_chunk() const {
-  ArenaHeader& all = header();
-  const uint32_t unit = all.free_chunk.load();
-  if (unit == 0) return take_new_units(1);
-  all.free_chunk.store(chunk_cells(unit)->slot.exchange(0));
-  all.units_free.fetch_sub(1);
+uint32_t Arena::allocate_chunk() const {
+  ArenaHeader& shared = header();
+  const uint32_t unit = shared.free_chunk.load();
+  if (unit == 0) return allocate_new_units(1);
+  shared.free_chunk.store(chunk_cells(unit)->slot.exchange(0));
+  shared.units_free.fetch_sub(1);
   return unit;
 }
 
-uint32_t Arena::take_directory() const {
-  ArenaHeader& all = header();
-  const uint32_t unit = all.free_directory.load();
-  if (unit == 0) return take_new_units(kDirectoryUnits);
-  all.free_directory.store(directory_slot(unit, 0).load());
-  all.units_free.fetch_sub(kDirectoryUnits);
+uint32_t Arena::allocate_directory() const {
+  ArenaHeader& shared = header();
+  const uint32_t unit = shared.free_directory.load();
+  if (unit == 0) return allocate_new_units(kDirectoryUnits);
+  shared.free_directory.store(directory_slot(unit, 0).load());
+  shared.units_free.fetch_sub(kDirectoryUnits);
   return unit;
 }
 
-void Arena::free_chunk(std::atomic<uint32_t>& slot, uint32_t instead) const {
+void Arena::free_chunk(std::atomic<uint32_t>& slot, uint32_t replacement) const {
   if (slot.load() == 0) return;
   const ArenaLock lock(header().lock);
-  const uint32_t unit = slot.exchange(instead);
+  const uint32_t unit = slot.exchange(replacement);
   if (unit == kFoldedChunk) return;
   BlockCell* cells = chunk_cells(unit);
   for (uint32_t i = 0; i < kChunkBlocks; ++i) {
-    cells[i].word.store(forget(BlockWord{cells[i].word.load()}).raw);
+    cells[i].word.store(reset_for_reuse(BlockWord{cells[i].word.load()}).raw);
     cells[i].slot.store(0);
     cells[i].stamp.store(0);
   }
@@ -277,14 +277,14 @@ BlockCell* Arena::add_cell(Entry& entry, uint32_t blkno) const {
   const ArenaLock lock(header().lock);
   uint32_t directory = entry.directory.load();
   if (chunk != 0 && directory == 0) {
-    directory = take_directory();
+    directory = allocate_directory();
     if (directory == 0) return nullptr;
     entry.directory.store(directory);
   }
   std::atomic<uint32_t>& slot = chunk == 0 ? entry.first_chunk : directory_slot(directory, chunk);
   uint32_t unit = slot.load();
   if (const bool is_folded = unit == kFoldedChunk; is_folded || unit == 0) {
-    unit = take_chunk();
+    unit = allocate_chunk();
     if (unit == 0) return nullptr;
     for (uint32_t i = 0; is_folded && i < kChunkBlocks; ++i) {
       std::atomic<uint64_t>& word = chunk_cells(unit)[i].word;
@@ -295,27 +295,27 @@ BlockCell* Arena::add_cell(Entry& entry, uint32_t blkno) const {
   return chunk_cells(unit) + blkno % kChunkBlocks;
 }
 
-SeenBlock Arena::touch(Entry& entry, uint32_t blkno) const {
+BlockSnapshot Arena::touch_state(Entry& entry, uint32_t blkno) const {
   for (;;) {
-    const SeenBlock seen = look(entry, blkno);
-    if (seen.cell != nullptr || add_cell(entry, blkno) == nullptr) return seen;
+    const BlockSnapshot snapshot = read_state(entry, blkno);
+    if (snapshot.cell != nullptr || add_cell(entry, blkno) == nullptr) return snapshot;
   }
 }
 
-bool Arena::forget_folded(Entry& entry, uint32_t chunk) const {
+bool Arena::reset_folded_chunk(Entry& entry, uint32_t chunk) const {
   if (unit_of(entry, chunk * kChunkBlocks) == 0) return true;
   const ArenaLock lock(header().lock);
   uint32_t folded = kFoldedChunk;
-  return place(entry, chunk)->compare_exchange_strong(folded, 0);
+  return chunk_link(entry, chunk)->compare_exchange_strong(folded, 0);
 }
 
 uint32_t Arena::percent_used() const {
   const auto percent = [](uint64_t used, uint64_t free, uint64_t capacity) {
     return used <= free ? 0u : static_cast<uint32_t>((used - free) * 100 / capacity);
   };
-  const ArenaHeader& all = header();
-  const uint32_t entries = percent(all.entries_used.load(), all.entries_free.load(), all.entry_count);
-  const uint32_t units = percent(all.units_used.load(), all.units_free.load(), all.unit_count);
+  const ArenaHeader& shared = header();
+  const uint32_t entries = percent(shared.entries_used.load(), shared.entries_free.load(), shared.entry_count);
+  const uint32_t units = percent(shared.units_used.load(), shared.units_free.load(), shared.unit_count);
   return entries > units ? entries : units;
 }
 

@@ -41,7 +41,7 @@
 #include "compute/vfs/shared/block_range.h"
 #include "compute/vfs/shared/block_slots.h"
 #include "compute/vfs/shared/block_state.h"
-#include "compute/vfs/shared/outbox_words.h"
+#include "compute/vfs/shared/outbox_state.h"
 #include "compute/vfs/shared/path_map.h"
 #include "compute/vfs/shared/process_identity.h"
 
@@ -64,7 +64,7 @@ enum class MailKind : uint32_t {
   // Fetch the packed BlockRange `blkno` of the file `entry`, or at least its first block. EAGAIN means retry.
   kFetch = 2,
   kList = 3,     // Look up all relations of the database `entry`.
-  kRoom = 4,     // Free disk space so that a plain file can grow by `blkno` blocks. EAGAIN means retry soon.
+  kDiskSpace = 4,     // Free disk space so that a plain file can grow by `blkno` blocks. EAGAIN means retry soon.
   kTemporary = 5,  // Allow a temporary file to grow by `blkno` blocks (temporary_files.h). EAGAIN means retry soon.
   kFetchForBackup = 6,  // Like kFetch, but a block that storage does not have gives ENOENT and is not logged.
   kWalToRead = 8,     // Fetch WAL segment `blkno` (wal_request.h).
@@ -84,10 +84,10 @@ struct MailWord {
 struct alignas(64) ProcessSlot {
   std::atomic<uint32_t> pid;   // The owning process, or 0 if the slot is free.
   std::atomic<uint32_t> mail;  // A MailWord. The owner waits on it as a futex.
-  std::atomic<uint32_t> kind;  // MailKind. This field, `entry`, `blkno` and `life` describe the posted request.
+  std::atomic<uint32_t> kind;  // MailKind. This field, `entry`, `blkno` and `incarnation` describe the posted request.
   std::atomic<uint32_t> entry;
   std::atomic<uint32_t> blkno;
-  std::atomic<uint32_t> life;  // Incarnation of `entry`.
+  std::atomic<uint32_t> incarnation;  // Incarnation of `entry`.
   std::atomic<uint64_t> hits, misses;  // Blocks read by all owners so far. Only the current owner writes them.
   std::atomic<uint64_t> start_ticks;   // Owner's start time (process_identity.h), or 0 while the owner changes.
 
@@ -118,8 +118,8 @@ struct EntryKey {
 class SharedKey {
  public:
   EntryKey load() const {
-    const uint32_t what = words_[0].load(std::memory_order_acquire);
-    return {static_cast<EntryKind>(what & 0xFF), static_cast<uint8_t>(what >> 8), words_[1].load(std::memory_order_acquire),
+    const uint32_t kind_and_sub = words_[0].load(std::memory_order_acquire);
+    return {static_cast<EntryKind>(kind_and_sub & 0xFF), static_cast<uint8_t>(kind_and_sub >> 8), words_[1].load(std::memory_order_acquire),
             words_[2].load(std::memory_order_acquire), words_[3].load(std::memory_order_acquire),
             words_[4].load(std::memory_order_acquire)};
   }
@@ -136,7 +136,7 @@ class SharedKey {
 // Refers to one incarnation of an entry, and so to one particular file, relation or database.
 struct EntryRef {
   uint32_t index = 0;  // 0 means no entry.
-  uint32_t life = 0;
+  uint32_t incarnation = 0;
   explicit operator bool() const { return index != 0; }
   friend auto operator<=>(const EntryRef&, const EntryRef&) = default;
 };
@@ -144,8 +144,8 @@ struct EntryRef {
 inline constexpr uint32_t kFlagResolved = 1;  // All forks of the relation, or all relations of the database, are known.
 inline constexpr uint32_t kFlagLocal = 2;      // The file or database was created here. Storage is not queried for it.
 inline constexpr uint32_t kFlagUnlogged = 4;   // The file is a main fork that was created from the init fork.
-inline constexpr uint32_t kFlagNamed = 8;      // The file's name exists in the cache directory.
-inline constexpr uint32_t kFlagStored = 16;    // Storage is known to have blocks of this locally created file.
+inline constexpr uint32_t kFlagHasFile = 8;      // The file's name exists in the cache directory.
+inline constexpr uint32_t kFlagInStorage = 16;    // Storage is known to have blocks of this locally created file.
 
 // Stored instead of a unit index for a folded chunk: all its blocks are absent, and its cells were freed.
 inline constexpr uint32_t kFoldedChunk = UINT32_MAX;
@@ -157,12 +157,12 @@ struct alignas(64) Entry {
   std::atomic<uint32_t> lock;           // Pid of the process that creates, truncates or removes the file, or 0.
   // Incarnation number. It is odd while the entry is being removed or is free. A descriptor of an earlier incarnation
   // is stale.
-  std::atomic<uint32_t> life;
-  std::atomic<uint32_t> shape;          // Odd while the file is being truncated or removed. Readers wait meanwhile.
+  std::atomic<uint32_t> incarnation;
+  std::atomic<uint32_t> resize_seq;          // Odd while the file is being truncated or removed. Readers wait meanwhile.
   std::atomic<uint32_t> limit;          // Number of leading blocks that storage provides. It only decreases.
   std::atomic<uint32_t> first_chunk;    // Unit of the chunk for blocks 0..63.
   std::atomic<uint32_t> directory;      // First unit of the directory, which has a u32 for each of the other chunks.
-  std::atomic<uint64_t> size;  // `life` << 32 | bytes, so that an update for an earlier incarnation has no effect.
+  std::atomic<uint64_t> size;  // `incarnation` << 32 | bytes, so that an update for an earlier incarnation has no effect.
 };
 static_assert(sizeof(Entry) == 64);
 
@@ -175,14 +175,14 @@ struct BlockCell {
 static_assert(sizeof(BlockCell) * kChunkBlocks == kUnitSize);
 
 // A snapshot of a block's state.
-struct SeenBlock {
+struct BlockSnapshot {
   BlockCell* cell = nullptr;  // Null if the block's chunk is untouched or folded.
   BlockWord word;
   uint32_t slot = 0;
-  Side side{};
+  BlockOrigin side{};
 
   ReadPlan plan() const { return plan_read(word, side); }
-  bool swap_in(BlockWord next) const {
+  bool compare_and_swap(BlockWord next) const {
     uint64_t raw = word.raw;
     return cell->word.compare_exchange_strong(raw, next.raw);
   }
@@ -213,30 +213,30 @@ struct ArenaHeader {
   uint64_t agent_start_ticks;  // see process_identity.h
 
   alignas(64) std::atomic<uint32_t> fence;  // If nonzero, every process must terminate itself.
-  std::atomic<uint32_t> interception;  // Nonzero once a postgres process has verified that its calls are intercepted.
+  std::atomic<uint32_t> interception_verified;  // Nonzero once a postgres process has verified that its calls are intercepted.
   std::atomic<uint32_t> disk_full;  // Nonzero while the WAL reserve is incomplete. The cache does not grow then.
   std::atomic<uint32_t> epoch;              // Writes are stamped with this value. An increment requests a new sample.
-  std::atomic<uint32_t> errand_pids[2];  // The WAL writer and the background writer. SIGURG makes them check for work.
+  std::atomic<uint32_t> task_runner_pids[2];  // The WAL writer and the background writer. SIGURG makes them check for work.
   std::atomic<uint32_t> flush_requested;    // Nonzero while a backend waits for the WAL writer to flush all WAL.
 
-  alignas(64) std::atomic<uint32_t> doorbell;  // Incremented for each request. The agent's workers wait on it.
+  alignas(64) std::atomic<uint32_t> request_seq;  // Incremented for each request. The agent's workers wait on it.
   std::atomic<uint32_t> workers_asleep;
   std::atomic<uint32_t> slots_used;            // Number of leading process slots that have ever been used.
 
   alignas(64) std::atomic<uint64_t> wal_seq;   // Number of writes to WAL.
   std::atomic<uint64_t> wal_written_upto;
-  std::atomic<uint32_t> wal_seq_waiters;       // Nonzero while the agent sleeps on its wakeup eventfd (wal_words.h).
+  std::atomic<uint32_t> wal_seq_waiters;       // Nonzero while the agent sleeps on its wakeup eventfd (wal_channel.h).
   std::atomic<uint64_t> wal_insert_upto;       // PostgreSQL's insert position before the last write
   // Address of the last written page in PostgreSQL's WAL buffers, or 0 if unknown.
   std::atomic<uint64_t> wal_page_address;
   std::atomic<uint64_t> wal_page_lsn;
   alignas(64) std::atomic<uint64_t> flushed_seq;  // Processes in fdatasync wait on the low half as a futex.
-  std::atomic<uint64_t> wanted_seq;
+  std::atomic<uint64_t> requested_flush_seq;
   std::atomic<uint32_t> flushed_waiters;
   std::atomic<uint64_t> wal_syncs;
-  std::atomic<uint64_t> unclear_seq;       // The last write that left a record incomplete which the flush may need.
+  std::atomic<uint64_t> incomplete_seq;       // The last write that left a record incomplete which the flush may need.
   std::atomic<uint32_t> spin_micros;       // How long a commit may spin before it sleeps.
-  std::atomic<uint64_t> wal_spins, wal_spins_in_vain;
+  std::atomic<uint64_t> wal_spins, wal_spin_timeouts;
 
   alignas(64) std::atomic<uint32_t> entries_used;  // Number of leading entries that have ever been used.
   std::atomic<uint32_t> units_used;
@@ -248,7 +248,7 @@ struct ArenaHeader {
   alignas(64) std::atomic<uint64_t> mail_bits[kProcessSlots / 64];
 
   // A ring of prefetch hints. Each is entry << 32 | packed BlockRange, or 0 if empty. Hints are lost when the ring is
-  // full. An empty range reports that its first block, which had kMiddleMark, was read.
+  // full. An empty range reports that its first block, which had kReadaheadMark, was read.
   static constexpr uint32_t kHints = 256;
   alignas(64) std::atomic<uint32_t> hint_head;
   std::atomic<uint64_t> hints[kHints];
@@ -257,7 +257,7 @@ struct ArenaHeader {
   alignas(64) std::byte auxiliary_key[32];
   std::atomic<uint32_t> auxiliary_ready;  // Nonzero once auxiliary_key is set.
 
-  alignas(64) OutboxWords outbox;
+  alignas(64) OutboxState outbox;
 
   // Bytes that may be written to temporary files without a request to the agent.
   alignas(64) std::atomic<int64_t> temporary_credit;
@@ -272,23 +272,23 @@ static_assert(sizeof(ArenaHeader) <= kHeaderBytes);
 // The agent and the library must agree on every offset. Otherwise one of them would read block states from the wrong
 // place and return missing blocks as zeros.
 constexpr uint32_t arena_fingerprint() {
-  const size_t facts[] = {
+  const size_t layout_values[] = {
       kProcessSlots, kChunkBlocks, kUnitSize, kDirectoryUnits, sizeof(ArenaHeader), sizeof(ProcessSlot), sizeof(Entry),
       sizeof(BlockCell), offsetof(ProcessSlot, hits), offsetof(ArenaHeader, slots_offset), offsetof(ArenaHeader, bucket_count),
-      offsetof(ArenaHeader, wal_insert_upto), offsetof(ArenaHeader, wal_page_lsn), offsetof(ArenaHeader, unclear_seq),
-      offsetof(ArenaHeader, fence), offsetof(ArenaHeader, disk_full), offsetof(ArenaHeader, doorbell),
+      offsetof(ArenaHeader, wal_insert_upto), offsetof(ArenaHeader, wal_page_lsn), offsetof(ArenaHeader, incomplete_seq),
+      offsetof(ArenaHeader, fence), offsetof(ArenaHeader, disk_full), offsetof(ArenaHeader, request_seq),
       offsetof(ArenaHeader, slots_used), offsetof(ArenaHeader, wal_seq), offsetof(ArenaHeader, wal_seq_waiters),
       offsetof(ArenaHeader, flushed_seq), offsetof(ArenaHeader, flushed_waiters), offsetof(ArenaHeader, wal_spins),
       offsetof(ArenaHeader, entries_used),
       offsetof(ArenaHeader, lock), offsetof(ArenaHeader, removals), offsetof(ArenaHeader, free_entry), offsetof(ArenaHeader, databases_known),
       offsetof(ArenaHeader, mail_bits), offsetof(ArenaHeader, hint_head), offsetof(ArenaHeader, hints), offsetof(ArenaHeader, auxiliary_key), offsetof(ArenaHeader, auxiliary_ready),
-      offsetof(ProcessSlot, mail), offsetof(ProcessSlot, entry), offsetof(ProcessSlot, blkno), offsetof(ProcessSlot, life), offsetof(Entry, next),
-      offsetof(Entry, lock), offsetof(Entry, life), offsetof(Entry, shape), offsetof(Entry, limit),
+      offsetof(ProcessSlot, mail), offsetof(ProcessSlot, entry), offsetof(ProcessSlot, blkno), offsetof(ProcessSlot, incarnation), offsetof(Entry, next),
+      offsetof(Entry, lock), offsetof(Entry, incarnation), offsetof(Entry, resize_seq), offsetof(Entry, limit),
       offsetof(Entry, first_chunk), offsetof(Entry, directory), offsetof(Entry, size), sizeof(Sample),
       sizeof(BlockSlots::Head), offsetof(ArenaHeader, epoch), offsetof(ArenaHeader, sample_offset),
       offsetof(ArenaHeader, agent_start_ticks), offsetof(ProcessSlot, start_ticks)};
   uint32_t hash = 2166136261u;
-  for (const size_t fact : facts) hash = (hash ^ static_cast<uint32_t>(fact)) * 16777619u;
+  for (const size_t value : layout_values) hash = (hash ^ static_cast<uint32_t>(value)) * 16777619u;
   return hash;
 }
 inline constexpr uint32_t kArenaVersion = arena_fingerprint();
@@ -310,9 +310,9 @@ class Arena {
   Sample& sample() const { return at<Sample>(header().sample_offset, 0); }
   BlockSlots block_slots() const { return {base_ + header().block_slots_offset, header().block_slot_count}; }
   // Notifies a worker of the agent that there is work.
-  void ring_doorbell() const {
-    header().doorbell.fetch_add(1);
-    if (header().workers_asleep.load() != 0) futex_wake(header().doorbell, 1);
+  void notify_workers() const {
+    header().request_seq.fetch_add(1);
+    if (header().workers_asleep.load() != 0) futex_wake(header().request_seq, 1);
   }
 
   // Look up an entry by key. If the result has an odd incarnation, the entry is being removed or is not ready yet, and
@@ -322,29 +322,29 @@ class Arena {
   // Returns whether the entry still has the incarnation in `ref`. Always returns false for an odd incarnation: a
   // removed entry keeps that number until it is reused, but its contents are already gone.
   bool is_alive(EntryRef ref) const {
-    return ref.life % 2 == 0 && entry(ref.index).life.load(std::memory_order_acquire) == ref.life;
+    return ref.incarnation % 2 == 0 && entry(ref.index).incarnation.load(std::memory_order_acquire) == ref.incarnation;
   }
   // The current incarnation and key of an entry. `ref` is empty if the entry is not in use.
-  struct Named {
+  struct KeyedEntry {
     EntryRef ref;
     EntryKey key;
   };
-  Named named(uint32_t index) const;
+  KeyedEntry keyed_entry(uint32_t index) const;
   uint32_t flags_of(const EntryKey& key) const;  // Returns 0 if there is no such entry.
-  // Returns whether all files in the database of `of` have entries, so that a file without an entry does not exist.
+  // Returns whether all files in the database of `key` have entries, so that a file without an entry does not exist.
   // Entries of databases are never freed.
-  bool is_database_known(const EntryKey& of) const;
+  bool is_database_known(const EntryKey& key) const;
   // Returns whether `file` is a fork of an unlogged relation other than its init fork.
   bool is_unlogged(EntryKey file) const;
 
   // Returns the file's size in bytes. A removed file has size 0, and its size can no longer be raised.
   uint32_t size(EntryRef file) const {
-    const uint64_t both = entry(file.index).size.load(std::memory_order_acquire);
-    return both >> 32 == file.life ? static_cast<uint32_t>(both) : 0;
+    const uint64_t packed = entry(file.index).size.load(std::memory_order_acquire);
+    return packed >> 32 == file.incarnation ? static_cast<uint32_t>(packed) : 0;
   }
   void raise_size(EntryRef file, uint32_t bytes) const;
   // The caller must hold the entry's lock, unless no other process knows the file yet.
-  void set_size(EntryRef file, uint32_t bytes) const { entry(file.index).size.store(uint64_t{file.life} << 32 | bytes); }
+  void set_size(EntryRef file, uint32_t bytes) const { entry(file.index).size.store(uint64_t{file.incarnation} << 32 | bytes); }
 
   // Frees an entry with its chunks and directory for reuse. The entry's incarnation must be odd, every cell must have
   // been discarded since it became odd, and no other caller may free the same entry.
@@ -355,14 +355,14 @@ class Arena {
   BlockCell* cell(const Entry& entry, uint32_t blkno) const;
   BlockCell* touch_cell(Entry& entry, uint32_t blkno) const;
   // Return a snapshot of a block. It belongs to the caller's file only if the entry's incarnation is unchanged
-  // afterwards. touch() also allocates the cell, like touch_cell().
-  SeenBlock look(const Entry& entry, uint32_t blkno) const;
-  SeenBlock touch(Entry& entry, uint32_t blkno) const;
+  // afterwards. touch_state() also allocates the cell, like touch_cell().
+  BlockSnapshot read_state(const Entry& entry, uint32_t blkno) const;
+  BlockSnapshot touch_state(Entry& entry, uint32_t blkno) const;
   // fold() frees a chunk and records that all its blocks are absent. The caller must hold all of its cells.
-  // forget_folded() makes the blocks of a folded chunk untouched, and returns false if the chunk has cells. Both
+  // reset_folded_chunk() makes the blocks of a folded chunk untouched, and returns false if the chunk has cells. Both
   // require the entry's lock.
-  void fold(Entry& entry, uint32_t chunk) const { free_chunk(*place(entry, chunk), kFoldedChunk); }
-  bool forget_folded(Entry& entry, uint32_t chunk) const;
+  void fold(Entry& entry, uint32_t chunk) const { free_chunk(*chunk_link(entry, chunk), kFoldedChunk); }
+  bool reset_folded_chunk(Entry& entry, uint32_t chunk) const;
   BlockCell* chunk_cells(uint32_t unit) const { return &at<BlockCell>(header().units_offset, uint64_t{unit} * kChunkBlocks); }
 
   uint64_t bytes_used() const;
@@ -374,36 +374,36 @@ class Arena {
   T& at(uint64_t offset, uint64_t index) const {
     return *reinterpret_cast<T*>(base_ + offset + index * sizeof(T));
   }
-  std::atomic<uint32_t>& head(const EntryKey& key) const;
+  std::atomic<uint32_t>& bucket_head(const EntryKey& key) const;
   std::atomic<uint32_t>& directory_slot(uint32_t unit, uint32_t chunk) const;
   // Where a chunk's unit index is stored, or null.
-  std::atomic<uint32_t>* place(const Entry& entry, uint32_t chunk) const;
+  std::atomic<uint32_t>* chunk_link(const Entry& entry, uint32_t chunk) const;
   uint32_t unit_of(const Entry& entry, uint32_t blkno) const;
   BlockCell* add_cell(Entry& entry, uint32_t blkno) const;
   // The take functions require the arena's lock.
-  uint32_t take_entry() const;
-  uint32_t take_new_units(uint32_t count) const;
-  uint32_t take_chunk() const;
-  uint32_t take_directory() const;
-  void free_chunk(std::atomic<uint32_t>& slot, uint32_t instead = 0) const;
+  uint32_t allocate_entry() const;
+  uint32_t allocate_new_units(uint32_t count) const;
+  uint32_t allocate_chunk() const;
+  uint32_t allocate_directory() const;
+  void free_chunk(std::atomic<uint32_t>& slot, uint32_t replacement = 0) const;
 
   char* base_ = nullptr;
 };
 
 // Tries to lock a file against creation, truncation and removal on behalf of the agent, without waiting. Converts to
 // false if another process holds the lock or the file has been removed.
-class TriedShapeLock {
+class TryResizeLock {
  public:
-  TriedShapeLock(const Arena& arena, EntryRef file) : lock_(arena.entry(file.index).lock) {
-    uint32_t nobody = 0;
-    is_held_ = lock_.compare_exchange_strong(nobody, arena.header().agent_pid);
+  TryResizeLock(const Arena& arena, EntryRef file) : lock_(arena.entry(file.index).lock) {
+    uint32_t unlocked = 0;
+    is_held_ = lock_.compare_exchange_strong(unlocked, arena.header().agent_pid);
     is_alive_ = is_held_ && arena.is_alive(file);
   }
-  ~TriedShapeLock() {
+  ~TryResizeLock() {
     if (is_held_) lock_.store(0);
   }
-  TriedShapeLock(const TriedShapeLock&) = delete;
-  TriedShapeLock& operator=(const TriedShapeLock&) = delete;
+  TryResizeLock(const TryResizeLock&) = delete;
+  TryResizeLock& operator=(const TryResizeLock&) = delete;
   explicit operator bool() const { return is_alive_; }
 
  private:
@@ -411,14 +411,14 @@ class TriedShapeLock {
   bool is_held_, is_alive_;
 };
 
-inline std::atomic<uint32_t>* Arena::place(const Entry& entry, uint32_t chunk) const {
+inline std::atomic<uint32_t>* Arena::chunk_link(const Entry& entry, uint32_t chunk) const {
   if (chunk == 0) return const_cast<std::atomic<uint32_t>*>(&entry.first_chunk);
   const uint32_t directory = entry.directory.load(std::memory_order_acquire);
   return directory == 0 || chunk >= kChunksPerFile ? nullptr : &directory_slot(directory, chunk);
 }
 
 inline uint32_t Arena::unit_of(const Entry& entry, uint32_t blkno) const {
-  const std::atomic<uint32_t>* unit = place(entry, blkno / kChunkBlocks);
+  const std::atomic<uint32_t>* unit = chunk_link(entry, blkno / kChunkBlocks);
   return unit == nullptr ? 0 : unit->load();
 }
 
@@ -427,27 +427,27 @@ inline BlockCell* Arena::cell(const Entry& entry, uint32_t blkno) const {
   return unit == 0 || unit == kFoldedChunk ? nullptr : chunk_cells(unit) + blkno % kChunkBlocks;
 }
 
-inline SeenBlock Arena::look(const Entry& entry, uint32_t blkno) const {
+inline BlockSnapshot Arena::read_state(const Entry& entry, uint32_t blkno) const {
   for (;;) {
-    SeenBlock seen;
+    BlockSnapshot snapshot;
     const uint32_t unit = unit_of(entry, blkno);
     if (unit == kFoldedChunk) {
-      seen.word = BlockWord().with(BlockState::kAbsent);
+      snapshot.word = BlockWord().with(BlockState::kAbsent);
     } else if (unit != 0) {
-      seen.cell = chunk_cells(unit) + blkno % kChunkBlocks;
-      seen.word = {seen.cell->word.load()};
-      seen.slot = seen.cell->slot.load();
+      snapshot.cell = chunk_cells(unit) + blkno % kChunkBlocks;
+      snapshot.word = {snapshot.cell->word.load()};
+      snapshot.slot = snapshot.cell->slot.load();
       // The chunk may have been folded and reused for other blocks meanwhile.
-      if (unit_of(entry, blkno) != unit || seen.cell->word.load() != seen.word.raw) continue;
+      if (unit_of(entry, blkno) != unit || snapshot.cell->word.load() != snapshot.word.raw) continue;
     }
-    seen.side = side_of(blkno, entry.limit.load());
-    return seen;
+    snapshot.side = origin_of(blkno, entry.limit.load());
+    return snapshot;
   }
 }
 
 inline BlockCell* Arena::touch_cell(Entry& entry, uint32_t blkno) const {
-  BlockCell* known = cell(entry, blkno);
-  return known != nullptr ? known : add_cell(entry, blkno);
+  BlockCell* existing = cell(entry, blkno);
+  return existing != nullptr ? existing : add_cell(entry, blkno);
 }
 inline std::atomic<uint32_t>& Arena::directory_slot(uint32_t unit, uint32_t chunk) const {
   return at<std::atomic<uint32_t>>(header().units_offset, uint64_t{unit} * (kUnitSize / 4) + chunk);

@@ -19,10 +19,10 @@ namespace {
 
 enum class ReuseBug {
   kNone,
-  kLifeNotLookedAt,     // The incarnation is checked only at the start of the call, not after reading the word.
-  kSameLifeAgain,       // The entry is reused with the same incarnation.
-  kWordsStartAnew,      // A freed chunk repeats earlier word values.
-  kHoldersNotWaitedFor, // A chunk is freed while one of its blocks is held.
+  kIncarnationNotRechecked,     // The incarnation is checked only at the start of the call, not after reading the word.
+  kIncarnationReused,       // The entry is reused with the same incarnation.
+  kGenerationReset,      // A freed chunk repeats earlier word values.
+  kHeldChunkFreed, // A chunk is freed while one of its blocks is held.
   kFillFindsCellAgain,  // A fill finds its cell through the entry again, instead of using the saved cell.
 };
 
@@ -45,7 +45,7 @@ struct ReuseState {
   uint64_t word[2], word_of_c;
   uint8_t free[2], free_count;      // Stack of free chunks.
   uint8_t chunk;                    // The entry's chunk, or 2 for none.
-  uint8_t life, shape, limit, name;
+  uint8_t incarnation, resize_seq, limit, name;
   bool exists[3];
   uint8_t content[3];               // Contents of each inode, whether linked or not.
   bool known;                       // B may be opened
@@ -55,7 +55,7 @@ struct ReuseState {
     uint64_t word;
   } changer;
   struct Client {  // Local variables of a reader, writer, filler or evictor.
-    uint8_t pc, file, life, shape, limit, chunk;
+    uint8_t pc, file, incarnation, resize_seq, limit, chunk;
     uint64_t word, held;
   } writer, readers[2], fillers[2], evicter;
   uint8_t fills_left, evictions_left;
@@ -71,12 +71,12 @@ class ReuseExplorer {
     std::memset(&first, 0, sizeof first);
     first.free[0] = 1, first.free[1] = 0, first.free_count = 2;
     first.chunk = 2, first.chunk_of_c = 2;
-    first.life = 2, first.limit = 1, first.name = kA;
+    first.incarnation = 2, first.limit = 1, first.name = kA;
     first.exists[kA] = true;
     for (uint8_t& content : first.content) content = kHoleByte;
-    first.readers[0].file = kA, first.readers[0].life = 2;
+    first.readers[0].file = kA, first.readers[0].incarnation = 2;
     first.readers[1].file = kB;
-    first.writer.file = kA, first.writer.life = 2;
+    first.writer.file = kA, first.writer.incarnation = 2;
     first.fills_left = 2;
     first.evictions_left = static_cast<uint8_t>(scenario_.evictions);
     visit(first);
@@ -106,7 +106,7 @@ class ReuseExplorer {
     search_.visit(s);
   }
   bool is_alive(const ReuseState& s, const Client& client) const {
-    return bug_ == ReuseBug::kLifeNotLookedAt || s.life == client.life;
+    return bug_ == ReuseBug::kIncarnationNotRechecked || s.incarnation == client.incarnation;
   }
 
   // --- Steps under the arena's lock ---
@@ -122,23 +122,23 @@ class ReuseExplorer {
   void step_changer(ReuseState s) {
     auto& c = s.changer;
     switch (c.pc) {
-      case 0: ++s.life, c.pc = 1; break;
-      case 1: ++s.shape, c.pc = 2; break;
+      case 0: ++s.incarnation, c.pc = 1; break;
+      case 1: ++s.resize_seq, c.pc = 2; break;
       case 2: s.limit = 0, c.pc = s.chunk == 2 ? 5 : 3; break;
       case 3: c.word = s.word[s.chunk], c.pc = 4; break;
       case 4: {
         auto next = discard({c.word});
-        if (!next && bug_ == ReuseBug::kHoldersNotWaitedFor) next = BlockWord{c.word}.with(BlockState::kZero).next_generation();
+        if (!next && bug_ == ReuseBug::kHeldChunkFreed) next = BlockWord{c.word}.with(BlockState::kZero).next_generation();
         if (next && s.word[s.chunk] == c.word) s.word[s.chunk] = next->raw, c.pc = 5;
         else c.pc = 3;
         break;
       }
       case 5: s.exists[kA] = false, c.pc = 6; break;
-      case 6: ++s.shape, c.pc = 7; break;
+      case 6: ++s.resize_seq, c.pc = 7; break;
       case 7:
         if (s.chunk != 2) {
           uint64_t& word = s.word[s.chunk];
-          word = bug_ == ReuseBug::kWordsStartAnew ? 0 : forget({word}).raw;
+          word = bug_ == ReuseBug::kGenerationReset ? 0 : reset_for_reuse({word}).raw;
           s.free[s.free_count++] = s.chunk;
           s.chunk = 2;
         }
@@ -147,13 +147,13 @@ class ReuseExplorer {
       case 8: s.name = kNobody, c.pc = scenario_.another_file ? 9 : 10; break;
       case 9: {  // C is created and written.
         s.chunk_of_c = take_chunk(s);
-        const WriteStep step = begin_write({s.word[s.chunk_of_c]}, Side::kLocal, pg::PageClass::kLogged);
+        const WriteStep step = begin_write({s.word[s.chunk_of_c]}, BlockOrigin::kLocal, pg::PageClass::kLogged);
         s.word_of_c = s.word[s.chunk_of_c] = end_write(step.next).raw;
         c.pc = 10;
         break;
       }
       case 10:
-        s.name = kB, s.limit = 0, s.life = static_cast<uint8_t>(bug_ == ReuseBug::kSameLifeAgain ? s.life - 1 : s.life + 1);
+        s.name = kB, s.limit = 0, s.incarnation = static_cast<uint8_t>(bug_ == ReuseBug::kIncarnationReused ? s.incarnation - 1 : s.incarnation + 1);
         c.pc = 11;
         break;
       case 11: s.exists[kB] = true, c.pc = 12; break;
@@ -167,13 +167,13 @@ class ReuseExplorer {
   void step_writer(ReuseState s) {
     Client& w = s.writer;
     switch (w.pc) {
-      case 0: w.pc = s.life != w.life ? 9 : 1; break;  // a write to a removed file is dropped
+      case 0: w.pc = s.incarnation != w.incarnation ? 9 : 1; break;  // a write to a removed file is dropped
       case 1: w.chunk = touch(s), w.pc = 2; break;
       case 2: w.word = s.word[w.chunk], w.pc = 3; break;
       case 3: w.limit = s.limit, w.pc = 4; break;
       case 4: w.pc = is_alive(s, w) ? 5 : 0; break;
       case 5: {
-        const WriteStep step = begin_write({w.word}, side_of(0, w.limit), pg::PageClass::kLogged);
+        const WriteStep step = begin_write({w.word}, origin_of(0, w.limit), pg::PageClass::kLogged);
         if (step.plan != WritePlan::kWait && s.word[w.chunk] == w.word) s.word[w.chunk] = w.held = step.next.raw, w.pc = 6;
         else w.pc = 2;
         break;
@@ -206,29 +206,29 @@ class ReuseExplorer {
       case 0:
         if (r.file == kB) {
           if (!s.known) return;
-          r.life = s.life;
+          r.incarnation = s.incarnation;
         }
         r.pc = 1;
         break;
       case 1:
-        if (s.shape % 2 != 0) return;
-        r.shape = s.shape, r.pc = 2;
+        if (s.resize_seq % 2 != 0) return;
+        r.resize_seq = s.resize_seq, r.pc = 2;
         break;
       case 2:
-        if (s.life != r.life) finish(kError);
+        if (s.incarnation != r.incarnation) finish(kError);
         else r.pc = 3;
         break;
       case 3: r.chunk = touch(s), r.pc = 4; break;
       case 4: r.word = s.word[r.chunk], r.pc = 5; break;
       case 5: r.limit = s.limit, r.pc = 6; break;
-      case 6: r.pc = plan_read({r.word}, side_of(0, r.limit)) == ReadPlan::kRead ? 8 : 7; break;
+      case 6: r.pc = plan_read({r.word}, origin_of(0, r.limit)) == ReadPlan::kRead ? 8 : 7; break;
       case 7:
-        if (plan_read({r.word}, side_of(0, r.limit)) == ReadPlan::kZeros && s.shape == r.shape) finish(kHoleByte);
+        if (plan_read({r.word}, origin_of(0, r.limit)) == ReadPlan::kZeros && s.resize_seq == r.resize_seq) finish(kHoleByte);
         else r.pc = 1;  // Retry while a filler fetches the block.
         break;
       case 8: r.held = s.content[r.file], r.pc = 9; break;
       case 9:
-        if (s.shape == r.shape && still_valid({r.word}, {s.word[r.chunk]})) finish(static_cast<uint8_t>(r.held));
+        if (s.resize_seq == r.resize_seq && still_valid({r.word}, {s.word[r.chunk]})) finish(static_cast<uint8_t>(r.held));
         else r.pc = 1;
         break;
       default: return;
@@ -244,14 +244,14 @@ class ReuseExplorer {
     };
     switch (f.pc) {
       case 0:
-        if (s.fills_left == 0 || s.life % 2 != 0 || s.name == kNobody) return;
-        f.file = s.name, f.life = s.life, f.pc = 1;
+        if (s.fills_left == 0 || s.incarnation % 2 != 0 || s.name == kNobody) return;
+        f.file = s.name, f.incarnation = s.incarnation, f.pc = 1;
         break;
       case 1: f.chunk = touch(s), f.pc = 2; break;
       case 2: f.word = s.word[f.chunk], f.pc = 3; break;
       case 3: f.limit = s.limit, f.pc = 4; break;
       case 4:
-        if (!fetchable({f.word}, side_of(0, f.limit)) || !is_alive(s, f)) f = {};
+        if (!fetchable({f.word}, origin_of(0, f.limit)) || !is_alive(s, f)) f = {};
         else --s.fills_left, f.pc = 5;
         break;
       case 5:  // The page arrives at any later time.
@@ -260,8 +260,8 @@ class ReuseExplorer {
         else f = {};
         break;
       case 6:
-        if (BlockWord{f.word}.state() == BlockState::kUntouched && side_of(0, s.limit) == Side::kLocal)
-          s.word[f.chunk] = abort_fill({f.held}, Side::kLocal).raw, f = {};
+        if (BlockWord{f.word}.state() == BlockState::kUntouched && origin_of(0, s.limit) == BlockOrigin::kLocal)
+          s.word[f.chunk] = abort_fill({f.held}, BlockOrigin::kLocal).raw, f = {};
         else f.pc = 7;
         break;
       case 7:
@@ -277,8 +277,8 @@ class ReuseExplorer {
     Client& e = s.evicter;
     switch (e.pc) {
       case 0:
-        if (s.evictions_left == 0 || s.life % 2 != 0 || s.name == kNobody || s.chunk == 2) return;
-        e.file = s.name, e.life = s.life, e.chunk = s.chunk, e.pc = 1;
+        if (s.evictions_left == 0 || s.incarnation % 2 != 0 || s.name == kNobody || s.chunk == 2) return;
+        e.file = s.name, e.incarnation = s.incarnation, e.chunk = s.chunk, e.pc = 1;
         break;
       case 1: e.word = s.word[e.chunk], e.pc = 2; break;
       case 2: {
@@ -320,7 +320,7 @@ const std::vector<ReuseScenario>& reuse_scenarios() {
   return all;
 }
 
-TEST(ArenaModel, WhoeverComesLateHarmsNoOtherFile) {
+TEST(ArenaModel, LateAccessToRemovedFileDoesNotAffectOtherFiles) {
   for (const ReuseScenario& scenario : reuse_scenarios()) {
     ReuseExplorer explorer(scenario, ReuseBug::kNone);
     EXPECT_EQ(explorer.run(), "");
@@ -330,8 +330,8 @@ TEST(ArenaModel, WhoeverComesLateHarmsNoOtherFile) {
 }
 
 TEST(ArenaModel, TheSearchFindsPlantedBugs) {
-  for (const ReuseBug bug : {ReuseBug::kLifeNotLookedAt, ReuseBug::kSameLifeAgain, ReuseBug::kWordsStartAnew,
-                             ReuseBug::kHoldersNotWaitedFor, ReuseBug::kFillFindsCellAgain}) {
+  for (const ReuseBug bug : {ReuseBug::kIncarnationNotRechecked, ReuseBug::kIncarnationReused, ReuseBug::kGenerationReset,
+                             ReuseBug::kHeldChunkFreed, ReuseBug::kFillFindsCellAgain}) {
     std::string found;
     for (const ReuseScenario& scenario : reuse_scenarios())
       if (found.empty()) found = ReuseExplorer(scenario, bug).run();
@@ -342,43 +342,43 @@ TEST(ArenaModel, TheSearchFindsPlantedBugs) {
 
 // --- Lookup by key ---
 
-enum class ChainBug { kNone, kRemovalsIgnored, kLifeIgnored };
+enum class ChainBug { kNone, kRemovalsIgnored, kIncarnationIgnored };
 
 // A key has two words, which are written and read one after the other. The first chain has entry 1 (key XX) followed by
 // entry 2 (KK). The second chain has entry 3 (ZZ). Then XX is removed, and its entry is reused for YY in the second
 // chain.
 #pragma pack(push, 1)
 struct ChainState {
-  uint8_t first[2], next[4], life[4];
+  uint8_t first[2], next[4], incarnation[4];
   char name[4][2];
   uint8_t removals;
   uint8_t changer;
   struct {
-    uint8_t pc, removals, index, life;
+    uint8_t pc, removals, index, incarnation;
     char name[2];
   } finder;
 };
 #pragma pack(pop)
 
 // The possible results of Arena::find() over all interleavings: it may find an entry, find nothing, or both.
-struct Answers {
+struct LookupResults {
   bool found = false, nothing = false;
-  friend bool operator==(const Answers&, const Answers&) = default;
+  friend bool operator==(const LookupResults&, const LookupResults&) = default;
 };
-Answers search_chains(const char* wanted, int chain, ChainBug bug) {
+LookupResults search_chains(const char* wanted, int chain, ChainBug bug) {
   ChainState start;
   std::memset(&start, 0, sizeof start);
   start.first[0] = 1, start.next[1] = 2, start.first[1] = 3;
   std::memcpy(start.name, "\0\0XXKKZZ", sizeof start.name);
-  start.life[1] = start.life[2] = start.life[3] = 2;
-  Answers answers;
+  start.incarnation[1] = start.incarnation[2] = start.incarnation[3] = 2;
+  LookupResults responses;
   testing::StateSearch<ChainState> search;
   search.visit(start);
   while (!search.is_done()) {
     const ChainState before = search.next();
     ChainState s = before;
     switch (s.changer) {  // unlink_blocks, Arena::free, Arena::find_or_add
-      case 0: ++s.life[1]; break;
+      case 0: ++s.incarnation[1]; break;
       case 1: s.first[0] = s.next[1]; break;
       case 2: ++s.removals; break;
       case 3: s.name[1][0] = 0; break;
@@ -386,7 +386,7 @@ Answers search_chains(const char* wanted, int chain, ChainBug bug) {
       case 5: s.next[1] = 0; break;  // The entry is now on the free list.
       case 6: s.name[1][0] = 'Y'; break;
       case 7: s.name[1][1] = 'Y'; break;
-      case 8: ++s.life[1]; break;
+      case 8: ++s.incarnation[1]; break;
       case 9: s.next[1] = s.first[1]; break;
       case 10: s.first[1] = 1; break;
     }
@@ -400,18 +400,18 @@ Answers search_chains(const char* wanted, int chain, ChainBug bug) {
       case 1: f.index = s.first[chain], f.pc = 2; break;
       case 2:
         if (f.index != 0) {
-          f.life = s.life[f.index], f.pc = 3;
+          f.incarnation = s.incarnation[f.index], f.pc = 3;
           break;
         }
-        answers.nothing |= is_whole;
+        responses.nothing |= is_whole;
         f.pc = 0;
         break;
       case 3: f.name[0] = s.name[f.index][0], f.pc = 4; break;
       case 4: f.name[1] = s.name[f.index][1], f.pc = 5; break;
       case 5: {
         const bool is_it = std::memcmp(f.name, wanted, 2) == 0;
-        const bool is_same = s.life[f.index] == f.life || bug == ChainBug::kLifeIgnored;
-        answers.found |= is_it && is_same && f.life % 2 == 0;  // If it is odd, the caller retries.
+        const bool is_same = s.incarnation[f.index] == f.incarnation || bug == ChainBug::kIncarnationIgnored;
+        responses.found |= is_it && is_same && f.incarnation % 2 == 0;  // If it is odd, the caller retries.
         f.pc = is_same && !is_it ? 6 : 0;
         break;
       }
@@ -420,18 +420,18 @@ Answers search_chains(const char* wanted, int chain, ChainBug bug) {
     }
     search.visit(s);
   }
-  return answers;
+  return responses;
 }
 
-TEST(ArenaModel, ANameIsFoundIfItIsThereWhileOthersComeAndGo) {
-  constexpr Answers kAlways{true, false}, kSometimes{true, true}, kNever{false, true};
+TEST(ArenaModel, LookupIsCorrectDuringConcurrentInsertsAndRemovals) {
+  constexpr LookupResults kAlways{true, false}, kSometimes{true, true}, kNever{false, true};
   EXPECT_EQ(search_chains("KK", 0, ChainBug::kNone), kAlways);
   EXPECT_EQ(search_chains("ZZ", 1, ChainBug::kNone), kAlways);
   EXPECT_EQ(search_chains("XX", 0, ChainBug::kNone), kSometimes);
   EXPECT_EQ(search_chains("YY", 1, ChainBug::kNone), kSometimes);
   EXPECT_EQ(search_chains("Y\0", 0, ChainBug::kNone), kNever);
   EXPECT_EQ(search_chains("KK", 0, ChainBug::kRemovalsIgnored), kSometimes);
-  EXPECT_EQ(search_chains("Y\0", 0, ChainBug::kLifeIgnored), kSometimes);
+  EXPECT_EQ(search_chains("Y\0", 0, ChainBug::kIncarnationIgnored), kSometimes);
 }
 
 }  // namespace

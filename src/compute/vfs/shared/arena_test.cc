@@ -30,7 +30,7 @@ class ArenaTest : public ::testing::Test {
 
 EntryKey file(uint32_t relnode) { return {EntryKind::kRelFile, 0, 1663, 5, relnode, 0}; }
 
-TEST_F(ArenaTest, PartsLieBehindEachOtherWithinTheArena) {
+TEST_F(ArenaTest, PartsAreConsecutiveAndFitInTheArena) {
   const ArenaHeader& header = arena_.header();
   EXPECT_EQ(header.magic, kArenaMagic);
   EXPECT_GE(header.heads_offset, header.slots_offset + kProcessSlots * sizeof(ProcessSlot));
@@ -53,7 +53,7 @@ TEST_F(ArenaTest, AnEntryIsFoundByItsWholeKey) {
   EXPECT_FALSE(arena_.find(relation_key(1663, 5, 1)));
 }
 
-TEST_F(ArenaTest, CellsOfAFileLieApartAndStay) {
+TEST_F(ArenaTest, CellsOfAFileAreDistinctAndStable) {
   Entry& entry = arena_.entry(arena_.find_or_add(file(1)).index);
   EXPECT_EQ(arena_.cell(entry, 0), nullptr);
   std::set<BlockCell*> cells;
@@ -68,7 +68,7 @@ TEST_F(ArenaTest, CellsOfAFileLieApartAndStay) {
   EXPECT_EQ(arena_.cell(entry, UINT32_MAX), nullptr);
 }
 
-TEST_F(ArenaTest, AFullArenaSaysSoAndStaysWhole) {
+TEST_F(ArenaTest, FullArenaFailsAllocationAndStaysConsistent) {
   uint32_t relnode = 1;
   while (arena_.find_or_add(file(relnode))) ++relnode;
   EXPECT_FALSE(arena_.find_or_add(file(relnode + 1)));
@@ -86,7 +86,7 @@ TEST_F(ArenaTest, AFullArenaSaysSoAndStaysWhole) {
   EXPECT_LE(arena_.bytes_used(), kBytes);
 }
 
-TEST_F(ArenaTest, HowFullItIsShowsBeforeItIsFull) {
+TEST_F(ArenaTest, UsageIsReportedBeforeTheArenaIsFull) {
   EXPECT_EQ(arena_.percent_used(), 0u);
   for (uint32_t i = 1; i <= arena_.header().entry_count / 2; ++i) arena_.find_or_add(file(i));
   EXPECT_GE(arena_.percent_used(), 50u);
@@ -97,7 +97,7 @@ TEST_F(ArenaTest, HowFullItIsShowsBeforeItIsFull) {
 TEST_F(ArenaTest, RacingProcessesAgree) {
   constexpr int kThreads = 4;
   constexpr uint32_t kFiles = 300;
-  std::vector<std::vector<std::pair<uint32_t, BlockCell*>>> seen(kThreads);
+  std::vector<std::vector<std::pair<uint32_t, BlockCell*>>> snapshot(kThreads);
   std::vector<std::thread> threads;
   std::atomic<bool> go = false;
   for (int t = 0; t < kThreads; ++t)
@@ -106,38 +106,38 @@ TEST_F(ArenaTest, RacingProcessesAgree) {
       }
       for (uint32_t i = 1; i <= kFiles; ++i) {
         const uint32_t index = arena_.find_or_add(file(i)).index;
-        seen[static_cast<size_t>(t)].emplace_back(index, arena_.touch_cell(arena_.entry(index), 64 + i));
+        snapshot[static_cast<size_t>(t)].emplace_back(index, arena_.touch_cell(arena_.entry(index), 64 + i));
       }
     });
   go.store(true);
   for (std::thread& thread : threads) thread.join();
-  for (const auto& other : seen) EXPECT_EQ(other, seen.front());
+  for (const auto& other : snapshot) EXPECT_EQ(other, snapshot.front());
 }
 
 // Removes a file of which no block is held: makes its incarnation odd and frees its entry.
 void remove(const Arena& arena, EntryRef ref) {
-  arena.entry(ref.index).life.fetch_add(1);
+  arena.entry(ref.index).incarnation.fetch_add(1);
   arena.free(ref.index);
 }
 
-TEST_F(ArenaTest, WhatARemovedFileHadServesTheNextOne) {
+TEST_F(ArenaTest, MemoryOfARemovedFileIsReused) {
   const EntryRef old = arena_.find_or_add(file(1));
   Entry& entry = arena_.entry(old.index);
   entry.limit.store(7), entry.flags.store(kFlagLocal), arena_.set_size(old, 9);
   BlockCell* cells[] = {arena_.touch_cell(entry, 1), arena_.touch_cell(entry, 961)};
-  const BlockWord last = begin_write({}, Side::kLocal, pg::PageClass::kLogged).next;
+  const BlockWord last = begin_write({}, BlockOrigin::kLocal, pg::PageClass::kLogged).next;
   for (BlockCell* cell : cells) cell->word.store(last.raw), cell->stamp.store(4711);
   const uint64_t used = arena_.bytes_used();
   remove(arena_, old);
   EXPECT_FALSE(arena_.find(file(1)));
   EXPECT_FALSE(arena_.is_alive(old));
-  EXPECT_FALSE(arena_.is_alive({old.index, old.life + 1})) << "found while it was being removed";
+  EXPECT_FALSE(arena_.is_alive({old.index, old.incarnation + 1})) << "found while it was being removed";
   EXPECT_EQ(arena_.percent_used(), 0u);
 
   const EntryRef next = arena_.find_or_add(file(2));
   EXPECT_EQ(next.index, old.index);
-  EXPECT_GT(next.life, old.life);
-  EXPECT_EQ(next.life % 2, 0u);
+  EXPECT_GT(next.incarnation, old.incarnation);
+  EXPECT_EQ(next.incarnation % 2, 0u);
   EXPECT_EQ(entry.limit.load() + entry.flags.load() + static_cast<uint32_t>(entry.size.load()), 0u);
   EXPECT_EQ(arena_.cell(entry, 1), nullptr);
   EXPECT_EQ(arena_.cell(entry, 961), nullptr);
@@ -152,7 +152,7 @@ TEST_F(ArenaTest, WhatARemovedFileHadServesTheNextOne) {
 
 // Existing keys are always found while other entries in their chains are added and removed. A reused entry never stands
 // for two keys at once.
-TEST_F(ArenaTest, NamesThatStayAreFoundWhileOthersComeAndGo) {
+TEST_F(ArenaTest, EntriesAreFoundWhileOthersAreAddedAndRemoved) {
   constexpr uint32_t kStay = 2000, kRounds = 20000;
   for (uint32_t i = 1; i <= kStay; ++i) arena_.find_or_add(file(i));
   std::atomic<int> missing = 0, wrong = 0;
@@ -164,7 +164,7 @@ TEST_F(ArenaTest, NamesThatStayAreFoundWhileOthersComeAndGo) {
         const EntryKey key = file(10000 + i * 2 + t);
         const EntryRef ref = arena_.find_or_add(key);
         arena_.touch_cell(arena_.entry(ref.index), i % 3 * 100);
-        if (arena_.named(ref.index).key != key || arena_.find(key) != ref) ++wrong;
+        if (arena_.keyed_entry(ref.index).key != key || arena_.find(key) != ref) ++wrong;
         remove(arena_, ref);
       }
     });
@@ -197,10 +197,10 @@ TEST_F(ArenaTest, TheLockOfADeadProcessIsTakenOver) {
 static_assert(offsetof(ArenaHeader, agent_pid) == 12 && offsetof(ArenaHeader, units_offset) == 48);
 static_assert(offsetof(ArenaHeader, expect_parent) == 72 && offsetof(ArenaHeader, fence) == 128);
 static_assert(offsetof(ArenaHeader, disk_full) == 136);
-static_assert(offsetof(ArenaHeader, doorbell) == 192 && offsetof(ArenaHeader, wal_seq) == 256);
+static_assert(offsetof(ArenaHeader, request_seq) == 192 && offsetof(ArenaHeader, wal_seq) == 256);
 static_assert(offsetof(ArenaHeader, wal_insert_upto) == 280 && offsetof(ArenaHeader, wal_page_lsn) == 296);
 static_assert(offsetof(ArenaHeader, flushed_seq) == 320 && offsetof(ArenaHeader, wal_syncs) == 344);
-static_assert(offsetof(ArenaHeader, unclear_seq) == 352 && offsetof(ArenaHeader, wal_spins_in_vain) == 376);
+static_assert(offsetof(ArenaHeader, incomplete_seq) == 352 && offsetof(ArenaHeader, wal_spin_timeouts) == 376);
 static_assert(offsetof(ArenaHeader, entries_used) == 384 && offsetof(ArenaHeader, free_entry) == 396);
 static_assert(offsetof(ArenaHeader, entries_free) == 408 && offsetof(ArenaHeader, databases_known) == 416);
 static_assert(offsetof(ArenaHeader, agent_start_ticks) == 96 && offsetof(ArenaHeader, lock) == 3264);
@@ -208,9 +208,9 @@ static_assert(offsetof(ProcessSlot, start_ticks) == 40);
 static_assert(offsetof(ArenaHeader, mail_bits) == 448);
 static_assert(offsetof(ArenaHeader, hint_head) == 960 && offsetof(ArenaHeader, hints) == 968);
 static_assert(offsetof(ArenaHeader, auxiliary_key) == 3072 && offsetof(ArenaHeader, auxiliary_ready) == 3104);
-static_assert(offsetof(ProcessSlot, mail) == 4 && offsetof(ProcessSlot, blkno) == 16 && offsetof(ProcessSlot, life) == 20);
+static_assert(offsetof(ProcessSlot, mail) == 4 && offsetof(ProcessSlot, blkno) == 16 && offsetof(ProcessSlot, incarnation) == 20);
 static_assert(offsetof(ProcessSlot, hits) == 24 && offsetof(ProcessSlot, misses) == 32 && BlockRange{5, 2}.packed() == 0x200005);
-static_assert(offsetof(Entry, flags) == 24 && offsetof(Entry, shape) == 36 && offsetof(Entry, size) == 56);
+static_assert(offsetof(Entry, flags) == 24 && offsetof(Entry, resize_seq) == 36 && offsetof(Entry, size) == 56);
 
 TEST(BlockWord, TheWorkedExampleOfTheDocument) {
   const BlockWord word{0x18000B};

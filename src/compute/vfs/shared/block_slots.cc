@@ -5,33 +5,33 @@
 
 namespace helium::vfs {
 
-std::optional<uint32_t> BlockSlots::take(Need need, Owner owner, Heat first_heat) const {
+std::optional<uint32_t> BlockSlots::allocate(SlotPriority need, Owner owner, Heat initial_heat) const {
   uint32_t count = free();
   do {
-    if (count <= left_by(need)) return {};
+    if (count <= reserved_above(need)) return {};
   } while (!head().free.compare_exchange_weak(count, count - 1));
-  const uint32_t slot = take_bit();
-  assign(slot, owner, first_heat);
-  if (count == kLowMargins * head().margin.load(std::memory_order_relaxed)) call_keeper();
+  const uint32_t slot = claim_free_bit();
+  assign(slot, owner, initial_heat);
+  if (count == kLowMargins * head().margin.load(std::memory_order_relaxed)) wake_eviction_thread();
   return slot;
 }
 
-void BlockSlots::assign(uint32_t slot, Owner owner, Heat first_heat) const {
-  heat(slot).store(first_heat, std::memory_order_relaxed);
+void BlockSlots::assign(uint32_t slot, Owner owner, Heat initial_heat) const {
+  heat(slot).store(initial_heat, std::memory_order_relaxed);
   owners()[slot].store(uint64_t{owner.entry} << 32 | owner.blkno, std::memory_order_relaxed);
 }
 
 // Claims a free bit. The caller has decremented the free count, so there is always one to find.
-uint32_t BlockSlots::take_bit() const {
+uint32_t BlockSlots::claim_free_bit() const {
   for (uint32_t from = head().next.load(std::memory_order_relaxed);;) {
     if (from >= std::min(head().end.load(), capacity_)) from = 0;
     std::atomic<uint64_t>& word = bits()[from / 64];
-    const uint64_t ahead = word.load(std::memory_order_relaxed) >> from % 64;
-    if (ahead == 0) {
+    const uint64_t remaining_bits = word.load(std::memory_order_relaxed) >> from % 64;
+    if (remaining_bits == 0) {
       from = (from / 64 + 1) * 64;
       continue;
     }
-    from += static_cast<uint32_t>(std::countr_zero(ahead));
+    from += static_cast<uint32_t>(std::countr_zero(remaining_bits));
     const uint64_t bit = uint64_t{1} << from % 64;
     if ((word.fetch_and(~bit) & bit) == 0) continue;
     head().next.store(from + 1, std::memory_order_relaxed);
@@ -39,20 +39,20 @@ uint32_t BlockSlots::take_bit() const {
   }
 }
 
-void BlockSlots::give(uint32_t slot) const {
+void BlockSlots::release(uint32_t slot) const {
   owners()[slot].store(0, std::memory_order_relaxed);
   bits()[slot / 64].fetch_or(uint64_t{1} << slot % 64);
   head().free.fetch_add(1);
 }
 
 BlockSlots::Owner BlockSlots::owner(uint32_t slot) const {
-  const uint64_t both = owners()[slot].load(std::memory_order_relaxed);
-  return {static_cast<uint32_t>(both >> 32), static_cast<uint32_t>(both)};
+  const uint64_t packed = owners()[slot].load(std::memory_order_relaxed);
+  return {static_cast<uint32_t>(packed >> 32), static_cast<uint32_t>(packed)};
 }
 
-void BlockSlots::call_keeper() const {
-  head().bell.fetch_add(1);
-  futex_wake(head().bell, 1);
+void BlockSlots::wake_eviction_thread() const {
+  head().wakeup_seq.fetch_add(1);
+  futex_wake(head().wakeup_seq, 1);
 }
 
 }  // namespace helium::vfs

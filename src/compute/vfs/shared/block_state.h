@@ -55,24 +55,24 @@ struct BlockWord {
   static constexpr uint64_t kPinOne = uint64_t{1} << kPinShift;
   static constexpr uint32_t kPinsMax = 0x7FFF;
   static constexpr uint64_t kPinMask = uint64_t{kPinsMax} << kPinShift;
-  static constexpr uint64_t kKeptBit = uint64_t{1} << 18;
+  static constexpr uint64_t kUnreplayableBit = uint64_t{1} << 18;
   static constexpr uint64_t kWrittenBit = uint64_t{1} << 19;
   static constexpr int kGenerationShift = 20;
 
   constexpr BlockState state() const { return static_cast<BlockState>(raw & 7); }
   constexpr uint32_t pins() const { return static_cast<uint32_t>((raw & kPinMask) >> kPinShift); }
   constexpr bool written() const { return raw & kWrittenBit; }
-  constexpr bool kept() const { return raw & kKeptBit; }
+  constexpr bool unreplayable() const { return raw & kUnreplayableBit; }
   constexpr uint64_t generation() const { return raw >> kGenerationShift; }
   constexpr BlockWord with(BlockState state) const { return {(raw & ~uint64_t{7}) | static_cast<uint64_t>(state)}; }
-  constexpr BlockWord unwritten() const { return {raw & ~(kWrittenBit | kKeptBit)}; }
+  constexpr BlockWord unwritten() const { return {raw & ~(kWrittenBit | kUnreplayableBit)}; }
   constexpr BlockWord next_generation() const { return {raw + (uint64_t{1} << kGenerationShift)}; }
   friend constexpr bool operator==(BlockWord, BlockWord) = default;
 };
 
 // Says whether storage provides a block, according to the file's limit at the time of the check.
-enum class Side : uint8_t { kStorageProvides, kLocal };  // blkno < limit, blkno >= limit
-constexpr Side side_of(uint32_t blkno, uint32_t limit) { return blkno < limit ? Side::kStorageProvides : Side::kLocal; }
+enum class BlockOrigin : uint8_t { kStorage, kLocal };  // blkno < limit, blkno >= limit
+constexpr BlockOrigin origin_of(uint32_t blkno, uint32_t limit) { return blkno < limit ? BlockOrigin::kStorage : BlockOrigin::kLocal; }
 
 enum class ReadPlan : uint8_t {
   kRead,   // Read the slot, then check still_valid().
@@ -80,9 +80,9 @@ enum class ReadPlan : uint8_t {
   kFetch,  // Request the block from the agent, then check again.
   kWait,   // Another process owns the block for the duration of one system call.
 };
-constexpr ReadPlan plan_read(BlockWord word, Side side) {
+constexpr ReadPlan plan_read(BlockWord word, BlockOrigin origin) {
   switch (word.state()) {
-    case BlockState::kUntouched: return side == Side::kStorageProvides ? ReadPlan::kFetch : ReadPlan::kZeros;
+    case BlockState::kUntouched: return origin == BlockOrigin::kStorage ? ReadPlan::kFetch : ReadPlan::kZeros;
     case BlockState::kAbsent: return ReadPlan::kFetch;
     case BlockState::kPresent: return ReadPlan::kRead;
     case BlockState::kZero: return ReadPlan::kZeros;
@@ -100,8 +100,8 @@ constexpr bool still_valid(BlockWord before, BlockWord after) {
 
 // Returns whether a write of this page sets the unreplayable bit. Below the limit, a page without an LSN is storage's
 // page plus hint bits, so it does not.
-constexpr bool is_kept(pg::PageClass page, Side side) {
-  return page == pg::PageClass::kNeverLogged ? side == Side::kLocal : page != pg::PageClass::kLogged;
+constexpr bool is_unreplayable_write(pg::PageClass page, BlockOrigin origin) {
+  return page == pg::PageClass::kNeverLogged ? origin == BlockOrigin::kLocal : page != pg::PageClass::kLogged;
 }
 
 enum class WritePlan : uint8_t {
@@ -115,29 +115,29 @@ struct WriteStep {
   BlockWord next;
 };
 // Plans the write of a whole block.
-constexpr WriteStep begin_write(BlockWord word, Side side, pg::PageClass page) {
-  const BlockWord mine{word.unwritten().raw | BlockWord::kWrittenBit | (is_kept(page, side) ? BlockWord::kKeptBit : 0)};
-  const ReadPlan now = plan_read(word, side);
-  if (now == ReadPlan::kWait || word.pins() == BlockWord::kPinsMax) return {};
-  if (now == ReadPlan::kRead) return {WritePlan::kInPlace, {mine.raw + BlockWord::kPinOne}};
+constexpr WriteStep begin_write(BlockWord word, BlockOrigin origin, pg::PageClass page) {
+  const BlockWord written_word{word.unwritten().raw | BlockWord::kWrittenBit | (is_unreplayable_write(page, origin) ? BlockWord::kUnreplayableBit : 0)};
+  const ReadPlan current = plan_read(word, origin);
+  if (current == ReadPlan::kWait || word.pins() == BlockWord::kPinsMax) return {};
+  if (current == ReadPlan::kRead) return {WritePlan::kInPlace, {written_word.raw + BlockWord::kPinOne}};
   if (page == pg::PageClass::kZeros) return {WritePlan::kZeros, word.with(BlockState::kZero).next_generation()};
-  return {WritePlan::kNewSlot, mine.with(BlockState::kFilling).next_generation()};
+  return {WritePlan::kNewSlot, written_word.with(BlockState::kFilling).next_generation()};
 }
-// Completes a write. `now` must be the current word.
-constexpr BlockWord end_write(BlockWord now) {
-  return now.state() == BlockState::kFilling ? now.with(BlockState::kPresent) : BlockWord{now.raw - BlockWord::kPinOne};
+// Completes a write. `current` must be the current word.
+constexpr BlockWord end_write(BlockWord current) {
+  return current.state() == BlockState::kFilling ? current.with(BlockState::kPresent) : BlockWord{current.raw - BlockWord::kPinOne};
 }
 // Restores the state `before` when a write to a new slot has failed. In particular, a zero block never becomes absent.
 constexpr BlockWord abort_write(BlockWord before) { return before.next_generation().next_generation(); }
 
 // Returns whether the block should be requested from storage. If so, `word` is the ticket for begin_fill().
-constexpr bool fetchable(BlockWord word, Side side) { return plan_read(word, side) == ReadPlan::kFetch; }
+constexpr bool fetchable(BlockWord word, BlockOrigin origin) { return plan_read(word, origin) == ReadPlan::kFetch; }
 constexpr BlockWord begin_fill(BlockWord ticket) { return ticket.with(BlockState::kFilling).next_generation(); }
 constexpr BlockWord end_fill(BlockWord filling) { return filling.with(BlockState::kPresent); }
 // Cancels a fill because the bytes could not be written, or because the limit fell below the block, which then becomes
 // zero.
-constexpr BlockWord abort_fill(BlockWord filling, Side side) {
-  return filling.with(side == Side::kLocal ? BlockState::kZero : BlockState::kAbsent).next_generation();
+constexpr BlockWord abort_fill(BlockWord filling, BlockOrigin origin) {
+  return filling.with(origin == BlockOrigin::kLocal ? BlockState::kZero : BlockState::kAbsent).next_generation();
 }
 
 constexpr std::optional<BlockWord> begin_evict(BlockWord word) {
@@ -157,6 +157,6 @@ constexpr std::optional<BlockWord> discard(BlockWord word) {
 
 // Resets the word for reuse by another file, with a new generation so that no value repeats. The block's file must have
 // been removed, and no process may hold the block.
-constexpr BlockWord forget(BlockWord word) { return BlockWord{word.generation() << BlockWord::kGenerationShift}.next_generation(); }
+constexpr BlockWord reset_for_reuse(BlockWord word) { return BlockWord{word.generation() << BlockWord::kGenerationShift}.next_generation(); }
 
 }  // namespace helium::vfs

@@ -25,7 +25,7 @@ enum class Op : uint8_t { kWrite, kWriteZeros, kFailedWrite, kTruncate, kExtend 
 
 enum class Bug {
   kNone,
-  kNoLookAfterRead,        // The reader does not check the word again after the read.
+  kNoRecheckAfterRead,        // The reader does not check the word again after the read.
   kFillTakesAnyWord,       // The fill does not require the word that it saw when it sent the request.
   kEvictIgnoresPins,
   kTruncateLimitLast,      // The truncation lowers the limit only after it has discarded the blocks.
@@ -41,7 +41,7 @@ enum class Bug {
 };
 
 constexpr uint8_t kZeroPage = 0xFE;
-constexpr uint8_t kStranger = 0xFB;  // Contents of a free slot, which another block may take at once.
+constexpr uint8_t kForeignContent = 0xFB;  // Contents of a free slot, which another block may take at once.
 constexpr uint8_t kEof = 0xFD;
 constexpr int kSlots = 4;
 constexpr int kFillers = 2;
@@ -61,7 +61,7 @@ struct State {
   // Shared memory and disk.
   uint64_t word;
   uint8_t slot, stamp;  // The model uses the version as the stamp.
-  uint8_t limit, shape, size;
+  uint8_t limit, resize_seq, size;
   bool chunk;  // Whether the block's cell exists. A truncation skips blocks without a cell.
   bool is_taken[kSlots];
   uint8_t content[kSlots];
@@ -75,7 +75,7 @@ struct State {
   } writer;
   struct Reader {
     uint64_t word;
-    uint8_t pc, reads, slot, value, floor, shape;
+    uint8_t pc, reads, slot, value, floor, resize_seq;
   } reader;
   struct Filler {
     uint64_t ticket, mine;
@@ -101,7 +101,7 @@ class Explorer {
       first.limit = 1;
       first.size = 1;
     }
-    for (uint8_t& content : first.content) content = kStranger;
+    for (uint8_t& content : first.content) content = kForeignContent;
     first.reader.reads = 1;
     first.fills_left = 2;
     first.evictions_left = static_cast<uint8_t>(scenario_.evictions);
@@ -121,9 +121,9 @@ class Explorer {
 
  private:
   void visit(const State& s) {
-    const bool is_at_rest = s.writer.pc + s.filler[0].pc + s.filler[1].pc + s.evicter.pc == 0;
+    const bool is_quiescent = s.writer.pc + s.filler[0].pc + s.filler[1].pc + s.evicter.pc == 0;
     const bool is_present = BlockWord{s.word}.state() == BlockState::kPresent;
-    if (is_at_rest && std::count(s.is_taken, s.is_taken + kSlots, true) != is_present) fail("a slot is lost");
+    if (is_quiescent && std::count(s.is_taken, s.is_taken + kSlots, true) != is_present) fail("a slot is lost");
     search_.visit(s);
   }
   static uint8_t take(State& s) {
@@ -133,7 +133,7 @@ class Explorer {
   }
   void give(State& s, uint8_t slot) {
     if (!s.is_taken[slot]) fail("a slot is freed twice");
-    s.is_taken[slot] = false, s.content[slot] = kStranger;
+    s.is_taken[slot] = false, s.content[slot] = kForeignContent;
   }
   void put(State& s, uint8_t slot, uint8_t content) {
     if (!s.is_taken[slot]) fail("another block's slot is written");
@@ -142,24 +142,24 @@ class Explorer {
   void fail(const std::string& what) {
     if (failure_.empty()) failure_ = scenario_.name + ": " + what;
   }
-  static Side side(uint8_t limit) { return side_of(0, limit); }
+  static BlockOrigin side(uint8_t limit) { return origin_of(0, limit); }
 
   // --- The value that a reader sees for each version ---
-  bool looks_like(int version, uint8_t value) const {
+  bool matches_version(int version, uint8_t value) const {
     if (version == 0) return value == (scenario_.storage_has_it ? 0 : kEof);
     switch (scenario_.ops[static_cast<size_t>(version - 1)]) {
       case Op::kWrite: return value == version;
       case Op::kTruncate: return value == kEof;
       case Op::kWriteZeros:
       case Op::kExtend: return value == kZeroPage;
-      case Op::kFailedWrite: return looks_like(version - 1, value);
+      case Op::kFailedWrite: return matches_version(version - 1, value);
     }
     return false;
   }
   void check_read(const State& s) {
     ++reads_checked_;
     for (int version = s.reader.floor; version <= s.started; ++version)
-      if (looks_like(version, s.reader.value)) return;
+      if (matches_version(version, s.reader.value)) return;
     fail("a read gave " + std::to_string(s.reader.value) + " after version " + std::to_string(s.reader.floor) +
          " was complete and " + std::to_string(s.started) + " begun");
   }
@@ -212,7 +212,7 @@ class Explorer {
   bool step_truncation(State& s) {
     auto& w = s.writer;
     switch (w.pc++) {
-      case 0: ++s.shape; break;
+      case 0: ++s.resize_seq; break;
       case 1: if (bug_ != Bug::kTruncateLimitLast) s.limit = 0; break;
       case 2: w.word = s.word, w.slot = s.slot, w.pc = s.chunk ? 3 : 5; break;
       case 3: {
@@ -224,7 +224,7 @@ class Explorer {
       }
       case 4: if (BlockWord{w.word}.state() == BlockState::kPresent) give(s, w.slot); break;
       case 5: s.limit = s.size = 0; break;
-      case 6: return ++s.shape, true;
+      case 6: return ++s.resize_seq, true;
     }
     return false;
   }
@@ -232,15 +232,15 @@ class Explorer {
   void step_reader(State s) {
     auto& r = s.reader;
     if (r.reads == 0) return;
-    const auto again = [&] { r = {.word = 0, .pc = 1, .reads = r.reads, .slot = 0, .value = 0, .floor = r.floor, .shape = 0}; };
+    const auto again = [&] { r = {.word = 0, .pc = 1, .reads = r.reads, .slot = 0, .value = 0, .floor = r.floor, .resize_seq = 0}; };
     switch (r.pc++) {
       case 0: r.floor = s.completed; break;
       case 1:
-        if (s.shape % 2 != 0) return;
-        r.shape = s.shape;
+        if (s.resize_seq % 2 != 0) return;
+        r.resize_seq = s.resize_seq;
         break;
       case 2: if (s.size == 0) r.value = kEof, r.pc = 7; break;
-      case 3: r.word = s.word, r.slot = s.slot; break;  // Arena::look
+      case 3: r.word = s.word, r.slot = s.slot; break;  // Arena::read_state
       case 4: {
         const ReadPlan plan = plan_read({r.word}, side(s.limit));
         if (plan == ReadPlan::kZeros || (plan == ReadPlan::kFetch && bug_ == Bug::kAbsentIsZeroPage)) r.value = kZeroPage, r.pc = 7;
@@ -249,10 +249,10 @@ class Explorer {
       }
       case 5: r.value = s.content[r.slot]; break;
       case 6:
-        if (bug_ != Bug::kNoLookAfterRead && !still_valid({bug_ == Bug::kNoGenerations ? s.word : r.word}, {s.word})) again();
+        if (bug_ != Bug::kNoRecheckAfterRead && !still_valid({bug_ == Bug::kNoGenerations ? s.word : r.word}, {s.word})) again();
         break;
       case 7:
-        if (s.shape != r.shape && bug_ != Bug::kReaderIgnoresShape) again();
+        if (s.resize_seq != r.resize_seq && bug_ != Bug::kReaderIgnoresShape) again();
         else check_read(s), r = {};
         break;
     }
@@ -276,7 +276,7 @@ class Explorer {
         else s.word = f.mine = begin_fill({f.ticket}).raw, f.slot = take(s);
         break;
       case 3:
-        if (!fetchable({f.ticket}, side(s.limit))) s.word = abort_fill({f.mine}, Side::kLocal).raw, give(s, f.slot), f = {};
+        if (!fetchable({f.ticket}, side(s.limit))) s.word = abort_fill({f.mine}, BlockOrigin::kLocal).raw, give(s, f.slot), f = {};
         break;
       case 4: put(s, f.slot, f.page), s.slot = f.slot; break;
       case 5: s.word = end_fill({f.mine}).raw, f = {}; break;
@@ -290,7 +290,7 @@ class Explorer {
       case 0:
         if (s.evictions_left == 0 || BlockWord{s.word}.state() != BlockState::kPresent) return;
         e.word = s.word, e.slot = s.slot, e.stamp = s.stamp;
-        if (bug_ == Bug::kSlotFreedEarly) s.content[e.slot] = kStranger;
+        if (bug_ == Bug::kSlotFreedEarly) s.content[e.slot] = kForeignContent;
         break;
       case 1: {
         auto next = begin_evict({e.word});
@@ -304,7 +304,7 @@ class Explorer {
         canceled.word = cancel_evict({e.word}).raw;
         canceled.evicter = {};
         visit(canceled);
-        if (BlockWord{e.word}.kept() && bug_ != Bug::kZerosMayLeave) return;
+        if (BlockWord{e.word}.unreplayable() && bug_ != Bug::kZerosMayLeave) return;
         s.stored = bug_ == Bug::kJudgedBeforeEvicting ? e.stamp : s.stamp;
         break;
       }
@@ -361,7 +361,7 @@ TEST(BlockState, EveryInterleavingGivesEveryReaderTheBlock) {
 }
 
 TEST(BlockState, TheSearchFindsPlantedBugs) {
-  for (const Bug bug : {Bug::kNoLookAfterRead, Bug::kFillTakesAnyWord, Bug::kEvictIgnoresPins,
+  for (const Bug bug : {Bug::kNoRecheckAfterRead, Bug::kFillTakesAnyWord, Bug::kEvictIgnoresPins,
                         Bug::kTruncateLimitLast, Bug::kNoGenerations, Bug::kWriterShowsSlot, Bug::kTruncateIgnoresFill,
                         Bug::kAbsentIsZeroPage, Bug::kReaderIgnoresShape, Bug::kSlotFreedEarly, Bug::kJudgedBeforeEvicting,
                         Bug::kFailedWriteIsAbsent, Bug::kZerosMayLeave})
@@ -371,16 +371,16 @@ TEST(BlockState, TheSearchFindsPlantedBugs) {
 TEST(BlockState, AWordKeepsItsFieldsApart) {
   BlockWord word = BlockWord{}.with(BlockState::kPresent);
   for (uint32_t i = 0; i < BlockWord::kPinsMax; ++i) {
-    const WriteStep step = begin_write(word, Side::kLocal, pg::PageClass::kLogged);
+    const WriteStep step = begin_write(word, BlockOrigin::kLocal, pg::PageClass::kLogged);
     ASSERT_EQ(step.plan, WritePlan::kInPlace);
     word = step.next;
   }
   EXPECT_EQ(word.pins(), BlockWord::kPinsMax);
-  EXPECT_EQ(begin_write(word, Side::kLocal, pg::PageClass::kLogged).plan, WritePlan::kWait);
+  EXPECT_EQ(begin_write(word, BlockOrigin::kLocal, pg::PageClass::kLogged).plan, WritePlan::kWait);
   EXPECT_EQ(word.state(), BlockState::kPresent);
   EXPECT_EQ(word.generation(), 0u);
   EXPECT_TRUE(word.written());
-  EXPECT_FALSE(word.kept());
+  EXPECT_FALSE(word.unreplayable());
   EXPECT_EQ(word.next_generation().pins(), BlockWord::kPinsMax);
 }
 

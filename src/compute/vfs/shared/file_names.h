@@ -16,14 +16,14 @@ inline BlockFile block_file(const EntryKey& key) {
 }
 
 // `segno` is the segment number within a relation fork. It is ignored for an SLRU segment.
-inline EntryKey key_of(const BlockFile& what, uint32_t segno) {
-  if (const auto* slru = std::get_if<pg::SlruSegment>(&what))
+inline EntryKey key_of(const BlockFile& file, uint32_t segno) {
+  if (const auto* slru = std::get_if<pg::SlruSegment>(&file))
     return {EntryKind::kSlruFile, static_cast<uint8_t>(slru->kind), 0, 0, 0, slru->segno};
-  const auto& rel = std::get<pg::RelTag>(what);
+  const auto& rel = std::get<pg::RelTag>(file);
   return {EntryKind::kRelFile, static_cast<uint8_t>(rel.forknum), rel.spcnode, rel.dbnode, rel.relnode, segno};
 }
 
-inline std::string name_of(const EntryKey& key) {
+inline std::string cache_path_of(const EntryKey& key) {
   char name[kCachePathMax];
   format_cache_path(path_of(key), name);
   return name;

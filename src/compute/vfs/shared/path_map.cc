@@ -9,7 +9,7 @@ namespace {
 constexpr uint32_t kDefaultTablespace = 1663;
 constexpr uint32_t kGlobalTablespace = 1664;
 constexpr const char* kForkSuffix[4] = {"", "fsm", "vm", "init"};
-constexpr const char* kSlruFolder[4] = {"pg_xact", "pg_multixact/members", "pg_multixact/offsets", "pg_commit_ts"};
+constexpr const char* kSlruDir[4] = {"pg_xact", "pg_multixact/members", "pg_multixact/offsets", "pg_commit_ts"};
 
 // A parser position in a path. Each matching method either advances and returns true, or returns false.
 class Cursor {
@@ -21,7 +21,7 @@ class Cursor {
     while (*at_ == '/') ++at_;
     return done();
   }
-  bool word(const char* text) {
+  bool literal(const char* text) {
     const size_t size = std::strlen(text);
     if (std::strncmp(at_, text, size) != 0) return false;
     at_ += size;
@@ -48,22 +48,22 @@ class Cursor {
     return true;
   }
   // Skips the name of a tablespace's version directory: "PG_" and everything up to the next slash.
-  bool version_folder() {
-    if (!word("PG_")) return false;
+  bool version_dir() {
+    if (!literal("PG_")) return false;
     while (*at_ != 0 && *at_ != '/') ++at_;
     return true;
   }
-  // Parses between `least` and `most` upper-case hex digits.
-  bool hex(int least, int most, uint32_t& value) {
+  // Parses between `min_digits` and `max_digits` upper-case hex digits.
+  bool hex(int min_digits, int max_digits, uint32_t& value) {
     uint32_t sum = 0;
     int count = 0;
-    for (; count < most; ++count) {
+    for (; count < max_digits; ++count) {
       const char c = at_[count];
       if (c >= '0' && c <= '9') sum = sum << 4 | static_cast<uint32_t>(c - '0');
       else if (c >= 'A' && c <= 'F') sum = sum << 4 | static_cast<uint32_t>(c - 'A' + 10);
       else break;
     }
-    if (count < least) return false;
+    if (count < min_digits) return false;
     at_ += count;
     value = sum;
     return true;
@@ -73,28 +73,28 @@ class Cursor {
   const char* at_;
 };
 
-bool relation_name(Cursor& cursor, MappedPath& path) {
+bool parse_relation_name(Cursor& cursor, MappedPath& path) {
   if (!cursor.number(path.relnode) || path.relnode == 0) return false;
-  if (cursor.word("_")) {
+  if (cursor.literal("_")) {
     for (uint8_t fork = 1; fork < 4 && path.sub == 0; ++fork)
-      if (cursor.word(kForkSuffix[fork])) path.sub = fork;
+      if (cursor.literal(kForkSuffix[fork])) path.sub = fork;
     if (path.sub == 0) return false;
   }
-  if (cursor.word(".") && (!cursor.number(path.segno) || path.segno == 0)) return false;
+  if (cursor.literal(".") && (!cursor.number(path.segno) || path.segno == 0)) return false;
   return cursor.done();
 }
 
-MappedPath relation_or_folder(Cursor cursor, MappedPath path) {
+MappedPath parse_relation_or_dir(Cursor cursor, MappedPath path) {
   if (cursor.end_or_slashes()) {
     path.kind = PathKind::kRelDir;
     return path;
   }
-  if (!relation_name(cursor, path)) return {};
+  if (!parse_relation_name(cursor, path)) return {};
   path.kind = PathKind::kRelFile;
   return path;
 }
 
-MappedPath slru(Cursor cursor, uint8_t kind) {
+MappedPath parse_slru(Cursor cursor, uint8_t kind) {
   MappedPath path;
   path.sub = kind;
   if (cursor.done() || (cursor.slash() && cursor.done())) {
@@ -110,26 +110,26 @@ MappedPath slru(Cursor cursor, uint8_t kind) {
 
 MappedPath map_path(const char* text) {
   Cursor cursor(text);
-  while (cursor.word("./")) cursor.slash();
+  while (cursor.literal("./")) cursor.slash();
   MappedPath path;
   switch (*text == '.' ? text[std::strspn(text, "./")] : *text) {
     case 'b':
-      if (!cursor.word("base") || !cursor.slash() || !cursor.number(path.dbnode) || path.dbnode == 0) return {};
+      if (!cursor.literal("base") || !cursor.slash() || !cursor.number(path.dbnode) || path.dbnode == 0) return {};
       path.spcnode = kDefaultTablespace;
       if (!cursor.done() && !cursor.slash()) return {};
-      return relation_or_folder(cursor, path);
+      return parse_relation_or_dir(cursor, path);
     case 'g':
-      if (!cursor.word("global")) return {};
+      if (!cursor.literal("global")) return {};
       path.spcnode = kGlobalTablespace;
       if (!cursor.done() && !cursor.slash()) return {};
-      return relation_or_folder(cursor, path);
+      return parse_relation_or_dir(cursor, path);
     case 'p': break;
     default: return {};
   }
-  if (cursor.word("pg_wal")) {
+  if (cursor.literal("pg_wal")) {
     uint32_t tli = 0;
     if (!cursor.slash()) return {};
-    if (uint32_t pid = 0; cursor.word("xlogtemp.") && cursor.number(pid) && cursor.done()) {
+    if (uint32_t pid = 0; cursor.literal("xlogtemp.") && cursor.number(pid) && cursor.done()) {
       path.kind = PathKind::kWalTemp;
       return path;
     }
@@ -139,7 +139,7 @@ MappedPath map_path(const char* text) {
     path.kind = PathKind::kWalFile;
     return path;
   }
-  if (cursor.word("pg_tblspc")) {
+  if (cursor.literal("pg_tblspc")) {
     if (!cursor.slash() || !cursor.number(path.spcnode) || path.spcnode == 0) return {};
     if (!cursor.done() && !cursor.slash()) return {};
     if (cursor.done()) {
@@ -147,19 +147,19 @@ MappedPath map_path(const char* text) {
       return path;
     }
     if (path.spcnode == kDefaultTablespace || path.spcnode == kGlobalTablespace) return {};
-    if (!cursor.version_folder() || !cursor.slash() || !cursor.number(path.dbnode) || path.dbnode == 0) return {};
+    if (!cursor.version_dir() || !cursor.slash() || !cursor.number(path.dbnode) || path.dbnode == 0) return {};
     if (!cursor.done() && !cursor.slash()) return {};
-    return relation_or_folder(cursor, path);
+    return parse_relation_or_dir(cursor, path);
   }
   for (uint8_t kind = 0; kind < 4; ++kind)
-    if (cursor.word(kSlruFolder[kind])) return slru(cursor, kind);
+    if (cursor.literal(kSlruDir[kind])) return parse_slru(cursor, kind);
   return {};
 }
 
 void format_cache_path(const MappedPath& path, char (&out)[kCachePathMax]) {
   switch (path.kind) {
-    case PathKind::kSlruDir: std::snprintf(out, sizeof out, "%s", kSlruFolder[path.sub & 3]); return;
-    case PathKind::kSlruFile: std::snprintf(out, sizeof out, "%s/%04X", kSlruFolder[path.sub & 3], path.segno); return;
+    case PathKind::kSlruDir: std::snprintf(out, sizeof out, "%s", kSlruDir[path.sub & 3]); return;
+    case PathKind::kSlruFile: std::snprintf(out, sizeof out, "%s/%04X", kSlruDir[path.sub & 3], path.segno); return;
     case PathKind::kRelDir:
     case PathKind::kRelFile: break;
     default: out[0] = 0; return;

@@ -52,7 +52,7 @@ TEST(PathMap, WalAndTablespacesAreKnown) {
   EXPECT_EQ(rel.relnode, 16384u);
 }
 
-TEST(PathMap, EverythingElseStaysWhereItIs) {
+TEST(PathMap, OtherPathsAreNotRedirected) {
   for (const char* text :
        {"", ".", "./", "/", "base", "base/", "base/5/t3_16384", "base/5/PG_VERSION", "base/5/pg_filenode.map", "base/05/1",
         "base/5/016384", "base/0/1", "base/5/0", "base/5/1_", "base/5/1_foo", "base/5/1.", "base/5/1.0", "base/5/1.01",

@@ -41,20 +41,20 @@ std::optional<ProcStat> read_proc_stat(uint32_t pid) {
 }  // namespace
 
 ProcessIdentity own_identity() {
-  const int saved = errno;
+  const int saved_errno = errno;
   const auto pid = static_cast<uint32_t>(getpid());
   const uint64_t start_ticks = read_proc_stat(pid).value_or(ProcStat{}).start_ticks;
-  errno = saved;
+  errno = saved_errno;
   return {pid, start_ticks};
 }
 
-bool has_ended(ProcessIdentity process) {
-  const int saved = errno;
-  const std::optional<ProcStat> now = read_proc_stat(process.pid);
-  const bool ended = now ? now->is_zombie || (process.start_ticks != 0 && now->start_ticks != process.start_ticks)
+bool has_exited(ProcessIdentity process) {
+  const int saved_errno = errno;
+  const std::optional<ProcStat> current = read_proc_stat(process.pid);
+  const bool exited = current ? current->is_zombie || (process.start_ticks != 0 && current->start_ticks != process.start_ticks)
                          : kill(static_cast<pid_t>(process.pid), 0) != 0 && errno == ESRCH;
-  errno = saved;
-  return ended;
+  errno = saved_errno;
+  return exited;
 }
 
 }  // namespace helium::vfs

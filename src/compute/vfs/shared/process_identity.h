@@ -21,6 +21,6 @@ ProcessIdentity own_identity();
 
 // Returns true if the process is gone, if it is a zombie, or if its pid now belongs to another process. A stopped
 // process has not ended. Each call reads a file in /proc, so keep it off fast paths.
-bool has_ended(ProcessIdentity process);
+bool has_exited(ProcessIdentity process);
 
 }  // namespace helium::vfs

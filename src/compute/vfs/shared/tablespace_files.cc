@@ -16,25 +16,25 @@
 namespace helium::vfs {
 namespace {
 
-constexpr const char* kFolder = "tablespaces";
+constexpr const char* kDir = "tablespaces";
 constexpr const char* kLocationSuffix = ".location";
 constexpr size_t kNameMax = 64;
 
-void folder_name(uint32_t oid, char (&out)[kNameMax]) { snprintf(out, sizeof out, "%s/%u", kFolder, oid); }
-void location_name(uint32_t oid, char (&out)[kNameMax]) { snprintf(out, sizeof out, "%s/%u%s", kFolder, oid, kLocationSuffix); }
+void dir_name(uint32_t oid, char (&out)[kNameMax]) { snprintf(out, sizeof out, "%s/%u", kDir, oid); }
+void location_name(uint32_t oid, char (&out)[kNameMax]) { snprintf(out, sizeof out, "%s/%u%s", kDir, oid, kLocationSuffix); }
 
-int make_folder(int at, const char* name, unsigned mode) {
+int make_dir(int at, const char* name, unsigned mode) {
   return mkdirat(at, name, mode) == 0 || errno == EEXIST ? 0 : -1;
 }
 
 // Uses raw system calls, because inside PostgreSQL the file layer intercepts openat(), opendir() and readdir().
-int open_folder(int at, const char* name) {
+int open_dir(int at, const char* name) {
   return static_cast<int>(syscall(SYS_openat, at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
 }
 void close_fd(int fd) {
-  const int saved = errno;
+  const int saved_errno = errno;
   syscall(SYS_close, fd);
-  errno = saved;
+  errno = saved_errno;
 }
 
 struct linux_dirent {  // The record that getdents64 fills in.
@@ -47,8 +47,8 @@ struct linux_dirent {  // The record that getdents64 fills in.
 
 // Calls visit(oid) for every "OID.location" until it returns false.
 template <typename Visit>
-void each_tablespace(int cache_fd, Visit visit) {
-  const int fd = open_folder(cache_fd, kFolder);
+void for_each_tablespace(int cache_fd, Visit visit) {
+  const int fd = open_dir(cache_fd, kDir);
   if (fd < 0) return;
   alignas(linux_dirent) char buffer[4096];
   bool more = true;
@@ -67,18 +67,18 @@ void each_tablespace(int cache_fd, Visit visit) {
 }
 
 // Lets only one process at a time create a tablespace. Closing the descriptor releases the lock.
-class MakeLock {
+class TablespaceCreationLock {
  public:
-  explicit MakeLock(int cache_fd) : fd_(open_folder(cache_fd, kFolder)) {
+  explicit TablespaceCreationLock(int cache_fd) : fd_(open_dir(cache_fd, kDir)) {
     if (fd_ < 0) return;
     while (flock(fd_, LOCK_EX) != 0 && errno == EINTR) {
     }
   }
-  ~MakeLock() {
+  ~TablespaceCreationLock() {
     if (fd_ >= 0) close_fd(fd_);
   }
-  MakeLock(const MakeLock&) = delete;
-  MakeLock& operator=(const MakeLock&) = delete;
+  TablespaceCreationLock(const TablespaceCreationLock&) = delete;
+  TablespaceCreationLock& operator=(const TablespaceCreationLock&) = delete;
   bool held() const { return fd_ >= 0; }
 
  private:
@@ -94,49 +94,49 @@ int make_link(int cache_fd, uint32_t oid, const char* link_path) {
   if (size < 0) return -1;
   name[size] = 0;
   const char* slash = strrchr(name, '/');
-  snprintf(target, sizeof target, "../../%s/%s/%u", slash == nullptr ? name : slash + 1, kFolder, oid);
+  snprintf(target, sizeof target, "../../%s/%s/%u", slash == nullptr ? name : slash + 1, kDir, oid);
   return symlinkat(target, AT_FDCWD, link_path);
 }
 
 }  // namespace
 
-int make_tablespace(int cache_fd, uint32_t oid, const char* location, const char* version_folder, const char* link_path) {
-  if (make_folder(cache_fd, kFolder, 0700) != 0) return -1;
-  const MakeLock lock(cache_fd);
+int make_tablespace(int cache_fd, uint32_t oid, const char* location, const char* version_dir, const char* link_path) {
+  if (make_dir(cache_fd, kDir, 0700) != 0) return -1;
+  const TablespaceCreationLock lock(cache_fd);
   if (!lock.held()) return -1;
-  if (tablespace_at(cache_fd, location, strlen(location)) != 0) {
+  if (find_tablespace_by_location(cache_fd, location, strlen(location)) != 0) {
     errno = EEXIST;
     return -1;
   }
-  char folder[kNameMax], text[kNameMax];
-  folder_name(oid, folder);
+  char dir[kNameMax], text[kNameMax];
+  dir_name(oid, dir);
   location_name(oid, text);
-  if (make_folder(cache_fd, folder, 0700) != 0) return -1;
-  if (version_folder != nullptr) {
+  if (make_dir(cache_fd, dir, 0700) != 0) return -1;
+  if (version_dir != nullptr) {
     char inner[kNameMax + NAME_MAX];
-    snprintf(inner, sizeof inner, "%s/%s", folder, version_folder);
-    if (make_folder(cache_fd, inner, 0700) != 0) return -1;
+    snprintf(inner, sizeof inner, "%s/%s", dir, version_dir);
+    if (make_dir(cache_fd, inner, 0700) != 0) return -1;
   }
   if (symlinkat(location, cache_fd, text) != 0) return -1;
   if (make_link(cache_fd, oid, link_path) == 0) return 0;
-  const int saved = errno;
+  const int saved_errno = errno;
   unlinkat(cache_fd, text, 0);
-  errno = saved;
+  errno = saved_errno;
   return -1;
 }
 
-void forget_tablespace(int cache_fd, uint32_t oid) {
-  const int saved = errno;
+void remove_tablespace_files(int cache_fd, uint32_t oid) {
+  const int saved_errno = errno;
   char name[kNameMax];
   location_name(oid, name);
   unlinkat(cache_fd, name, 0);
-  folder_name(oid, name);
+  dir_name(oid, name);
   unlinkat(cache_fd, name, AT_REMOVEDIR);
   snprintf(name, sizeof name, "pg_tblspc/%u/PG_", oid);
   unlinkat(cache_fd, name, AT_REMOVEDIR);
   snprintf(name, sizeof name, "pg_tblspc/%u", oid);
   unlinkat(cache_fd, name, AT_REMOVEDIR);
-  errno = saved;
+  errno = saved_errno;
 }
 
 long tablespace_location(int cache_fd, uint32_t oid, char* buffer, size_t size) {
@@ -145,9 +145,9 @@ long tablespace_location(int cache_fd, uint32_t oid, char* buffer, size_t size) 
   return readlinkat(cache_fd, name, buffer, size);
 }
 
-uint32_t tablespace_at(int cache_fd, const char* location, size_t size) {
+uint32_t find_tablespace_by_location(int cache_fd, const char* location, size_t size) {
   uint32_t found = 0;
-  each_tablespace(cache_fd, [&](uint32_t oid) {
+  for_each_tablespace(cache_fd, [&](uint32_t oid) {
     char text[PATH_MAX];
     const long length = tablespace_location(cache_fd, oid, text, sizeof text);
     if (length == static_cast<long>(size) && memcmp(text, location, size) == 0) found = oid;
@@ -156,7 +156,7 @@ uint32_t tablespace_at(int cache_fd, const char* location, size_t size) {
   return found;
 }
 
-int make_cache_folder(int cache_fd, uint32_t spcnode, uint32_t dbnode, unsigned mode) {
+int make_cache_dir(int cache_fd, uint32_t spcnode, uint32_t dbnode, unsigned mode) {
   MappedPath path;
   path.kind = PathKind::kRelDir;
   path.spcnode = spcnode;
@@ -165,14 +165,14 @@ int make_cache_folder(int cache_fd, uint32_t spcnode, uint32_t dbnode, unsigned 
   format_cache_path(path, name);
   for (char* slash = strchr(name, '/'); slash != nullptr; slash = strchr(slash + 1, '/')) {
     *slash = 0;
-    const int made = make_folder(cache_fd, name, mode);
+    const int made = make_dir(cache_fd, name, mode);
     *slash = '/';
     if (made != 0) return -1;
   }
-  return make_folder(cache_fd, name, mode);
+  return make_dir(cache_fd, name, mode);
 }
 
-const char* version_folder_of(const char* path) {
+const char* version_dir_of(const char* path) {
   if (*path != '/') return nullptr;
   const char* name = strrchr(path, '/') + 1;
   if (strncmp(name, "PG_", 3) != 0) return nullptr;

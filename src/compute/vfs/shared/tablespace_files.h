@@ -22,22 +22,22 @@
 
 namespace helium::vfs {
 
-// Creates the tablespace's directory (with `version_folder` in it, unless that is null), records the location, and
+// Creates the tablespace's directory (with `version_dir` in it, unless that is null), records the location, and
 // creates the link at `link_path`. Fails with EEXIST if the link exists or another tablespace has this location.
-int make_tablespace(int cache_fd, uint32_t oid, const char* location, const char* version_folder, const char* link_path);
+int make_tablespace(int cache_fd, uint32_t oid, const char* location, const char* version_dir, const char* link_path);
 // Removes what make_tablespace() created in the cache directory. Directories are removed only if they are empty. For an
 // in-place tablespace, removes the directories that held its relation files.
-void forget_tablespace(int cache_fd, uint32_t oid);
+void remove_tablespace_files(int cache_fd, uint32_t oid);
 // Reads LOCATION like readlink(). Stores at most `size` bytes without a terminating zero, and returns their number.
 long tablespace_location(int cache_fd, uint32_t oid, char* buffer, size_t size);
 // Returns the OID of the tablespace with exactly this location, or 0 if there is none.
-uint32_t tablespace_at(int cache_fd, const char* location, size_t size);
+uint32_t find_tablespace_by_location(int cache_fd, const char* location, size_t size);
 
 // Creates cache/pg_tblspc/OID/PG_/DB or cache/base/DB, including the parent directories.
-int make_cache_folder(int cache_fd, uint32_t spcnode, uint32_t dbnode, unsigned mode);
+int make_cache_dir(int cache_fd, uint32_t spcnode, uint32_t dbnode, unsigned mode);
 
 // Returns the last component of an absolute path if it has the form "PG_<major version>_<catalog version>", or else
 // null.
-const char* version_folder_of(const char* path);
+const char* version_dir_of(const char* path);
 
 }  // namespace helium::vfs

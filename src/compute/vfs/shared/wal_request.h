@@ -12,7 +12,7 @@ struct WalRequest {
   uint64_t segno = 0;
   bool to_archive = false;
   // Call it with 0 or an errno, at most once, from any thread, while the cache exists.
-  std::function<void(int error)> answer;
+  std::function<void(int error)> respond;
 };
 using WalRequestHandler = std::function<void(WalRequest)>;  // It must not block.
 

@@ -32,11 +32,11 @@ class LockedReserve {
 
   int fd() const { return fd_; }
   uint64_t size() const {
-    struct stat now;
-    return fd_ >= 0 && fstat(fd_, &now) == 0 ? static_cast<uint64_t>(now.st_size) : 0;
+    struct stat info;
+    return fd_ >= 0 && fstat(fd_, &info) == 0 ? static_cast<uint64_t>(info.st_size) : 0;
   }
-  bool shorten(uint64_t size) const { return syscall(SYS_ftruncate, fd_, static_cast<off_t>(size)) == 0; }
-  bool lengthen(uint64_t from, uint64_t to) const {
+  bool truncate(uint64_t size) const { return syscall(SYS_ftruncate, fd_, static_cast<off_t>(size)) == 0; }
+  bool extend(uint64_t from, uint64_t to) const {
     return syscall(SYS_fallocate, fd_, 0, static_cast<off_t>(from), static_cast<off_t>(to - from)) == 0;
   }
 
@@ -48,10 +48,10 @@ class LockedReserve {
 bool write_zeros(int fd, uint64_t from, uint64_t to) {
   static const char zeros[64 << 10] = {};
   while (from < to) {
-    const size_t most = to - from < sizeof zeros ? static_cast<size_t>(to - from) : sizeof zeros;
-    const long put = syscall(SYS_pwrite64, fd, zeros, most, static_cast<off_t>(from));
-    if (put <= 0) return false;
-    from += static_cast<uint64_t>(put);
+    const size_t chunk_bytes = to - from < sizeof zeros ? static_cast<size_t>(to - from) : sizeof zeros;
+    const long written = syscall(SYS_pwrite64, fd, zeros, chunk_bytes, static_cast<off_t>(from));
+    if (written <= 0) return false;
+    from += static_cast<uint64_t>(written);
   }
   return true;
 }
@@ -61,43 +61,43 @@ bool write_zeros(int fd, uint64_t from, uint64_t to) {
 bool is_disk_full(int error) { return error == ENOSPC || error == EDQUOT; }
 
 bool release_wal_reserve(int cache_dir_fd, uint64_t bytes) {
-  const int saved = errno;
+  const int saved_errno = errno;
   bool released = false;
   {
     const LockedReserve reserve(cache_dir_fd, O_RDWR);
     const uint64_t size = reserve.size();
-    const uint64_t wanted = (bytes / kReserveStep + 1) * kReserveStep;
-    released = size > 0 && reserve.shorten(size > wanted ? size - wanted : 0);
+    const uint64_t amount = (bytes / kReserveStep + 1) * kReserveStep;
+    released = size > 0 && reserve.truncate(size > amount ? size - amount : 0);
   }
-  errno = saved;
+  errno = saved_errno;
   return released;
 }
 
-int64_t restore_wal_reserve(int cache_dir_fd, uint64_t whole) {
+int64_t restore_wal_reserve(int cache_dir_fd, uint64_t target_bytes) {
   const LockedReserve reserve(cache_dir_fd, O_RDWR | O_CREAT);
   struct statvfs disk;
   if (reserve.fd() < 0 || fstatvfs(reserve.fd(), &disk) != 0) return -1;
   const uint64_t size = reserve.size();
-  if (size >= whole) return static_cast<int64_t>(size);
-  const uint64_t missing = whole - size;
+  if (size >= target_bytes) return static_cast<int64_t>(size);
+  const uint64_t missing = target_bytes - size;
   const uint64_t free = uint64_t{disk.f_bavail} * disk.f_frsize;
   // A quota may allow less than the free space that the file system reports.
-  for (uint64_t wanted = missing <= free ? missing : free / kReserveStep * kReserveStep; wanted != 0;
-       wanted = wanted / 2 / kReserveStep * kReserveStep) {
-    if (reserve.lengthen(size, size + wanted)) return static_cast<int64_t>(size + wanted);
+  for (uint64_t amount = missing <= free ? missing : free / kReserveStep * kReserveStep; amount != 0;
+       amount = amount / 2 / kReserveStep * kReserveStep) {
+    if (reserve.extend(size, size + amount)) return static_cast<int64_t>(size + amount);
     const bool no_fallocate = errno == EOPNOTSUPP || errno == ENOSYS;
-    if (no_fallocate && write_zeros(reserve.fd(), size, size + wanted)) return static_cast<int64_t>(size + wanted);
+    if (no_fallocate && write_zeros(reserve.fd(), size, size + amount)) return static_cast<int64_t>(size + amount);
     const int error = errno;
-    reserve.shorten(size);  // Part of the range may have been allocated.
+    reserve.truncate(size);  // Part of the range may have been allocated.
     errno = error;
     if (!is_disk_full(error)) return -1;
   }
   return static_cast<int64_t>(size);
 }
 
-uint64_t wal_reserve_left(int cache_dir_fd) {
-  struct stat now;
-  return fstatat(cache_dir_fd, kReserveName, &now, 0) == 0 ? static_cast<uint64_t>(now.st_size) : 0;
+uint64_t wal_reserve_size(int cache_dir_fd) {
+  struct stat info;
+  return fstatat(cache_dir_fd, kReserveName, &info, 0) == 0 ? static_cast<uint64_t>(info.st_size) : 0;
 }
 
 }  // namespace helium::vfs

@@ -26,11 +26,11 @@ bool is_disk_full(int error);
 // Releases enough space for a write of `bytes`. Returns false if the reserve is empty. Preserves errno.
 bool release_wal_reserve(int cache_dir_fd, uint64_t bytes);
 
-// Grows the reserve towards `whole` bytes as far as free space allows, and creates the file if necessary. Returns the
+// Grows the reserve towards `target_bytes` bytes as far as free space allows, and creates the file if necessary. Returns the
 // new size. For an error other than a full disk, returns -1 and sets errno.
-int64_t restore_wal_reserve(int cache_dir_fd, uint64_t whole);
+int64_t restore_wal_reserve(int cache_dir_fd, uint64_t target_bytes);
 
 // Returns the size of the reserve, or 0 if it does not exist.
-uint64_t wal_reserve_left(int cache_dir_fd);
+uint64_t wal_reserve_size(int cache_dir_fd);
 
 }  // namespace helium::vfs

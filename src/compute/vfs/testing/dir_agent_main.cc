@@ -78,10 +78,10 @@ Status export_directory(CacheServer& cache, PageSource& source, const Options& o
   Status outcome;
   cache.inspector().visit_files([&](const CachedFile& file) {
     MappedPath path;
-    if (const auto* slru = std::get_if<pg::SlruSegment>(&file.what)) {
+    if (const auto* slru = std::get_if<pg::SlruSegment>(&file.id)) {
       path = {.kind = PathKind::kSlruFile, .sub = static_cast<uint8_t>(slru->kind), .segno = slru->segno};
     } else {
-      const auto& rel = std::get<pg::RelTag>(file.what);
+      const auto& rel = std::get<pg::RelTag>(file.id);
       path = {.kind = PathKind::kRelFile, .sub = static_cast<uint8_t>(rel.forknum), .spcnode = rel.spcnode,
               .dbnode = rel.dbnode, .relnode = rel.relnode, .segno = file.segno};
     }
@@ -93,9 +93,9 @@ Status export_directory(CacheServer& cache, PageSource& source, const Options& o
       return;
     }
     for (uint32_t blkno = file.first_blkno; blkno < file.first_blkno + file.nblocks; ++blkno) {
-      auto page = cache.inspector().read_block(file.what, blkno);
+      auto page = cache.inspector().read_block(file.id, blkno);
       if (!page)
-        source.get_pages(file.what, {blkno}, Lsn(), [&page](uint32_t, Result<ByteView> got) {
+        source.get_pages(file.id, {blkno}, Lsn(), [&page](uint32_t, Result<ByteView> got) {
           if (got) page = Bytes(got->begin(), got->end());
           else page = fail(std::move(got).error());
         });
@@ -122,7 +122,7 @@ Result<int> run(const Options& options) {
   };
   for (const auto& [segment, npages] : source.slru_segments()) HELIUM_TRY(cache->add_slru_segment(segment, npages));
   for (const auto& database : fs::directory_iterator(options.remote + "/base"))
-    HELIUM_TRY(cache->add_folder("base/" + database.path().filename().string()));
+    HELIUM_TRY(cache->add_database_dir("base/" + database.path().filename().string()));
   HELIUM_TRY(cache->start(&source));
 
   std::atomic<bool> stopping = false;
@@ -145,11 +145,11 @@ Result<int> run(const Options& options) {
   log::info("postgres ended", {{"status", status},
                                {"requests", m.requests},
                                {"rel_infos", m.rel_infos},
-                               {"wanted", m.blocks_wanted},
+                               {"wanted", m.blocks_awaited},
                                {"readahead", m.blocks_readahead},
                                {"filled", m.blocks_filled},
                                {"wait_micros", m.fetches.sum_micros},
-                               {"void", m.fills_void},
+                               {"void", m.fills_discarded},
                                {"errors", m.fetch_errors},
                                {"arena", m.arena_bytes_used},
                                {"wal_writes", m.wal_writes},

@@ -42,36 +42,36 @@ std::optional<uint32_t> file_blocks(const std::string& path) {
 std::optional<uint32_t> fork_blocks(const std::string& directory, const pg::RelTag& rel) {
   std::optional<uint32_t> total;
   for (uint32_t segno = 0;; ++segno) {
-    const auto here = file_blocks(path_in(directory, rel_path(rel, segno)));
-    if (!here) return total;
-    total = total.value_or(0) + *here;
+    const auto segment_blocks = file_blocks(path_in(directory, rel_path(rel, segno)));
+    if (!segment_blocks) return total;
+    total = total.value_or(0) + *segment_blocks;
   }
 }
 
 }  // namespace
 
-void DirectorySource::ask_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn, SizesDone done) {
+void DirectorySource::request_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn, SizesDone done) {
   rel_infos.fetch_add(1);
   if (delay_micros.load() > 0) usleep(static_cast<unsigned>(delay_micros.load()));
   ForkSizes sizes;
   for (int fork = 0; fork < pg::kForkCount; ++fork)
     if (fork != static_cast<int>(pg::Fork::kFsm))  // A compute starts without free space maps.
       sizes[static_cast<size_t>(fork)] = fork_blocks(directory_, {spcnode, dbnode, relnode, static_cast<pg::Fork>(fork)});
-  schedule(Question::kSizes, [=] { done(sizes); });
+  schedule(RequestKind::kSizes, [=] { done(sizes); });
 }
 
-void DirectorySource::ask_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) {
+void DirectorySource::request_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) {
   RelSizes rels;
   if (dbnode != 0 && spcnode != pg::kDefaultTablespace) return done(rels);  // Other tablespaces are not listed.
-  const std::string folder = dbnode == 0 ? "global" : "base/" + std::to_string(dbnode);
+  const std::string dir = dbnode == 0 ? "global" : "base/" + std::to_string(dbnode);
   std::error_code error;
-  for (const auto& item : fs::directory_iterator(directory_ + "/" + folder, error)) {
-    const MappedPath path = map_path((folder + "/" + item.path().filename().string()).c_str());
+  for (const auto& item : fs::directory_iterator(directory_ + "/" + dir, error)) {
+    const MappedPath path = map_path((dir + "/" + item.path().filename().string()).c_str());
     if (path.kind != PathKind::kRelFile || path.segno != 0 || path.sub == static_cast<uint8_t>(pg::Fork::kFsm)) continue;
     const pg::RelTag rel{spcnode, dbnode, path.relnode, static_cast<pg::Fork>(path.sub)};
     rels.emplace_back(rel, fork_blocks(directory_, rel).value_or(0));
   }
-  schedule(Question::kListing, [=] { done(rels); });
+  schedule(RequestKind::kListing, [=] { done(rels); });
 }
 
 Result<ByteView> DirectorySource::read_page(const BlockFile& file, uint32_t blkno, MutableByteView page) {
@@ -92,25 +92,25 @@ Result<ByteView> DirectorySource::read_page(const BlockFile& file, uint32_t blkn
   return ByteView(page);
 }
 
-void DirectorySource::ask_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, Priority priority,
+void DirectorySource::request_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, Priority priority,
                                 PagesDone done) {
   if (blknos.empty()) return;
-  newest_wanted = std::max(newest_wanted.load(), not_modified_since.bytes());
+  newest_requested_lsn = std::max(newest_requested_lsn.load(), not_modified_since.bytes());
   if (delay_micros.load() > 0) usleep(static_cast<unsigned>(delay_micros.load()));
-  schedule(priority == Priority::kAhead ? Question::kAhead : Question::kAwaited, [=, this] {
+  schedule(priority == Priority::kPrefetch ? RequestKind::kPrefetch : RequestKind::kAwaited, [=, this] {
     std::vector<Bytes> memory(blknos.size(), Bytes(kBlockSize));
-    std::vector<FetchedPage> answers;
-    for (size_t i = 0; i < blknos.size(); ++i) answers.push_back({blknos[i], read_page(file, blknos[i], memory[i])});
-    done(answers);
+    std::vector<FetchedPage> responses;
+    for (size_t i = 0; i < blknos.size(); ++i) responses.push_back({blknos[i], read_page(file, blknos[i], memory[i])});
+    done(responses);
   });
 }
 
 std::vector<std::pair<pg::SlruSegment, uint32_t>> DirectorySource::slru_segments() const {
   std::vector<std::pair<pg::SlruSegment, uint32_t>> segments;
-  for (const char* folder : {"pg_xact", "pg_multixact/members", "pg_multixact/offsets", "pg_commit_ts"}) {
+  for (const char* dir : {"pg_xact", "pg_multixact/members", "pg_multixact/offsets", "pg_commit_ts"}) {
     std::error_code error;
-    for (const auto& item : fs::directory_iterator(directory_ + "/" + folder, error)) {
-      const MappedPath path = map_path((std::string(folder) + "/" + item.path().filename().string()).c_str());
+    for (const auto& item : fs::directory_iterator(directory_ + "/" + dir, error)) {
+      const MappedPath path = map_path((std::string(dir) + "/" + item.path().filename().string()).c_str());
       if (path.kind != PathKind::kSlruFile) continue;
       segments.emplace_back(pg::SlruSegment{static_cast<pg::SlruKind>(path.sub), path.segno},
                             file_blocks(item.path().string()).value_or(0));

@@ -23,7 +23,7 @@ namespace helium::vfs {
 namespace fs = std::filesystem;
 using testing::DirectorySource;
 
-inline std::string errno_answer(int error) { return std::to_string(-error); }
+inline std::string errno_response(int error) { return std::to_string(-error); }
 
 // Holds back storage's responses while it is closed.
 class Gate {
@@ -44,7 +44,7 @@ class Gate {
     changed_.wait(lock, [&]() REQUIRES(mutex_) { return open_; });
     --waiting_;
   }
-  void wait_for_somebody() {
+  void wait_for_waiter() {
     MutexLock lock(mutex_);
     changed_.wait(lock, [&]() REQUIRES(mutex_) { return waiting_ > 0; });
   }
@@ -90,16 +90,16 @@ class Program {
     fprintf(in_, "%s\n", command.c_str());
     fflush(in_);
   }
-  bool has_answered(std::chrono::milliseconds within) {
-    pollfd answer{fileno(out_), POLLIN, 0};
-    return poll(&answer, 1, static_cast<int>(within.count())) > 0;
+  bool has_responded(std::chrono::milliseconds within) {
+    pollfd response{fileno(out_), POLLIN, 0};
+    return poll(&response, 1, static_cast<int>(within.count())) > 0;
   }
   std::string receive() {
     char line[4096];
     if (fgets(line, sizeof line, out_) == nullptr) return "gone";
-    std::string answer = line;
-    answer.pop_back();
-    return answer;
+    std::string response = line;
+    response.pop_back();
+    return response;
   }
   std::string operator()(const std::string& command) {
     send(command);
@@ -124,9 +124,9 @@ class Preload : public ::testing::Test {
  protected:
   void SetUp() override {
     root_ = mkdtemp(name_.data());
-    for (const char* folder : {"remote/base/5", "remote/global", "remote/pg_xact", "pgdata/base/5", "pgdata/global",
+    for (const char* dir : {"remote/base/5", "remote/global", "remote/pg_xact", "pgdata/base/5", "pgdata/global",
                                "pgdata/pg_wal", "pgdata/pg_tblspc", "pgdata/pg_xact", "cache"})
-      fs::create_directories(root_ + "/" + folder);
+      fs::create_directories(root_ + "/" + dir);
     put_remote("base/5/100", 40, 'a');      // Blocks filled with a, b, c …
     put_remote("base/5/100_vm", 1, 'v');
     put_remote("base/5/200_init", 2, 'i');  // An unlogged relation.
@@ -153,7 +153,7 @@ class Preload : public ::testing::Test {
     ASSERT_TRUE(cache) << cache.error().message;
     cache_ = std::move(*cache);
     for (const auto& [segment, npages] : source_->slru_segments()) ASSERT_TRUE(cache_->add_slru_segment(segment, npages));
-    ASSERT_TRUE(cache_->add_folder("base/5"));
+    ASSERT_TRUE(cache_->add_database_dir("base/5"));
     const Status started = cache_->start(source_.get());
     ASSERT_TRUE(started) << started.error().message;
   }
@@ -181,10 +181,10 @@ class Preload : public ::testing::Test {
 };
 
 // Opens a file, and returns the descriptor as text for use in later commands.
-inline std::string opened(Program& p, const std::string& path, const std::string& how = "rw") {
-  const std::string answer = p("open " + path + " " + how);
-  EXPECT_GE(std::stoi(answer), 0) << "open " << path;
-  return answer;
+inline std::string open_in(Program& p, const std::string& path, const std::string& how = "rw") {
+  const std::string response = p("open " + path + " " + how);
+  EXPECT_GE(std::stoi(response), 0) << "open " << path;
+  return response;
 }
 
 }  // namespace helium::vfs

@@ -34,7 +34,7 @@
 //   walword OFFSET VALUE               changes four bytes of that page, only in the buffers
 //   lock 0|1                           releases or takes WALWriteLock
 //   cancel PENDING CRITICAL HOLDOFF    sets QueryCancelPending, CritSectionCount and InterruptHoldoffCount
-//   way NAME FD PATH                   reads the first block in one of the ways of other_ways.h
+//   way NAME FD PATH                   reads the first block in one of the ways of access_methods.h
 //   write2 FD BLKNO BYTE FLAGS         pwritev2
 //   syncall FD                         returns the results of fsync, fdatasync, sync_file_range and syncfs
 //   event NAME                         reports this wait event of class IO from now on
@@ -66,7 +66,7 @@
 #include <utility>
 #include <vector>
 
-#include "compute/vfs/testing/other_ways.h"
+#include "compute/vfs/testing/access_methods.h"
 
 namespace {
 uint64_t g_insert_lsn = 100;
@@ -209,15 +209,15 @@ int storm(const std::string& path, uint32_t blocks, uint32_t first, uint32_t ste
 
 // Returns the byte with which the blocks of file `number` are filled. Before the first write they hold zeros.
 char byte_of(uint32_t number) { return static_cast<char>(number % 251 + 1); }
-std::string numbered(const std::string& folder, uint32_t number) { return folder + "/" + std::to_string(number); }
+std::string numbered(const std::string& dir, uint32_t number) { return dir + "/" + std::to_string(number); }
 
 // Repeatedly creates and removes files, as CREATE and DROP do.
-int churn(const std::string& folder, uint32_t first, uint32_t count, uint32_t blocks) {
+int churn(const std::string& dir, uint32_t first, uint32_t count, uint32_t blocks) {
   int errors = 0;
   const auto expect = [&errors](bool is_right) { errors += !is_right; };
   const off_t last = static_cast<off_t>(blocks - 1) * static_cast<off_t>(kBlock);
   for (uint32_t number = first; number < first + count; ++number) {
-    const std::string path = numbered(folder, number);
+    const std::string path = numbered(dir, number);
     const int fd = open(path.c_str(), O_RDWR | O_CREAT | O_EXCL, 0600);
     expect(fd >= 0);
     memset(g_buffer, byte_of(number), kBlock);
@@ -236,30 +236,30 @@ int churn(const std::string& folder, uint32_t first, uint32_t count, uint32_t bl
 int make_databases(uint32_t first, uint32_t count) {
   int errors = 0;
   for (uint32_t number = first; number < first + count; ++number) {
-    const std::string folder = numbered("base", number);
-    errors += mkdir(folder.c_str(), 0700) != 0;
-    errors += churn(folder, 1, 1, 1);
-    errors += rmdir(folder.c_str()) != 0;
+    const std::string dir = numbered("base", number);
+    errors += mkdir(dir.c_str(), 0700) != 0;
+    errors += churn(dir, 1, 1, 1);
+    errors += rmdir(dir.c_str()) != 0;
   }
   return errors;
 }
 
 // Opens files that churn() creates, and keeps using them after they are removed and their entries are reused.
-int late(const std::string& folder, uint32_t first, uint32_t count, double seconds) {
-  struct Kept {
+int late(const std::string& dir, uint32_t first, uint32_t count, double seconds) {
+  struct OpenedFile {
     int fd = -1;
     uint32_t number = 0;
-  } kept[8];
+  } opened_files[8];
   int errors = 0;
   unsigned seed = first;
   for (const double end = now() + seconds; now() < end;) {
-    Kept& one = kept[rand_r(&seed) % std::size(kept)];
+    OpenedFile& one = opened_files[rand_r(&seed) % std::size(opened_files)];
     if (one.fd < 0 || rand_r(&seed) % 64 == 0) {
       if (one.fd >= 0) close(one.fd);
       // Open whichever file exists at this moment.
-      const std::string names = list(folder);
+      const std::string names = list(dir);
       const uint32_t number = static_cast<uint32_t>(atol(names.c_str()));
-      one = {number >= first && number < first + count ? open(numbered(folder, number).c_str(), O_RDWR) : -1, number};
+      one = {number >= first && number < first + count ? open(numbered(dir, number).c_str(), O_RDWR) : -1, number};
       continue;
     }
     if (rand_r(&seed) % 2 == 0) {
@@ -270,7 +270,7 @@ int late(const std::string& folder, uint32_t first, uint32_t count, double secon
       errors += got > 0 ? g_buffer[0] != 0 && g_buffer[0] != byte_of(one.number) : got < 0 && errno != EIO;
     }
   }
-  for (const Kept& one : kept)
+  for (const OpenedFile& one : opened_files)
     if (one.fd >= 0) close(one.fd);
   return errors;
 }
@@ -308,9 +308,9 @@ std::string run(std::istringstream& in) {
     in >> fd >> blkno;
     if (!(in >> count)) count = 1;
     const long got = or_errno(pread(static_cast<int>(fd), g_buffer, static_cast<size_t>(count) * kBlock, blkno * static_cast<long>(kBlock)));
-    std::string answer = std::to_string(got);
-    for (long i = 0; i * static_cast<long>(kBlock) < got; ++i) answer += " " + std::to_string(static_cast<unsigned char>(g_buffer[i * static_cast<long>(kBlock)]));
-    return answer;
+    std::string response = std::to_string(got);
+    for (long i = 0; i * static_cast<long>(kBlock) < got; ++i) response += " " + std::to_string(static_cast<unsigned char>(g_buffer[i * static_cast<long>(kBlock)]));
+    return response;
   }
   if (verb == "write") {
     in >> fd >> blkno >> byte;
@@ -441,9 +441,9 @@ std::string run(std::istringstream& in) {
   }
   if (verb == "walsender") return in >> byte, am_walsender = byte != 0, "0";
   if (verb == "wal") {
-    const std::string answer = "flushed " + std::to_string(g_flushed) + g_wal;
+    const std::string response = "flushed " + std::to_string(g_flushed) + g_wal;
     g_wal.clear();
-    return answer;
+    return response;
   }
   if (verb == "ls") return in >> path, list(path);
   if (verb == "mkdir") return in >> path, std::to_string(or_errno(mkdir(path.c_str(), 0700)));
@@ -509,18 +509,18 @@ std::string run(std::istringstream& in) {
     if (pipe(result) != 0) return "-1";
     const pid_t child = fork();
     if (child == 0) {
-      const std::string answer = run(in);
-      if (write(result[1], answer.data(), answer.size()) < 0) _exit(1);
+      const std::string response = run(in);
+      if (write(result[1], response.data(), response.size()) < 0) _exit(1);
       _exit(0);
     }
     close(result[1]);
-    char answer[512];
-    const ssize_t got = read(result[0], answer, sizeof answer);
+    char response[512];
+    const ssize_t got = read(result[0], response, sizeof response);
     close(result[0]);
     int status = 0;
     waitpid(child, &status, 0);
     if (WIFSIGNALED(status)) return "signal " + std::to_string(WTERMSIG(status));
-    return std::string(answer, got > 0 ? static_cast<size_t>(got) : 0);
+    return std::string(response, got > 0 ? static_cast<size_t>(got) : 0);
   }
   return "what?";
 }

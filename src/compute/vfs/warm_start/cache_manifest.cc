@@ -9,51 +9,51 @@ namespace {
 
 constexpr std::string_view kManifestMagic = "HLMCACHE";
 constexpr uint32_t kManifestVersion = 1;
-constexpr size_t kPlaceBytes = 28, kSumBytes = 4;
+constexpr size_t kIndexEntryBytes = 28, kChecksumBytes = 4;
 constexpr uint32_t kNoFork = UINT32_MAX;
-constexpr size_t kKeptForks = 3;  // All forks except the init fork.
+constexpr size_t kSavedForks = 3;  // All forks except the init fork.
 
 auto damaged_manifest() { return fail(ErrorCode::kCorrupt, "the saved cache's manifest is damaged"); }
 
-void end_part(ByteWriter& out, size_t start) { out.u32(crc32c(out.view().subspan(start))); }
+void append_checksum(ByteWriter& out, size_t start) { out.u32(crc32c(out.view().subspan(start))); }
 
-bool is_whole_part(ByteView part) {
-  return part.size() >= kSumBytes && crc32c(part.first(part.size() - kSumBytes)) == load<uint32_t>(part.last(kSumBytes).data());
+bool has_valid_checksum(ByteView part) {
+  return part.size() >= kChecksumBytes && crc32c(part.first(part.size() - kChecksumBytes)) == load<uint32_t>(part.last(kChecksumBytes).data());
 }
 
-void write_body(ByteWriter& out, const KeptRelation& relation) {
+void write_body(ByteWriter& out, const SavedRelation& relation) {
   const size_t start = out.size();
-  for (size_t fork = 0; fork < kKeptForks; ++fork) out.u32(relation.unlogged_sizes[fork].value_or(kNoFork));
-  for (const KeptRun& run : relation.runs) {
+  for (size_t fork = 0; fork < kSavedForks; ++fork) out.u32(relation.unlogged_sizes[fork].value_or(kNoFork));
+  for (const SavedRun& run : relation.runs) {
     out.u8(static_cast<uint8_t>(run.fork));
     out.u8(run.is_hot);
     for (const uint32_t word : {run.blkno, run.count, run.slot}) out.u32(word);
   }
-  end_part(out, start);
+  append_checksum(out, start);
 }
 
 }  // namespace
 
-uint32_t KeptRelation::slots() const {
+uint32_t SavedRelation::slots() const {
   uint32_t sum = 0;
-  for (const KeptRun& run : runs) sum += run.count;
+  for (const SavedRun& run : runs) sum += run.count;
   return sum;
 }
 
 Bytes encode_cache_manifest(const CacheSeal& seal, Lsn unlogged_lsn, const SlotLayout& layout,
-                            const std::vector<KeptRelation>& relations) {
+                            const std::vector<SavedRelation>& relations) {
   ByteWriter index, bodies, out;
   uint32_t unlogged_slots = 0, unlogged_end = 0;
-  for (const KeptRelation& relation : relations) {
-    const size_t place_at = index.size(), body_at = bodies.size();
+  for (const SavedRelation& relation : relations) {
+    const size_t entry_offset = index.size(), body_offset = bodies.size();
     write_body(bodies, relation);
     for (const uint32_t word : {relation.id.dbnode, relation.id.spcnode, relation.id.relnode}) index.u32(word);
     index.u32(static_cast<uint32_t>(relation.runs.size()));
-    index.u64(body_at);
-    end_part(index, place_at);
+    index.u64(body_offset);
+    append_checksum(index, entry_offset);
     if (!relation.is_unlogged()) continue;
     unlogged_slots += relation.slots();
-    for (const KeptRun& run : relation.runs) unlogged_end = std::max(unlogged_end, run.slot + run.count);
+    for (const SavedRun& run : relation.runs) unlogged_end = std::max(unlogged_end, run.slot + run.count);
   }
   out.raw(as_bytes(kManifestMagic));
   out.u32(kManifestVersion);
@@ -65,7 +65,7 @@ Bytes encode_cache_manifest(const CacheSeal& seal, Lsn unlogged_lsn, const SlotL
   out.u64(bodies.size());
   for (const uint32_t word : {unlogged_slots, unlogged_end, layout.end, static_cast<uint32_t>(layout.holes.size())}) out.u32(word);
   for (const auto& [first, count] : layout.holes) out.u32(first), out.u32(count);
-  end_part(out, 0);
+  append_checksum(out, 0);
   out.raw(index.view());
   out.raw(bodies.view());
   return out.take();
@@ -90,28 +90,28 @@ Result<CacheManifest> CacheManifest::parse(ByteView bytes) {
     head.layout.holes[first] = count;
     from = first + count;
   }
-  in.raw(kSumBytes);
-  if (!is_whole_part(bytes.first(bytes.size() - in.remaining()))) return damaged_manifest();
-  manifest.index_ = in.raw(head.relations * kPlaceBytes);
+  in.raw(kChecksumBytes);
+  if (!has_valid_checksum(bytes.first(bytes.size() - in.remaining()))) return damaged_manifest();
+  manifest.index_ = in.raw(head.relations * kIndexEntryBytes);
   manifest.bodies_ = in.raw(bodies_bytes);
   if (!in.done() || head.unlogged_end > head.layout.end) return damaged_manifest();
   return manifest;
 }
 
-Result<CacheManifest::Place> CacheManifest::place(uint32_t index) const {
+Result<CacheManifest::IndexEntry> CacheManifest::index_entry(uint32_t index) const {
   constexpr size_t kRunBytes = 14;
-  const ByteView part = index_.subspan(index * kPlaceBytes, kPlaceBytes);
+  const ByteView part = index_.subspan(index * kIndexEntryBytes, kIndexEntryBytes);
   ByteReader in(part);
   const RelationId id{in.u32(), in.u32(), in.u32()};
-  const uint64_t size = 4 * kKeptForks + in.u32() * kRunBytes + kSumBytes, at = in.u64();
-  if (!is_whole_part(part) || at > bodies_.size() || size > bodies_.size() - at) return damaged_manifest();
-  return Place{id, bodies_.subspan(at, size)};
+  const uint64_t size = 4 * kSavedForks + in.u32() * kRunBytes + kChecksumBytes, at = in.u64();
+  if (!has_valid_checksum(part) || at > bodies_.size() || size > bodies_.size() - at) return damaged_manifest();
+  return IndexEntry{id, bodies_.subspan(at, size)};
 }
 
 Result<std::optional<uint32_t>> CacheManifest::find(const RelationId& id) const {
   for (uint32_t low = 0, high = head_.relations; low < high;) {
     const uint32_t middle = low + (high - low) / 2;
-    HELIUM_ASSIGN(const Place found, place(middle));
+    HELIUM_ASSIGN(const IndexEntry found, index_entry(middle));
     if (found.id == id) return middle;
     if (found.id < id) low = middle + 1;
     else high = middle;
@@ -119,23 +119,23 @@ Result<std::optional<uint32_t>> CacheManifest::find(const RelationId& id) const 
   return std::nullopt;
 }
 
-Result<KeptRelation> CacheManifest::relation(uint32_t index) const {
-  HELIUM_ASSIGN(const Place found, place(index));
-  if (!is_whole_part(found.body)) return damaged_manifest();
+Result<SavedRelation> CacheManifest::relation(uint32_t index) const {
+  HELIUM_ASSIGN(const IndexEntry found, index_entry(index));
+  if (!has_valid_checksum(found.body)) return damaged_manifest();
   ByteReader in(found.body);
-  KeptRelation kept{found.id};
-  for (size_t fork = 0; fork < kKeptForks; ++fork)
-    if (const uint32_t size = in.u32(); size != kNoFork) kept.unlogged_sizes[fork] = size;
-  while (in.remaining() > kSumBytes) {
+  SavedRelation saved{found.id};
+  for (size_t fork = 0; fork < kSavedForks; ++fork)
+    if (const uint32_t size = in.u32(); size != kNoFork) saved.unlogged_sizes[fork] = size;
+  while (in.remaining() > kChecksumBytes) {
     const uint8_t fork = in.u8();
-    if (fork >= kKeptForks) return damaged_manifest();
-    const KeptRun run{static_cast<pg::Fork>(fork), in.u8() != 0, in.u32(), in.u32(), in.u32()};
-    const uint32_t blocks = kept.is_unlogged() ? kept.unlogged_sizes[fork].value_or(0) : UINT32_MAX;
-    const uint32_t slots = kept.is_unlogged() ? head_.unlogged_end : head_.layout.end;
+    if (fork >= kSavedForks) return damaged_manifest();
+    const SavedRun run{static_cast<pg::Fork>(fork), in.u8() != 0, in.u32(), in.u32(), in.u32()};
+    const uint32_t blocks = saved.is_unlogged() ? saved.unlogged_sizes[fork].value_or(0) : UINT32_MAX;
+    const uint32_t slots = saved.is_unlogged() ? head_.unlogged_end : head_.layout.end;
     if (uint64_t{run.blkno} + run.count > blocks || uint64_t{run.slot} + run.count > slots) return damaged_manifest();
-    kept.runs.push_back(run);
+    saved.runs.push_back(run);
   }
-  return kept;
+  return saved;
 }
 
 }  // namespace helium::vfs

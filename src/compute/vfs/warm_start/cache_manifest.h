@@ -37,23 +37,23 @@ struct RelationId {
 };
 
 // Consecutive blocks that are stored in consecutive slots.
-struct KeptRun {
+struct SavedRun {
   pg::Fork fork{};
   bool is_hot = false;
   uint32_t blkno = 0;  // First block, within the fork.
   uint32_t count = 0;
   uint32_t slot = 0;
-  friend bool operator==(const KeptRun&, const KeptRun&) = default;
+  friend bool operator==(const SavedRun&, const SavedRun&) = default;
 };
 
-struct KeptRelation {
+struct SavedRelation {
   RelationId id;
   ForkSizes unlogged_sizes{};  // Set only for unlogged relations. Storage has the sizes of the others.
-  std::vector<KeptRun> runs{};
+  std::vector<SavedRun> runs{};
 
   bool is_unlogged() const { return unlogged_sizes[0].has_value(); }
   uint32_t slots() const;
-  friend bool operator==(const KeptRelation&, const KeptRelation&) = default;
+  friend bool operator==(const SavedRelation&, const SavedRelation&) = default;
 };
 
 // The layout of the blocks file. Each slot before `end` belongs to exactly one run or one hole.
@@ -64,7 +64,7 @@ struct SlotLayout {
 
 // Encodes a manifest. `relations` must be sorted by id.
 Bytes encode_cache_manifest(const CacheSeal& seal, Lsn unlogged_lsn, const SlotLayout& layout,
-                            const std::vector<KeptRelation>& relations);
+                            const std::vector<SavedRelation>& relations);
 
 // A view of an encoded manifest. The bytes must outlive it.
 class CacheManifest {
@@ -82,14 +82,14 @@ class CacheManifest {
   const Head& head() const { return head_; }
   // Returns the index of the relation, or nothing if it was not saved.
   Result<std::optional<uint32_t>> find(const RelationId& id) const;
-  Result<KeptRelation> relation(uint32_t index) const;
+  Result<SavedRelation> relation(uint32_t index) const;
 
  private:
-  struct Place {
+  struct IndexEntry {
     RelationId id;
     ByteView body;
   };
-  Result<Place> place(uint32_t index) const;
+  Result<IndexEntry> index_entry(uint32_t index) const;
 
   Head head_;
   ByteView index_, bodies_;

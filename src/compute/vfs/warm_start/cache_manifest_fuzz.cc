@@ -18,7 +18,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   ByteReader in(bytes);
   SlotLayout layout{in.u32()};
   if (const uint32_t count = in.u8()) layout.holes[in.u32()] = count;
-  KeptRelation relation{{in.u8(), in.u8(), in.u8()}};
+  SavedRelation relation{{in.u8(), in.u8(), in.u8()}};
   if (in.u8() % 2 != 0) relation.unlogged_sizes[0] = in.u16();
   while (in.remaining() > 0) relation.runs.push_back({static_cast<pg::Fork>(in.u8() % 4), false, in.u32(), in.u32(), in.u32()});
   const Bytes encoded = encode_cache_manifest({}, {}, layout, {relation});
@@ -27,7 +27,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const auto read = manifest->relation(0);
   if (!read) return 0;
   if (*read != relation) abort();
-  for (const KeptRun& run : read->runs)
+  for (const SavedRun& run : read->runs)
     if (uint64_t{run.slot} + run.count > layout.end) abort();
   return 0;
 }

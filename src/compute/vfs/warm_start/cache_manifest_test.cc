@@ -13,15 +13,15 @@ namespace {
 
 const CacheSeal kExampleSeal{{{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}}, Lsn(0x1500028), 77};
 
-std::vector<KeptRelation> example_relations() {
+std::vector<SavedRelation> example_relations() {
   return {{{5, 1663, 16384}, {}, {{pg::Fork::kMain, false, 62, 3, 0}, {pg::Fork::kMain, true, 7, 1, 7}}},
           {{5, 1663, 16390}, {2u}, {{pg::Fork::kMain, false, 0, 2, 3}}}};
 }
 Bytes example_manifest() { return encode_cache_manifest(kExampleSeal, Lsn(1000), {8, {{5, 2}}}, example_relations()); }
 
-Result<std::vector<KeptRelation>> read_whole_manifest(ByteView bytes) {
+Result<std::vector<SavedRelation>> read_whole_manifest(ByteView bytes) {
   HELIUM_ASSIGN(const CacheManifest manifest, CacheManifest::parse(bytes));
-  std::vector<KeptRelation> relations;
+  std::vector<SavedRelation> relations;
   for (uint32_t i = 0; i < manifest.head().relations; ++i) {
     HELIUM_ASSIGN(relations.emplace_back(), manifest.relation(i));
   }
@@ -49,8 +49,8 @@ TEST(CacheManifest, EveryCutAndEveryFlippedBitIsFound) {
   }
 }
 
-TEST(CacheManifest, OnlyWhatIsAskedForIsRead) {
-  std::vector<KeptRelation> relations;
+TEST(CacheManifest, OnlyRequestedPartsAreRead) {
+  std::vector<SavedRelation> relations;
   for (uint32_t i = 0; i < 1000; ++i) relations.push_back({{5, 1663, 2 * i}, {}, {{pg::Fork::kMain, false, 0, 1, i}}});
   Bytes bytes = encode_cache_manifest({}, {}, {1000}, relations);
   bytes.back() ^= std::byte{1};

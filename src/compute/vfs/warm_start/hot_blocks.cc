@@ -8,9 +8,9 @@ namespace {
 constexpr uint32_t kHotVersion = 1;
 constexpr size_t kHotHeadBytes = 20, kHotForkBytes = 18, kHotChunkBytes = 12;
 
-std::map<uint32_t, uint64_t> chunks_of(const KeptRelation& relation, pg::Fork fork, bool is_hot) {
+std::map<uint32_t, uint64_t> chunks_of(const SavedRelation& relation, pg::Fork fork, bool is_hot) {
   std::map<uint32_t, uint64_t> chunks;
-  for (const KeptRun& run : relation.runs) {
+  for (const SavedRun& run : relation.runs) {
     if (run.fork != fork || run.is_hot != is_hot) continue;
     for (uint32_t blkno = run.blkno; blkno < run.blkno + run.count; ++blkno)
       chunks.try_emplace(chunks.end(), blkno / 64)->second |= uint64_t{1} << blkno % 64;
@@ -27,16 +27,16 @@ uint64_t HotBlocks::blocks() const {
   return sum;
 }
 
-HotBlocks choose_hot_blocks(const TimelineId& timeline, const std::vector<KeptRelation>& relations, size_t most_bytes) {
+HotBlocks choose_hot_blocks(const TimelineId& timeline, const std::vector<SavedRelation>& relations, size_t max_bytes) {
   HotBlocks hot{timeline};
   size_t bytes = kHotHeadBytes;
   for (const bool is_hot : {true, false}) {
-    for (const KeptRelation& relation : relations) {
+    for (const SavedRelation& relation : relations) {
       if (relation.is_unlogged()) continue;
       for (const pg::Fork fork : {pg::Fork::kVm, pg::Fork::kMain}) {
         for (bool is_first = true; const auto& chunk : chunks_of(relation, fork, is_hot)) {
           bytes += kHotChunkBytes + (is_first ? kHotForkBytes : 0);
-          if (bytes > most_bytes) return hot;
+          if (bytes > max_bytes) return hot;
           if (std::exchange(is_first, false)) hot.forks.push_back({relation.id, fork, is_hot});
           hot.forks.back().chunks.push_back(chunk);
         }

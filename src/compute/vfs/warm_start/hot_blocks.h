@@ -29,8 +29,8 @@ struct HotBlocks {
   friend bool operator==(const HotBlocks&, const HotBlocks&) = default;
 };
 
-// Lists as many blocks of logged relations as can be encoded in `most_bytes`.
-HotBlocks choose_hot_blocks(const TimelineId& timeline, const std::vector<KeptRelation>& relations, size_t most_bytes);
+// Lists as many blocks of logged relations as can be encoded in `max_bytes`.
+HotBlocks choose_hot_blocks(const TimelineId& timeline, const std::vector<SavedRelation>& relations, size_t max_bytes);
 Bytes encode_hot_blocks(const HotBlocks& hot);
 Result<HotBlocks> decode_hot_blocks(ByteView bytes);
 

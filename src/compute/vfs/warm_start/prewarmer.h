@@ -3,7 +3,7 @@
 //
 // - start() fetches the blocks that an earlier cache held, at low priority. It has one request in flight, and backs off
 //   while PostgreSQL sends requests of its own.
-// - start_whole() fetches a few small relations that PostgreSQL is about to read. It sends all requests at once.
+// - start_small_relations() fetches a few small relations that PostgreSQL is about to read. It sends all requests at once.
 //
 // Ownership: The objects passed in must outlive it.
 // Errors: A block that cannot be fetched is skipped.
@@ -26,40 +26,40 @@ namespace helium::vfs {
 class Prewarmer {
  public:
   Prewarmer(Arena arena, CacheFiles& files, const CacheInspector& inspector, const BlocksFile& blocks, const Evictor& evictor,
-            const DiskRoom& room)
-      : arena_(arena), files_(files), inspector_(inspector), blocks_(blocks), evictor_(evictor), room_(room) {}
+            const DiskSpaceManager& disk_space)
+      : arena_(arena), files_(files), inspector_(inspector), blocks_(blocks), evictor_(evictor), disk_space_(disk_space) {}
 
   void start(PageSource* source, HotBlocks hot);  // Call it at most once.
   // Fetches the main forks of those relations that are small. Call it at most once.
-  void start_whole(PageSource* source, std::vector<RelationId> relations);
-  void stop() { thread_ = {}, whole_thread_ = {}; }
+  void start_small_relations(PageSource* source, std::vector<RelationId> relations);
+  void stop() { thread_ = {}, small_relations_thread_ = {}; }
   PrewarmProgress progress() const { return {state_.load(), listed_.load(), done_.load(), fetched_.load()}; }
 
  private:
-  struct Asked {
+  struct PendingFetch {
     std::map<uint32_t, FillTicket> tickets;  // Keyed by block number.
     std::future<PagesByBlock> pages;
   };
 
   PrewarmState run(PageSource& source, const HotBlocks& hot, const std::stop_token& stop);
-  void run_whole(PageSource& source, const std::vector<RelationId>& relations);
+  void run_small_relations(PageSource& source, const std::vector<RelationId>& relations);
   bool is_full(uint64_t evicted_before) const;
   // Returns an invalid future, without a request, if the relation is already known.
-  std::future<Result<ForkSizes>> ask_sizes(PageSource& source, const RelationId& id) const;
+  std::future<Result<ForkSizes>> request_sizes(PageSource& source, const RelationId& id) const;
   bool make_known(const RelationId& id, std::future<Result<ForkSizes>> sizes);
-  Asked ask(PageSource& source, const BlockFile& what, uint32_t chunk, uint64_t bits, Priority priority);
-  uint64_t land(Asked asked, Heat heat);  // Waits for the pages and stores them. Returns the number of blocks filled.
-  void tell_log(const char* what) const;
+  PendingFetch request_blocks(PageSource& source, const BlockFile& fork, uint32_t chunk, uint64_t bits, Priority priority);
+  uint64_t store_pages(PendingFetch pending, Heat heat);  // Waits for the pages and stores them. Returns the number of blocks filled.
+  void log_progress(const char* message) const;
 
   const Arena arena_;
   CacheFiles& files_;
   const CacheInspector& inspector_;
   const BlocksFile& blocks_;
   const Evictor& evictor_;
-  const DiskRoom& room_;
+  const DiskSpaceManager& disk_space_;
   std::atomic<PrewarmState> state_ = PrewarmState::kNone;
   std::atomic<uint64_t> listed_ = 0, done_ = 0, fetched_ = 0;
-  std::jthread thread_, whole_thread_;
+  std::jthread thread_, small_relations_thread_;
 };
 
 }  // namespace helium::vfs

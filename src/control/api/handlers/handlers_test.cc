@@ -5,10 +5,10 @@
 #include "control/api/handlers/schedules.h"
 #include "control/api/testing/rejection.h"
 
-namespace helium::control_api {
+namespace helium::api {
 namespace {
 
-Endpoint with_options(Endpoint endpoint, std::string_view options) {
+control::Endpoint with_options(control::Endpoint endpoint, std::string_view options) {
   const ParsedBody body(options);
   read_endpoint_options(body.input(), body["pg_settings"], endpoint);
   return endpoint;
@@ -27,15 +27,15 @@ TEST(EndpointOptions, SettingsThatNameFilesLibrariesOrCommandsAreNotAccepted) {
 }
 
 TEST(EndpointOptions, NewSettingsReplaceThoseOfTheApiButNotThoseOfTheOperator) {
-  const Endpoint before{.settings = {{"archive_command", "x"}, {"work_mem", "1MB"}}};
+  const control::Endpoint before{.settings = {{"archive_command", "x"}, {"work_mem", "1MB"}}};
   EXPECT_EQ(with_options(before, "{}"), before);
   EXPECT_EQ(with_options(before, R"({"pg_settings": {"jit": "off"}})").settings,
             (std::map<std::string, std::string>{{"archive_command", "x"}, {"jit", "off"}}));
 }
 
 TEST(EndpointOptions, TheMinimumComputeSizeNeverExceedsTheMaximum) {
-  EXPECT_EQ(with_options({}, R"({"autoscaling_limit_min_cu": 4})").service.max_units, 4);
-  EXPECT_EQ(with_options({}, R"({"autoscaling_limit_max_cu": 0.5})").service.min_units, 0.5);
+  EXPECT_EQ(with_options({}, R"({"autoscaling_limit_min_cu": 4})").api_settings.max_units, 4);
+  EXPECT_EQ(with_options({}, R"({"autoscaling_limit_max_cu": 0.5})").api_settings.min_units, 0.5);
   EXPECT_THAT(rejection_of([] { with_options({}, R"({"autoscaling_limit_min_cu": 4, "autoscaling_limit_max_cu": 2})"); }),
               testing::StartsWith("400 autoscaling_limit_max_cu "));
 }
@@ -53,7 +53,7 @@ TEST(CatalogNames, ReservedAndOverlongNamesAreRejected) {
 }
 
 TEST(ScheduleItems, FieldsAreCheckedAgainstTheFrequency) {
-  const ScheduleItem item = read_schedule_item(ParsedBody(R"({"frequency": "monthly", "day": 31, "hour": 23})").input());
+  const control::ScheduleItem item = read_schedule_item(ParsedBody(R"({"frequency": "monthly", "day": 31, "hour": 23})").input());
   EXPECT_EQ(item.day, 31);
   EXPECT_EQ(item.hour, 23);
   EXPECT_EQ(item.retention_seconds, 0);
@@ -64,4 +64,4 @@ TEST(ScheduleItems, FieldsAreCheckedAgainstTheFrequency) {
 }
 
 }  // namespace
-}  // namespace helium::control_api
+}  // namespace helium::api

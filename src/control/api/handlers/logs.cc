@@ -1,94 +1,94 @@
 // Handlers for the PostgreSQL logs of a branch's endpoints. The log files are read again for each request.
 #include "common/base/log_file.h"
 #include "common/base/quantity.h"
-#include "control/core/foreign_file.h"
+#include "control/core/endpoint_file.h"
 #include "control/core/endpoints/postgres_log.h"
-#include "control/core/operations/turn.h"
+#include "control/core/operations/named_lock.h"
 #include "control/api/views.h"
 
-namespace helium::control_api {
+namespace helium::api {
 namespace {
 
 constexpr const char* kLogSource = "pg_endpoint";
 constexpr size_t kLogPageBytes = 256 << 10;  // Total size of the messages, before JSON escaping.
-constexpr UnixMillis kLogWindowMax = 7 * 86'400'000;
+constexpr state::UnixMillis kLogWindowMax = 7 * 86'400'000;
 
 struct LogWindow {
-  UnixMillis from, upto;  // `upto` is exclusive.
+  state::UnixMillis from, upto;  // `upto` is exclusive.
 };
 
-LogWindow read_log_window(const Input& wanted, const char* usual_length) {
-  const Input since = wanted["since"], start = wanted["start_time"];
+LogWindow read_log_window(const Input& input, const char* default_length) {
+  const Input since = input["since"], start = input["start_time"];
   if (since && start) since.reject("cannot be combined with start_time");
-  const std::string length = since.text(usual_length);
+  const std::string length = since.text(default_length);
   const Result<uint64_t> seconds = parse_duration(length.ends_with('m') ? length + "in" : length);
   if (!seconds || *seconds > kLogWindowMax / 1000) since.reject("must be a duration of at most 7 days, such as 30m, 6h or 7d");
-  const UnixMillis upto = wanted["end_time"].time(unix_millis() + 1);
-  const LogWindow window{start.time(upto - 1000 * static_cast<UnixMillis>(*seconds)), upto};
+  const state::UnixMillis upto = input["end_time"].time(state::unix_millis() + 1);
+  const LogWindow window{start.time(upto - 1000 * static_cast<state::UnixMillis>(*seconds)), upto};
   if (window.from > upto || upto - window.from > kLogWindowMax) start.reject("must be before end_time, by at most 7 days");
   return window;
 }
 
 // Calls `visit` for each record in the requested window. Its key sorts by time and is stable across requests.
-void visit_logs(Call& call, const Input& wanted, const char* usual_length,
-                const std::function<void(const std::string& key, const Endpoint&, const PostgresRecord&)>& visit) {
-  const LogWindow window = read_log_window(wanted, usual_length);
-  const std::vector<Endpoint> endpoints = call.endpoints_of(call.branch());
-  if (wanted["source"].one_of({kLogSource, "function", "storage"}) != kLogSource) return;
+void visit_logs(Call& call, const Input& input, const char* default_length,
+                const std::function<void(const std::string& key, const control::Endpoint&, const control::PostgresRecord&)>& visit) {
+  const LogWindow window = read_log_window(input, default_length);
+  const std::vector<control::Endpoint> endpoints = call.endpoints_of(call.branch());
+  if (input["source"].one_of({kLogSource, "function", "storage"}) != kLogSource) return;
   // Run one search at a time, because each may use 60 MB and a full CPU.
-  const Turn turn("logs", std::chrono::seconds(1));
-  if (!turn) refuse(kLocked, "another log search is running", "Try again later.");
-  for (const Endpoint& endpoint : endpoints) {
-    const std::string path = call.cluster.endpoint_files(endpoint.name).folder / "postgres.log", id = endpoint.id();
+  const control::NamedLock named_lock("logs", std::chrono::seconds(1));
+  if (!named_lock) reject_request(control::kObjectLocked, "another log search is running", "Try again later.");
+  for (const control::Endpoint& endpoint : endpoints) {
+    const std::string path = call.cluster.endpoint_files(endpoint.name).dir / "postgres.log", id = endpoint.id();
     std::string text;
     for (int age = kLogFiles - 1; age >= 0; --age)
-      text += read_foreign_file(age == 0 ? path : fmt::format("{}.{}", path, age), 2 * kLogFileBytes, window.from / 1000 - 2);
-    std::map<UnixMillis, int> seen;
-    visit_postgres_log(text, [&](const PostgresRecord& record) {
+      text += control::read_endpoint_file(age == 0 ? path : fmt::format("{}.{}", path, age), 2 * kLogFileBytes, window.from / 1000 - 2);
+    std::map<state::UnixMillis, int> seen;
+    control::visit_postgres_log(text, [&](const control::PostgresRecord& record) {
       if (record.time >= window.from && record.time < window.upto)
         visit(fmt::format("{:015}.{}.{:06}", record.time, id, seen[record.time]++), endpoint, record);
     });
   }
 }
 
-json log_view(const Endpoint& endpoint, const PostgresRecord& record) {
+json log_view(const control::Endpoint& endpoint, const control::PostgresRecord& record) {
   return {{"timestamp", rfc3339(record.time)}, {"source", kLogSource},           {"service_name", "postgres"},
           {"entity_id", endpoint.id()},        {"severity_text", record.severity}, {"severity_number", record.severity_number},
           {"message", record.message},         {"attributes", {{"pid", record.pid}}}};
 }
 
-using LogPage = std::map<std::string, std::pair<Endpoint, PostgresRecord>, std::function<bool(const std::string&, const std::string&)>>;
+using LogPage = std::map<std::string, std::pair<control::Endpoint, control::PostgresRecord>, std::function<bool(const std::string&, const std::string&)>>;
 
 // Returns as much of the page as fits into one response.
 json log_page_view(const LogPage& page, bool is_truncated) {
-  json answer{{"logs", json::array()}, {"is_truncated", false}};
+  json response{{"logs", json::array()}, {"is_truncated", false}};
   size_t bytes = 0;
   for (const auto& [key, each] : page) {
-    answer["logs"].push_back(log_view(each.first, each.second));
+    response["logs"].push_back(log_view(each.first, each.second));
     bytes += each.second.message.size();
     const bool is_last = key == page.rbegin()->first;
     if (is_last ? is_truncated : bytes >= kLogPageBytes) {
-      answer.update({{"is_truncated", true}, {"next_cursor", key}});
+      response.update({{"is_truncated", true}, {"next_cursor", key}});
       break;
     }
   }
-  return answer;
+  return response;
 }
 
 json query_logs(Call& call) {
-  const Input wanted = call.body;
-  for (const char* name : {"logql", "scope_name", "trace_id"}) wanted[name].unsupported();
-  const std::map<std::string, int> numbers{{"trace", 1}, {"debug", 5}, {"info", 9}, {"warn", 13}, {"error", 17}, {"fatal", 21}};
-  const int least = numbers.at(wanted["minimum_severity"].one_of({"trace", "debug", "info", "warn", "error", "fatal"}));
-  const std::string severity = wanted["severity_text"].text(), part = wanted["body_contains"].text(), cursor = wanted["cursor"].text();
-  const bool is_ours = wanted["service_name"].text("postgres") == "postgres", rises = wanted["sort_order"].one_of({"desc", "asc"}) == "asc";
-  const size_t limit = wanted["limit"].integer(1, 1000, 100);
-  const auto comes_before = [&](const std::string& a, const std::string& b) { return rises ? a < b : b < a; };
+  const Input input = call.body;
+  for (const char* name : {"logql", "scope_name", "trace_id"}) input[name].reject_if_set();
+  const std::map<std::string, int> severity_numbers{{"trace", 1}, {"debug", 5}, {"info", 9}, {"warn", 13}, {"error", 17}, {"fatal", 21}};
+  const int min_severity = severity_numbers.at(input["minimum_severity"].one_of({"trace", "debug", "info", "warn", "error", "fatal"}));
+  const std::string severity = input["severity_text"].text(), substring = input["body_contains"].text(), cursor = input["cursor"].text();
+  const bool is_postgres = input["service_name"].text("postgres") == "postgres", is_ascending = input["sort_order"].one_of({"desc", "asc"}) == "asc";
+  const size_t limit = input["limit"].integer(1, 1000, 100);
+  const auto comes_before = [&](const std::string& a, const std::string& b) { return is_ascending ? a < b : b < a; };
   LogPage page(comes_before);
   bool is_truncated = false;
-  visit_logs(call, wanted, "1h", [&](const std::string& key, const Endpoint& endpoint, const PostgresRecord& record) {
-    if (!is_ours || record.severity_number < least || (!severity.empty() && record.severity != severity)) return;
-    if (!record.message.contains(part) || (!cursor.empty() && !comes_before(cursor, key))) return;
+  visit_logs(call, input, "1h", [&](const std::string& key, const control::Endpoint& endpoint, const control::PostgresRecord& record) {
+    if (!is_postgres || record.severity_number < min_severity || (!severity.empty() && record.severity != severity)) return;
+    if (!record.message.contains(substring) || (!cursor.empty() && !comes_before(cursor, key))) return;
     page.emplace(key, std::pair(endpoint, record));
     if (page.size() <= limit) return;
     page.erase(std::prev(page.end()));
@@ -105,12 +105,12 @@ json list_log_fields(Call& call) {
 json list_log_values(Call& call) {
   const std::string field = call.path["field"];
   if (const json known = list_log_fields(call)["fields"]; std::ranges::count(known, json(field)) == 0)
-    refuse(kBadRequest, "unknown log field", fmt::format("Use one of {}.", json_text(known)));
+    reject_request(control::kInvalidRequest, "unknown log field", fmt::format("Use one of {}.", control::json_text(known)));
   const size_t limit = call.query["limit"].integer(1, 1000, 100);
   // Records with the same endpoint and severity agree in all listable fields.
   std::set<std::pair<std::string, std::string_view>> kinds;
   std::set<std::string> values;
-  visit_logs(call, call.query, "6h", [&](const std::string&, const Endpoint& endpoint, const PostgresRecord& record) {
+  visit_logs(call, call.query, "6h", [&](const std::string&, const control::Endpoint& endpoint, const control::PostgresRecord& record) {
     if (kinds.emplace(endpoint.name, record.severity).second) values.insert(log_view(endpoint, record)[field].get<std::string>());
   });
   const bool is_truncated = values.size() > limit;
@@ -124,10 +124,10 @@ json list_log_values(Call& call) {
 // passwords.
 Routes log_routes() {
   return {
-      {"POST", "B/logs/query", query_logs, nullptr, 200, Needs::kAllProjects},
+      {"POST", "B/logs/query", query_logs, nullptr, 200, Permission::kAllProjects},
       {"GET", "B/logs/fields", list_log_fields},
-      {"GET", "B/logs/fields/:field/values", list_log_values, nullptr, 200, Needs::kAllProjects},
+      {"GET", "B/logs/fields/:field/values", list_log_values, nullptr, 200, Permission::kAllProjects},
   };
 }
 
-}  // namespace helium::control_api
+}  // namespace helium::api

@@ -8,23 +8,23 @@
 
 #include "control/api/call.h"
 
-namespace helium::control_api {
+namespace helium::api {
 
 // A project setting. If it is false, project keys cannot make branches and snapshots of protected branches, or restore
 // from them. The default is true.
 inline constexpr const char* kCopySetting = "project_keys_copy_protected_branches";
 
 // Rejects a project key if the timeline is a protected branch or a snapshot of one.
-void require_owner_if_protected(Call& call, const TimelineConfig& timeline);
+void require_owner_if_protected(Call& call, const state::TimelineConfig& timeline);
 
 // Checks the branch, endpoint or snapshot in the request's path. An object that does not exist is left to the handler.
 void check_protected_target(Call& call, const Route& route);
 
 // Checks that the key may copy `source` at `lsn`. An LSN before the start of a branch counts as a copy of its ancestor.
-void check_may_copy(Call& call, const TimelineConfig& source, Lsn lsn);
+void check_may_copy(Call& call, const state::TimelineConfig& source, Lsn lsn);
 
 // Fails if the password is also valid on a protected branch. A branch shares passwords with a protected one if it was
 // created before the protection was set.
-Status check_password_not_protected(Call& call, const std::string& name, const Role& role, const std::string& password);
+Status check_password_not_protected(Call& call, const std::string& name, const control::Role& role, const std::string& password);
 
-}  // namespace helium::control_api
+}  // namespace helium::api

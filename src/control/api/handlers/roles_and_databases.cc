@@ -8,85 +8,85 @@
 #include "control/api/views.h"
 #include "common/wire/proxy_link.h"
 
-namespace helium::control_api {
+namespace helium::api {
 namespace {
 
 // Returns the catalog from PostgreSQL if it is running and responds, or else as it was when the endpoint suspended.
-Catalog current_catalog(Call& call) {
+control::Catalog current_catalog(Call& call) {
   const TimelineId id = call.branch().id;
-  const std::vector<Endpoint> endpoints = call.endpoints_of(call.branch());
-  const Endpoint* primary = call.branch().awaits_catalog ? nullptr : primary_among(endpoints, id);
-  if (!primary || compute_state(call.cluster, *primary) != ComputeState::kRunning)
-    return must(observe_catalog(call.cluster, {call.project().id, id}));
-  (void)sync_catalog(call.cluster, *primary);
-  return must(load_catalog(call.cluster, id));
+  const std::vector<control::Endpoint> endpoints = call.endpoints_of(call.branch());
+  const control::Endpoint* primary = call.branch().awaits_catalog ? nullptr : control::primary_among(endpoints, id);
+  if (!primary || control::compute_state(call.cluster, *primary) != control::ComputeState::kRunning)
+    return or_throw(control::observe_catalog(call.cluster, {call.project().id, id}));
+  (void)control::sync_catalog(call.cluster, *primary);
+  return or_throw(control::load_catalog(call.cluster, id));
 }
 
 template <typename T>
-T entry_of(const std::map<std::string, T>& all, const std::string& name) {
-  if (!all.contains(name))
-    refuse(kNoSuchObject, fmt::format("{} '{}' not found", std::is_same_v<T, Role> ? "role" : "database", name));
-  return all.at(name);
+T get_entry(const std::map<std::string, T>& entries, const std::string& name) {
+  if (!entries.contains(name))
+    reject_request(control::kObjectNotFound, fmt::format("{} '{}' not found", std::is_same_v<T, control::Role> ? "role" : "database", name));
+  return entries.at(name);
 }
 
 template <typename T>
-void check_unused(const std::map<std::string, T>& all, const std::string& name) {
-  if (all.contains(name)) {
-    refuse(kConflict, fmt::format("{} '{}' already exists", std::is_same_v<T, Role> ? "role" : "database", name),
+void check_unused(const std::map<std::string, T>& entries, const std::string& name) {
+  if (entries.contains(name)) {
+    reject_request(control::kObjectConflict, fmt::format("{} '{}' already exists", std::is_same_v<T, control::Role> ? "role" : "database", name),
            "Choose another name.");
   }
 }
 
-void check_room(const auto& all, const char* what) {
-  if (all.size() >= wire::kCatalogEntries)
-    refuse(kNotAllowed, fmt::format("the API manages at most {} {} per branch", wire::kCatalogEntries, what), "Delete one first.");
+void check_entry_limit(const auto& entries, const char* what) {
+  if (entries.size() >= wire::kCatalogEntries)
+    reject_request(control::kNotAllowed, fmt::format("the API manages at most {} {} per branch", wire::kCatalogEntries, what), "Delete one first.");
 }
 
 // Wakes the primary and submits the changes that `plan` derives from PostgreSQL's current catalog.
-void order_changes(Call& call, const std::function<std::vector<CatalogChange>(const Catalog&)>& plan) {
-  Status seen = wake_endpoint(call.cluster, call.primary_of(call.branch()).name);
-  if (seen) seen = sync_catalog(call.cluster, call.primary_of(call.branch()));
+void submit_catalog_changes(Call& call, const std::function<std::vector<control::CatalogChange>(const control::Catalog&)>& plan) {
+  Status synced = control::wake_endpoint(call.cluster, call.primary_of(call.branch()).name);
+  if (synced) synced = control::sync_catalog(call.cluster, call.primary_of(call.branch()));
   // Do not pass on kNotFound, which a DELETE would report as nothing to delete.
-  if (!seen && seen.error().code == ErrorCode::kNotFound) seen.error().code = ErrorCode::kUnavailable;
-  must(seen);
-  call.patience = std::chrono::seconds(30);  // Wait longer, so that the response can carry PostgreSQL's error.
-  call.submit([&](Operation& operation, Instant) {
-    const Endpoint primary = call.primary_of(call.branch());
+  if (!synced && synced.error().code == ErrorCode::kNotFound) synced.error().code = ErrorCode::kUnavailable;
+  or_throw(synced);
+  call.timeout = std::chrono::seconds(30);  // Wait longer, so that the response can carry PostgreSQL's error.
+  call.submit([&](control::Operation& operation, state::Instant) {
+    const control::Endpoint primary = call.primary_of(call.branch());
     operation.shares = {operation.branch_id = primary.branch_id, operation.endpoint_id = primary.id()};
     operation.holds = {"catalog of " + primary.branch_id};
-    for (CatalogChange& change : plan(must(load_catalog(call.cluster, primary.timeline)))) {
+    for (control::CatalogChange& change : plan(or_throw(control::load_catalog(call.cluster, primary.timeline)))) {
       change.id = hex(random_id_bytes());
-      operation.steps.push_back({.kind = StepKind::kChangeCatalog, .endpoint = primary.name, .input = encode_change(change)});
+      operation.steps.push_back({.kind = control::StepKind::kChangeCatalog, .endpoint = primary.name, .input = control::encode_change(change)});
     }
   });
 }
 
-std::vector<CatalogChange> put_role(Call& call, const std::string& name, Role role) {
+std::vector<control::CatalogChange> put_role(Call& call, const std::string& name, control::Role role) {
   const std::string old_verifier = role.verifier;
-  if (role.can_login) call.new_password = must(give_new_password(call.cluster, call.project(), name, role));
+  if (role.can_login) call.new_password = or_throw(control::assign_new_password(call.cluster, call.project(), name, role));
   return {{.op = "put_role", .name = name, .role = role, .oid = role.oid, .replaces = old_verifier}};
 }
 
 void create_role(Call& call) {
   const std::string name = read_role_name(call.body["role"]["name"].required());
-  order_changes(call, [&](const Catalog& catalog) {
+  submit_catalog_changes(call, [&](const control::Catalog& catalog) {
     check_unused(catalog.roles, name);
-    check_room(catalog.roles, "roles");
-    return put_role(call, name, {.can_login = !call.body["role"]["no_login"].flag(), .created_at = unix_millis()});
+    check_entry_limit(catalog.roles, "roles");
+    return put_role(call, name, {.can_login = !call.body["role"]["no_login"].flag(), .created_at = state::unix_millis()});
   });
 }
 
 void reset_password(Call& call) {
-  order_changes(call, [&](const Catalog& catalog) {
-    const Role role = entry_of(catalog.roles, call.path["role"]);
-    if (!role.can_login) refuse(kNotAllowed, "this role cannot log in, so it has no password to reset");
+  submit_catalog_changes(call, [&](const control::Catalog& catalog) {
+    const control::Role role = get_entry(catalog.roles, call.path["role"]);
+    if (!role.can_login) reject_request(control::kNotAllowed, "this role cannot log in, so it has no password to reset");
     return put_role(call, call.path["role"], role);
   });
 }
 
 void delete_role(Call& call) {
-  order_changes(call, [&](const Catalog& catalog) -> std::vector<CatalogChange> {
-    const Role role = entry_of(catalog.roles, call.path["role"]);
+  submit_catalog_changes(call, [&](const control::Catalog& catalog) -> std::vector<control::CatalogChange> {
+    const control::Role role = get_entry(catalog.roles, call.path["role"]);
     return {{.op = "drop_role",
              .name = call.path["role"],
              .role = {.can_login = role.can_login, .created_at = role.created_at},
@@ -94,85 +94,85 @@ void delete_role(Call& call) {
   });
 }
 
-json changed_role_answer(Call& call) {
-  const CatalogChange change = must(decode_change(call.operation.steps.back().input));
+json changed_role_response(Call& call) {
+  const control::CatalogChange change = or_throw(control::decode_change(call.operation.steps.back().input));
   json view = role_view(call.branch(), change.name, change.role);
-  if (const auto password = password_of(call, change.name, change.role)) view["password"] = *password;
+  if (const auto password = reveal_stored_password(call, change.name, change.role)) view["password"] = *password;
   return with_operation(call, "role", view);
 }
 
 json get_role(Call& call) {
-  const Role role = entry_of(current_catalog(call).roles, call.path["role"]);
+  const control::Role role = get_entry(current_catalog(call).roles, call.path["role"]);
   return {{"role", role_view(call.branch(), call.path["role"], role)}};
 }
 
 json reveal_password(Call& call) {
-  return {{"password", must(password_of(call, call.path["role"], entry_of(current_catalog(call).roles, call.path["role"])))}};
+  return {{"password", or_throw(reveal_stored_password(call, call.path["role"], get_entry(current_catalog(call).roles, call.path["role"])))}};
 }
 
 void create_database(Call& call) {
-  const Input wanted = call.body["database"];
-  const std::string name = read_database_name(wanted["name"].required()), owner = wanted["owner_name"].required().text();
-  order_changes(call, [&](const Catalog& catalog) -> std::vector<CatalogChange> {
+  const Input input = call.body["database"];
+  const std::string name = read_database_name(input["name"].required()), owner = input["owner_name"].required().text();
+  submit_catalog_changes(call, [&](const control::Catalog& catalog) -> std::vector<control::CatalogChange> {
     check_unused(catalog.databases, name);
-    check_room(catalog.databases, "databases");
-    entry_of(catalog.roles, owner);
+    check_entry_limit(catalog.databases, "databases");
+    get_entry(catalog.roles, owner);
     return {{.op = "put_database", .name = name, .owner = owner}};
   });
 }
 
 void update_database(Call& call) {
-  const Input wanted = call.body["database"].required();
-  const std::string name = call.path["database"], new_name = read_database_name(wanted["name"], name);
-  order_changes(call, [&](const Catalog& catalog) {
-    const std::string owner = entry_of(catalog.databases, name).owner, new_owner = wanted["owner_name"].text(owner);
+  const Input input = call.body["database"].required();
+  const std::string name = call.path["database"], new_name = read_database_name(input["name"], name);
+  submit_catalog_changes(call, [&](const control::Catalog& catalog) {
+    const std::string owner = get_entry(catalog.databases, name).owner, new_owner = input["owner_name"].text(owner);
     if (new_name != name) check_unused(catalog.databases, new_name);
     const uint32_t oid = catalog.databases.at(name).oid;
-    std::vector<CatalogChange> changes{{"rename_database", name, new_name, owner, {}, oid}};
+    std::vector<control::CatalogChange> changes{{"rename_database", name, new_name, owner, {}, oid}};
     if (new_owner == owner) return changes;
-    entry_of(catalog.roles, new_owner);
+    get_entry(catalog.roles, new_owner);
     changes.push_back({.op = "put_database", .name = new_name, .owner = new_owner, .oid = oid, .replaces = owner});
     return changes;
   });
 }
 
 void delete_database(Call& call) {
-  order_changes(call, [&](const Catalog& catalog) -> std::vector<CatalogChange> {
-    const Database database = entry_of(catalog.databases, call.path["database"]);
+  submit_catalog_changes(call, [&](const control::Catalog& catalog) -> std::vector<control::CatalogChange> {
+    const control::Database database = get_entry(catalog.databases, call.path["database"]);
     return {{.op = "drop_database", .name = call.path["database"], .owner = database.owner, .oid = database.oid}};
   });
 }
 
-json changed_database_answer(Call& call) {
-  const CatalogChange change = must(decode_change(call.operation.steps.back().input));
+json changed_database_response(Call& call) {
+  const control::CatalogChange change = or_throw(control::decode_change(call.operation.steps.back().input));
   const std::string& name = change.new_name.empty() ? change.name : change.new_name;
-  Catalog catalog = must(load_catalog(call.cluster, call.branch().id));
-  catalog.databases.emplace(name, Database{change.owner, call.operation.created_at});
+  control::Catalog catalog = or_throw(control::load_catalog(call.cluster, call.branch().id));
+  catalog.databases.emplace(name, control::Database{change.owner, call.operation.created_at});
   return with_operation(call, "database", database_view(call.branch(), name, catalog.databases[name]));
 }
 
 json get_database(Call& call) {
-  const Database database = entry_of(current_catalog(call).databases, call.path["database"]);
+  const control::Database database = get_entry(current_catalog(call).databases, call.path["database"]);
   return {{"database", database_view(call.branch(), call.path["database"], database)}};
 }
 
-json list_of_catalog(Call& call, const char* part) {
-  const Catalog catalog = current_catalog(call);
+json list_catalog_entries(Call& call, const char* part) {
+  const control::Catalog catalog = current_catalog(call);
   return {{part, catalog_view(call.branch(), catalog)[part]}};
 }
 
 json connection_uri(Call& call) {
   const std::string role = call.query["role_name"].required().text(), database = call.query["database_name"].required().text();
-  const Input named = call.query["endpoint_id"], branch = call.query["branch_id"];
-  const Endpoint endpoint = named ? call.endpoint(named.text())
-                                  : call.primary_of(branch ? call.branch(branch.text()) : default_branch(call.project()));
-  if (branch.text(endpoint.branch_id) != endpoint.branch_id) named.reject("names an endpoint that does not belong to branch_id");
+  const Input endpoint_id = call.query["endpoint_id"], branch = call.query["branch_id"];
+  const control::Endpoint endpoint = endpoint_id ? call.endpoint(endpoint_id.text())
+                                  : call.primary_of(branch ? call.branch(branch.text()) : control::default_branch(call.project()));
+  if (branch.text(endpoint.branch_id) != endpoint.branch_id) endpoint_id.reject("names an endpoint that does not belong to branch_id");
   call.path["branch"] = endpoint.branch_id;
   require_owner_if_protected(call, call.branch());
-  const Catalog catalog = current_catalog(call);
-  if (database != "postgres") entry_of(catalog.databases, database);
-  const Role found = entry_of(catalog.roles, role);
-  const std::string password = found.sealed_password.empty() ? "" : must(password_of(call, role, found));
+  const control::Catalog catalog = current_catalog(call);
+  if (database != "postgres") get_entry(catalog.databases, database);
+  const control::Role found = get_entry(catalog.roles, role);
+  const std::string password = found.sealed_password.empty() ? "" : or_throw(reveal_stored_password(call, role, found));
   return {{"uri", connection_view(call, endpoint, role, password, database, call.query["pooled"].flag())["connection_uri"]}};
 }
 
@@ -191,9 +191,9 @@ std::string wake_for_schema(Call& call) {
   if (lsn && time) lsn.reject("cannot be combined with a timestamp");
   time.time();  // Rejects a value that is not RFC 3339.
   if (!lsn.text().empty() || time)
-    return must(wake_point_in_time(call.cluster, std::string(call.branch().branch.id), {lsn.text(), time.text()}));
+    return or_throw(control::wake_point_in_time(call.cluster, std::string(call.branch().branch.id), {lsn.text(), time.text()}));
   const std::string name = call.primary_of(call.branch()).name;
-  must(wake_endpoint(call.cluster, name));
+  or_throw(control::wake_endpoint(call.cluster, name));
   return name;
 }
 
@@ -202,43 +202,43 @@ json dump_schema(Call& call) {
   const std::string database = call.query["db_name"].required().text();
   call.query["format"].one_of({"sql"});
   const std::string name = wake_for_schema(call);
-  const Endpoint endpoint = must(find_endpoint(call.cluster, name));
-  return {{"sql", without_restrict_key(must(run_schema_dump(call.cluster, endpoint, database)))}};
+  const control::Endpoint endpoint = or_throw(control::find_endpoint(call.cluster, name));
+  return {{"sql", without_restrict_key(or_throw(control::run_schema_dump(call.cluster, endpoint, database)))}};
 }
 
 }  // namespace
 
-std::string read_role_name(const Input& input, const std::string& otherwise) {
-  const std::string name = input.text(otherwise);
-  must(made_public(check_label("role", name, kNameLengthMax)));
+std::string read_role_name(const Input& input, const std::string& default_value) {
+  const std::string name = input.text(default_value);
+  or_throw(control::make_public(state::check_label("role", name, state::kNameLengthMax)));
   if (name.starts_with("pg_") || wire::is_reserved_role(name) || name == "public" || name == "none")
     input.reject("is reserved", "Choose another name.");
   return name;
 }
 
-std::string read_database_name(const Input& input, const std::string& otherwise) {
-  const std::string name = input.text(otherwise);
-  must(made_public(check_label("database", name, kNameLengthMax)));
+std::string read_database_name(const Input& input, const std::string& default_value) {
+  const std::string name = input.text(default_value);
+  or_throw(control::make_public(state::check_label("database", name, state::kNameLengthMax)));
   if (name == "postgres" || name == "template0" || name == "template1") input.reject("is reserved", "Choose another name.");
   return name;
 }
 
 Routes catalog_routes() {
   return {
-      {"GET", "B/roles", [](Call& call) { return list_of_catalog(call, "roles"); }},
-      {"POST", "B/roles", changed_role_answer, create_role, 201},
+      {"GET", "B/roles", [](Call& call) { return list_catalog_entries(call, "roles"); }},
+      {"POST", "B/roles", changed_role_response, create_role, 201},
       {"GET", "B/roles/:role", get_role},
-      {"DELETE", "B/roles/:role", changed_role_answer, delete_role},
-      {"POST", "B/roles/:role/reset_password", changed_role_answer, reset_password},
-      {"GET", "B/roles/:role/reveal_password", reveal_password, nullptr, 200, Needs::kPasswords},
-      {"GET", "B/databases", [](Call& call) { return list_of_catalog(call, "databases"); }},
-      {"POST", "B/databases", changed_database_answer, create_database, 201},
+      {"DELETE", "B/roles/:role", changed_role_response, delete_role},
+      {"POST", "B/roles/:role/reset_password", changed_role_response, reset_password},
+      {"GET", "B/roles/:role/reveal_password", reveal_password, nullptr, 200, Permission::kPasswords},
+      {"GET", "B/databases", [](Call& call) { return list_catalog_entries(call, "databases"); }},
+      {"POST", "B/databases", changed_database_response, create_database, 201},
       {"GET", "B/databases/:database", get_database},
-      {"PATCH", "B/databases/:database", changed_database_answer, update_database},
-      {"DELETE", "B/databases/:database", changed_database_answer, delete_database},
-      {"GET", "P/connection_uri", connection_uri, nullptr, 200, Needs::kPasswords},
-      {"GET", "B/schema", dump_schema, nullptr, 200, Needs::kPasswords},
+      {"PATCH", "B/databases/:database", changed_database_response, update_database},
+      {"DELETE", "B/databases/:database", changed_database_response, delete_database},
+      {"GET", "P/connection_uri", connection_uri, nullptr, 200, Permission::kPasswords},
+      {"GET", "B/schema", dump_schema, nullptr, 200, Permission::kPasswords},
   };
 }
 
-}  // namespace helium::control_api
+}  // namespace helium::api

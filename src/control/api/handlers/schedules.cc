@@ -6,38 +6,38 @@
 
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ScheduleItem, frequency, hour, day, month, retention_seconds)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Schedule, items, served_at, operation_id, served_before)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(control::ScheduleItem, frequency, hour, day, month, retention_seconds)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(control::Schedule, items, served_at, operation_id, served_before)
 
 }  // namespace helium::control
 
-namespace helium::control_api {
+namespace helium::api {
 namespace {
 
 constexpr const char* kScheduleKind = "schedule";  // The document id is the branch id.
 constexpr size_t kScheduleItemsMax = 10;
 
 // Loads the branch's schedule. If the last snapshot failed, it becomes due again.
-Schedule schedule_of(Call& call) {
-  Schedule schedule = must(load_document<Schedule>(call.cluster, kScheduleKind, call.branch().branch.id));
-  const Result<Operation> last = load_operation(call.cluster, schedule.operation_id);
+control::Schedule load_schedule(Call& call) {
+  control::Schedule schedule = or_throw(control::load_document<control::Schedule>(call.cluster, kScheduleKind, call.branch().branch.id));
+  const Result<control::Operation> last = control::load_operation(call.cluster, schedule.operation_id);
   if (last && last->has_failed) schedule.served_at = schedule.served_before;
   return schedule;
 }
 
 // Returns true if the last snapshot is still in progress, or failed less than a minute ago.
-bool rests(const Call& call, const Schedule& schedule) {
-  const Result<Operation> last = load_operation(call.cluster, schedule.operation_id);
-  return last && (last->is_open() || (last->has_failed && std::abs(unix_millis() - last->updated_at) < 60'000));
+bool must_wait(const Call& call, const control::Schedule& schedule) {
+  const Result<control::Operation> last = control::load_operation(call.cluster, schedule.operation_id);
+  return last && (last->is_open() || (last->has_failed && std::abs(state::unix_millis() - last->updated_at) < 60'000));
 }
 
-void stage_schedule(Call& call, const Schedule& schedule) {
-  call.cluster.stage({kScheduleKind, call.path["branch"], call.path["project"], schedule.items.empty() ? "" : json_text(schedule)});
+void stage_schedule(Call& call, const control::Schedule& schedule) {
+  call.cluster.stage({kScheduleKind, call.path["branch"], call.path["project"], schedule.items.empty() ? "" : control::json_text(schedule)});
 }
 
 json get_schedule(Call& call) {
   json views = json::array();
-  for (const ScheduleItem& item : schedule_of(call).items) {
+  for (const control::ScheduleItem& item : load_schedule(call).items) {
     json& view = views.emplace_back(json{{"frequency", item.frequency}});
     if (item.frequency != "hourly") view["hour"] = item.hour;
     if (item.frequency != "hourly" && item.frequency != "daily") view["day"] = item.day;
@@ -48,36 +48,36 @@ json get_schedule(Call& call) {
 }
 
 void put_schedule(Call& call) {
-  call.submit([&](Operation& operation, Instant now) {
+  call.submit([&](control::Operation& operation, state::Instant now) {
     operation.shares = {operation.branch_id = call.branch().branch.id};
     call.path["project"] = to_string(operation.tenant);
-    Schedule schedule = schedule_of(call);
-    if (!due_item(schedule, now.at)) schedule.served_at = now.at;  // A snapshot that is already due stays due.
+    control::Schedule schedule = load_schedule(call);
+    if (!control::due_item(schedule, now.at)) schedule.served_at = now.at;  // A snapshot that is already due stays due.
     schedule.items.clear();
     for (const Input& item : call.body["schedule"].required().items(kScheduleItemsMax))
       schedule.items.push_back(read_schedule_item(item));
-    if (!schedule.items.empty()) must(check_may_have_children(call.branch()));
+    if (!schedule.items.empty()) or_throw(control::check_may_have_children(call.branch()));
     stage_schedule(call, schedule);
   });
 }
 
 // Takes a snapshot if one is due. The snapshot and the updated schedule are stored in one commit.
 void take_if_due(Call& call) {
-  TenantConfig& project = call.project(true);
-  const TimelineConfig* timeline = timeline_of(project, call.path["branch"]);
+  state::TenantConfig& project = call.project(true);
+  const state::TimelineConfig* timeline = control::find_branch_by_id(project, call.path["branch"]);
   // The branch was purged, so remove its schedule.
-  if (timeline == nullptr) return must(call.cluster.state().put({{kScheduleKind, call.path["branch"]}}));
+  if (timeline == nullptr) return or_throw(call.cluster.state().put({{kScheduleKind, call.path["branch"]}}));
   if (project.project.deleted || timeline->branch.deleted) return;
-  if (const Schedule seen = schedule_of(call); !due_item(seen, unix_millis()) || rests(call, seen)) return;
-  must(check_may_have_children(*timeline));
-  const Source source = choose_source(call, *timeline, call.body, call.body);
-  call.submit([&](Operation& operation, Instant now) {
-    Schedule schedule = schedule_of(call);
-    const std::optional<ScheduleItem> due = due_item(schedule, now.at);
-    if (!due) refuse(kLocked, "another request has just changed the backup schedule");
-    Branch& snapshot = order_snapshot(call, operation, source).branch;
+  if (const control::Schedule stored = load_schedule(call); !control::due_item(stored, state::unix_millis()) || must_wait(call, stored)) return;
+  or_throw(control::check_may_have_children(*timeline));
+  const BranchSource source = choose_source(call, *timeline, call.body, call.body);
+  call.submit([&](control::Operation& operation, state::Instant now) {
+    control::Schedule schedule = load_schedule(call);
+    const std::optional<control::ScheduleItem> due = control::due_item(schedule, now.at);
+    if (!due) reject_request(control::kObjectLocked, "another request has just changed the backup schedule");
+    state::Branch& snapshot = plan_snapshot(call, operation, source).branch;
     snapshot.label = fmt::format("{} {}Z", due->frequency, rfc3339(now.at).substr(0, 16));
-    snapshot.annotation = json_text({{"schedule", due->frequency}});
+    snapshot.annotation = control::json_text({{"schedule", due->frequency}});
     if (due->retention_seconds != 0) snapshot.expires_at = now.at + 1000 * due->retention_seconds;
     schedule.served_before = std::exchange(schedule.served_at, now.at);
     schedule.operation_id = operation.id;
@@ -87,31 +87,31 @@ void take_if_due(Call& call) {
 
 }  // namespace
 
-ScheduleItem read_schedule_item(const Input& wanted) {
-  wanted.has_only({"frequency", "hour", "day", "month", "retention_seconds"});
-  const std::string frequency = wanted["frequency"].required().one_of({"hourly", "daily", "weekly", "monthly", "yearly"});
-  return {frequency, static_cast<int>(wanted["hour"].integer(0, 23, 0)),
-          static_cast<int>(wanted["day"].integer(1, frequency == "weekly" ? 7 : 31, 1)),
-          static_cast<int>(wanted["month"].integer(1, 12, 1)), wanted["retention_seconds"].integer(3600, INT32_MAX, 0)};
+control::ScheduleItem read_schedule_item(const Input& input) {
+  input.check_known_fields({"frequency", "hour", "day", "month", "retention_seconds"});
+  const std::string frequency = input["frequency"].required().one_of({"hourly", "daily", "weekly", "monthly", "yearly"});
+  return {frequency, static_cast<int>(input["hour"].integer(0, 23, 0)),
+          static_cast<int>(input["day"].integer(1, frequency == "weekly" ? 7 : 31, 1)),
+          static_cast<int>(input["month"].integer(1, 12, 1)), input["retention_seconds"].integer(3600, INT32_MAX, 0)};
 }
 
 Status Scheduler::tick() {
-  HELIUM_ASSIGN(const std::shared_ptr<Cluster> cluster, engine_.borrow_cluster());
-  HELIUM_ASSIGN(const std::vector<Document> schedules, cluster->state().list_all(kScheduleKind));
-  const auto before = std::exchange(complaints_, {});
-  for (const Document& each : schedules) {
-    const auto complain = [&](const std::string& why) {
-      if (!before.contains(each.id)) log::warn("a scheduled snapshot failed and will be retried", {{"branch", each.id}, {"error", why}});
-      complaints_.insert(each.id);
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine_.borrow_cluster());
+  HELIUM_ASSIGN(const std::vector<state::Document> schedules, cluster->state().list_all(kScheduleKind));
+  const auto before = std::exchange(failing_branches_, {});
+  for (const state::Document& each : schedules) {
+    const auto log_failure_once = [&](const std::string& error_text) {
+      if (!before.contains(each.id)) log::warn("a scheduled snapshot failed and will be retried", {{"branch", each.id}, {"error", error_text}});
+      failing_branches_.insert(each.id);
     };
     try {
-      must(cluster->refresh());
+      or_throw(cluster->refresh());
       Call call{engine_, *cluster, {}, {{"project", each.owner}, {"branch", each.id}}, {nullptr, ""}, {nullptr, ""}};
       take_if_due(call);
     } catch (const Error& error) {
-      complain(error.full_text());
-    } catch (const std::exception& surprise) {
-      complain(surprise.what());
+      log_failure_once(error.full_text());
+    } catch (const std::exception& exception) {
+      log_failure_once(exception.what());
     }
   }
   return {};
@@ -124,4 +124,4 @@ Routes schedule_routes() {
   };
 }
 
-}  // namespace helium::control_api
+}  // namespace helium::api

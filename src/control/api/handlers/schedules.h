@@ -7,19 +7,19 @@
 #include "control/api/call.h"
 #include "control/core/schedule.h"
 
-namespace helium::control_api {
+namespace helium::api {
 
 // Reads one entry of a request's `schedule` array. Throws if it is invalid.
-ScheduleItem read_schedule_item(const Input& wanted);
+control::ScheduleItem read_schedule_item(const Input& input);
 
 class Scheduler {
  public:
-  explicit Scheduler(Engine& engine) : engine_(engine) {}
+  explicit Scheduler(control::Engine& engine) : engine_(engine) {}
   Status tick();
 
  private:
-  Engine& engine_;
-  std::set<std::string> complaints_;  // Ids of the branches whose failure was already logged.
+  control::Engine& engine_;
+  std::set<std::string> failing_branches_;  // Ids of the branches whose failure was already logged.
 };
 
-}  // namespace helium::control_api
+}  // namespace helium::api

@@ -5,14 +5,14 @@
 
 #include "control/api/input.h"
 
-namespace helium::control_api {
+namespace helium::api {
 
 // Runs `action`. Returns the status and the message that the API's caller would get, or "accepted".
 inline std::string rejection_of(const std::function<void()>& action) {
   try {
     action();
   } catch (const Error& error) {
-    return fmt::format("{} {}", static_cast<int>(http_status(error)), public_text(error));
+    return fmt::format("{} {}", static_cast<int>(control::http_status(error)), control::public_text(error));
   }
   return "accepted";
 }
@@ -28,4 +28,4 @@ class ParsedBody {
   const json value_;
 };
 
-}  // namespace helium::control_api
+}  // namespace helium::api

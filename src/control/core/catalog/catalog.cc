@@ -3,9 +3,9 @@
 #include "common/auth/random.h"
 #include "common/auth/scram.h"
 #include "control/core/documents.h"
-#include "control/core/foreign_file.h"
-#include "control/core/catalog/sealing.h"
-#include "control/core/operations/turn.h"
+#include "control/core/endpoint_file.h"
+#include "control/core/catalog/password_encryption.h"
+#include "control/core/operations/named_lock.h"
 #include "common/http/client.h"
 #include "common/wire/proxy_link.h"
 
@@ -22,13 +22,13 @@ namespace {
 
 using nlohmann::json;
 
-constexpr Timeout kCatalogLook = std::chrono::seconds(5), kCatalogWork = std::chrono::seconds(60);
+constexpr Timeout kCatalogReadTimeout = std::chrono::seconds(5), kCatalogChangeTimeout = std::chrono::seconds(60);
 
-bool is_awaited(const Catalog& catalog) { return catalog.creates || catalog.clears_passwords || catalog.sets_passwords; }
+bool has_pending_changes(const Catalog& catalog) { return catalog.creates || catalog.clears_passwords || catalog.sets_passwords; }
 
 // Records the verifier that PostgreSQL has at `lsn`. If it differs from the known one, the API's password is no longer
 // valid.
-void note_verifier(Role& role, const std::string& verifier, Lsn lsn, UnixMillis now) {
+void record_verifier(Role& role, const std::string& verifier, Lsn lsn, state::UnixMillis now) {
   const bool is_changed = verifier != role.verifier;
   if (is_changed) {
     role.verifier = verifier;
@@ -53,94 +53,94 @@ json change_json(const CatalogChange& change) {
 }
 
 // Sends `request` to the agent, if there is one, and returns PostgreSQL's resulting catalog merged into `known`.
-Result<Catalog> ask_for_catalog(const Cluster& cluster, const Endpoint& primary, Catalog known,
+Result<Catalog> fetch_catalog(const state::Cluster& cluster, const Endpoint& primary, Catalog known,
                                 const json& request = {}) {
   HELIUM_ASSIGN(
       const std::string response,
-      http::expect_ok(request.is_null() ? call_agent(cluster, primary, "GET", "/v1/catalog", "", kCatalogLook)
+      http::expect_ok(request.is_null() ? call_agent(cluster, primary, "GET", "/v1/catalog", "", kCatalogReadTimeout)
                                         : call_agent(cluster, primary, "POST", "/v1/catalog", json_text(request),
-                                                     kCatalogWork)));
-  return merge_catalog(std::move(known), response, unix_millis());
+                                                     kCatalogChangeTimeout)));
+  return merge_catalog(std::move(known), response, state::unix_millis());
 }
 
 // Merges into `known` the catalog copy that the primary saved when it suspended. Ignores a copy that is older than
 // `known`, which happens if another primary has run since.
-Catalog with_copy_of_sleep(const Cluster& cluster, const Endpoint& primary, const Catalog& known) {
-  const std::filesystem::path path = cluster.endpoint_files(primary.name).folder / wire::kCatalogCopy;
-  const std::string copy = read_foreign_file(path, wire::kCatalogCopyBytes);
-  const std::string head = to_string(primary.timeline) + "\n";
+Catalog merge_saved_catalog(const state::Cluster& cluster, const Endpoint& primary, const Catalog& known) {
+  const std::filesystem::path path = cluster.endpoint_files(primary.name).dir / wire::kCatalogCopy;
+  const std::string copy = read_endpoint_file(path, wire::kCatalogCopyBytes);
+  const std::string header = to_string(primary.timeline) + "\n";
   struct stat file {};
-  if (!copy.starts_with(head) || ::lstat(path.c_str(), &file) != 0) return known;
+  if (!copy.starts_with(header) || ::lstat(path.c_str(), &file) != 0) return known;
   // Date the changes by the copy's mtime. With the current time they would override later changes on other branches.
-  const UnixMillis now = unix_millis();
+  const state::UnixMillis now = state::unix_millis();
   const bool is_plausible = file.st_mtim.tv_sec > 0 && file.st_mtim.tv_sec <= std::time(nullptr);
-  const UnixMillis written =
-      is_plausible ? static_cast<UnixMillis>(file.st_mtim.tv_sec * 1000 + file.st_mtim.tv_nsec / 1'000'000) : now;
-  const Result<Catalog> seen = merge_catalog(known, copy.substr(head.size()), written);
-  return seen && seen->seen_lsn >= known.seen_lsn ? *seen : known;
+  const state::UnixMillis written_at =
+      is_plausible ? static_cast<state::UnixMillis>(file.st_mtim.tv_sec * 1000 + file.st_mtim.tv_nsec / 1'000'000) : now;
+  const Result<Catalog> observed = merge_catalog(known, copy.substr(header.size()), written_at);
+  return observed && observed->seen_lsn >= known.seen_lsn ? *observed : known;
 }
 
-json first_start_request(const Catalog& wanted, const Catalog& present) {
+json first_start_request(const Catalog& desired, const Catalog& existing) {
   json changes = json::array();
-  if (wanted.clears_passwords) changes.push_back(change_json({"clear_passwords"}));
-  for (const auto& [name, role] : wanted.roles) {
-    const auto there = present.roles.find(name);
-    if (wanted.creates && !role.verifier.empty()) {
+  if (desired.clears_passwords) changes.push_back(change_json({"clear_passwords"}));
+  for (const auto& [name, role] : desired.roles) {
+    const auto existing_role = existing.roles.find(name);
+    if (desired.creates && !role.verifier.empty()) {
       changes.push_back(change_json({.op = "put_role", .name = name, .role = role}));
-    } else if (role.is_pending && there != present.roles.end()) {
-      const std::string old = wanted.clears_passwords ? "" : there->second.verifier;
-      if (old != role.verifier)
-        changes.push_back(change_json({.op = "set_password", .role = role, .oid = there->second.oid, .replaces = old}));
+    } else if (role.is_pending && existing_role != existing.roles.end()) {
+      const std::string old_verifier = desired.clears_passwords ? "" : existing_role->second.verifier;
+      if (old_verifier != role.verifier)
+        changes.push_back(change_json({.op = "set_password", .role = role, .oid = existing_role->second.oid, .replaces = old_verifier}));
     }
   }
-  for (const auto& [name, database] : wanted.databases) {
-    if (wanted.creates) changes.push_back(change_json({.op = "put_database", .name = name, .owner = database.owner}));
+  for (const auto& [name, database] : desired.databases) {
+    if (desired.creates) changes.push_back(change_json({.op = "put_database", .name = name, .owner = database.owner}));
   }
-  return {{"changes", changes}, {"id", wanted.first_start_id}, {"is_first_start", true}};
+  return {{"changes", changes}, {"id", desired.first_start_id}, {"is_first_start", true}};
 }
 
-// Stores `seen`. Unless `is_change` is set, does nothing if another observation was stored since `known` was loaded.
-Status store_catalog(Cluster& cluster, const Endpoint& primary, const Catalog& known, const Catalog& seen,
+// Stores `observed`. Unless `is_change` is set, does nothing if another observation was stored since `known` was loaded.
+Status store_catalog(state::Cluster& cluster, const Endpoint& primary, const Catalog& known, const Catalog& observed,
                      bool is_change) {
-  if (seen == known) return {};
-  return cluster.update([&](ClusterConfig& config) -> Status {
-    TimelineConfig* timeline = config.find_timeline({primary.tenant, primary.timeline});
+  if (observed == known) return {};
+  return cluster.update([&](state::ClusterConfig& config) -> Status {
+    state::TimelineConfig* timeline = config.find_timeline({primary.tenant, primary.timeline});
     HELIUM_ASSIGN(const Catalog stored, load_catalog(cluster, primary.timeline));
-    if (timeline != nullptr && (is_change || stored == known)) stage_catalog(cluster, primary.tenant, *timeline, seen);
+    if (timeline != nullptr && (is_change || stored == known)) stage_catalog(cluster, primary.tenant, *timeline, observed);
     return {};
   });
 }
 
 // Returns true for a protected branch and its snapshots. Even a snapshot taken before the branch became protected has
 // the branch's passwords.
-bool holds_protected_data(const TenantConfig& tenant, const TimelineId& id) {
-  const Branch& source = tenant.find_timeline(id)->branch;
-  const std::string& origin = source.is_snapshot() ? source.meant_to_replace : source.id;
-  return std::ranges::any_of(tenant.timelines, [&](const TimelineConfig& each) {
+bool holds_protected_data(const state::TenantConfig& tenant, const TimelineId& id) {
+  const state::Branch& source = tenant.find_timeline(id)->branch;
+  const std::string& origin = source.is_snapshot() ? source.source_branch_id : source.id;
+  return std::ranges::any_of(tenant.timelines, [&](const state::TimelineConfig& each) {
     return each.branch.id == origin && each.branch.is_protected;
   });
 }
 
 // On the child of a protected branch, roles with an API password and database owners get a new password. All other
 // roles lose theirs.
-Status replace_protected_password(const Cluster& cluster, const TenantConfig& tenant, const Catalog& catalog,
+Status replace_protected_password(const state::Cluster& cluster, const state::TenantConfig& tenant, const Catalog& catalog,
                                   const std::string& name, Role& role) {
-  const auto is_its = [&](const auto& each) { return each.second.owner == name; };
-  if (!role.verifier.empty() && (!role.is_set_by_sql || std::ranges::any_of(catalog.databases, is_its)))
-    HELIUM_TRY(give_new_password(cluster, tenant, name, role));
+  const auto is_owned_by_role = [&](const auto& each) { return each.second.owner == name; };
+  if (!role.verifier.empty() && (!role.is_set_by_sql || std::ranges::any_of(catalog.databases, is_owned_by_role)))
+    HELIUM_TRY(assign_new_password(cluster, tenant, name, role));
   else role.verifier.clear();
   return {};
 }
 
 // Returns the current catalog of the timeline that a restore replaces. Also stages it for the next store(), because the
 // timeline loses its endpoint and cannot be queried again.
-Result<Catalog> observe_replaced(Cluster& cluster, const TenantTimelineId& id) {
+Result<Catalog> observe_replaced(state::Cluster& cluster, const TenantTimelineId& id) {
   HELIUM_ASSIGN(const Catalog stored, load_catalog(cluster, id.timeline));
-  HELIUM_ASSIGN(Catalog seen, observe_catalog(cluster, id));
-  TimelineConfig* timeline = cluster.config.find_timeline(id);
-  if (timeline != nullptr && !stored.roles.empty() && seen != stored)
-    stage_catalog(cluster, id.tenant, *timeline, seen);
-  return seen;
+  HELIUM_ASSIGN(Catalog observed, observe_catalog(cluster, id));
+  state::TimelineConfig* timeline = cluster.config.find_timeline(id);
+  if (timeline != nullptr && !stored.roles.empty() && observed != stored)
+    stage_catalog(cluster, id.tenant, *timeline, observed);
+  return observed;
 }
 
 }  // namespace
@@ -148,8 +148,8 @@ Result<Catalog> observe_replaced(Cluster& cluster, const TenantTimelineId& id) {
 std::string encode_change(const CatalogChange& change) { return json_text(change); }
 Result<CatalogChange> decode_change(std::string_view text) { return decode_document<CatalogChange>("role or database change", text); }
 
-Result<Catalog> load_catalog(const Cluster& cluster, const TimelineId& timeline) {
-  HELIUM_ASSIGN(Catalog catalog, load_document<Catalog>(cluster, kCatalogKind, to_string(timeline)));
+Result<Catalog> load_catalog(const state::Cluster& cluster, const TimelineId& timeline) {
+  HELIUM_ASSIGN(Catalog catalog, load_document<Catalog>(cluster, state::kCatalogKind, to_string(timeline)));
   // An earlier release did not mark which roles are pending.
   if (catalog.sets_passwords && catalog.first_start_id.empty()) {
     for (auto& [name, role] : catalog.roles) role.is_pending = !role.verifier.empty();
@@ -157,101 +157,101 @@ Result<Catalog> load_catalog(const Cluster& cluster, const TimelineId& timeline)
   return catalog;
 }
 
-Result<Catalog> merge_catalog(Catalog known, const std::string& response, UnixMillis now) {
+Result<Catalog> merge_catalog(Catalog known, const std::string& response, state::UnixMillis now) {
   try {
     // Names use the encoding of the database in which they were created, so replace bytes that are not valid UTF-8.
     const json in = json::parse(json::parse(json_text(response)).get<std::string>());
     HELIUM_ASSIGN(const Lsn lsn, parse_lsn(in.at("lsn").get<std::string>()));
-    Catalog seen{.cleared_lsn = known.clears_passwords ? lsn.bytes() : known.cleared_lsn, .seen_lsn = known.seen_lsn};
+    Catalog observed{.cleared_lsn = known.clears_passwords ? lsn.bytes() : known.cleared_lsn, .seen_lsn = known.seen_lsn};
     for (const json& item : in.at("roles")) {
       const std::string name = item.at("name").get<std::string>();
       Role role = known.roles.contains(name) ? known.roles.at(name) : Role{.created_at = now, .updated_at = now};
       item.at("can_login").get_to(role.can_login);
       item.at("oid").get_to(role.oid);
       // An agent from an earlier release sends no verifier.
-      note_verifier(role, item.value("verifier", role.verifier), lsn, now);
-      seen.roles.emplace(name, std::move(role));
+      record_verifier(role, item.value("verifier", role.verifier), lsn, now);
+      observed.roles.emplace(name, std::move(role));
     }
     for (const json& item : in.at("databases")) {
       const std::string name = item.at("name").get<std::string>();
       Database database = known.databases.contains(name) ? known.databases.at(name) : Database{.created_at = now};
       item.at("owner").get_to(database.owner);
       item.at("oid").get_to(database.oid);
-      seen.databases.emplace(name, std::move(database));
+      observed.databases.emplace(name, std::move(database));
     }
-    if (seen != known) seen.seen_lsn = lsn.bytes();
-    return seen;
+    if (observed != known) observed.seen_lsn = lsn.bytes();
+    return observed;
   } catch (const json::exception&) {  // Drop the exception's text, which may quote a verifier.
     return fail(ErrorCode::kCorrupt, "the endpoint's list of roles and databases is malformed");
   }
 }
 
-Result<Catalog> observe_catalog(const Cluster& cluster, const TenantTimelineId& id) {
+Result<Catalog> observe_catalog(const state::Cluster& cluster, const TenantTimelineId& id) {
   HELIUM_ASSIGN(const Catalog known, load_catalog(cluster, id.timeline));
   const std::vector<Endpoint> endpoints = endpoints_on(cluster, id);
   const Endpoint* primary = primary_among(endpoints, id.timeline);
-  if (primary == nullptr || is_awaited(known)) return known;
+  if (primary == nullptr || has_pending_changes(known)) return known;
   if (compute_state(cluster, *primary) == ComputeState::kRunning) {
-    if (Result<Catalog> seen = ask_for_catalog(cluster, *primary, known)) return seen;
+    if (Result<Catalog> observed = fetch_catalog(cluster, *primary, known)) return observed;
   }
-  return with_copy_of_sleep(cluster, *primary, known);
+  return merge_saved_catalog(cluster, *primary, known);
 }
 
-Status remember_catalog(Cluster& cluster, const Endpoint& endpoint) {
-  if (!endpoint.writes()) return {};
+Status save_observed_catalog(state::Cluster& cluster, const Endpoint& endpoint) {
+  if (!endpoint.is_primary()) return {};
   HELIUM_ASSIGN(const Catalog known, load_catalog(cluster, endpoint.timeline));
   if (known.roles.empty()) return {};
-  HELIUM_ASSIGN(const Catalog seen, observe_catalog(cluster, {endpoint.tenant, endpoint.timeline}));
-  return store_catalog(cluster, endpoint, known, seen, /*is_change=*/false);
+  HELIUM_ASSIGN(const Catalog observed, observe_catalog(cluster, {endpoint.tenant, endpoint.timeline}));
+  return store_catalog(cluster, endpoint, known, observed, /*is_change=*/false);
 }
 
 bool has_unseen_verifier(const Catalog& catalog) {
   const auto is_unseen = [](const auto& each) {
     return !each.second.verifier.empty() && each.second.verifier_lsn == 0;
   };
-  return !is_awaited(catalog) && std::ranges::any_of(catalog.roles, is_unseen);
+  return !has_pending_changes(catalog) && std::ranges::any_of(catalog.roles, is_unseen);
 }
 
-bool keeps_password(const Role& in_use, const Role& of_source) {
+bool keeps_password(const Role& in_use, const Role& source_role) {
   if (in_use.verifier.empty() && !in_use.is_set_by_sql) return false;  // The role never had a password.
-  return !of_source.is_set_by_sql || of_source.updated_at <= in_use.updated_at;
+  return !source_role.is_set_by_sql || source_role.updated_at <= in_use.updated_at;
 }
 
-void stage_catalog(Cluster& cluster, const TenantId& tenant, TimelineConfig& timeline, const Catalog& catalog) {
-  timeline.awaits_catalog = is_awaited(catalog);
-  cluster.stage({kCatalogKind, to_string(timeline.id), to_string(tenant), catalog == Catalog() ? "" : json_text(catalog)});
+void stage_catalog(state::Cluster& cluster, const TenantId& tenant, state::TimelineConfig& timeline, const Catalog& catalog) {
+  timeline.awaits_catalog = has_pending_changes(catalog);
+  cluster.stage({state::kCatalogKind, to_string(timeline.id), to_string(tenant), catalog == Catalog() ? "" : json_text(catalog)});
 }
 
-Result<std::string> give_new_password(const Cluster& cluster, const TenantConfig& tenant, const std::string& name, Role& role) {
+Result<std::string> assign_new_password(const state::Cluster& cluster, const state::TenantConfig& tenant, const std::string& name, Role& role) {
   std::string password = auth::random_password();
   role.verifier = auth::make_verifier(password);
-  role.updated_at = unix_millis();
+  role.updated_at = state::unix_millis();
   role.verifier_lsn = 0;
   role.is_set_by_sql = false;
   HELIUM_ASSIGN(role.sealed_password,
-                tenant.project.stores_passwords ? seal_password(cluster, tenant.id, name, password) : std::string());
+                tenant.project.stores_passwords ? encrypt_password(cluster, tenant.id, name, password) : std::string());
   return password;
 }
 
-Status inherit_catalog(Cluster& cluster, const TenantConfig& tenant, TimelineConfig& child, Catalog catalog,
+Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child, Catalog catalog,
                        std::optional<TimelineId> replaced) {
-  const bool is_of_protected = child.creation && holds_protected_data(tenant, child.ancestor_id.value());
+  const bool is_copy_of_protected = child.creation && holds_protected_data(tenant, child.ancestor_id.value());
   const uint64_t point = child.creation ? child.creation->ancestor_lsn.bytes() : std::numeric_limits<uint64_t>::max();
   const bool is_past = child.creation && !child.creation->exact;
   HELIUM_ASSIGN(const Catalog in_use, replaced ? observe_replaced(cluster, {tenant.id, *replaced}) : Catalog());
-  catalog.clears_passwords |= is_of_protected || point < catalog.cleared_lsn;
+  catalog.clears_passwords |= is_copy_of_protected || point < catalog.cleared_lsn;
   for (auto& [name, role] : catalog.roles) {
     const Role inherited = role;
-    if (const auto kept = in_use.roles.find(name); kept != in_use.roles.end()) {
-      const Role& other = kept->second;
+    if (const auto current = in_use.roles.find(name); current != in_use.roles.end()) {
+      const Role& other = current->second;
       if (other.verifier != role.verifier &&
-          (is_of_protected ? !other.verifier.empty() : keeps_password(other, role))) {
+          (is_copy_of_protected ? !other.verifier.empty() : keeps_password(other, role))) {
         role = other;
         role.can_login = inherited.can_login;
         role.oid = inherited.oid;
       }
     }
-    if (is_of_protected && role.verifier == inherited.verifier)
+    if (is_copy_of_protected && role.verifier == inherited.verifier)
       HELIUM_TRY(replace_protected_password(cluster, tenant, catalog, name, role));
     // A verifier that was seen at or before the branch point is not set: the child has that one, or a newer one.
     role.is_pending = inherited.is_pending || role.verifier != inherited.verifier ||
@@ -261,29 +261,29 @@ Status inherit_catalog(Cluster& cluster, const TenantConfig& tenant, TimelineCon
     catalog.sets_passwords |= role.is_pending;
   }
   catalog.seen_lsn = std::min(catalog.seen_lsn, point);
-  catalog.first_start_id = is_awaited(catalog) ? hex(random_id_bytes()) : "";
+  catalog.first_start_id = has_pending_changes(catalog) ? hex(random_id_bytes()) : "";
   stage_catalog(cluster, tenant.id, child, catalog);
   return {};
 }
 
-Status sync_catalog(Cluster& cluster, const Endpoint& primary, const std::optional<CatalogChange>& change) {
-  const Turn turn("catalog " + to_string(primary.timeline), kCatalogWork);
-  if (!turn) return fail(ErrorCode::kTimeout, "timed out waiting for another change of the branch's roles or databases");
+Status sync_catalog(state::Cluster& cluster, const Endpoint& primary, const std::optional<CatalogChange>& change) {
+  const NamedLock named_lock("catalog " + to_string(primary.timeline), kCatalogChangeTimeout);
+  if (!named_lock) return fail(ErrorCode::kTimeout, "timed out waiting for another change of the branch's roles or databases");
   HELIUM_ASSIGN(Catalog known, load_catalog(cluster, primary.timeline));
-  if (is_awaited(known) || !change) {
-    HELIUM_ASSIGN(Catalog seen, ask_for_catalog(cluster, primary, known));
-    if (is_awaited(known)) {
-      HELIUM_ASSIGN(seen, ask_for_catalog(cluster, primary, known, first_start_request(known, seen)));
+  if (has_pending_changes(known) || !change) {
+    HELIUM_ASSIGN(Catalog observed, fetch_catalog(cluster, primary, known));
+    if (has_pending_changes(known)) {
+      HELIUM_ASSIGN(observed, fetch_catalog(cluster, primary, known, first_start_request(known, observed)));
     }
-    HELIUM_TRY(store_catalog(cluster, primary, known, seen, /*is_change=*/false));
+    HELIUM_TRY(store_catalog(cluster, primary, known, observed, /*is_change=*/false));
     if (!change) return {};
-    known = std::move(seen);
+    known = std::move(observed);
   }
   Catalog expected = known;
   if (change->op == "put_role") expected.roles[change->name] = change->role;
   const json request{{"changes", json::array({change_json(*change)})}, {"id", change->id}};
-  HELIUM_ASSIGN(Catalog seen, ask_for_catalog(cluster, primary, std::move(expected), request));
-  return store_catalog(cluster, primary, known, seen, /*is_change=*/true);
+  HELIUM_ASSIGN(Catalog observed, fetch_catalog(cluster, primary, std::move(expected), request));
+  return store_catalog(cluster, primary, known, observed, /*is_change=*/true);
 }
 
 }  // namespace helium::control

@@ -14,7 +14,7 @@ struct Role {
   bool can_login = true;
   std::string verifier;         // The newest known password verifier. Empty if there is no password.
   std::string sealed_password;  // The encrypted password for `verifier`. Empty if the API did not generate or store it.
-  UnixMillis created_at = 0, updated_at = 0;
+  state::UnixMillis created_at = 0, updated_at = 0;
   uint32_t oid = 0;            // 0 if not yet observed.
   // The LSN at which `verifier` was first observed. 0 if not yet observed, or if the role never had one.
   uint64_t verifier_lsn = 0;
@@ -25,7 +25,7 @@ struct Role {
 
 struct Database {
   std::string owner;
-  UnixMillis created_at = 0;
+  state::UnixMillis created_at = 0;
   uint32_t oid = 0;
   friend bool operator==(const Database&, const Database&) = default;
 };
@@ -53,34 +53,34 @@ std::string encode_change(const CatalogChange& change);
 Result<CatalogChange> decode_change(std::string_view text);
 
 // Returns the stored catalog of the timeline, or an empty one if none is stored.
-Result<Catalog> load_catalog(const Cluster& cluster, const TimelineId& timeline);
+Result<Catalog> load_catalog(const state::Cluster& cluster, const TimelineId& timeline);
 
 // Returns the stored catalog, updated from the timeline's primary if it is running, or else from the copy that the
 // primary saved when it suspended. Does not wake the endpoint, store anything, or take the cluster lock.
-Result<Catalog> observe_catalog(const Cluster& cluster, const TenantTimelineId& id);
+Result<Catalog> observe_catalog(const state::Cluster& cluster, const TenantTimelineId& id);
 // Stores what observe_catalog() returns for the timeline of a primary, so that a later restore knows of passwords that
 // SQL has changed. Does nothing for other endpoints, or if the API knows of no role there. Takes the cluster's lock.
-Status remember_catalog(Cluster& cluster, const Endpoint& endpoint);
+Status save_observed_catalog(state::Cluster& cluster, const Endpoint& endpoint);
 // Returns true if a verifier has no verifier_lsn, as in a catalog from an earlier release. Does no I/O.
 bool has_unseen_verifier(const Catalog& catalog);
 // Returns `known` updated with a response of the agent's /v1/catalog. Does no I/O. Errors: kCorrupt.
-Result<Catalog> merge_catalog(Catalog known, const std::string& response, UnixMillis now);
+Result<Catalog> merge_catalog(Catalog known, const std::string& response, state::UnixMillis now);
 // Returns true if a role of a branch that is reset or restored keeps its password `in_use`, and false if it gets the
 // source's password. Does no I/O.
-bool keeps_password(const Role& in_use, const Role& of_source);
+bool keeps_password(const Role& in_use, const Role& source_role);
 
 // The caller of these functions must hold the cluster lock. Their changes are committed by the next Cluster::store().
-void stage_catalog(Cluster& cluster, const TenantId& tenant, TimelineConfig& timeline, const Catalog& catalog);
+void stage_catalog(state::Cluster& cluster, const TenantId& tenant, state::TimelineConfig& timeline, const Catalog& catalog);
 // Generates a password, sets the role's verifier and encrypted copy, and returns the password.
-Result<std::string> give_new_password(const Cluster& cluster, const TenantConfig& tenant, const std::string& name, Role& role);
+Result<std::string> assign_new_password(const state::Cluster& cluster, const state::TenantConfig& tenant, const std::string& name, Role& role);
 // Derives and stages the catalog of `child` from its ancestor's `catalog`. A child at an earlier point in history gets
 // the current passwords. No password of a protected branch is valid on its child. If `child` will replace the timeline
 // `replaced`, the passwords of that timeline stay valid where keeps_password() allows it.
-Status inherit_catalog(Cluster& cluster, const TenantConfig& tenant, TimelineConfig& child, Catalog catalog,
+Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child, Catalog catalog,
                        std::optional<TimelineId> replaced = std::nullopt);
 
 // Applies the timeline's pending catalog and then `change` to a running primary, and stores PostgreSQL's resulting
 // catalog. Takes the cluster lock. Errors: kExists and kInvalid with PostgreSQL's message, and kUnavailable.
-Status sync_catalog(Cluster& cluster, const Endpoint& primary, const std::optional<CatalogChange>& change = std::nullopt);
+Status sync_catalog(state::Cluster& cluster, const Endpoint& primary, const std::optional<CatalogChange>& change = std::nullopt);
 
 }  // namespace helium::control

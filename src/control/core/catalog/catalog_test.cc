@@ -34,7 +34,7 @@ TEST(Catalog, AChangeStoredByAnEarlierReleaseIsRead) {
   EXPECT_EQ(change.value().id, "");
 }
 
-TEST(Catalog, ARestoredBranchKeepsItsPasswordUnlessSqlChangedTheSourcesLater) {
+TEST(Catalog, ARestoredBranchKeepsItsPasswordUnlessSqlChangedItLaterOnTheSource) {
   const Role own{.verifier = "a", .updated_at = 2};
   EXPECT_TRUE(keeps_password(own, {.verifier = "b", .updated_at = 3}));
   EXPECT_TRUE(keeps_password(own, {.verifier = "b", .updated_at = 1, .is_set_by_sql = true}));

@@ -5,8 +5,8 @@
 
 #include <semaphore>
 
-#include "control/core/refusals.h"
-#include "control/core/operations/turn.h"
+#include "control/core/error_codes.h"
+#include "control/core/operations/named_lock.h"
 #include "common/io/durable_file.h"
 #include "common/io/pg_distribution.h"
 #include "common/io/privileges.h"
@@ -20,24 +20,24 @@ constexpr size_t kDumpMemoryBytesMax = 512 << 20;
 constexpr std::chrono::seconds kDumpQueueTimeout{30};
 
 // PostgreSQL's user cannot enter the cluster's directory, so pg_dump gets the directory of the socket as descriptor 3.
-Result<std::vector<std::string>> dump_command(const Cluster& cluster, const Endpoint& endpoint, const Fd& sockets,
+Result<std::vector<std::string>> dump_command(const state::Cluster& cluster, const Endpoint& endpoint, const Fd& socket_dir,
                                               const std::string& database) {
-  HELIUM_ASSIGN(const std::filesystem::path programs,
+  HELIUM_ASSIGN(const std::filesystem::path bin_dir,
                 find_pg_bin_dir(cluster.config.pg_distrib_dir, endpoint.pg_version));
-  if (!std::filesystem::exists(programs / "pg_dump"))
-    return fail(kNoSuchObject, fmt::format("pg_dump {} is not available on this server", endpoint.pg_version));
+  if (!std::filesystem::exists(bin_dir / "pg_dump"))
+    return fail(kObjectNotFound, fmt::format("pg_dump {} is not available on this server", endpoint.pg_version));
   std::vector<std::string> command{
-      "/bin/sh", "-c", R"(exec "$@" 3<"$0")", fmt::format("/proc/{}/fd/{}", ::getpid(), sockets.get()),
+      "/bin/sh", "-c", R"(exec "$@" 3<"$0")", fmt::format("/proc/{}/fd/{}", ::getpid(), socket_dir.get()),
       "/usr/bin/env", "-i", "-C", "/", "PGDATABASE=" + database,
       "PGOPTIONS=" + pg::admin_session_options(endpoint.pg_version), "/usr/bin/timeout", "-sKILL", "50",
       "/usr/bin/prlimit", "--core=0", fmt::format("--fsize={}", kDumpBytesMax),
       fmt::format("--data={}", kDumpMemoryBytesMax)};
-  HELIUM_ASSIGN(const std::optional<RunAs> user, choose_user());
+  HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
   if (user) {
     command.insert(command.end(), {"/usr/bin/setpriv", fmt::format("--reuid={}", user->uid),
                                    fmt::format("--regid={}", user->gid), "--clear-groups", "--no-new-privs"});
   }
-  command.insert(command.end(), {programs / "pg_dump", "--schema-only", "--no-subscriptions", "--no-password", "-EUTF8",
+  command.insert(command.end(), {bin_dir / "pg_dump", "--schema-only", "--no-subscriptions", "--no-password", "-EUTF8",
                                  "--role=pg_read_all_data", "-h/proc/self/fd/3", "-Ucloud_admin",
                                  fmt::format("-p{}", endpoint.pg_port)});
   return command;
@@ -45,16 +45,16 @@ Result<std::vector<std::string>> dump_command(const Cluster& cluster, const Endp
 
 }  // namespace
 
-Result<std::string> run_schema_dump(const Cluster& cluster, const Endpoint& endpoint, const std::string& database) {
-  static std::counting_semaphore<> free_places(4);
-  HELIUM_ASSIGN(const Fd sockets,
-                open_file(cluster.endpoint_files(endpoint.name).folder / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
-  HELIUM_ASSIGN(const std::vector<std::string> command, dump_command(cluster, endpoint, sockets, database));
-  const Turn turn("schema " + to_string(endpoint.tenant), kDumpQueueTimeout);
-  if (!turn || !free_places.try_acquire_for(kDumpQueueTimeout))
-    return fail(kTryAgain, "too many schema dumps are running", "Try again later.");
-  Result<ProgramResult> dumped = run_program(command, "");
-  free_places.release();
+Result<std::string> run_schema_dump(const state::Cluster& cluster, const Endpoint& endpoint, const std::string& database) {
+  static std::counting_semaphore<> free_slots(4);
+  HELIUM_ASSIGN(const Fd socket_dir,
+                open_file(cluster.endpoint_files(endpoint.name).dir / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
+  HELIUM_ASSIGN(const std::vector<std::string> command, dump_command(cluster, endpoint, socket_dir, database));
+  const NamedLock named_lock("schema " + to_string(endpoint.tenant), kDumpQueueTimeout);
+  if (!named_lock || !free_slots.try_acquire_for(kDumpQueueTimeout))
+    return fail(kTemporarilyUnavailable, "too many schema dumps are running", "Try again later.");
+  Result<process::ProgramResult> dumped = process::run_program(command, "");
+  free_slots.release();
   HELIUM_TRY(dumped);
   if (dumped->status == 0) return std::move(dumped->output);
   if (dumped->output.size() >= kDumpBytesMax || dumped->error.contains("out of memory") ||
@@ -63,8 +63,8 @@ Result<std::string> run_schema_dump(const Cluster& cluster, const Endpoint& endp
                 "Run pg_dump --schema-only against the database instead.");
   }
   if (dumped->error.contains("does not exist"))
-    return fail(kNoSuchObject, fmt::format("database '{}' not found", database));
-  return fail(Error{kTryAgain, "pg_dump failed or timed out", std::move(dumped->error), "Try again later."});
+    return fail(kObjectNotFound, fmt::format("database '{}' not found", database));
+  return fail(Error{kTemporarilyUnavailable, "pg_dump failed or timed out", std::move(dumped->error), "Try again later."});
 }
 
 }  // namespace helium::control

@@ -21,10 +21,10 @@
 #include "common/process/ports.h"
 #include "control/state/suggest.h"
 #include "control/core/endpoints/endpoint_keys.h"
-#include "control/core/foreign_file.h"
+#include "control/core/endpoint_file.h"
 #include "control/core/endpoints/hung_agents.h"
 #include "control/core/endpoints/old_primaries.h"
-#include "control/core/refusals.h"
+#include "control/core/error_codes.h"
 #include "control/core/endpoints/routes.h"
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
@@ -35,7 +35,7 @@
 
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Service, label, created_at, updated_at, suspend_timeout_seconds, min_units, max_units,
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ApiSettings, label, created_at, updated_at, suspend_timeout_seconds, min_units, max_units,
                                    is_disabled)
 
 namespace {
@@ -46,16 +46,16 @@ using nlohmann::json;
 constexpr Timeout kEndpointStartTimeout = std::chrono::seconds(120);
 constexpr const char* kFencedFile = "fenced";        // Written by compute_ctl when it is fenced.
 constexpr const char* kElectedFile = "elected";      // Written by compute_ctl when it wins a takeover election.
-constexpr const char* kTakerFile = "taken_over_by";  // Written by note_taker(). Names the endpoint that took over.
+constexpr const char* kTakeoverFile = "taken_over_by";  // Written by record_takeover(). Names the endpoint that took over.
 
-fs::path registration_file(const Cluster& cluster, const std::string& name) {
-  return cluster.endpoints_folder() / name / "endpoint.json";
+fs::path registration_file(const state::Cluster& cluster, const std::string& name) {
+  return cluster.endpoints_dir() / name / "endpoint.json";
 }
 
-std::vector<std::string> endpoint_names(const Cluster& cluster) {
+std::vector<std::string> endpoint_names(const state::Cluster& cluster) {
   std::vector<std::string> names;
   std::error_code error;
-  for (fs::directory_iterator entry(cluster.endpoints_folder(), error), end; !error && entry != end; entry.increment(error)) {
+  for (fs::directory_iterator entry(cluster.endpoints_dir(), error), end; !error && entry != end; entry.increment(error)) {
     std::error_code ignored;
     if (fs::exists(entry->path() / "endpoint.json", ignored)) names.push_back(entry->path().filename());
   }
@@ -65,28 +65,28 @@ std::vector<std::string> endpoint_names(const Cluster& cluster) {
 
 // Returns the registrations that match `filter`, sorted by name, without applying follow_branch(). Files are cached,
 // and reread only if they may have changed.
-std::vector<Endpoint> read_registrations(const Cluster& cluster, const std::function<bool(const Endpoint&)>& wanted) {
+std::vector<Endpoint> read_registrations(const state::Cluster& cluster, const std::function<bool(const Endpoint&)>& filter) {
   using Stamp = std::tuple<ino_t, time_t, long>;
   static Mutex mutex;
-  static std::map<std::string, std::pair<Stamp, Result<Endpoint>>> known GUARDED_BY(mutex);
+  static std::map<std::string, std::pair<Stamp, Result<Endpoint>>> cache GUARDED_BY(mutex);
   const MutexLock lock(mutex);
-  auto before = std::exchange(known, {});
+  auto old_cache = std::exchange(cache, {});
   std::vector<Endpoint> found;
   std::error_code error;
-  for (fs::directory_iterator entry(cluster.endpoints_folder(), error), end; !error && entry != end; entry.increment(error)) {
+  for (fs::directory_iterator entry(cluster.endpoints_dir(), error), end; !error && entry != end; entry.increment(error)) {
     const std::string file = entry->path().native() + "/endpoint.json";
     struct stat status {};
     if (::stat(file.c_str(), &status) != 0) continue;
-    known.insert(before.extract(file));
-    auto& [stamp, endpoint] = known[file];
+    cache.insert(old_cache.extract(file));
+    auto& [stamp, endpoint] = cache[file];
     if (const Stamp now{status.st_ino, status.st_ctim.tv_sec, status.st_ctim.tv_nsec}; now != stamp) {
       // Do not cache a recent file, which could change again without a new ctime.
-      const bool is_young = std::time(nullptr) - status.st_ctim.tv_sec < 2;
+      const bool is_recent = std::time(nullptr) - status.st_ctim.tv_sec < 2;
       endpoint = decode_endpoint(read_registration(cluster, file).value_or(""));
       if (endpoint) endpoint->name = entry->path().filename();
-      stamp = is_young || !endpoint ? Stamp() : now;
+      stamp = is_recent || !endpoint ? Stamp() : now;
     }
-    if (endpoint && wanted(*endpoint)) found.push_back(*endpoint);
+    if (endpoint && filter(*endpoint)) found.push_back(*endpoint);
   }
   std::ranges::sort(found, {}, &Endpoint::name);
   return found;
@@ -94,44 +94,44 @@ std::vector<Endpoint> read_registrations(const Cluster& cluster, const std::func
 
 // An endpoint follows its branch when a reset or restore moves it to another timeline. A static endpoint does not,
 // because its LSN is meaningful on only one timeline.
-bool belongs_to(const Endpoint& endpoint, const TimelineConfig& timeline) {
+bool belongs_to(const Endpoint& endpoint, const state::TimelineConfig& timeline) {
   if (endpoint.mode == EndpointMode::kStatic) return endpoint.timeline == timeline.id;
   return endpoint.branch_id.empty() ? endpoint.branch_name == timeline.branch_name : endpoint.branch_id == timeline.branch.id;
 }
 
-void follow_branch(const ClusterConfig& config, Endpoint& endpoint) {
-  const TenantConfig* tenant = config.find_tenant(endpoint.tenant);
+void follow_branch(const state::ClusterConfig& config, Endpoint& endpoint) {
+  const state::TenantConfig* tenant = config.find_tenant(endpoint.tenant);
   if (tenant == nullptr) return;
   const auto branch = std::ranges::find_if(tenant->timelines, [&](const auto& each) { return belongs_to(endpoint, each); });
-  if (branch != tenant->timelines.end()) endpoint.put_on(*branch);
+  if (branch != tenant->timelines.end()) endpoint.set_branch(*branch);
 }
 
-std::string state_word(const std::string& body) {
+std::string parse_agent_state(const std::string& body) {
   const json status = json::parse(body, nullptr, false);
   if (!status.is_object() || !status.contains("status") || !status["status"].is_string()) return "";
   return status["status"].get<std::string>();
 }
 
-std::string compute_waits_for(const std::string& body) {
+std::string parse_waiting_for(const std::string& body) {
   const json status = json::parse(body, nullptr, false);
   const auto found = status.find("waiting_for");
   return found != status.end() && found->is_string() ? found->get<std::string>() : "";
 }
 
-Readiness compute_readiness(const std::string& body) {
-  const std::string word = state_word(body);
-  if (word == "running") return Readiness::kReady;
-  return word == "failed" ? Readiness::kFailed : Readiness::kNotYet;
+node::Readiness compute_readiness(const std::string& body) {
+  const std::string state_name = parse_agent_state(body);
+  if (state_name == "running") return node::Readiness::kReady;
+  return state_name == "failed" ? node::Readiness::kFailed : node::Readiness::kNotYet;
 }
 
-json pageserver_fields(const ClusterConfig& config, const Endpoint& endpoint) {
+json pageserver_fields(const state::ClusterConfig& config, const Endpoint& endpoint) {
   json fields;
-  const auto add = [&](const char* field, const PageserverConfig& pageserver) {
-    fields[field] = to_string(config.address_for_others(pageserver));
-    if (!endpoint.writes()) fields["pageserver_apis"].push_back(to_string(HostPort{config.host, pageserver.http_port}));
+  const auto add = [&](const char* field, const state::PageserverConfig& pageserver) {
+    fields[field] = to_string(config.advertised_address(pageserver));
+    if (!endpoint.is_primary()) fields["pageserver_apis"].push_back(to_string(HostPort{config.host, pageserver.http_port}));
   };
   add("pageserver", config.pageserver_of(endpoint.tenant));
-  const TenantConfig* tenant = config.find_tenant(endpoint.tenant);
+  const state::TenantConfig* tenant = config.find_tenant(endpoint.tenant);
   if (tenant && tenant->moving_to && tenant->moving_to != tenant->pageserver)
     add("next_pageserver", *config.find_pageserver(*tenant->moving_to));
   return fields;
@@ -139,16 +139,16 @@ json pageserver_fields(const ClusterConfig& config, const Endpoint& endpoint) {
 
 // Returns the agent addresses of all primaries of a standby's timeline. The standby finds out itself which one is
 // running.
-std::vector<std::string> primary_apis_for(const Cluster& cluster, const Endpoint& endpoint) {
+std::vector<std::string> primary_apis_for(const state::Cluster& cluster, const Endpoint& endpoint) {
   std::vector<std::string> apis;
   if (endpoint.mode != EndpointMode::kStandby) return apis;
   for (const Endpoint& other : load_endpoints(cluster)) {
-    if (other.writes() && other.timeline == endpoint.timeline) apis.push_back(to_string(HostPort{cluster.config.host, other.http_port}));
+    if (other.is_primary() && other.timeline == endpoint.timeline) apis.push_back(to_string(HostPort{cluster.config.host, other.http_port}));
   }
   return apis;
 }
 
-std::vector<std::string> standby_apis_for(const Cluster& cluster, const Endpoint& primary) {
+std::vector<std::string> standby_apis_for(const state::Cluster& cluster, const Endpoint& primary) {
   std::vector<std::string> apis;
   for (const Endpoint& other : endpoints_on(cluster, {primary.tenant, primary.timeline})) {
     if (other.mode == EndpointMode::kStandby) apis.push_back(to_string(HostPort{cluster.config.host, other.http_port}));
@@ -158,13 +158,13 @@ std::vector<std::string> standby_apis_for(const Cluster& cluster, const Endpoint
 
 }  // namespace
 
-std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& config, const TimelineConfig& timeline,
+std::string encode_endpoint(const Endpoint& endpoint, const state::ClusterConfig& config, const state::TimelineConfig& timeline,
                             const fs::path& pg_bin_dir, const ClusterIdentity& storage,
                             const std::vector<std::string>& peer_apis) {
   json safekeepers = json::array();
   for (const uint64_t id : timeline.members) {
-    if (const SafekeeperConfig* member = config.find_safekeeper(id)) {
-      const SafekeeperAddress address = config.address_for_others(*member);
+    if (const state::SafekeeperConfig* member = config.find_safekeeper(id)) {
+      const state::SafekeeperAddress address = config.advertised_address(*member);
       safekeepers.push_back(
           {{"id", id}, {"host", address.host}, {"pg_port", address.pg_port}, {"http_port", address.http_port}});
     }
@@ -181,23 +181,23 @@ std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& confi
                  {"generation", timeline.generation},
                  {"pg_bin_dir", pg_bin_dir.string()},
                  {"settings", endpoint.settings},
-                 {"wanted", endpoint.wanted ? "running" : "stopped"},
-                 {"ports", endpoint.ports_are_chosen ? "chosen" : "found"}};
-  if (!endpoint.writes()) out["mode"] = mode_name(endpoint.mode);
+                 {"wanted", endpoint.autostart ? "running" : "stopped"},
+                 {"ports", endpoint.has_fixed_ports ? "chosen" : "found"}};
+  if (!endpoint.is_primary()) out["mode"] = mode_name(endpoint.mode);
   if (endpoint.mode == EndpointMode::kStatic) out["lsn"] = to_string(endpoint.lsn);
   if (endpoint.mode == EndpointMode::kStandby) out["primary_apis"] = peer_apis;
-  if (endpoint.writes() && !peer_apis.empty()) out["standby_apis"] = peer_apis;
+  if (endpoint.is_primary() && !peer_apis.empty()) out["standby_apis"] = peer_apis;
   out.update(pageserver_fields(config, endpoint));
   if (!endpoint.backpressure.empty()) out["backpressure"] = endpoint.backpressure;
   if (endpoint.cache_bytes != 0) out["cache_bytes"] = endpoint.cache_bytes;
   if (endpoint.temp_limit_bytes != 0) out["temp_limit_bytes"] = endpoint.temp_limit_bytes;
-  if (endpoint.is_for_proxy) out.update({{"trusts_proxy", true}, {"wanted", "stopped"}});
+  if (endpoint.is_point_in_time) out.update({{"trusts_proxy", true}, {"wanted", "stopped"}});
   if (!endpoint.branch_id.empty()) out["branch_id"] = endpoint.branch_id;
-  if (endpoint.service != Service()) out["service"] = endpoint.service;
-  if (const int64_t seconds = endpoint.service.sleeps_after_seconds()) out["suspend_timeout_seconds"] = seconds;
+  if (endpoint.api_settings != ApiSettings()) out["service"] = endpoint.api_settings;
+  if (const int64_t seconds = endpoint.api_settings.effective_suspend_timeout_seconds()) out["suspend_timeout_seconds"] = seconds;
   if (storage.is_known()) {
     out["cluster_id"] = storage.id;
-    out["cluster_folder"] = storage.folder;
+    out["cluster_folder"] = storage.dir;
   }
   return out.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
 }
@@ -223,32 +223,32 @@ Result<Endpoint> decode_endpoint(std::string_view text) {
     endpoint.cache_bytes = in.value("cache_bytes", uint64_t{0});
     endpoint.temp_limit_bytes = in.value("temp_limit_bytes", uint64_t{0});
     endpoint.branch_id = in.value("branch_id", "");
-    endpoint.is_for_proxy = in.value("trusts_proxy", false);
-    endpoint.service = in.value("service", Service());
-    endpoint.wanted = in.value("wanted", "stopped") == "running";
-    endpoint.ports_are_chosen = in.value("ports", "chosen") != "found";
+    endpoint.is_point_in_time = in.value("trusts_proxy", false);
+    endpoint.api_settings = in.value("service", ApiSettings());
+    endpoint.autostart = in.value("wanted", "stopped") == "running";
+    endpoint.has_fixed_ports = in.value("ports", "chosen") != "found";
     return endpoint;
   } catch (const std::exception& error) {
     return fail(ErrorCode::kCorrupt, error.what());
   }
 }
 
-Result<Endpoint> load_endpoint(const Cluster& cluster, const std::string& name) {
-  HELIUM_TRY(check_name("endpoint", name));
+Result<Endpoint> load_endpoint(const state::Cluster& cluster, const std::string& name) {
+  HELIUM_TRY(state::check_name("endpoint", name));
   const Result<std::string> text = read_registration(cluster, registration_file(cluster, name));
   if (!text && text.error().code == ErrorCode::kNotFound) {
     const std::vector<std::string> names = endpoint_names(cluster);
-    const std::vector<std::string> meant = similar_words(name, names);
+    const std::vector<std::string> suggestions = state::similar_words(name, names);
     return fail(ErrorCode::kNotFound,
-                fmt::format("endpoint '{}' does not exist (existing endpoints: {})", name, join_names(names)),
-                meant.empty() ? fmt::format("Create it with 'helium endpoint create {}'.", name)
-                              : fmt::format("Did you mean {}?", join_alternatives(meant)));
+                fmt::format("endpoint '{}' does not exist (existing endpoints: {})", name, state::join_names(names)),
+                suggestions.empty() ? fmt::format("Create it with 'helium endpoint create {}'.", name)
+                              : fmt::format("Did you mean {}?", state::join_alternatives(suggestions)));
   }
   if (!text) return fail(text.error());
   Result<Endpoint> endpoint = decode_endpoint(*text);
   if (!endpoint) {
     return fail(endpoint.error().code,
-                fmt::format("could not read '{}/endpoints/{}/endpoint.json': {}", cluster.shown(), name, endpoint.error().message),
+                fmt::format("could not read '{}/endpoints/{}/endpoint.json': {}", cluster.display_path(), name, endpoint.error().message),
                 "Remove that directory and create the endpoint again. The branch's data is not affected.");
   }
   endpoint->name = name;
@@ -256,19 +256,19 @@ Result<Endpoint> load_endpoint(const Cluster& cluster, const std::string& name) 
   return endpoint;
 }
 
-Result<Endpoint> find_endpoint(const Cluster& cluster, const std::string& name) {
+Result<Endpoint> find_endpoint(const state::Cluster& cluster, const std::string& name) {
   if (::access(registration_file(cluster, name).c_str(), F_OK) != 0) return fail(ErrorCode::kNotFound, "endpoint not found");
   return load_endpoint(cluster, name);
 }
 
-std::vector<Endpoint> load_endpoints(const Cluster& cluster) {
+std::vector<Endpoint> load_endpoints(const state::Cluster& cluster) {
   std::vector<Endpoint> endpoints = read_registrations(cluster, [](const Endpoint&) { return true; });
   for (Endpoint& endpoint : endpoints) follow_branch(cluster.config, endpoint);
   return endpoints;
 }
 
-std::vector<Endpoint> endpoints_on(const Cluster& cluster, const TenantTimelineId& id) {
-  const TimelineConfig* timeline = cluster.config.find_timeline(id);
+std::vector<Endpoint> endpoints_on(const state::Cluster& cluster, const TenantTimelineId& id) {
+  const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
   std::vector<Endpoint> endpoints = read_registrations(cluster, [&](const Endpoint& each) {
     return each.tenant == id.tenant && (timeline != nullptr ? belongs_to(each, *timeline) : !id.timeline.is_valid());
   });
@@ -276,7 +276,7 @@ std::vector<Endpoint> endpoints_on(const Cluster& cluster, const TenantTimelineI
   return endpoints;
 }
 
-Result<Endpoint> find_endpoint_by_id(const Cluster& cluster, const std::string& id) {
+Result<Endpoint> find_endpoint_by_id(const state::Cluster& cluster, const std::string& id) {
   if (Result<Endpoint> named = find_endpoint(cluster, id); named && named->id() == id) return named;
   const std::vector<Endpoint> found = read_registrations(cluster, [&](const Endpoint& each) { return each.id() == id; });
   if (found.empty()) return fail(ErrorCode::kNotFound, "endpoint not found");
@@ -286,7 +286,7 @@ Result<Endpoint> find_endpoint_by_id(const Cluster& cluster, const std::string& 
 const Endpoint* primary_among(const std::vector<Endpoint>& endpoints, const TimelineId& timeline) {
   const Endpoint* primary = nullptr;
   for (const Endpoint& each : endpoints) {
-    if (each.timeline == timeline && each.writes() && (primary == nullptr || each.wanted)) primary = &each;
+    if (each.timeline == timeline && each.is_primary() && (primary == nullptr || each.autostart)) primary = &each;
   }
   return primary;
 }
@@ -294,48 +294,48 @@ const Endpoint* primary_among(const std::vector<Endpoint>& endpoints, const Time
 namespace {
 
 // Returns the endpoint.json text that compute_ctl reads.
-Result<std::string> describe_endpoint(const Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage) {
-  const TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
-  const TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint.timeline);
+Result<std::string> build_registration(const state::Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage) {
+  const state::TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
+  const state::TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint.timeline);
   if (timeline == nullptr) {
     return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' belongs to timeline {}, which does not exist in this cluster",
                                                   endpoint.name, to_string(endpoint.timeline)),
                 fmt::format("Remove the endpoint with 'helium endpoint stop {} --destroy'.", endpoint.name));
   }
   HELIUM_ASSIGN(const fs::path pg_bin_dir, find_pg_bin_dir(cluster.config.pg_distrib_dir, endpoint.pg_version));
-  TimelineConfig described = *timeline;
+  state::TimelineConfig described = *timeline;
   // A timeline gets its members at its first endpoint's start. They will be the safekeepers that are active then.
   if (described.members.empty()) described.members = cluster.config.active_safekeepers();
   return encode_endpoint(endpoint, cluster.config, described, pg_bin_dir, storage,
-                         endpoint.writes() ? standby_apis_for(cluster, endpoint) : primary_apis_for(cluster, endpoint));
+                         endpoint.is_primary() ? standby_apis_for(cluster, endpoint) : primary_apis_for(cluster, endpoint));
 }
 
 }  // namespace
 
-Status store_endpoint(const Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage) {
-  HELIUM_ASSIGN(const std::string content, describe_endpoint(cluster, endpoint, storage));
+Status store_endpoint(const state::Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage) {
+  HELIUM_ASSIGN(const std::string content, build_registration(cluster, endpoint, storage));
   const fs::path file = registration_file(cluster, endpoint.name);
   if (read_registration(cluster, file) != content) {
-    HELIUM_TRY(make_folders(file.parent_path()));
+    HELIUM_TRY(make_dirs(file.parent_path()));
     HELIUM_TRY(write_durable(file, as_bytes(content)));
   }
   publish_routes(cluster, {endpoint.tenant, endpoint.timeline});
   return {};
 }
 
-Status try_endpoint(const Cluster& cluster, const Endpoint& endpoint) {
-  HELIUM_ASSIGN(const std::string content, describe_endpoint(cluster, endpoint, {}));
-  HELIUM_ASSIGN(const fs::path program, sibling_program("compute_ctl"));
-  const Notice notice("PostgreSQL to check the settings");
-  HELIUM_ASSIGN(const ProgramResult tried, run_program({program.string(), "--check-spec"}, content));
-  if (tried.status == 0) return {};
-  std::string reason = tried.error.substr(0, tried.error.find('\n'));
+Status check_endpoint_settings(const state::Cluster& cluster, const Endpoint& endpoint) {
+  HELIUM_ASSIGN(const std::string content, build_registration(cluster, endpoint, {}));
+  HELIUM_ASSIGN(const fs::path program, state::sibling_program("compute_ctl"));
+  const state::WaitNotice notice("PostgreSQL to check the settings");
+  HELIUM_ASSIGN(const process::ProgramResult result, process::run_program({program.string(), "--check-spec"}, content));
+  if (result.status == 0) return {};
+  std::string reason = result.error.substr(0, result.error.find('\n'));
   constexpr std::string_view kPrefix = "compute_ctl: ";
   if (reason.starts_with(kPrefix)) reason.erase(0, kPrefix.size());
   return fail(ErrorCode::kInvalid, std::move(reason));
 }
 
-Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const Cluster& cluster) {
+Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const state::Cluster& cluster) {
   std::set<uint16_t> used;
   read_registrations(cluster, [&](const Endpoint& each) {
     used.insert({each.pg_port, each.http_port});
@@ -343,7 +343,7 @@ Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const Cluster& clust
   });
   const std::string& host = cluster.config.host;
   const auto is_usable = [&](uint16_t port) {
-    return !used.contains(port) && !port_owner(cluster.config, port) && is_port_free({host, port});
+    return !used.contains(port) && !state::port_owner(cluster.config, port) && process::is_port_free({host, port});
   };
   for (uint32_t port = cluster.config.endpoint_port; port + 1 <= UINT16_MAX; port += 2) {
     const auto pg_port = static_cast<uint16_t>(port);
@@ -354,13 +354,13 @@ Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const Cluster& clust
               "Choose the ports with --pg-port and --http-port.");
 }
 
-Status check_ports_unused(const Cluster& cluster, const Endpoint& endpoint) {
+Status check_ports_unused(const state::Cluster& cluster, const Endpoint& endpoint) {
   if (endpoint.pg_port == endpoint.http_port) {
     return fail(ErrorCode::kInvalid, fmt::format("--pg-port and --http-port are both {}", endpoint.pg_port),
                 "Choose two different ports.");
   }
   for (const uint16_t port : {endpoint.pg_port, endpoint.http_port}) {
-    if (const std::optional<std::string> owner = port_owner(cluster.config, port)) {
+    if (const std::optional<std::string> owner = state::port_owner(cluster.config, port)) {
       return fail(ErrorCode::kExists, fmt::format("port {} belongs to {} of this cluster", port, *owner), "Choose another port.");
     }
     for (const Endpoint& other : load_endpoints(cluster)) {
@@ -371,21 +371,21 @@ Status check_ports_unused(const Cluster& cluster, const Endpoint& endpoint) {
   return {};
 }
 
-Status take_ports(const Cluster& cluster, Endpoint& endpoint) {
+Status acquire_ports(const state::Cluster& cluster, Endpoint& endpoint) {
   const std::string& host = cluster.config.host;
-  const std::string remedy = fmt::format("Stop that program, or give the endpoint other ports with 'helium endpoint set {} "
+  const std::string hint = fmt::format("Stop that program, or give the endpoint other ports with 'helium endpoint set {} "
                                          "--pg-port PORT --http-port PORT'.", endpoint.name);
-  Status taken = wait_for_port({host, endpoint.pg_port}, fmt::format("endpoint {}", endpoint.name), remedy);
-  if (taken) taken = wait_for_port({host, endpoint.http_port}, fmt::format("endpoint {}'s HTTP", endpoint.name), remedy);
-  if (taken || endpoint.ports_are_chosen) return taken;
+  Status ports_status = process::wait_for_port({host, endpoint.pg_port}, fmt::format("endpoint {}", endpoint.name), hint);
+  if (ports_status) ports_status = process::wait_for_port({host, endpoint.http_port}, fmt::format("endpoint {}'s HTTP", endpoint.name), hint);
+  if (ports_status || endpoint.has_fixed_ports) return ports_status;
   HELIUM_ASSIGN(const auto ports, choose_endpoint_ports(cluster));
-  say("{}; endpoint {} uses ports {} and {} instead", taken.error().message, endpoint.name, ports.first, ports.second);
+  print_line("{}; endpoint {} uses ports {} and {} instead", ports_status.error().message, endpoint.name, ports.first, ports.second);
   std::tie(endpoint.pg_port, endpoint.http_port) = ports;
   return {};
 }
 
-std::optional<pid_t> find_compute(const Cluster& cluster, const Endpoint& endpoint) {
-  return find_daemon("compute_ctl", cluster.endpoint_files(endpoint.name), endpoint.http_port);
+std::optional<pid_t> find_compute(const state::Cluster& cluster, const Endpoint& endpoint) {
+  return process::find_daemon("compute_ctl", cluster.endpoint_files(endpoint.name), endpoint.http_port);
 }
 
 std::string_view to_string(ComputeState state) {
@@ -395,19 +395,19 @@ std::string_view to_string(ComputeState state) {
     case ComputeState::kRunning: return "running";
     case ComputeState::kStopping: return "stopping";
     case ComputeState::kFailed: return "failed";
-    case ComputeState::kSilent: return "not answering";
+    case ComputeState::kUnresponsive: return "not answering";
     case ComputeState::kFenced: return "fenced";
   }
   return "unknown";
 }
 
-Result<http::Response> call_agent(const Cluster& cluster, const Endpoint& endpoint, std::string_view method,
+Result<http::Response> call_agent(const state::Cluster& cluster, const Endpoint& endpoint, std::string_view method,
                                   const std::string& path, const std::string& body, Timeout timeout) {
-  HELIUM_ASSIGN(const auth::Pass pass, agent_pass(cluster, endpoint.name));
+  HELIUM_ASSIGN(const auth::ClientToken pass, agent_credentials(cluster, endpoint.name));
   return http::request(pass, {cluster.config.host, endpoint.http_port}, method, path, body, timeout);
 }
 
-Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint) {
+Result<std::string> fetch_agent_status(const state::Cluster& cluster, const Endpoint& endpoint) {
   return http::expect_ok(
       http::request({cluster.config.host, endpoint.http_port}, "GET", "/v1/status", "", std::chrono::seconds(2)));
 }
@@ -415,19 +415,19 @@ Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint
 namespace {
 
 // Sends `body` to PUT /v1/`resource` of the agent, if one is running. `description` names the content for errors.
-Status tell_agent(const Cluster& cluster, const Endpoint& endpoint, const std::string& resource, std::string_view description,
+Status send_to_agent(const state::Cluster& cluster, const Endpoint& endpoint, const std::string& resource, std::string_view description,
                   const std::string& body) {
-  constexpr std::chrono::seconds kPatience{10};  // An agent opens its HTTP port shortly after it starts.
-  const auto deadline = std::chrono::steady_clock::now() + kPatience;
+  constexpr std::chrono::seconds kTimeout{10};  // An agent opens its HTTP port shortly after it starts.
+  const auto deadline = std::chrono::steady_clock::now() + kTimeout;
   while (find_compute(cluster, endpoint)) {
-    const auto response = call_agent(cluster, endpoint, "PUT", "/v1/" + resource, body, kPatience);
-    may_die_here();
-    const Result<std::string> told = http::expect_ok(response);
-    if (told) break;
+    const auto response = call_agent(cluster, endpoint, "PUT", "/v1/" + resource, body, kTimeout);
+    hit_cli_failpoint();
+    const Result<std::string> sent = http::expect_ok(response);
+    if (sent) break;
     if (response || std::chrono::steady_clock::now() >= deadline) {
       const std::string cause =
-          told.error().code == ErrorCode::kNotFound ? "its agent is from an earlier release" : told.error().description();
-      return fail(told.error().code, fmt::format("could not send {} to endpoint '{}': {}", description, endpoint.name, cause),
+          sent.error().code == ErrorCode::kNotFound ? "its agent is from an earlier release" : sent.error().description();
+      return fail(sent.error().code, fmt::format("could not send {} to endpoint '{}': {}", description, endpoint.name, cause),
                   fmt::format("Run 'helium endpoint restart {}'.", endpoint.name));
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(20));
@@ -437,139 +437,139 @@ Status tell_agent(const Cluster& cluster, const Endpoint& endpoint, const std::s
 
 }  // namespace
 
-Status tell_pageservers(const Cluster& cluster, const Endpoint& endpoint) {
-  return tell_agent(cluster, endpoint, "pageserver", "the pageserver address", pageserver_fields(cluster.config, endpoint).dump());
+Status send_pageserver_addresses(const state::Cluster& cluster, const Endpoint& endpoint) {
+  return send_to_agent(cluster, endpoint, "pageserver", "the pageserver address", pageserver_fields(cluster.config, endpoint).dump());
 }
 
-Status tell_suspend_timeout(const Cluster& cluster, const Endpoint& endpoint) {
-  return tell_agent(cluster, endpoint, "suspend_timeout", "the suspend timeout", json{{"seconds", endpoint.service.sleeps_after_seconds()}}.dump());
+Status send_suspend_timeout(const state::Cluster& cluster, const Endpoint& endpoint) {
+  return send_to_agent(cluster, endpoint, "suspend_timeout", "the suspend timeout", json{{"seconds", endpoint.api_settings.effective_suspend_timeout_seconds()}}.dump());
 }
 
-void tell_standbys_of(const Cluster& cluster, const Endpoint& primary) {
+void notify_standbys(const state::Cluster& cluster, const Endpoint& primary) {
   for (const Endpoint& standby : endpoints_on(cluster, {primary.tenant, primary.timeline})) {
     if (standby.mode != EndpointMode::kStandby || standby.timeline != primary.timeline) continue;
-    const Status told = tell_agent(cluster, standby, "primary", "the primary's address", json{{"primary_apis", primary_apis_for(cluster, standby)}}.dump());
-    if (!told) say("warning: {}", told.error().full_text());
+    const Status sent = send_to_agent(cluster, standby, "primary", "the primary's address", json{{"primary_apis", primary_apis_for(cluster, standby)}}.dump());
+    if (!sent) print_line("warning: {}", sent.error().full_text());
   }
 }
 
-void tell_primaries_of(const Cluster& cluster, const Endpoint& standby) {
+void notify_primaries(const state::Cluster& cluster, const Endpoint& standby) {
   if (standby.mode != EndpointMode::kStandby || !standby.settings.contains("hot_standby_feedback")) return;
   for (const Endpoint& primary : endpoints_on(cluster, {standby.tenant, standby.timeline})) {
-    if (!primary.writes() || !find_compute(cluster, primary)) continue;
+    if (!primary.is_primary() || !find_compute(cluster, primary)) continue;
     const json body{{"standby_apis", standby_apis_for(cluster, primary)}};
     (void)call_agent(cluster, primary, "PUT", "/v1/standbys", body.dump(), std::chrono::seconds(1));
   }
 }
 
-ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint) {
+ComputeState compute_state(const state::Cluster& cluster, const Endpoint& endpoint) {
   if (!find_compute(cluster, endpoint)) {
     std::error_code ignored;
-    return fs::exists(cluster.endpoint_files(endpoint.name).folder / kFencedFile, ignored) ? ComputeState::kFenced
+    return fs::exists(cluster.endpoint_files(endpoint.name).dir / kFencedFile, ignored) ? ComputeState::kFenced
                                                                                            : ComputeState::kStopped;
   }
-  const Result<std::string> body = ask_compute(cluster, endpoint);
+  const Result<std::string> body = fetch_agent_status(cluster, endpoint);
   // An agent opens its HTTP port shortly after it starts.
-  if (!body) return body.error().code == ErrorCode::kTimeout ? ComputeState::kSilent : ComputeState::kStarting;
-  const std::string word = state_word(*body);
-  if (word == "running") return ComputeState::kRunning;
-  if (word == "stopping") return ComputeState::kStopping;
-  if (word == "failed") return ComputeState::kFailed;
+  if (!body) return body.error().code == ErrorCode::kTimeout ? ComputeState::kUnresponsive : ComputeState::kStarting;
+  const std::string state_name = parse_agent_state(*body);
+  if (state_name == "running") return ComputeState::kRunning;
+  if (state_name == "stopping") return ComputeState::kStopping;
+  if (state_name == "failed") return ComputeState::kFailed;
   return ComputeState::kStarting;
 }
 
-std::string describe_state(const Cluster& cluster, const Endpoint& endpoint, ComputeState state) {
-  const fs::path folder = cluster.endpoint_files(endpoint.name).folder;
-  if (state == ComputeState::kStopped && !endpoint.service.is_disabled &&
-      wire::find_in_roles_copy(read_foreign_file(folder / wire::kRolesCopy, wire::kRolesCopyBytes), to_string(endpoint.timeline), ""))
+std::string describe_state(const state::Cluster& cluster, const Endpoint& endpoint, ComputeState state) {
+  const fs::path dir = cluster.endpoint_files(endpoint.name).dir;
+  if (state == ComputeState::kStopped && !endpoint.api_settings.is_disabled &&
+      wire::find_in_roles_copy(read_endpoint_file(dir / wire::kRolesCopy, wire::kRolesCopyBytes), to_string(endpoint.timeline), ""))
     return "asleep";
   if (state != ComputeState::kFenced) return std::string(to_string(state));
-  const std::string by = read_foreign_file(folder / kTakerFile, 1024);
-  return check_name("endpoint", by) ? fmt::format("fenced by {}", by) : std::string(to_string(state));
+  const std::string successor = read_endpoint_file(dir / kTakeoverFile, 1024);
+  return state::check_name("endpoint", successor) ? fmt::format("fenced by {}", successor) : std::string(to_string(state));
 }
 
-bool Holder::serves() const {
+bool RunningPrimary::is_serving() const {
   return state == ComputeState::kStarting || state == ComputeState::kRunning || state == ComputeState::kStopping;
 }
 
-std::vector<Holder> other_holders(const Cluster& cluster, const Endpoint& endpoint) {
-  std::vector<Holder> holders;
+std::vector<RunningPrimary> conflicting_primaries(const state::Cluster& cluster, const Endpoint& endpoint) {
+  std::vector<RunningPrimary> primaries;
   for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
-    if (!other.is_rival_of(endpoint)) continue;
+    if (!other.conflicts_with(endpoint)) continue;
     const ComputeState state = compute_state(cluster, other);
-    if (state != ComputeState::kStopped && state != ComputeState::kFenced) holders.push_back({std::move(other), state});
+    if (state != ComputeState::kStopped && state != ComputeState::kFenced) primaries.push_back({std::move(other), state});
   }
-  return holders;
+  return primaries;
 }
 
-void forget_roles_of_rivals(const Cluster& cluster, const Endpoint& endpoint) {
+void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpoint) {
   for (const Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
-    const fs::path folder = cluster.endpoint_files(other.name).folder;
-    if (other.is_rival_of(endpoint) && ::unlink((folder / wire::kRolesCopy).c_str()) == 0) (void)sync_folder(folder);
+    const fs::path dir = cluster.endpoint_files(other.name).dir;
+    if (other.conflicts_with(endpoint) && ::unlink((dir / wire::kRolesCopy).c_str()) == 0) (void)sync_dir(dir);
   }
 }
 
-void note_taker(const Cluster& cluster, const Endpoint& holder, const std::string& by) {
-  const fs::path file = cluster.endpoint_files(holder.name).folder / kTakerFile;
-  if (!write_durable(file, as_bytes(by))) say("warning: could not record which endpoint took over from '{}'", holder.name);
+void record_takeover(const state::Cluster& cluster, const Endpoint& primary, const std::string& successor) {
+  const fs::path file = cluster.endpoint_files(primary.name).dir / kTakeoverFile;
+  if (!write_durable(file, as_bytes(successor))) print_line("warning: could not record which endpoint took over from '{}'", primary.name);
 }
 
-bool has_taken_over(const Cluster& cluster, const Endpoint& endpoint) {
+bool has_taken_over(const state::Cluster& cluster, const Endpoint& endpoint) {
   std::error_code ignored;
-  return fs::exists(cluster.endpoint_files(endpoint.name).folder / kElectedFile, ignored);
+  return fs::exists(cluster.endpoint_files(endpoint.name).dir / kElectedFile, ignored);
 }
 
-void make_room_to_launch(const Cluster& cluster, const Endpoint& endpoint) {
-  constexpr uintmax_t kLeastBytes = 64 << 10;
-  const fs::path folder = cluster.endpoint_files(endpoint.name).folder, kept = folder / "kept_cache";
+void free_space_for_launch(const state::Cluster& cluster, const Endpoint& endpoint) {
+  constexpr uintmax_t kFreeBytesMin = 64 << 10;
+  const fs::path dir = cluster.endpoint_files(endpoint.name).dir, saved_cache = dir / "kept_cache";
   std::error_code error;
   // Remove the cache and reserved space that a killed run left. The agent would do this, but it first needs space for a
   // pid file.
-  if (fs::space(folder, error).available < kLeastBytes && !error) fs::remove_all(folder / "cache", error);
-  if (fs::space(kept, error).available >= kLeastBytes || error) return;
-  fs::remove_all(kept, error);
-  if (!error) say("the disk is full: removed the saved cache of endpoint {}, so its unlogged tables start empty", endpoint.name);
+  if (fs::space(dir, error).available < kFreeBytesMin && !error) fs::remove_all(dir / "cache", error);
+  if (fs::space(saved_cache, error).available >= kFreeBytesMin || error) return;
+  fs::remove_all(saved_cache, error);
+  if (!error) print_line("the disk is full: removed the saved cache of endpoint {}, so its unlogged tables start empty", endpoint.name);
 }
 
-Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& endpoint, bool takes_over,
+Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endpoint& endpoint, bool takes_over,
                                        const std::vector<std::string>& flags) {
-  HELIUM_ASSIGN(const fs::path program, sibling_program("compute_ctl"));
-  const DaemonFiles files = cluster.endpoint_files(endpoint.name);
+  HELIUM_ASSIGN(const fs::path program, state::sibling_program("compute_ctl"));
+  const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
   LaunchedCompute launched;
   std::error_code error;
-  launched.log_from = fs::file_size(files.log_file, error);
-  if (error) launched.log_from = 0;
-  for (const char* of_an_earlier_run : {kTakerFile, kElectedFile, wire::kHeartbeatFile})
-    fs::remove(files.folder / of_an_earlier_run, error);
-  forget_roles_of_rivals(cluster, endpoint);
-  std::vector<std::string> argv{program.string(), "--endpoint-dir", files.folder.string()};
+  launched.log_offset = fs::file_size(files.log_file, error);
+  if (error) launched.log_offset = 0;
+  for (const char* stale_file : {kTakeoverFile, kElectedFile, wire::kHeartbeatFile})
+    fs::remove(files.dir / stale_file, error);
+  drop_stale_role_caches(cluster, endpoint);
+  std::vector<std::string> argv{program.string(), "--endpoint-dir", files.dir.string()};
   argv.insert(argv.end(), flags.begin(), flags.end());
   const uint64_t temp_limit =
       endpoint.temp_limit_bytes != 0 ? endpoint.temp_limit_bytes : cluster.config.temp_limit_bytes.value_or(0);
   argv.push_back(fmt::format("--temp-limit-bytes={}", temp_limit));
-  argv.push_back(fmt::format("--disk-reserve-bytes={}", disk_reserve_at(cluster, files.folder)));
-  HELIUM_TRY(admit_compute(cluster, endpoint, argv));
+  argv.push_back(fmt::format("--disk-reserve-bytes={}", node::disk_reserve_at(cluster, files.dir)));
+  HELIUM_TRY(issue_compute_credentials(cluster, endpoint, argv));
   add_primary_lock(cluster, endpoint, argv);
-  Fd leash_end;
+  Fd cancel_pipe_read_end;
   if (takes_over) {
     argv.push_back("--take-over");
     int ends[2];
     if (::pipe2(ends, O_CLOEXEC) != 0) return fail_errno("create pipe", errno);
-    leash_end = Fd(ends[0]);
-    launched.leash = Fd(ends[1]);
+    cancel_pipe_read_end = Fd(ends[0]);
+    launched.cancel_pipe = Fd(ends[1]);
   }
-  HELIUM_ASSIGN(launched.pid, spawn_daemon(argv, files, leash_end, &launched.ready_pipe));
+  HELIUM_ASSIGN(launched.pid, process::spawn_daemon(argv, files, cancel_pipe_read_end, &launched.ready_pipe));
   return launched;
 }
 
-Status wait_for_compute(const Cluster& cluster, const Endpoint& endpoint, const LaunchedCompute& compute) {
-  return wait_until_ready("endpoint " + endpoint.name, compute.pid, {cluster.config.host, endpoint.http_port},
-                          cluster.endpoint_files(endpoint.name), compute.log_from, kEndpointStartTimeout, compute_readiness,
-                          compute_waits_for, compute.ready_pipe);
+Status wait_for_compute(const state::Cluster& cluster, const Endpoint& endpoint, const LaunchedCompute& compute) {
+  return node::wait_until_ready("endpoint " + endpoint.name, compute.pid, {cluster.config.host, endpoint.http_port},
+                          cluster.endpoint_files(endpoint.name), compute.log_offset, kEndpointStartTimeout, compute_readiness,
+                          parse_waiting_for, compute.ready_pipe);
 }
 
-std::vector<std::string> compute_notices(const Cluster& cluster, const Endpoint& endpoint) {
-  const Result<std::string> body = ask_compute(cluster, endpoint);
+std::vector<std::string> compute_notices(const state::Cluster& cluster, const Endpoint& endpoint) {
+  const Result<std::string> body = fetch_agent_status(cluster, endpoint);
   std::vector<std::string> notices;
   if (!body) return notices;
   const json status = json::parse(*body, nullptr, false);
@@ -583,34 +583,34 @@ std::vector<std::string> compute_notices(const Cluster& cluster, const Endpoint&
 namespace {
 
 // Waits for the agent to exit. The deadline moves while the agent reports that its stop makes progress.
-bool wait_for_agent_exit(const Cluster& cluster, const Endpoint& endpoint, Timeout left, Timeout stall_timeout) {
+bool wait_for_agent_exit(const state::Cluster& cluster, const Endpoint& endpoint, Timeout remaining, Timeout stall_timeout) {
   const fs::path pid_file = cluster.endpoint_files(endpoint.name).pid_file;
-  if (wait_for_stop_or_kill(cluster, endpoint, std::max(left, Timeout(0)))) return true;
+  if (wait_for_stop_or_kill(cluster, endpoint, std::max(remaining, Timeout(0)))) return true;
   while (stall_timeout > Timeout(0)) {
-    json status = json::parse(ask_compute(cluster, endpoint).value_or(""), nullptr, false);
+    json status = json::parse(fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
     // An agent closes its API a few seconds before it exits.
-    if (!status.is_object()) return wait_until_stopped(pid_file, std::chrono::seconds(5));
+    if (!status.is_object()) return process::wait_until_stopped(pid_file, std::chrono::seconds(5));
     if (!status["stop_stalled_seconds"].is_number()) break;
     if (std::chrono::duration<double>(status["stop_stalled_seconds"].get<double>()) >= stall_timeout) break;
-    if (wait_until_stopped(pid_file, std::chrono::seconds(1))) return true;
+    if (process::wait_until_stopped(pid_file, std::chrono::seconds(1))) return true;
   }
   return false;
 }
 
 }  // namespace
 
-std::vector<Endpoint> running_among(const Cluster& cluster, std::vector<Endpoint> endpoints) {
+std::vector<Endpoint> running_among(const state::Cluster& cluster, std::vector<Endpoint> endpoints) {
   std::erase_if(endpoints, [&](const Endpoint& each) { return !find_compute(cluster, each); });
   return endpoints;
 }
 
-Status check_stopped_cleanly(const Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+Status check_stopped_cleanly(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
   constexpr size_t kReasonBytesMax = 256;
   std::string message;
   for (const Endpoint& endpoint : endpoints) {
-    const fs::path file = cluster.endpoint_files(endpoint.name).folder / wire::kUncleanStopFile;
+    const fs::path file = cluster.endpoint_files(endpoint.name).dir / wire::kUncleanStopFile;
     if (std::error_code ignored; !fs::exists(file, ignored)) continue;
-    std::string reason = read_foreign_file(file, kReasonBytesMax);
+    std::string reason = read_endpoint_file(file, kReasonBytesMax);
     std::erase_if(reason, [](char c) { return c < ' ' || c > '~'; });
     if (reason.empty()) reason = "its log has the reason";
     message += fmt::format("endpoint {} did not stop cleanly ({}); ", endpoint.name, reason);
@@ -619,20 +619,20 @@ Status check_stopped_cleanly(const Cluster& cluster, const std::vector<Endpoint>
   return fail(kUncleanStop, message + "unlogged tables will be empty, but no commits to other tables are lost");
 }
 
-Status stop_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoints, StopMode mode, Timeout timeout) {
+Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode, Timeout timeout) {
   std::vector<const Endpoint*> stopping;
   for (const Endpoint& endpoint : endpoints) {
     find_compute(cluster, endpoint);  // Recreates the pid file if it was lost.
     const bool signalled =
-        signal_daemon(cluster.endpoint_files(endpoint.name).pid_file, mode == StopMode::kFast ? SIGTERM : SIGINT);
+        process::signal_daemon(cluster.endpoint_files(endpoint.name).pid_file, mode == node::StopMode::kFast ? SIGTERM : SIGINT);
     if (signalled) stopping.push_back(&endpoint);
   }
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   Status status;
   for (const Endpoint* endpoint : stopping) {
-    const auto left = std::chrono::duration_cast<Timeout>(deadline - std::chrono::steady_clock::now());
-    if (wait_for_agent_exit(cluster, *endpoint, left, mode == StopMode::kFast ? timeout : Timeout(0))) {
-      say("endpoint {} stopped", endpoint->name);
+    const auto remaining = std::chrono::duration_cast<Timeout>(deadline - std::chrono::steady_clock::now());
+    if (wait_for_agent_exit(cluster, *endpoint, remaining, mode == node::StopMode::kFast ? timeout : Timeout(0))) {
+      print_line("endpoint {} stopped", endpoint->name);
     } else if (status) {
       status = fail(ErrorCode::kTimeout,
                     fmt::format("endpoint {} did not stop within {} s", endpoint->name, timeout.count() / 1000),

@@ -21,20 +21,18 @@
 
 namespace helium::control {
 
-using namespace storage_client;
-
 // The endpoint settings that the API adds.
-struct Service {
+struct ApiSettings {
   std::string label;
-  UnixMillis created_at = 0, updated_at = 0;  // 0 if a command created the endpoint.
+  state::UnixMillis created_at = 0, updated_at = 0;  // 0 if a command created the endpoint.
   int64_t suspend_timeout_seconds = -1;       // -1 for never, 0 for the default.
   double min_units = 1, max_units = 1;        // Compute units. They weight the reported usage and enforce no limit.
   bool is_disabled = false;
   // Returns the idle time after which the endpoint is suspended, or 0 if it never is.
-  int64_t sleeps_after_seconds() const {
+  int64_t effective_suspend_timeout_seconds() const {
     return suspend_timeout_seconds == 0 ? 300 : std::max<int64_t>(suspend_timeout_seconds, 0);
   }
-  friend bool operator==(const Service&, const Service&) = default;
+  friend bool operator==(const ApiSettings&, const ApiSettings&) = default;
 };
 
 struct Endpoint {
@@ -42,12 +40,12 @@ struct Endpoint {
   TenantId tenant;
   TimelineId timeline;
   std::string branch_name;
-  int pg_version = kDefaultPgVersion;
+  int pg_version = state::kDefaultPgVersion;
   uint16_t pg_port = 0;
   uint16_t http_port = 0;
   std::map<std::string, std::string> settings;  // postgresql.conf settings that are stored with the endpoint.
-  bool wanted = false;          // Autostart flag: it was started and not stopped, so 'helium start' starts it.
-  bool ports_are_chosen = true; // True if the user chose the ports. Otherwise they may change if they are in use.
+  bool autostart = false;          // Autostart flag: it was started and not stopped, so 'helium start' starts it.
+  bool has_fixed_ports = true; // True if the user chose the ports. Otherwise they may change if they are in use.
   std::map<std::string, std::string> backpressure;  // Non-default limits by kind of lag, as the user typed them.
   uint64_t cache_bytes = 0;                         // The cache's budget. 0 derives it from the free disk space.
   EndpointMode mode = EndpointMode::kPrimary;
@@ -55,134 +53,134 @@ struct Endpoint {
 
   // The branch that the endpoint follows across timelines. Registrations from an earlier release use branch_name.
   std::string branch_id{};
-  Service service{};
-  bool is_for_proxy = false;  // True for a point-in-time endpoint (points_in_time.h).
+  ApiSettings api_settings{};
+  bool is_point_in_time = false;  // True for a point-in-time endpoint (points_in_time.h).
   uint64_t temp_limit_bytes = 0;  // Limit for all its temporary files. 0 uses the cluster's setting.
   // Returns the id that the API and the proxy use. For an endpoint that the API created, it equals the name.
-  std::string id() const { return service.created_at != 0 ? name : readable_id("ep", to_string(tenant) + name); }
+  std::string id() const { return api_settings.created_at != 0 ? name : state::readable_id("ep", to_string(tenant) + name); }
   // Points the endpoint at the branch and its current timeline.
-  void put_on(const TimelineConfig& branch) {
+  void set_branch(const state::TimelineConfig& branch) {
     timeline = branch.id;
     branch_id = branch.branch.id;
     branch_name = branch.branch_name;
     pg_version = branch.pg_version;
   }
-  bool writes() const { return mode == EndpointMode::kPrimary; }
+  bool is_primary() const { return mode == EndpointMode::kPrimary; }
   // Returns true if both are different primaries of the same timeline. Only one of them can run at a time.
-  bool is_rival_of(const Endpoint& other) const {
-    return name != other.name && tenant == other.tenant && timeline == other.timeline && writes() && other.writes();
+  bool conflicts_with(const Endpoint& other) const {
+    return name != other.name && tenant == other.tenant && timeline == other.timeline && is_primary() && other.is_primary();
   }
   friend bool operator==(const Endpoint&, const Endpoint&) = default;
 };
 
 // Returns the text of endpoint.json. `storage` is the cluster identity that the storage daemons report. It is empty if
 // an earlier release started them.
-std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& config, const TimelineConfig& timeline,
+std::string encode_endpoint(const Endpoint& endpoint, const state::ClusterConfig& config, const state::TimelineConfig& timeline,
                             const std::filesystem::path& pg_bin_dir, const ClusterIdentity& storage = {},
                             const std::vector<std::string>& peer_apis = {});
 Result<Endpoint> decode_endpoint(std::string_view text);
 
 // Loads an endpoint's registration. The kNotFound error lists the existing endpoints.
-Result<Endpoint> load_endpoint(const Cluster& cluster, const std::string& name);
+Result<Endpoint> load_endpoint(const state::Cluster& cluster, const std::string& name);
 // Like load_endpoint(), but the kNotFound error is cheap and does not list the other endpoints.
-Result<Endpoint> find_endpoint(const Cluster& cluster, const std::string& name);
+Result<Endpoint> find_endpoint(const state::Cluster& cluster, const std::string& name);
 // Returns all endpoints, sorted by name. Skips directories whose registration is damaged or missing.
-std::vector<Endpoint> load_endpoints(const Cluster& cluster);
+std::vector<Endpoint> load_endpoints(const state::Cluster& cluster);
 // Returns the endpoints of a timeline, or of the whole tenant if `id` has no timeline.
-std::vector<Endpoint> endpoints_on(const Cluster& cluster, const TenantTimelineId& id);
+std::vector<Endpoint> endpoints_on(const state::Cluster& cluster, const TenantTimelineId& id);
 // Looks up an endpoint by Endpoint::id(). Errors: kNotFound.
-Result<Endpoint> find_endpoint_by_id(const Cluster& cluster, const std::string& id);
+Result<Endpoint> find_endpoint_by_id(const state::Cluster& cluster, const std::string& id);
 // Returns the timeline's primary with the autostart flag, or else its first primary. Returns null if it has none.
 const Endpoint* primary_among(const std::vector<Endpoint>& endpoints, const TimelineId& timeline);
 // Fills in the addresses of storage and stores the registration durably.
-Status store_endpoint(const Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage = {});
+Status store_endpoint(const state::Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage = {});
 // Checks whether PostgreSQL accepts the endpoint's settings, without changing anything. Returns kInvalid with
 // PostgreSQL's message if it does not.
-Status try_endpoint(const Cluster& cluster, const Endpoint& endpoint);
+Status check_endpoint_settings(const state::Cluster& cluster, const Endpoint& endpoint);
 
 // Returns the first pair of ports, from the cluster's endpoint_port upwards, that is free and not assigned to any
 // endpoint.
-Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const Cluster& cluster);
+Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const state::Cluster& cluster);
 // Returns kInvalid if the endpoint's two ports are equal. Returns kExists, naming the owner, if a daemon or another
 // endpoint of the cluster has one of them.
-Status check_ports_unused(const Cluster& cluster, const Endpoint& endpoint);
+Status check_ports_unused(const state::Cluster& cluster, const Endpoint& endpoint);
 // Waits for the endpoint's ports to become free. If they stay in use and the user did not choose them, assigns other
 // ports and prints the change.
-Status take_ports(const Cluster& cluster, Endpoint& endpoint);
+Status acquire_ports(const state::Cluster& cluster, Endpoint& endpoint);
 
 // Returns the pid of the endpoint's agent, found through its pid file or its port.
-std::optional<pid_t> find_compute(const Cluster& cluster, const Endpoint& endpoint);
+std::optional<pid_t> find_compute(const state::Cluster& cluster, const Endpoint& endpoint);
 
-enum class ComputeState { kStopped, kStarting, kRunning, kStopping, kFailed, kSilent, kFenced };
+enum class ComputeState { kStopped, kStarting, kRunning, kStopping, kFailed, kUnresponsive, kFenced };
 std::string_view to_string(ComputeState state);
 // Returns the state that the agent reports. Returns kStopped if no agent is running, kFenced if it stopped because
-// another compute took over its branch, and kSilent if it is running but does not respond.
-ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint);
+// another compute took over its branch, and kUnresponsive if it is running but does not respond.
+ComputeState compute_state(const state::Cluster& cluster, const Endpoint& endpoint);
 
 // Sends an authenticated HTTP request to the endpoint's agent.
-Result<http::Response> call_agent(const Cluster& cluster, const Endpoint& endpoint, std::string_view method,
+Result<http::Response> call_agent(const state::Cluster& cluster, const Endpoint& endpoint, std::string_view method,
                                   const std::string& path, const std::string& body, Timeout timeout);
 // Returns the JSON response of the agent's /v1/status.
-Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint);
+Result<std::string> fetch_agent_status(const state::Cluster& cluster, const Endpoint& endpoint);
 // Sends a running agent the address of its tenant's pageserver, and that of the migration target if there is one. The
 // caller must hold the cluster lock.
-Status tell_pageservers(const Cluster& cluster, const Endpoint& endpoint);
+Status send_pageserver_addresses(const state::Cluster& cluster, const Endpoint& endpoint);
 // Sends the endpoint's suspend timeout to its agent, if one is running.
-Status tell_suspend_timeout(const Cluster& cluster, const Endpoint& endpoint);
+Status send_suspend_timeout(const state::Cluster& cluster, const Endpoint& endpoint);
 // Sends the branch's running standbys the addresses for their hot standby feedback. Prints failures as warnings.
-void tell_standbys_of(const Cluster& cluster, const Endpoint& primary);
+void notify_standbys(const state::Cluster& cluster, const Endpoint& primary);
 // Notifies the branch's running primary of a standby that is about to start, so that the primary can request its
 // feedback after a crash. This is best effort.
-void tell_primaries_of(const Cluster& cluster, const Endpoint& standby);
+void notify_primaries(const state::Cluster& cluster, const Endpoint& standby);
 
 // Returns the state as text. It names the endpoint that fenced this one if that is known ("fenced by db"), and is
 // "asleep" for an endpoint that suspended itself.
-std::string describe_state(const Cluster& cluster, const Endpoint& endpoint, ComputeState state);
+std::string describe_state(const state::Cluster& cluster, const Endpoint& endpoint, ComputeState state);
 
 // Another primary of the same branch whose agent is running.
-struct Holder {
+struct RunningPrimary {
   Endpoint endpoint;
   ComputeState state;
   // Returns false if the primary has failed or is unreachable, for example because its machine is suspended.
-  bool serves() const;
+  bool is_serving() const;
 };
 // Returns the other primaries of the endpoint's branch whose agent is running.
-std::vector<Holder> other_holders(const Cluster& cluster, const Endpoint& endpoint);
+std::vector<RunningPrimary> conflicting_primaries(const state::Cluster& cluster, const Endpoint& endpoint);
 // Deletes the role lists that the branch's other primaries saved for the proxy, because this endpoint may change roles.
-void forget_roles_of_rivals(const Cluster& cluster, const Endpoint& endpoint);
+void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpoint);
 // Records the name of the endpoint that took over from a primary, for describe_state() to show once that primary is
 // fenced. This is best effort.
-void note_taker(const Cluster& cluster, const Endpoint& holder, const std::string& by);
+void record_takeover(const state::Cluster& cluster, const Endpoint& primary, const std::string& successor);
 
 // launch_compute() starts the agent and returns once its process exists. With `takes_over`, the agent first tests its
 // PostgreSQL before it ends another primary. It also exits if `cancel_pipe` is closed before its election, which happens at
 // the latest when the calling process exits.
 struct LaunchedCompute {
   pid_t pid = 0;
-  uintmax_t log_from = 0;  // The size of the agent's log before this launch.
-  Fd leash;
+  uintmax_t log_offset = 0;  // The size of the agent's log before this launch.
+  Fd cancel_pipe;
   Fd ready_pipe;
 };
-Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& endpoint, bool takes_over,
+Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endpoint& endpoint, bool takes_over,
                                        const std::vector<std::string>& flags = {});
 // If the disk has no space for the registration and the log, removes the stopped endpoint's saved cache and prints a
 // message.
-void make_room_to_launch(const Cluster& cluster, const Endpoint& endpoint);
+void free_space_for_launch(const state::Cluster& cluster, const Endpoint& endpoint);
 // Returns true if an agent launched with `takes_over` won its election, which ends the previous primary. The agent may
 // have failed since.
-bool has_taken_over(const Cluster& cluster, const Endpoint& endpoint);
+bool has_taken_over(const state::Cluster& cluster, const Endpoint& endpoint);
 // Waits until PostgreSQL accepts connections.
-Status wait_for_compute(const Cluster& cluster, const Endpoint& endpoint, const LaunchedCompute& compute);
+Status wait_for_compute(const state::Cluster& cluster, const Endpoint& endpoint, const LaunchedCompute& compute);
 // Returns the agent's warnings about a successful start, one line each.
-std::vector<std::string> compute_notices(const Cluster& cluster, const Endpoint& endpoint);
+std::vector<std::string> compute_notices(const state::Cluster& cluster, const Endpoint& endpoint);
 
 // Stops all the endpoints concurrently. Returns kTimeout if one does not exit, for example because a fast stop needs a
 // quorum. For a fast stop, the timeout counts from the last progress that the agent reports.
-Status stop_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoints, StopMode mode, Timeout timeout);
+Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode, Timeout timeout);
 
 // Returns those of the endpoints whose agent runs.
-std::vector<Endpoint> running_among(const Cluster& cluster, std::vector<Endpoint> endpoints);
+std::vector<Endpoint> running_among(const state::Cluster& cluster, std::vector<Endpoint> endpoints);
 // Call this after a stop, with the endpoints that ran before it. Returns kUncleanStop if any lost its unlogged tables.
-Status check_stopped_cleanly(const Cluster& cluster, const std::vector<Endpoint>& endpoints);
+Status check_stopped_cleanly(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints);
 
 }  // namespace helium::control

@@ -10,14 +10,14 @@ namespace helium::control {
 namespace {
 
 struct Sample {
-  ClusterConfig config;
-  TimelineConfig timeline;
+  state::ClusterConfig config;
+  state::TimelineConfig timeline;
   Endpoint endpoint;
 };
 
 Sample sample_endpoint() {
   Sample sample_endpoint;
-  sample_endpoint.config.safekeepers = make_safekeepers(3, 5454, 7676);
+  sample_endpoint.config.safekeepers = state::make_safekeepers(3, 5454, 7676);
   sample_endpoint.timeline.id = random_id<TimelineId>();
   sample_endpoint.timeline.branch_name = "dev";
   sample_endpoint.timeline.members = {1, 3};
@@ -45,7 +45,7 @@ TEST(Endpoint, RegistrationNamesStorageAndOnlyTheTimelinesMembers) {
   EXPECT_EQ(json["safekeepers"][1]["http_port"], 7678);
 }
 
-TEST(Endpoint, RegistrationNamesTheAddressesThatOthersReach) {
+TEST(Endpoint, RegistrationHasTheAdvertisedAddresses) {
   Sample s = sample_endpoint();
   s.config.safekeepers[2].advertised = {"10.0.0.3", 1, 2};
   s.config.pageservers[0].advertised = {"10.0.0.9", 3};
@@ -57,15 +57,15 @@ TEST(Endpoint, RegistrationNamesTheAddressesThatOthersReach) {
   EXPECT_EQ(json["safekeepers"][1]["http_port"], 2);
 }
 
-TEST(Endpoint, OneOfAnEarlierReleaseWasNotWantedAndKeepsItsPorts) {
+TEST(Endpoint, RegistrationOfAnEarlierReleaseHasNoAutostartAndKeepsItsPorts) {
   const Sample s = sample_endpoint();
   auto json = nlohmann::json::parse(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin"));
   json.erase("wanted");
   json.erase("ports");
   const Result<Endpoint> decoded = decode_endpoint(json.dump());
   ASSERT_TRUE(decoded);
-  EXPECT_FALSE(decoded->wanted);
-  EXPECT_TRUE(decoded->ports_are_chosen);
+  EXPECT_FALSE(decoded->autostart);
+  EXPECT_TRUE(decoded->has_fixed_ports);
 }
 
 TEST(Endpoint, RegistrationNamesTheClusterOnlyWhereStorageKnowsIt) {

@@ -25,11 +25,11 @@ constexpr Timeout kKilledAgentTimeout = std::chrono::seconds(10);
 constexpr Timeout kLongestObservedGap = std::chrono::seconds(2);
 constexpr Timeout kStopPollInterval = std::chrono::milliseconds(500);
 
-std::optional<HeartbeatWatch::Beat> read_beat(const DaemonFiles& files) {
-  const std::optional<pid_t> pid = running_pid(files.pid_file);
+std::optional<HeartbeatWatch::Heartbeat> read_heartbeat(const process::DaemonFiles& files) {
+  const std::optional<pid_t> pid = process::running_pid(files.pid_file);
   struct stat file {};
-  if (!pid || ::lstat((files.folder / wire::kHeartbeatFile).c_str(), &file) != 0) return std::nullopt;
-  return HeartbeatWatch::Beat{*pid, int64_t{file.st_mtim.tv_sec} * 1'000'000'000 + file.st_mtim.tv_nsec};
+  if (!pid || ::lstat((files.dir / wire::kHeartbeatFile).c_str(), &file) != 0) return std::nullopt;
+  return HeartbeatWatch::Heartbeat{*pid, int64_t{file.st_mtim.tv_sec} * 1'000'000'000 + file.st_mtim.tv_nsec};
 }
 
 // Returns true if a stop signal is pending. A hung agent does not handle its signals, so they stay pending.
@@ -37,44 +37,44 @@ bool has_pending_stop(pid_t pid) {
   constexpr std::string_view kField = "\nShdPnd:\t";
   constexpr uint64_t kStopSignals = 1 << (SIGTERM - 1) | 1 << (SIGINT - 1) | 1 << (SIGQUIT - 1);
   const std::string status = read_text_file(fmt::format("/proc/{}/status", pid)).value_or("");
-  const size_t at = status.find(kField);
+  const size_t position = status.find(kField);
   uint64_t pending = 0;
-  if (at != std::string::npos)
-    std::from_chars(status.data() + at + kField.size(), status.data() + status.size(), pending, 16);
+  if (position != std::string::npos)
+    std::from_chars(status.data() + position + kField.size(), status.data() + status.size(), pending, 16);
   return (pending & kStopSignals) != 0;
 }
 
 // The directory belongs to PostgreSQL's user, so an existing name is never opened.
-void write_unclean_stop_file(const DaemonFiles& files) {
+void write_unclean_stop_file(const process::DaemonFiles& files) {
   constexpr std::string_view kReason = "its agent did not respond and was killed";
-  const std::filesystem::path path = files.folder / wire::kUncleanStopFile;
+  const std::filesystem::path path = files.dir / wire::kUncleanStopFile;
   ::unlink(path.c_str());
   if (const Result<Fd> file = open_file(path, O_CREAT | O_EXCL | O_WRONLY, 0600))
     (void)pwrite_all(*file, as_bytes(kReason), 0);
 }
 
 // PostgreSQL's processes die with their agent.
-bool kill_hung_agent(const Endpoint& endpoint, const DaemonFiles& files) {
-  if (endpoint.writes()) write_unclean_stop_file(files);
-  signal_daemon(files.pid_file, SIGKILL);
-  return wait_until_stopped(files.pid_file, kKilledAgentTimeout);
+bool kill_hung_agent(const Endpoint& endpoint, const process::DaemonFiles& files) {
+  if (endpoint.is_primary()) write_unclean_stop_file(files);
+  process::signal_daemon(files.pid_file, SIGKILL);
+  return process::wait_until_stopped(files.pid_file, kKilledAgentTimeout);
 }
 
-Status replace_hung_agent(Cluster& cluster, const std::string& name, const HeartbeatWatch::Beat& beat) {
-  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+Status replace_hung_agent(state::Cluster& cluster, const std::string& name, const HeartbeatWatch::Heartbeat& heartbeat) {
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(Endpoint endpoint, load_endpoint(cluster, name));
-  const DaemonFiles files = cluster.endpoint_files(name);
-  if (read_beat(files) != beat) return {};  // It recovered or exited during the wait for the lock.
-  const bool was_stopping = has_pending_stop(beat.pid);
-  log::warn("killing an agent that does not respond", {{"endpoint", name}, {"pid", beat.pid}});
+  const process::DaemonFiles files = cluster.endpoint_files(name);
+  if (read_heartbeat(files) != heartbeat) return {};  // It recovered or exited during the wait for the lock.
+  const bool was_stopping = has_pending_stop(heartbeat.pid);
+  log::warn("killing an agent that does not respond", {{"endpoint", name}, {"pid", heartbeat.pid}});
   if (!kill_hung_agent(endpoint, files)) return fail(ErrorCode::kTimeout, "the agent did not exit after SIGKILL");
-  if (was_stopping || !endpoint.wanted || !check_may_start(cluster, endpoint)) return {};
+  if (was_stopping || !endpoint.autostart || !check_may_start(cluster, endpoint)) return {};
   // A new agent would win an election, and so take the branch back from an endpoint that has replaced this one.
-  if (std::ranges::any_of(other_holders(cluster, endpoint), &Holder::serves)) return {};
-  HELIUM_TRY(take_ports(cluster, endpoint));
-  make_room_to_launch(cluster, endpoint);
-  const ClusterIdentity storage = check_pageserver(cluster.config, endpoint.tenant).value_or(ClusterIdentity());
+  if (std::ranges::any_of(conflicting_primaries(cluster, endpoint), &RunningPrimary::is_serving)) return {};
+  HELIUM_TRY(acquire_ports(cluster, endpoint));
+  free_space_for_launch(cluster, endpoint);
+  const ClusterIdentity storage = clients::check_pageserver(cluster.config, endpoint.tenant).value_or(ClusterIdentity());
   HELIUM_TRY(store_endpoint(cluster, endpoint, storage));
   HELIUM_ASSIGN(const LaunchedCompute launched, launch_compute(cluster, endpoint, false));
   log::info("started a new agent in place of the hung one", {{"endpoint", name}, {"pid", launched.pid}});
@@ -101,54 +101,54 @@ bool waits_for_disk(pid_t pid) {
   return false;
 }
 
-Timeout HeartbeatWatch::observe(Clock::time_point now, const std::optional<Beat>& beat) {
-  if (beat && beat == last_) unchanged_ += std::min<Clock::duration>(now - observed_at_, kLongestObservedGap);
+Timeout HeartbeatWatch::observe(Clock::time_point now, const std::optional<Heartbeat>& heartbeat) {
+  if (heartbeat && heartbeat == last_) unchanged_ += std::min<Clock::duration>(now - observed_at_, kLongestObservedGap);
   else unchanged_ = {};
-  last_ = beat;
+  last_ = heartbeat;
   observed_at_ = now;
   return std::chrono::duration_cast<Timeout>(unchanged_);
 }
 
-bool wait_for_stop_or_kill(const Cluster& cluster, const Endpoint& endpoint, Timeout timeout) {
+bool wait_for_stop_or_kill(const state::Cluster& cluster, const Endpoint& endpoint, Timeout timeout) {
   using Clock = HeartbeatWatch::Clock;
-  const DaemonFiles files = cluster.endpoint_files(endpoint.name);
+  const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
   // This is shorter than the control plane's timeout, so that it does not start an endpoint that is being stopped.
   const Timeout limit = agent_timeout() * 2 / 5;
-  const std::optional<pid_t> pid = running_pid(files.pid_file);
-  const Clock::time_point began = Clock::now();
-  std::optional<HeartbeatWatch::Beat> first = read_beat(files);
+  const std::optional<pid_t> pid = process::running_pid(files.pid_file);
+  const Clock::time_point start_time = Clock::now();
+  std::optional<HeartbeatWatch::Heartbeat> first_heartbeat = read_heartbeat(files);
   HeartbeatWatch watch;
-  for (bool has_told = false; !wait_until_stopped(files.pid_file, kStopPollInterval);) {
-    if (running_pid(files.pid_file) != pid) return true;  // it has ended, and a client may have started the next one
+  for (bool has_printed = false; !process::wait_until_stopped(files.pid_file, kStopPollInterval);) {
+    if (process::running_pid(files.pid_file) != pid) return true;  // it has ended, and a client may have started the next one
     const Clock::time_point now = Clock::now();
-    const std::optional<HeartbeatWatch::Beat> beat = limit > Timeout(0) ? read_beat(files) : std::nullopt;
-    const bool is_overdue = watch.observe(now, beat) >= limit && beat;
-    if (is_overdue && waits_for_disk(beat->pid)) {
+    const std::optional<HeartbeatWatch::Heartbeat> heartbeat = limit > Timeout(0) ? read_heartbeat(files) : std::nullopt;
+    const bool is_overdue = watch.observe(now, heartbeat) >= limit && heartbeat;
+    if (is_overdue && waits_for_disk(heartbeat->pid)) {
       watch = {};
-      first.reset();  // the agent does not hang, so `timeout` applies
+      first_heartbeat.reset();  // the agent does not hang, so `timeout` applies
     } else if (is_overdue) {
-      tell("warning: endpoint {} does not respond and is killed; no commit is lost, but unlogged tables will be empty",
+      print_progress("warning: endpoint {} does not respond and is killed; no commit is lost, but unlogged tables will be empty",
            endpoint.name);
       return kill_hung_agent(endpoint, files);
     }
-    if (now - began >= timeout && (!beat || beat != first)) return false;
-    if (now - began >= std::chrono::seconds(1) && !std::exchange(has_told, true))
-      tell("Waiting for endpoint {} (pid: {}) to stop ...", endpoint.name, pid.value_or(0));
+    if (now - start_time >= timeout && (!heartbeat || heartbeat != first_heartbeat)) return false;
+    if (now - start_time >= std::chrono::seconds(1) && !std::exchange(has_printed, true))
+      print_progress("Waiting for endpoint {} (pid: {}) to stop ...", endpoint.name, pid.value_or(0));
   }
   return true;
 }
 
-void HungAgents::replace(Cluster& cluster) {
+void HungAgentMonitor::replace_hung(state::Cluster& cluster) {
   const Timeout limit = agent_timeout();
   if (limit == Timeout(0)) return;
   std::map<std::string, HeartbeatWatch> before = std::exchange(watches_, {});
   for (const Endpoint& endpoint : load_endpoints(cluster)) {
     HeartbeatWatch& watch = watches_[endpoint.name] = before[endpoint.name];
-    const std::optional<HeartbeatWatch::Beat> beat = read_beat(cluster.endpoint_files(endpoint.name));
-    if (watch.observe(HeartbeatWatch::Clock::now(), beat) < limit) continue;
+    const std::optional<HeartbeatWatch::Heartbeat> heartbeat = read_heartbeat(cluster.endpoint_files(endpoint.name));
+    if (watch.observe(HeartbeatWatch::Clock::now(), heartbeat) < limit) continue;
     watch = {};
-    if (waits_for_disk(beat->pid)) continue;
-    if (const Status replaced = replace_hung_agent(cluster, endpoint.name, *beat); !replaced)
+    if (waits_for_disk(heartbeat->pid)) continue;
+    if (const Status replaced = replace_hung_agent(cluster, endpoint.name, *heartbeat); !replaced)
       log::error("could not replace a hung agent", {{"endpoint", endpoint.name}, {"error", replaced.error()}});
   }
 }

@@ -26,32 +26,32 @@ bool waits_for_disk(pid_t pid);
 class HeartbeatWatch {
  public:
   using Clock = std::chrono::steady_clock;
-  struct Beat {
+  struct Heartbeat {
     pid_t pid = 0;
     int64_t modified_nanos = 0;
-    friend bool operator==(const Beat&, const Beat&) = default;
+    friend bool operator==(const Heartbeat&, const Heartbeat&) = default;
   };
 
-  // Records an observation, and returns the time for which `beat` has been the same. No beat means that no agent runs
+  // Records an observation, and returns the time for which `heartbeat` has been the same. No beat means that no agent runs
   // or that it has no heartbeat file. A gap between two observations counts as two seconds at most, because the agent
   // may have been paused together with the observer.
-  Timeout observe(Clock::time_point now, const std::optional<Beat>& beat);
+  Timeout observe(Clock::time_point now, const std::optional<Heartbeat>& heartbeat);
 
  private:
-  std::optional<Beat> last_;
+  std::optional<Heartbeat> last_;
   Clock::time_point observed_at_;
   Clock::duration unchanged_{};
 };
 
 // Waits until an agent has exited after a stop signal, and kills it if it hangs. Returns false after `timeout`,
 // but not before it is clear whether the agent hangs.
-bool wait_for_stop_or_kill(const Cluster& cluster, const Endpoint& endpoint, Timeout timeout);
+bool wait_for_stop_or_kill(const state::Cluster& cluster, const Endpoint& endpoint, Timeout timeout);
 
-class HungAgents {
+class HungAgentMonitor {
  public:
   // Call this about once a second. It kills each hung agent, and starts a new one
   // unless the endpoint was being stopped or another endpoint serves its branch. Failures are logged.
-  void replace(Cluster& cluster);
+  void replace_hung(state::Cluster& cluster);
 
  private:
   std::map<std::string, HeartbeatWatch> watches_;  // by endpoint name

@@ -17,16 +17,16 @@ namespace {
 
 TEST(HeartbeatWatch, CountsOnlyWatchedTimeWithoutAChange) {
   using std::chrono::seconds;
-  using Beat = HeartbeatWatch::Beat;
+  using Heartbeat = HeartbeatWatch::Heartbeat;
   HeartbeatWatch watch;
-  const auto at = [&](int second, std::optional<Beat> beat) {
-    return watch.observe(HeartbeatWatch::Clock::time_point(seconds(second)), beat);
+  const auto at = [&](int second, std::optional<Heartbeat> heartbeat) {
+    return watch.observe(HeartbeatWatch::Clock::time_point(seconds(second)), heartbeat);
   };
-  EXPECT_EQ(at(100, Beat{7, 50}), seconds(0));
-  EXPECT_EQ(at(101, Beat{7, 50}), seconds(1));
-  EXPECT_EQ(at(900, Beat{7, 50}), seconds(3)) << "the whole machine was paused";
-  EXPECT_EQ(at(901, Beat{7, 40}), seconds(0)) << "the wall clock was set back";
-  EXPECT_EQ(at(902, Beat{8, 40}), seconds(0)) << "a new agent found the file of the old one";
+  EXPECT_EQ(at(100, Heartbeat{7, 50}), seconds(0));
+  EXPECT_EQ(at(101, Heartbeat{7, 50}), seconds(1));
+  EXPECT_EQ(at(900, Heartbeat{7, 50}), seconds(3)) << "the whole machine was paused";
+  EXPECT_EQ(at(901, Heartbeat{7, 40}), seconds(0)) << "the wall clock was set back";
+  EXPECT_EQ(at(902, Heartbeat{8, 40}), seconds(0)) << "a new agent found the file of the old one";
   EXPECT_EQ(at(903, std::nullopt), seconds(0));
   EXPECT_EQ(at(904, std::nullopt), seconds(0)) << "an agent of an earlier release has no heartbeat";
 }

@@ -15,32 +15,32 @@ namespace {
 // For tests of fencing by terms: endpoints behave as if each had its own machine, so none is killed for another.
 bool simulates_separate_machines() { return std::getenv("HELIUM_TEST_SEPARATE_MACHINES") != nullptr; }
 
-std::filesystem::path primary_lock_file(const Cluster& cluster, const Endpoint& endpoint) {
-  return cluster.folder() / "primary_locks" / to_string(endpoint.timeline);
+std::filesystem::path primary_lock_file(const state::Cluster& cluster, const Endpoint& endpoint) {
+  return cluster.dir() / "primary_locks" / to_string(endpoint.timeline);
 }
 
 }  // namespace
 
-void add_primary_lock(const Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv) {
-  if (!endpoint.writes() || simulates_separate_machines()) return;
+void add_primary_lock(const state::Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv) {
+  if (!endpoint.is_primary() || simulates_separate_machines()) return;
   const std::filesystem::path file = primary_lock_file(cluster, endpoint);
   std::error_code ignored;
   std::filesystem::create_directory(file.parent_path(), ignored);
   // A full disk must not prevent a start. kill_postgres_of() still ends the old primary, a moment later.
   if (const Result<Fd> created = open_file(file, O_CREAT | O_RDONLY, 0600); !created)
-    return tell("warning: endpoint {} starts without a primary lock: {}", endpoint.name, created.error().full_text());
+    return print_progress("warning: endpoint {} starts without a primary lock: {}", endpoint.name, created.error().full_text());
   argv.insert(argv.end(), {"--primary-lock", file.string()});
 }
 
-void remove_unused_primary_lock(const Cluster& cluster, const Endpoint& destroyed) {
+void remove_unused_primary_lock(const state::Cluster& cluster, const Endpoint& destroyed) {
   if (endpoints_on(cluster, {destroyed.tenant, destroyed.timeline}).empty())
     ::unlink(primary_lock_file(cluster, destroyed).c_str());
 }
 
-void kill_postgres_of(const Cluster& cluster, const Endpoint& endpoint) {
+void kill_postgres_of(const state::Cluster& cluster, const Endpoint& endpoint) {
   const std::optional<pid_t> agent = find_compute(cluster, endpoint);
   if (agent && !simulates_separate_machines() && !kill_descendants(*agent, std::chrono::seconds(10)))
-    tell("warning: could not kill all PostgreSQL processes of endpoint {}", endpoint.name);
+    print_progress("warning: could not kill all PostgreSQL processes of endpoint {}", endpoint.name);
 }
 
 }  // namespace helium::control

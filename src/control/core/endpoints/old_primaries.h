@@ -10,12 +10,12 @@ namespace helium::control {
 
 // Creates the lock file of the endpoint's timeline and adds it to the agent's arguments. Does nothing for a read-only
 // endpoint. Call under the cluster's lock.
-void add_primary_lock(const Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv);
+void add_primary_lock(const state::Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv);
 
 // Removes the lock file if `destroyed` was the last endpoint of its timeline. Call under the cluster's lock.
-void remove_unused_primary_lock(const Cluster& cluster, const Endpoint& destroyed);
+void remove_unused_primary_lock(const state::Cluster& cluster, const Endpoint& destroyed);
 
 // Kills all PostgreSQL processes of the endpoint without the help of its agent, which may be stopped.
-void kill_postgres_of(const Cluster& cluster, const Endpoint& endpoint);
+void kill_postgres_of(const state::Cluster& cluster, const Endpoint& endpoint);
 
 }  // namespace helium::control

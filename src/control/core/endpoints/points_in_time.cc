@@ -5,7 +5,7 @@
 #include "control/core/operations/effects.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/storage_errors.h"
-#include "control/core/operations/turn.h"
+#include "control/core/operations/named_lock.h"
 
 namespace helium::control {
 namespace {
@@ -13,74 +13,74 @@ namespace {
 constexpr int kPointsPerProject = 8;
 constexpr int64_t kPointIdleSeconds = 60;
 
-std::string point_name(const TimelineConfig& branch, Lsn lsn) { return fmt::format("past-{}-{:x}", to_string(branch.id), lsn.bytes()); }
+std::string point_name(const state::TimelineConfig& branch, Lsn lsn) { return fmt::format("past-{}-{:x}", to_string(branch.id), lsn.bytes()); }
 
-Status check_room_for_point(const Cluster& cluster, const TenantId& tenant) {
-  if (std::ranges::count_if(endpoints_on(cluster, {tenant, {}}), &Endpoint::is_for_proxy) < kPointsPerProject) return {};
+Status check_point_limit(const state::Cluster& cluster, const TenantId& tenant) {
+  if (std::ranges::count_if(endpoints_on(cluster, {tenant, {}}), &Endpoint::is_point_in_time) < kPointsPerProject) return {};
   return fail(kNotAllowed, fmt::format("the project has reached its limit of {} point-in-time endpoints", kPointsPerProject),
               fmt::format("Try again later. Each one is removed {} seconds after its last use.", kPointIdleSeconds));
 }
 
 // Leases the point in time and returns its endpoint. Rejects a point before the start of the branch, because access to
 // a branch does not grant access to its parent's history. The checks come before the lease, which costs an upload.
-Result<Endpoint> describe_point(const Cluster& cluster, const TenantId& tenant, const TimelineConfig& branch, const Moment& moment) {
-  HELIUM_ASSIGN(const BranchPoint asked, choose_branch_point(cluster.config, tenant, branch, moment));
+Result<Endpoint> describe_point(const state::Cluster& cluster, const TenantId& tenant, const state::TimelineConfig& branch, const clients::PointInTime& moment) {
+  HELIUM_ASSIGN(const clients::BranchPoint requested, clients::choose_branch_point(cluster.config, tenant, branch, moment));
   // A time may mean the last commit that the branch inherited. The pageserver refuses earlier times.
-  if (moment.time.empty() && asked.lsn < branch.start_lsn) {
-    return fail(kBadRequest, fmt::format("the requested LSN is before the start of this branch at {}", to_string(branch.start_lsn)),
+  if (moment.time.empty() && requested.lsn < branch.start_lsn) {
+    return fail(kInvalidRequest, fmt::format("the requested LSN is before the start of this branch at {}", to_string(branch.start_lsn)),
                 "Use the parent branch to read earlier data.");
   }
-  if (!load_endpoint(cluster, point_name(branch, asked.lsn))) HELIUM_TRY(check_room_for_point(cluster, tenant));
-  HELIUM_ASSIGN(const LeasedPoint point, lease_point(cluster.config, tenant, branch, asked));
+  if (!load_endpoint(cluster, point_name(branch, requested.lsn))) HELIUM_TRY(check_point_limit(cluster, tenant));
+  HELIUM_ASSIGN(const clients::LeasedPoint point, clients::lease_point(cluster.config, tenant, branch, requested));
   Endpoint endpoint{.name = point_name(branch, point.renewal_lsn), .tenant = tenant};
-  endpoint.put_on(branch);
+  endpoint.set_branch(branch);
   endpoint.mode = EndpointMode::kStatic;
   endpoint.lsn = point.renewal_lsn;
-  endpoint.ports_are_chosen = false;
-  endpoint.is_for_proxy = true;
-  endpoint.service.suspend_timeout_seconds = kPointIdleSeconds;
+  endpoint.has_fixed_ports = false;
+  endpoint.is_point_in_time = true;
+  endpoint.api_settings.suspend_timeout_seconds = kPointIdleSeconds;
   return endpoint;
 }
 
-Result<Endpoint> find_point(const Cluster& cluster, const std::string& branch_id, const Moment& moment) {
-  for (const TenantConfig& tenant : cluster.config.tenants) {
-    for (const TimelineConfig& timeline : tenant.timelines) {
+Result<Endpoint> find_point(const state::Cluster& cluster, const std::string& branch_id, const clients::PointInTime& moment) {
+  for (const state::TenantConfig& tenant : cluster.config.tenants) {
+    for (const state::TimelineConfig& timeline : tenant.timelines) {
       if (timeline.branch.id != branch_id || !timeline.branch.is_listed()) continue;
       Result<Endpoint> point = describe_point(cluster, tenant.id, timeline, moment);
       if (!point) return fail(branch_point_error(cluster.config, tenant.id, point.error()));
       return point;
     }
   }
-  return fail(kNoSuchObject, "branch not found");
+  return fail(kObjectNotFound, "branch not found");
 }
 
-Status register_point(Cluster& cluster, Endpoint endpoint) {
-  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+Status register_point(state::Cluster& cluster, Endpoint endpoint) {
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   if (load_endpoint(cluster, endpoint.name)) return {};
   HELIUM_TRY(check_may_start(cluster, endpoint));
-  HELIUM_TRY(check_room_for_point(cluster, endpoint.tenant));
+  HELIUM_TRY(check_point_limit(cluster, endpoint.tenant));
   HELIUM_ASSIGN(std::tie(endpoint.pg_port, endpoint.http_port), choose_endpoint_ports(cluster));
   return store_endpoint(cluster, endpoint, cluster.identity());
 }
 
 }  // namespace
 
-Result<std::string> wake_point_in_time(Cluster& cluster, const std::string& branch_id, const Moment& moment) {
+Result<std::string> wake_point_in_time(state::Cluster& cluster, const std::string& branch_id, const clients::PointInTime& moment) {
   HELIUM_ASSIGN(const Endpoint endpoint, find_point(cluster, branch_id, moment));
-  const Turn turn("keep " + endpoint.name, std::chrono::seconds(25));
-  if (!turn) return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", endpoint.name));
+  const NamedLock named_lock("keep " + endpoint.name, std::chrono::seconds(25));
+  if (!named_lock) return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", endpoint.name));
   HELIUM_TRY(register_point(cluster, endpoint));
   HELIUM_TRY(wake_endpoint(cluster, endpoint.name));
   return endpoint.name;
 }
 
-Status remove_sleeping_points(Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+Status remove_suspended_points(state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
   for (const Endpoint& endpoint : endpoints) {
-    if (!endpoint.is_for_proxy) continue;
-    const Turn turn("keep " + endpoint.name, Timeout(0));
-    if (!turn || find_compute(cluster, endpoint)) continue;
-    HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+    if (!endpoint.is_point_in_time) continue;
+    const NamedLock named_lock("keep " + endpoint.name, Timeout(0));
+    if (!named_lock || find_compute(cluster, endpoint)) continue;
+    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
     HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
   }

@@ -14,7 +14,7 @@ namespace helium::control {
 struct PostgresRecord {
   static constexpr size_t kMessageBytes = 16 << 10;  // Longer messages are truncated.
 
-  cluster::UnixMillis time = 0;
+  state::UnixMillis time = 0;
   std::string pid;
   std::string_view severity;  // "LOG", "ERROR" and so on. Points to static storage.
   int severity_number = 0;    // As in OpenTelemetry: 5 debug, 9 info, 13 warn, 17 error, 21 fatal.

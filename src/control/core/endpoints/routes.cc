@@ -17,16 +17,16 @@ namespace {
 namespace fs = std::filesystem;
 using nlohmann::json;
 
-fs::path routes_folder(const Cluster& cluster) { return cluster.folder() / wire::kRoutesFolder; }
+fs::path routes_dir(const state::Cluster& cluster) { return cluster.dir() / wire::kRoutesDir; }
 
 // Returns false until helium_control has run once.
-bool has_routes(const Cluster& cluster) { return ::access(routes_folder(cluster).c_str(), F_OK) == 0; }
+bool has_routes(const state::Cluster& cluster) { return ::access(routes_dir(cluster).c_str(), F_OK) == 0; }
 
 // Creates the routes directory. Its files are world-readable, for a proxy that has dropped root privileges. The parent
 // directory keeps all other users out.
-Status make_routes_folder(const Cluster& cluster) {
-  HELIUM_TRY(make_folders(routes_folder(cluster)));
-  return ::chmod(routes_folder(cluster).parent_path().c_str(), 0700) == 0 ? Status() : fail_errno("set the permissions of directory 'run'", errno);
+Status make_routes_dir(const state::Cluster& cluster) {
+  HELIUM_TRY(make_dirs(routes_dir(cluster)));
+  return ::chmod(routes_dir(cluster).parent_path().c_str(), 0700) == 0 ? Status() : fail_errno("set the permissions of directory 'run'", errno);
 }
 
 Status replace_route(const fs::path& file, const std::string& text) {
@@ -38,37 +38,37 @@ Status replace_route(const fs::path& file, const std::string& text) {
   return ::rename(temporary.c_str(), file.c_str()) == 0 ? Status() : fail_errno("rename the route file", errno);
 }
 
-json allowed_ips(const Project& project, const Branch& branch) {
+json allowed_ips(const state::Project& project, const state::Branch& branch) {
   if (project.settings.empty()) return json::array();
   json rule = json::parse(project.settings)["settings"]["allowed_ips"];
   return rule["ips"].is_null() || (rule["protected_branches_only"] == true && !branch.is_protected) ? json::array() : rule["ips"];
 }
 
-bool is_past_for_all_roles(const Project& project) {
+bool allows_point_in_time_for_all_roles(const state::Project& project) {
   return !project.settings.empty() && json::parse(project.settings)["settings"]["point_in_time_access"] == "all_roles";
 }
 
 // If the operations cannot be read, the routes are still published: without them no client would get in.
-PendingWork pending_work_of(const Cluster& cluster, const TenantId& tenant) {
+PendingWork pending_work_of(const state::Cluster& cluster, const TenantId& tenant) {
   return load_pending_work(cluster, tenant).value_or(PendingWork());
 }
 
 // Returns the timeline's registered endpoints, and those that an operation is about to register.
-std::vector<Endpoint> routed_endpoints(const TimelineConfig& timeline, const std::vector<Endpoint>& registered,
+std::vector<Endpoint> routed_endpoints(const state::TimelineConfig& timeline, const std::vector<Endpoint>& registered,
                                        const PendingWork& pending) {
   std::vector<Endpoint> endpoints;
   for (const Endpoint& endpoint : registered) {
-    if (endpoint.timeline == timeline.id && !endpoint.is_for_proxy) endpoints.push_back(endpoint);
+    if (endpoint.timeline == timeline.id && !endpoint.is_point_in_time) endpoints.push_back(endpoint);
   }
   for (const Endpoint& endpoint : pending.endpoints) {
     if (endpoint.branch_id != timeline.branch.id || endpoint.mode == EndpointMode::kStatic) continue;
     if (std::ranges::count(endpoints, endpoint.name, &Endpoint::name) == 0)
-      endpoints.emplace_back(endpoint).put_on(timeline);
+      endpoints.emplace_back(endpoint).set_branch(timeline);
   }
   return endpoints;
 }
 
-void publish_timeline(const Cluster& cluster, const TenantConfig& tenant, const TimelineConfig& timeline,
+void publish_timeline(const state::Cluster& cluster, const state::TenantConfig& tenant, const state::TimelineConfig& timeline,
                       const std::vector<Endpoint>& registered, const PendingWork& pending) {
   const std::vector<Endpoint> endpoints = routed_endpoints(timeline, registered, pending);
   const Endpoint* primary = primary_among(endpoints, timeline.id);
@@ -78,48 +78,48 @@ void publish_timeline(const Cluster& cluster, const TenantConfig& tenant, const 
       .timeline = to_string(timeline.id),
       .roles_from = primary ? primary->id() : "",
       .allowed_ips = allowed_ips(tenant.project, timeline.branch).get<std::vector<std::string>>(),
-      .disabled = primary && primary->service.is_disabled,
+      .disabled = primary && primary->api_settings.is_disabled,
       .gated = timeline.awaits_catalog || timeline.branch.is_closed || pending.replaced.contains(timeline.id),
       .pg_version = timeline.pg_version,
-      .past_for_all_roles = is_past_for_all_roles(tenant.project)};
+      .past_for_all_roles = allows_point_in_time_for_all_roles(tenant.project)};
   if (const auto names = pending.names.find(timeline.branch.id); names != pending.names.end()) {
     for (const std::string& name : names->second.roles) route.pending_roles.push_back(wire::hex_name(name));
     for (const std::string& name : names->second.databases) route.pending_databases.push_back(wire::hex_name(name));
   }
   const auto put = [&](const std::string& id) {
-    if (tenant.project.deleted || !timeline.branch.is_listed()) return close_route(cluster, id);
-    const Status written = replace_route(routes_folder(cluster) / (id + ".json"), wire::encode_route(route));
+    if (tenant.project.deleted || !timeline.branch.is_listed()) return remove_route(cluster, id);
+    const Status written = replace_route(routes_dir(cluster) / (id + ".json"), wire::encode_route(route));
     if (written) return;
-    tell("could not publish the route of {}, so the proxy rejects its clients for now: {}", id, written.error().full_text());
-    close_route(cluster, id);
+    print_progress("could not publish the route of {}, so the proxy rejects its clients for now: {}", id, written.error().full_text());
+    remove_route(cluster, id);
   };
   if (primary) put(timeline.branch.id);
   // Without a primary, there are no roles to authenticate point-in-time clients against.
-  else close_route(cluster, timeline.branch.id);
+  else remove_route(cluster, timeline.branch.id);
   for (const Endpoint& endpoint : endpoints) {
-    route.folder = endpoint.name;
+    route.dir = endpoint.name;
     route.roles_from = primary && endpoint.mode != EndpointMode::kStatic ? primary->id() : endpoint.id();
-    route.disabled = endpoint.service.is_disabled;
+    route.disabled = endpoint.api_settings.is_disabled;
     put(endpoint.id());
   }
 }
 
 }  // namespace
 
-void close_route(const Cluster& cluster, const std::string& id) { ::unlink((routes_folder(cluster) / (id + ".json")).c_str()); }
+void remove_route(const state::Cluster& cluster, const std::string& id) { ::unlink((routes_dir(cluster) / (id + ".json")).c_str()); }
 
-void publish_routes(const Cluster& cluster, const TenantTimelineId& id) {
-  const TimelineConfig* timeline = cluster.config.find_timeline(id);
+void publish_routes(const state::Cluster& cluster, const TenantTimelineId& id) {
+  const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
   if (!timeline || !has_routes(cluster)) return;
   publish_timeline(cluster, *cluster.config.find_tenant(id.tenant), *timeline, endpoints_on(cluster, id),
                    pending_work_of(cluster, id.tenant));
 }
 
-void publish_operation(const Cluster& cluster, const Operation& operation) {
+void publish_operation(const state::Cluster& cluster, const Operation& operation) {
   std::set<std::string> branches;
   for (const Endpoint& endpoint : pending_endpoints(operation)) {
     branches.insert(endpoint.branch_id);
-    if (operation.has_failed && !find_endpoint(cluster, endpoint.name)) close_route(cluster, endpoint.id());
+    if (operation.has_failed && !find_endpoint(cluster, endpoint.name)) remove_route(cluster, endpoint.id());
   }
   for (const Step& step : operation.steps) {
     if (step.kind == StepKind::kChangeCatalog) branches.insert(operation.branch_id);
@@ -127,64 +127,64 @@ void publish_operation(const Cluster& cluster, const Operation& operation) {
     for (const TimelineId& timeline : {step.timeline, step.other})
       publish_routes(cluster, {operation.tenant, timeline});
   }
-  const TenantConfig* tenant = cluster.config.find_tenant(operation.tenant);
+  const state::TenantConfig* tenant = cluster.config.find_tenant(operation.tenant);
   if (tenant == nullptr) return;
-  for (const TimelineConfig& timeline : tenant->timelines) {
+  for (const state::TimelineConfig& timeline : tenant->timelines) {
     if (branches.contains(timeline.branch.id)) publish_routes(cluster, {tenant->id, timeline.id});
   }
 }
 
-Status check_route_is_ready(const Cluster& cluster, const std::string& endpoint_id, const Result<Endpoint>& endpoint) {
+Status check_route_is_ready(const state::Cluster& cluster, const std::string& endpoint_id, const Result<Endpoint>& endpoint) {
   if (!endpoint) {
-    const bool has_route = ::access((routes_folder(cluster) / (endpoint_id + ".json")).c_str(), F_OK) == 0;
-    return has_route ? fail(kLocked, "the endpoint is still being created", "Try again later.") : Status();
+    const bool has_route = ::access((routes_dir(cluster) / (endpoint_id + ".json")).c_str(), F_OK) == 0;
+    return has_route ? fail(kObjectLocked, "the endpoint is still being created", "Try again later.") : Status();
   }
   if (!pending_work_of(cluster, endpoint->tenant).replaced.contains(endpoint->timeline)) return {};
-  return fail(kLocked, "the endpoint's branch is being restored", "Try again when the restore has finished.");
+  return fail(kObjectLocked, "the endpoint's branch is being restored", "Try again when the restore has finished.");
 }
 
-void publish_changes(const Cluster& cluster, const StateChanges& changes) {
+void publish_changes(const state::Cluster& cluster, const state::StateChanges& changes) {
   if (!has_routes(cluster)) return;
   for (const auto& [tenant, before, after] : changes.timelines) {
-    if (!after) close_route(cluster, before->branch.id);
+    if (!after) remove_route(cluster, before->branch.id);
     else if (before && (before->branch != after->branch || before->awaits_catalog != after->awaits_catalog))
       publish_routes(cluster, {tenant, after->id});
   }
   for (const TenantId& id : changes.tenants) {
-    const TenantConfig* tenant = cluster.config.find_tenant(id);
+    const state::TenantConfig* tenant = cluster.config.find_tenant(id);
     if (tenant == nullptr) continue;
     const std::vector<Endpoint> endpoints = endpoints_on(cluster, {id, {}});
     const PendingWork pending = pending_work_of(cluster, id);
-    for (const TimelineConfig& timeline : tenant->timelines)
+    for (const state::TimelineConfig& timeline : tenant->timelines)
       publish_timeline(cluster, *tenant, timeline, endpoints, pending);
   }
 }
 
-Status publish_all_routes(const Cluster& cluster) {
-  HELIUM_TRY(make_routes_folder(cluster));
+Status publish_all_routes(const state::Cluster& cluster) {
+  HELIUM_TRY(make_routes_dir(cluster));
   const std::vector<Endpoint> endpoints = load_endpoints(cluster);
-  std::set<std::string> known;
-  for (const Endpoint& endpoint : endpoints) known.insert(endpoint.id());
-  for (const TenantConfig& tenant : cluster.config.tenants) {
+  std::set<std::string> known_ids;
+  for (const Endpoint& endpoint : endpoints) known_ids.insert(endpoint.id());
+  for (const state::TenantConfig& tenant : cluster.config.tenants) {
     const PendingWork pending = pending_work_of(cluster, tenant.id);
-    for (const Endpoint& endpoint : pending.endpoints) known.insert(endpoint.id());
-    for (const TimelineConfig& timeline : tenant.timelines) {
-      known.insert(timeline.branch.id);
+    for (const Endpoint& endpoint : pending.endpoints) known_ids.insert(endpoint.id());
+    for (const state::TimelineConfig& timeline : tenant.timelines) {
+      known_ids.insert(timeline.branch.id);
       publish_timeline(cluster, tenant, timeline, endpoints, pending);
     }
   }
   std::error_code error;
-  for (fs::directory_iterator entry(routes_folder(cluster), error), end; !error && entry != end; entry.increment(error)) {
-    if (const std::string id = entry->path().stem(); !known.contains(id)) close_route(cluster, id);
+  for (fs::directory_iterator entry(routes_dir(cluster), error), end; !error && entry != end; entry.increment(error)) {
+    if (const std::string id = entry->path().stem(); !known_ids.contains(id)) remove_route(cluster, id);
   }
   return {};
 }
 
-Result<Fd> listen_for_wakes(const Cluster& cluster) {
-  HELIUM_TRY(make_routes_folder(cluster));
-  HELIUM_ASSIGN(const Fd folder, open_file(routes_folder(cluster), O_PATH));
-  HELIUM_ASSIGN(Fd listener, listen_in(folder, wire::kWakeSocket));
-  if (::fchmodat(folder.get(), wire::kWakeSocket, 0666, 0) != 0) return fail_errno("set the permissions of the wake socket", errno);
+Result<Fd> listen_for_wakes(const state::Cluster& cluster) {
+  HELIUM_TRY(make_routes_dir(cluster));
+  HELIUM_ASSIGN(const Fd dir, open_file(routes_dir(cluster), O_PATH));
+  HELIUM_ASSIGN(Fd listener, listen_in(dir, wire::kWakeSocket));
+  if (::fchmodat(dir.get(), wire::kWakeSocket, 0666, 0) != 0) return fail_errno("set the permissions of the wake socket", errno);
   return listener;
 }
 

@@ -11,20 +11,20 @@
 namespace helium::control {
 
 // Updates the routes that a commit affects. Meant to be installed as Cluster::on_change.
-void publish_changes(const Cluster& cluster, const StateChanges& changes);
+void publish_changes(const state::Cluster& cluster, const state::StateChanges& changes);
 // Updates the routes of the timeline's branch and of its endpoints.
-void publish_routes(const Cluster& cluster, const TenantTimelineId& id);
+void publish_routes(const state::Cluster& cluster, const TenantTimelineId& id);
 // Updates the routes that depend on the operation's remaining steps (pending_work.h). Call when the operation has been
 // stored for the first time, and when it has ended.
-void publish_operation(const Cluster& cluster, const Operation& operation);
+void publish_operation(const state::Cluster& cluster, const Operation& operation);
 // Returns kLocked if clients of this endpoint must wait for an operation, because the endpoint is not registered yet or
 // its branch is about to be restored. Needs no lock.
-Status check_route_is_ready(const Cluster& cluster, const std::string& endpoint_id, const Result<Endpoint>& endpoint);
+Status check_route_is_ready(const state::Cluster& cluster, const std::string& endpoint_id, const Result<Endpoint>& endpoint);
 // Removes the route of an endpoint or branch, so that the proxy rejects its new clients.
-void close_route(const Cluster& cluster, const std::string& id);
+void remove_route(const state::Cluster& cluster, const std::string& id);
 // Rewrites all routes that have changed, and removes those whose endpoint or branch no longer exists.
-Status publish_all_routes(const Cluster& cluster);
+Status publish_all_routes(const state::Cluster& cluster);
 // Listens on the socket in the routes directory to which the proxy sends wake requests. Needs no lock.
-Result<Fd> listen_for_wakes(const Cluster& cluster);
+Result<Fd> listen_for_wakes(const state::Cluster& cluster);
 
 }  // namespace helium::control

@@ -22,9 +22,9 @@ double setting_amount(const std::string& value, double unit) {
 
 double estimate_shared_memory(const std::map<std::string, std::string>& settings) {
   constexpr double kPageBytes = 8192, kProcessBytes = 16384, kLockBytes = 400;
-  const auto amount = [&](const std::string& name, double otherwise, double unit = 1) {
+  const auto amount = [&](const std::string& name, double default_value, double unit = 1) {
     const double value = settings.contains(name) ? setting_amount(settings.at(name), unit) : 0;
-    return value > 0 ? value : otherwise;
+    return value > 0 ? value : default_value;
   };
   double buffers = 0;
   for (const auto& [name, value] : settings) {

@@ -9,7 +9,7 @@
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/old_primaries.h"
 #include "control/core/storage_errors.h"
-#include "control/core/operations/turn.h"
+#include "control/core/operations/named_lock.h"
 #include "control/core/usage.h"
 #include "control/clients/pageserver_call.h"
 #include "control/clients/timelines.h"
@@ -17,45 +17,45 @@
 namespace helium::control {
 namespace {
 
-constexpr Timeout kSuspendPatience = std::chrono::seconds(30), kWakePatience = std::chrono::seconds(25);
+constexpr Timeout kSuspendTimeout = std::chrono::seconds(30), kWakeTimeout = std::chrono::seconds(25);
 
 // A failpoint for tests, selected by values like HELIUM_CONTROL_DIES_AT="before swap" or "after start".
-void may_die(std::string_view when, StepKind kind) {
+void maybe_crash(std::string_view when, StepKind kind) {
   static const Failpoint failpoint("HELIUM_CONTROL_DIES_AT");
   failpoint.hit(fmt::format("{} {}", when, step_name(kind)));
 }
 
 // Creates the timeline if it is unfinished. The slow request to the pageserver runs without the cluster lock.
-Result<Lsn> ensure_timeline(Cluster& cluster, const TenantTimelineId& id) {
-  const TimelineConfig* timeline = cluster.config.find_timeline(id);
+Result<Lsn> ensure_timeline(state::Cluster& cluster, const TenantTimelineId& id) {
+  const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
   if (timeline == nullptr || !timeline->creation) return Lsn();
-  HELIUM_ASSIGN(const PageserverTimeline made,
-                create_at_pageserver(cluster.config, *cluster.config.find_tenant(id.tenant), *timeline));
+  HELIUM_ASSIGN(const clients::PageserverTimeline created,
+                clients::create_at_pageserver(cluster.config, *cluster.config.find_tenant(id.tenant), *timeline));
   if (!timeline->ancestor_id)
-    HELIUM_TRY(cluster.update([&](ClusterConfig&) { return finish_creation(cluster, id.tenant, id.timeline); }));
-  return made.start_lsn;
+    HELIUM_TRY(cluster.update([&](state::ClusterConfig&) { return clients::finish_creation(cluster, id.tenant, id.timeline); }));
+  return created.start_lsn;
 }
 
 // Stops the computes, escalating from a fast stop to an immediate stop to SIGKILL. Without a majority of safekeepers, a
 // compute cannot write its final WAL record, and it is safe to stop without it. A frozen compute must not block its
 // branch.
-Status end_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoints) {
-  const bool can_commit = endpoints.empty() || check_safekeeper_majority(cluster.config);
-  if (can_commit && stop_computes(cluster, endpoints, StopMode::kFast, kSuspendPatience)) return {};
-  Status ended = stop_computes(cluster, endpoints, StopMode::kImmediate, kSuspendPatience / 3);
+Status force_stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+  const bool can_commit = endpoints.empty() || clients::check_safekeeper_majority(cluster.config);
+  if (can_commit && stop_computes(cluster, endpoints, node::StopMode::kFast, kSuspendTimeout)) return {};
+  Status stopped = stop_computes(cluster, endpoints, node::StopMode::kImmediate, kSuspendTimeout / 3);
   for (const Endpoint& endpoint : endpoints) {
-    if (!ended) kill_postgres_of(cluster, endpoint);
-    if (!ended) signal_daemon(cluster.endpoint_files(endpoint.name).pid_file, SIGKILL);
+    if (!stopped) kill_postgres_of(cluster, endpoint);
+    if (!stopped) process::signal_daemon(cluster.endpoint_files(endpoint.name).pid_file, SIGKILL);
   }
-  return ended;
+  return stopped;
 }
 
 // Stops and destroys endpoints. The caller must already have made it impossible to start them.
-Status remove_endpoints(Cluster& cluster, const std::vector<Endpoint>& endpoints) {
-  for (const Endpoint& endpoint : endpoints) (void)remember_catalog(cluster, endpoint);
-  HELIUM_TRY(end_computes(cluster, endpoints));
+Status remove_endpoints(state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+  for (const Endpoint& endpoint : endpoints) (void)save_observed_catalog(cluster, endpoint);
+  HELIUM_TRY(force_stop_computes(cluster, endpoints));
   for (const Endpoint& endpoint : endpoints) {
-    HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
     if (find_endpoint(cluster, endpoint.name).value_or(endpoint).branch_id == endpoint.branch_id)
       HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
@@ -63,56 +63,56 @@ Status remove_endpoints(Cluster& cluster, const std::vector<Endpoint>& endpoints
   return {};
 }
 
-Status put_endpoint(Cluster& cluster, const std::string& registration) {
-  HELIUM_ASSIGN(Endpoint wanted, decode_endpoint(registration));
+Status put_endpoint(state::Cluster& cluster, const std::string& registration) {
+  HELIUM_ASSIGN(Endpoint requested, decode_endpoint(registration));
   {
-    HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
-    if (Result<Endpoint> present = find_endpoint(cluster, wanted.name)) {
-      if (present->branch_id != wanted.branch_id)
-        return fail(ErrorCode::kExists, fmt::format("endpoint name '{}' is now used on another branch", wanted.name));
-      present->service = wanted.service;
-      present->settings = wanted.settings;
-      wanted = *present;
+    if (Result<Endpoint> existing = find_endpoint(cluster, requested.name)) {
+      if (existing->branch_id != requested.branch_id)
+        return fail(ErrorCode::kExists, fmt::format("endpoint name '{}' is now used on another branch", requested.name));
+      existing->api_settings = requested.api_settings;
+      existing->settings = requested.settings;
+      requested = *existing;
     } else {
-      wanted.wanted = wanted.ports_are_chosen = false;
-      HELIUM_ASSIGN(std::tie(wanted.pg_port, wanted.http_port), choose_endpoint_ports(cluster));
+      requested.autostart = requested.has_fixed_ports = false;
+      HELIUM_ASSIGN(std::tie(requested.pg_port, requested.http_port), choose_endpoint_ports(cluster));
     }
-    HELIUM_TRY(store_endpoint(cluster, wanted, cluster.identity()));
+    HELIUM_TRY(store_endpoint(cluster, requested, cluster.identity()));
   }
-  return wanted.service.is_disabled ? Status() : tell_suspend_timeout(cluster, wanted);
+  return requested.api_settings.is_disabled ? Status() : send_suspend_timeout(cluster, requested);
 }
 
-Status suspend_endpoint(Cluster& cluster, const Endpoint& endpoint) {
+Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
   const std::vector<Endpoint> running = running_among(cluster, {endpoint});
-  if (endpoint.writes() && compute_state(cluster, endpoint) == ComputeState::kRunning) (void)sync_catalog(cluster, endpoint);
+  if (endpoint.is_primary() && compute_state(cluster, endpoint) == ComputeState::kRunning) (void)sync_catalog(cluster, endpoint);
   // First request that the agent suspends itself. Unless it is busy, it then saves a copy of its roles, so that
   // unauthenticated clients cannot wake it.
   if (find_compute(cluster, endpoint)) (void)call_agent(cluster, endpoint, "POST", "/v1/sleep", "", std::chrono::seconds(5));
-  HELIUM_TRY(end_computes(cluster, {endpoint}));
-  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(force_stop_computes(cluster, {endpoint}));
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  if (!find_compute(cluster, endpoint)) HELIUM_TRY(no_longer_want(cluster, endpoint.name));
+  if (!find_compute(cluster, endpoint)) HELIUM_TRY(clear_autostart(cluster, endpoint.name));
   return check_stopped_cleanly(cluster, running);
 }
 
 // Sessions at a point in time were admitted by the primary, so they end when the primary is disabled.
-Status end_points_in_time(const Cluster& cluster, const Endpoint& disabled) {
+Status stop_point_in_time_endpoints(const state::Cluster& cluster, const Endpoint& disabled) {
   std::vector<Endpoint> points = endpoints_on(cluster, {disabled.tenant, disabled.timeline});
-  std::erase_if(points, [](const Endpoint& each) { return !each.is_for_proxy; });
-  return end_computes(cluster, points);
+  std::erase_if(points, [](const Endpoint& each) { return !each.is_point_in_time; });
+  return force_stop_computes(cluster, points);
 }
 
 // Returns the LSN that the agent reports: what a primary has committed, or what a standby has replayed.
-Result<Lsn> reported_lsn(const Cluster& cluster, const Endpoint& endpoint) {
-  HELIUM_ASSIGN(const std::string body, ask_compute(cluster, endpoint));
+Result<Lsn> reported_lsn(const state::Cluster& cluster, const Endpoint& endpoint) {
+  HELIUM_ASSIGN(const std::string body, fetch_agent_status(cluster, endpoint));
   nlohmann::json status = nlohmann::json::parse(body, nullptr, false);
   return parse_lsn(status.is_object() && status["lsn"].is_string() ? status["lsn"].get<std::string>() : "");
 }
 
 // A running standby refuses a new password until it has replayed it. The wait is bounded, because a standby may be
 // paused or delayed on purpose.
-void wait_for_standbys(const Cluster& cluster, const Endpoint& primary) {
+void wait_for_standbys(const state::Cluster& cluster, const Endpoint& primary) {
   constexpr Timeout kReplayTimeout = std::chrono::seconds(5), kReplayPoll{10};
   std::vector<Endpoint> standbys = endpoints_on(cluster, {primary.tenant, primary.timeline});
   std::erase_if(standbys, [&](const Endpoint& each) {
@@ -128,15 +128,15 @@ void wait_for_standbys(const Cluster& cluster, const Endpoint& primary) {
   }
 }
 
-Status perform_at_endpoint(Cluster& cluster, const TenantId& tenant, const Step& step) {
+Status perform_at_endpoint(state::Cluster& cluster, const TenantId& tenant, const Step& step) {
   const Result<Endpoint> endpoint = find_endpoint(cluster, step.endpoint);
-  const bool is_there = endpoint && endpoint->tenant == tenant;
+  const bool exists = endpoint && endpoint->tenant == tenant;
   const bool stops = step.kind == StepKind::kSuspend || step.kind == StepKind::kRemoveEndpoint;
-  if (stops && is_there && endpoint->writes() && endpoint->service.is_disabled)
-    HELIUM_TRY(end_points_in_time(cluster, *endpoint));
-  if (step.kind == StepKind::kSuspend) return is_there ? suspend_endpoint(cluster, *endpoint) : Status();
-  if (step.kind == StepKind::kRemoveEndpoint) return is_there ? remove_endpoints(cluster, {*endpoint}) : Status();
-  if (!is_there) return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' no longer exists", step.endpoint));
+  if (stops && exists && endpoint->is_primary() && endpoint->api_settings.is_disabled)
+    HELIUM_TRY(stop_point_in_time_endpoints(cluster, *endpoint));
+  if (step.kind == StepKind::kSuspend) return exists ? suspend_endpoint(cluster, *endpoint) : Status();
+  if (step.kind == StepKind::kRemoveEndpoint) return exists ? remove_endpoints(cluster, {*endpoint}) : Status();
+  if (!exists) return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' no longer exists", step.endpoint));
   HELIUM_TRY(wake_endpoint(cluster, step.endpoint));
   if (step.kind == StepKind::kStart) return {};
   HELIUM_ASSIGN(const CatalogChange change, decode_change(step.input));
@@ -145,28 +145,28 @@ Status perform_at_endpoint(Cluster& cluster, const TenantId& tenant, const Step&
   Status changed = sync_catalog(cluster, running, change);
   if (changed) wait_for_standbys(cluster, running);
   // This error is PostgreSQL's. It is shown in full, because names of the tenant's objects may look like paths.
-  if (!changed && changed.error().code == ErrorCode::kExists) return fail(with_public_code(kConflict, changed.error()));
-  return made_public(std::move(changed));
+  if (!changed && changed.error().code == ErrorCode::kExists) return fail(with_public_code(kObjectConflict, changed.error()));
+  return make_public(std::move(changed));
 }
 
-Status perform_plain_step(Cluster& cluster, const TenantTimelineId& id, const Step& step) {
+Status perform_plain_step(state::Cluster& cluster, const TenantTimelineId& id, const Step& step) {
   switch (step.kind) {
     case StepKind::kClose:
     case StepKind::kSwap: return {};
     case StepKind::kStopEndpoints: {
       std::vector<Endpoint> endpoints = endpoints_on(cluster, id);
       std::erase_if(endpoints,
-                    [](const Endpoint& each) { return each.mode == EndpointMode::kStatic && !each.is_for_proxy; });
-      return end_computes(cluster, endpoints);
+                    [](const Endpoint& each) { return each.mode == EndpointMode::kStatic && !each.is_point_in_time; });
+      return force_stop_computes(cluster, endpoints);
     }
     case StepKind::kRemoveEndpoints: return remove_endpoints(cluster, endpoints_on(cluster, id));
     case StepKind::kPurge: {
-      const auto gone =
-          call_pageserver(cluster.config, "DELETE", id.timeline.is_valid() ? timeline_path(id) : tenant_path(id.tenant));
-      return gone || gone.error().code == ErrorCode::kNotFound ? Status() : fail(gone.error());
+      const auto deleted =
+          clients::call_pageserver(cluster.config, "DELETE", id.timeline.is_valid() ? clients::timeline_path(id) : clients::tenant_path(id.tenant));
+      return deleted || deleted.error().code == ErrorCode::kNotFound ? Status() : fail(deleted.error());
     }
     case StepKind::kConfigure:
-      HELIUM_TRY(call_pageserver(cluster.config, "PUT", tenant_path(id.tenant) + "/config",
+      HELIUM_TRY(clients::call_pageserver(cluster.config, "PUT", clients::tenant_path(id.tenant) + "/config",
                                  nlohmann::json::parse(step.input, nullptr, false)));
       return {};
     case StepKind::kPutEndpoint: return put_endpoint(cluster, step.input);
@@ -180,43 +180,43 @@ std::string recovery_id(const TenantTimelineId& id) {
 
 }  // namespace
 
-Result<Lsn> perform_step(Cluster& cluster, const Operation& operation) {
+Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation) {
   const Step& step = operation.steps.at(operation.next_step);
   const TenantTimelineId id{operation.tenant, step.timeline};
-  may_die("before", step.kind);
+  maybe_crash("before", step.kind);
   Result<Lsn> outcome;
   if (step.kind == StepKind::kCreateTimeline) outcome = ensure_timeline(cluster, id);
   else HELIUM_TRY(diagnose_outage(cluster.config, id.tenant, perform_plain_step(cluster, id, step)));
-  may_die("after", step.kind);
+  maybe_crash("after", step.kind);
   return diagnose_outage(cluster.config, id.tenant, std::move(outcome));
 }
 
-Status wake_endpoint(Cluster& cluster, const std::string& name) {
-  const Turn turn("start " + name, kWakePatience);
-  if (!turn) return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", name));
+Status wake_endpoint(state::Cluster& cluster, const std::string& name) {
+  const NamedLock named_lock("start " + name, kWakeTimeout);
+  if (!named_lock) return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", name));
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const Endpoint endpoint, find_endpoint(cluster, name));
   HELIUM_TRY(check_may_start(cluster, endpoint));
-  const bool awaits = awaits_catalog(cluster, endpoint);
-  if (awaits && !endpoint.writes()) {
-    const std::vector<Endpoint> all = endpoints_on(cluster, {endpoint.tenant, endpoint.timeline});
-    const Endpoint* primary = primary_among(all, endpoint.timeline);
+  const bool is_catalog_pending = awaits_catalog(cluster, endpoint);
+  if (is_catalog_pending && !endpoint.is_primary()) {
+    const std::vector<Endpoint> endpoints = endpoints_on(cluster, {endpoint.tenant, endpoint.timeline});
+    const Endpoint* primary = primary_among(endpoints, endpoint.timeline);
     if (primary == nullptr)
       return fail(kNotAllowed, "a read replica cannot start until this branch has had a read-write endpoint",
                   "Create one, then connect again.");
     HELIUM_TRY(wake_endpoint(cluster, primary->name));
   }
   const ComputeState state = compute_state(cluster, endpoint);
-  if (state == ComputeState::kRunning && !awaits) return {};
+  if (state == ComputeState::kRunning && !is_catalog_pending) return {};
   HELIUM_TRY(diagnose_outage(cluster.config, endpoint.tenant, check_quota(cluster, endpoint)));
-  const bool ends = state == ComputeState::kStopping || state == ComputeState::kFailed;
-  if (ends && !wait_until_stopped(cluster.endpoint_files(name).pid_file, kWakePatience))
+  const bool is_exiting = state == ComputeState::kStopping || state == ComputeState::kFailed;
+  if (is_exiting && !process::wait_until_stopped(cluster.endpoint_files(name).pid_file, kWakeTimeout))
     return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to stop", name));
-  Status started = start_one_endpoint(cluster, name, WhenServed::kRefuse);
+  Status started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse);
   // Retry once. An agent that has stopped responding looks like one that is still starting, and an agent may be killed
   // during its start.
   if (!started && started.error().code == ErrorCode::kInternal)
-    started = start_one_endpoint(cluster, name, WhenServed::kRefuse);
+    started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse);
   return diagnose_outage(cluster.config, endpoint.tenant, std::move(started));
 }
 
@@ -224,19 +224,19 @@ Step put_endpoint_step(const Endpoint& endpoint) {
   return {.kind = StepKind::kPutEndpoint, .endpoint = endpoint.name, .input = encode_endpoint(endpoint, {}, {}, {})};
 }
 
-void remember_endpoints(Cluster& cluster, const TenantTimelineId& id) {
+void save_endpoints_for_recovery(state::Cluster& cluster, const TenantTimelineId& id) {
   std::vector<std::string> registrations;
   for (const Endpoint& endpoint : endpoints_on(cluster, id)) registrations.push_back(put_endpoint_step(endpoint).input);
-  cluster.stage({kRemovedEndpointsKind, recovery_id(id), to_string(id.tenant), json_text(registrations)});
+  cluster.stage({state::kRemovedEndpointsKind, recovery_id(id), to_string(id.tenant), json_text(registrations)});
 }
 
-Status recover_endpoints(Cluster& cluster, const TenantTimelineId& id, Operation& operation) {
-  HELIUM_ASSIGN(const auto registrations, load_document<std::vector<std::string>>(cluster, kRemovedEndpointsKind, recovery_id(id)));
+Status recover_endpoints(state::Cluster& cluster, const TenantTimelineId& id, Operation& operation) {
+  HELIUM_ASSIGN(const auto registrations, load_document<std::vector<std::string>>(cluster, state::kRemovedEndpointsKind, recovery_id(id)));
   for (const std::string& registration : registrations) {
     HELIUM_ASSIGN(const Endpoint endpoint, decode_endpoint(registration));
     if (!find_endpoint(cluster, endpoint.name)) operation.steps.push_back(put_endpoint_step(endpoint));
   }
-  cluster.stage({kRemovedEndpointsKind, recovery_id(id)});
+  cluster.stage({state::kRemovedEndpointsKind, recovery_id(id)});
   return {};
 }
 

@@ -7,20 +7,20 @@
 
 namespace helium::control {
 
-// Performs the operation's next step. Pass the result to conclude_step().
-Result<Lsn> perform_step(Cluster& cluster, const Operation& operation);
+// Performs the operation's next step. Pass the result to apply_step_outcome().
+Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation);
 
 // Starts the endpoint if necessary, and returns when it accepts connections with the passwords that the API reports. If
 // several threads call this at once, only one starts the endpoint.
-Status wake_endpoint(Cluster& cluster, const std::string& name);
+Status wake_endpoint(state::Cluster& cluster, const std::string& name);
 
 // Returns the step that creates or updates the endpoint's registration. Ports are assigned when the step is performed.
 Step put_endpoint_step(const Endpoint& endpoint);
 // Stages the registrations of a timeline's endpoints, or of the project's if `id` has no timeline. A deletion removes
 // the endpoints with their ports and caches, and recover_endpoints() recreates them under the same ids. Call it while
 // submitting the deletion, so that both are in one commit.
-void remember_endpoints(Cluster& cluster, const TenantTimelineId& id);
+void save_endpoints_for_recovery(state::Cluster& cluster, const TenantTimelineId& id);
 // Adds a step to `operation` for each saved endpoint that does not exist. Call it while submitting the recovery.
-Status recover_endpoints(Cluster& cluster, const TenantTimelineId& id, Operation& operation);
+Status recover_endpoints(state::Cluster& cluster, const TenantTimelineId& id, Operation& operation);
 
 }  // namespace helium::control

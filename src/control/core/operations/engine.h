@@ -14,31 +14,31 @@
 namespace helium::control {
 
 // read_clocks() returns the current wall-clock time and running time. advance_running_time() adds to the latter.
-Result<Instant> read_clocks(const Cluster& cluster);
-Status advance_running_time(const Cluster& cluster, Timeout by);
+Result<state::Instant> read_clocks(const state::Cluster& cluster);
+Status advance_running_time(const state::Cluster& cluster, Timeout elapsed);
 
 class Engine {
  public:
   // Returns an up-to-date Cluster for the calling thread's exclusive use. The objects are pooled, so refreshing one
   // reads only what has changed.
-  Result<std::shared_ptr<Cluster>> borrow_cluster();
+  Result<std::shared_ptr<state::Cluster>> borrow_cluster();
 
   // submit() calls `plan` under the cluster lock to modify the loaded cluster and fill in the operation. It then
   // stores both and starts the steps. If an operation with the same id already exists, submit() returns that one
   // instead.
-  using Order = std::function<Status(Operation&, Instant now)>;
-  Result<Operation> submit(Cluster& cluster, Operation operation, const Order& order);
+  using Planner = std::function<Status(Operation&, state::Instant now)>;
+  Result<Operation> submit(state::Cluster& cluster, Operation operation, const Planner& plan);
   // Waits until the operation ends or the timeout passes, and returns its state at that time.
-  Result<Operation> await(const Cluster& cluster, const Operation& operation, Timeout patience);
+  Result<Operation> await(const state::Cluster& cluster, const Operation& operation, Timeout timeout);
 
   // Resumes the operations that earlier processes left open. Call it once, before any submit().
-  Status resume(const Cluster& cluster);
+  Status resume(const state::Cluster& cluster);
   // Retries the operations whose backoff has ended. A backoff does not occupy a thread, so it delays no other
   // operation.
   void retry_due();
   // Starts the endpoint in the background before its first client connects, unless too many such starts are in
   // progress.
-  void start_soon(const std::string& endpoint);
+  void start_in_background(const std::string& endpoint);
 
   struct Counts {
     uint64_t open = 0, finished = 0, failed = 0, retries = 0;
@@ -47,30 +47,30 @@ class Engine {
 
  private:
   struct Job {
-    std::promise<Operation> end;
-    std::shared_future<Operation> ended = end.get_future().share();
+    std::promise<Operation> promise;
+    std::shared_future<Operation> future = promise.get_future().share();
   };
-  void begin(const Operation& operation);
+  void schedule(const Operation& operation);
   void run(Operation operation);
   // The outcome of a performed step. The step's thread waits until it or another thread has committed it.
-  struct Conclusion {
+  struct StepResult {
     Operation operation;
     Result<Lsn> outcome;
     std::optional<Status> stored = {};  // The result of the commit. Set while holding Engine::mutex_.
   };
-  Status take_step(Operation& operation);
-  void store_conclusions(Cluster& cluster);
+  Status run_step(Operation& operation);
+  void store_step_results(state::Cluster& cluster);
 
   Mutex mutex_;
   CondVar commit_ended_;
-  std::vector<Conclusion*> unstored_ GUARDED_BY(mutex_);
+  std::vector<StepResult*> unstored_ GUARDED_BY(mutex_);
   bool is_storing_ GUARDED_BY(mutex_) = false;  // True while one thread commits the outcomes of all waiting threads.
-  std::vector<std::unique_ptr<Cluster>> idle_clusters_ GUARDED_BY(mutex_);
+  std::vector<std::unique_ptr<state::Cluster>> idle_clusters_ GUARDED_BY(mutex_);
   std::map<std::string, Job> jobs_ GUARDED_BY(mutex_);  // The open operations, by id.
   // The operations that wait for a retry, by the end of their backoff.
-  std::multimap<std::chrono::steady_clock::time_point, Operation> paused_ GUARDED_BY(mutex_);
+  std::multimap<std::chrono::steady_clock::time_point, Operation> retry_queue_ GUARDED_BY(mutex_);
   Counts counts_ GUARDED_BY(mutex_);
-  std::atomic<unsigned> early_starts_ = 0;
+  std::atomic<unsigned> background_starts_ = 0;
   ThreadPool workers_{64};
 };
 

@@ -16,13 +16,13 @@
 
 namespace helium::control {
 
-Status migrate_tenant(Cluster& cluster, TenantId tenant, uint64_t to);
+Status migrate_tenant(state::Cluster& cluster, TenantId tenant, uint64_t target);
 
 // Resumes the interrupted migrations.
-Status finish_migrations(Cluster& cluster);
+Status finish_migrations(state::Cluster& cluster);
 
 // Performs step 6 at all pageservers that respond. If one refuses, prints the error and retries on the next call. The
 // caller must hold the cluster lock.
-Status forget_moved_tenants(Cluster& cluster);
+Status clean_up_moved_tenants(state::Cluster& cluster);
 
 }  // namespace helium::control

@@ -11,20 +11,20 @@
 namespace helium::control {
 namespace {
 
-constexpr int kFailuresOfAWish = 20;  // About 30 s of retries.
+constexpr int kStepFailuresMax = 20;  // About 30 s of retries.
 
 // Returns true if the step should not be retried. Starts and catalog changes have a retry limit, because their caller
 // would not expect them to happen hours later. Steps that change a branch have none, because they must complete.
-bool gives_up(const Operation& operation, StepKind kind, const Error& error) {
+bool is_permanent_failure(const Operation& operation, StepKind kind, const Error& error) {
   if (kind == StepKind::kStart || kind == StepKind::kChangeCatalog)
-    return !is_passing(error) || operation.failures >= kFailuresOfAWish;
+    return !is_retryable(error) || operation.failures >= kStepFailuresMax;
   return (kind == StepKind::kCreateTimeline || kind == StepKind::kPutEndpoint || kind == StepKind::kConfigure) &&
-         !is_passing(error);
+         !is_retryable(error);
 }
 
 // Marks a failed creation for purging instead of dropping it, because an earlier attempt whose response was lost may
 // have created the timeline.
-void abandon_creation(TenantConfig& tenant, TimelineConfig& timeline, Instant now) {
+void abandon_creation(state::TenantConfig& tenant, state::TimelineConfig& timeline, state::Instant now) {
   timeline.creation.reset();
   mark_deleted(tenant, timeline, now);
   timeline.branch.is_purging = true;
@@ -33,24 +33,24 @@ void abandon_creation(TenantConfig& tenant, TimelineConfig& timeline, Instant no
   tenant.project.is_purging = true;
 }
 
-void swap_branches(TenantConfig& tenant, TimelineConfig& old, TimelineConfig& fresh, Instant now) {
-  for (TimelineConfig& each : tenant.timelines) {  // Children stay with the old timeline.
-    if (each.parent_name == old.branch_name) each.parent_name = fresh.branch_name;
+void swap_branches(state::TenantConfig& tenant, state::TimelineConfig& old_timeline, state::TimelineConfig& new_timeline, state::Instant now) {
+  for (state::TimelineConfig& each : tenant.timelines) {  // Children stay with the old timeline.
+    if (each.parent_name == old_timeline.branch_name) each.parent_name = new_timeline.branch_name;
   }
-  std::swap(old.branch, fresh.branch);
-  std::swap(old.branch_name, fresh.branch_name);
-  old.branch.is_closed = fresh.branch.is_closed = false;
-  fresh.branch.reset_at = fresh.branch.updated_at = now.at;
-  if (old.branch.deleted) old.branch.deleted = now;
+  std::swap(old_timeline.branch, new_timeline.branch);
+  std::swap(old_timeline.branch_name, new_timeline.branch_name);
+  old_timeline.branch.is_closed = new_timeline.branch.is_closed = false;
+  new_timeline.branch.reset_at = new_timeline.branch.updated_at = now.at;
+  if (old_timeline.branch.deleted) old_timeline.branch.deleted = now;
 }
 
-void forget_purged(ClusterConfig& config, TenantConfig& tenant, const TimelineId& only) {
-  std::erase_if(tenant.timelines, [&](const TimelineConfig& each) {
+void remove_purged(state::ClusterConfig& config, state::TenantConfig& tenant, const TimelineId& only) {
+  std::erase_if(tenant.timelines, [&](const state::TimelineConfig& each) {
     if (only.is_valid() && each.id != only) return false;
     if (!each.members.empty()) config.deletions.push_back({tenant.id, each.id});
     return true;
   });
-  if (!only.is_valid()) config.forget_tenant(tenant.id);
+  if (!only.is_valid()) config.remove_tenant(tenant.id);
 }
 
 }  // namespace
@@ -61,25 +61,25 @@ std::string_view step_name(StepKind kind) {
   return kNames[static_cast<size_t>(kind)];
 }
 
-Status check_no_conflict(const Operation& wanted, const std::vector<Operation>& open) {
+Status check_no_conflict(const Operation& operation, const std::vector<Operation>& open) {
   const auto excludes = [](const Operation& one, const Operation& other) {
     return std::ranges::any_of(one.holds, [&](const std::string& id) {
       return id == to_string(other.tenant) || other.holds.contains(id) || other.shares.contains(id);
     });
   };
   for (const Operation& other : open) {
-    if (other.tenant != wanted.tenant || (!excludes(wanted, other) && !excludes(other, wanted))) continue;
+    if (other.tenant != operation.tenant || (!excludes(operation, other) && !excludes(other, operation))) continue;
     const std::string last_error = other.error.message.empty() ? "" : "; its last error: " + public_message(other.error);
-    return fail(kLocked, fmt::format("conflicting operation {} ({}) is not finished{}", other.id, other.action, last_error),
+    return fail(kObjectLocked, fmt::format("conflicting operation {} ({}) is not finished{}", other.id, other.action, last_error),
                 "Try again when it has finished.");
   }
   return {};
 }
 
-void conclude_step(ClusterConfig& config, Operation& operation, const Result<Lsn>& outcome, Instant now) {
+void apply_step_outcome(state::ClusterConfig& config, Operation& operation, const Result<Lsn>& outcome, state::Instant now) {
   const Step& step = operation.steps.at(operation.next_step);
-  TenantConfig* tenant = config.find_tenant(operation.tenant);
-  TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(step.timeline);
+  state::TenantConfig* tenant = config.find_tenant(operation.tenant);
+  state::TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(step.timeline);
   operation.updated_at = now.at;
   // An unclean stop completes its step. The operation continues, and keeps the error for its client.
   const bool is_unclean_stop = !outcome && step.kind == StepKind::kSuspend && outcome.error().code == kUncleanStop;
@@ -94,7 +94,7 @@ void conclude_step(ClusterConfig& config, Operation& operation, const Result<Lsn
   // A command may have finished a creation meanwhile.
   if (!outcome && !is_unclean_stop && (!creates || timeline->creation)) {
     ++operation.failures;
-    operation.has_failed = gives_up(operation, step.kind, outcome.error());
+    operation.has_failed = is_permanent_failure(operation, step.kind, outcome.error());
     if (operation.has_failed && creates) abandon_creation(*tenant, *timeline, now);
     return;
   }
@@ -102,9 +102,9 @@ void conclude_step(ClusterConfig& config, Operation& operation, const Result<Lsn
   if (creates && std::exchange(timeline->creation, std::nullopt)) timeline->start_lsn = *outcome;
   if (step.kind == StepKind::kClose) timeline->branch.is_closed = true;
   if (step.kind == StepKind::kSwap) swap_branches(*tenant, *timeline, *tenant->find_timeline(step.other), now);
-  if (step.kind == StepKind::kPurge) forget_purged(config, *tenant, step.timeline);
+  if (step.kind == StepKind::kPurge) remove_purged(config, *tenant, step.timeline);
 }
 
-Timeout retry_pause(const Operation& operation) { return Backoff(Timeout(50), Timeout(2000)).at(operation.failures); }
+Timeout retry_backoff(const Operation& operation) { return Backoff(Timeout(50), Timeout(2000)).at(operation.failures); }
 
 }  // namespace helium::control

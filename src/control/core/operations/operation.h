@@ -1,16 +1,14 @@
 // An operation is an accepted request together with the steps that execute it. This file does no I/O.
 //
 // The operation and the ids that it will use are stored in the same commit as the request's state change, before any
-// side effect. Each step then consists of a repeatable side effect, conclude_step(), and a commit. After a crash, the
+// side effect. Each step then consists of a repeatable side effect, apply_step_outcome(), and a commit. After a crash, the
 // next process resumes at `next_step`.
 #pragma once
 
 #include "control/state/config.h"
-#include "control/core/refusals.h"
+#include "control/core/error_codes.h"
 
 namespace helium::control {
-
-using namespace cluster;
 
 enum class StepKind {
   kCreateTimeline,   // Creates the timeline at the pageserver, and a project's first one also at the safekeepers.
@@ -48,18 +46,18 @@ struct Operation {
   int failures = 0;
   bool has_failed = false;  // True after a permanent failure.
   Error error;              // The most recent error.
-  UnixMillis created_at = 0, updated_at = 0;
+  state::UnixMillis created_at = 0, updated_at = 0;
 
   bool is_open() const { return !has_failed && next_step < steps.size(); }
 };
 
 // Returns kLocked, naming the other operation, if `operation` conflicts with an open one.
-Status check_no_conflict(const Operation& wanted, const std::vector<Operation>& open);
+Status check_no_conflict(const Operation& operation, const std::vector<Operation>& open);
 
 // Applies the outcome of the next step's side effect to `config` and `operation`. The LSN in `outcome` is the start of
 // a newly created timeline.
-void conclude_step(ClusterConfig& config, Operation& operation, const Result<Lsn>& outcome, Instant now);
+void apply_step_outcome(state::ClusterConfig& config, Operation& operation, const Result<Lsn>& outcome, state::Instant now);
 // Returns how long to wait before the next attempt. It doubles with each failure, up to two seconds.
-Timeout retry_pause(const Operation& operation);
+Timeout retry_backoff(const Operation& operation);
 
 }  // namespace helium::control

@@ -53,37 +53,37 @@ Result<Operation> decode_operation(std::string_view text) {
   return Operation(std::move(stored));
 }
 
-std::string uuid_of(std::string_view seed) {
+std::string uuid_from_seed(std::string_view seed) {
   const Sha256::Digest digest = Sha256().add(as_bytes(seed)).finish();
-  const std::string x = hex({reinterpret_cast<const uint8_t*>(digest.data()), 15});
-  return fmt::format("{}-{}-4{}-a{}-{}", x.substr(0, 8), x.substr(8, 4), x.substr(12, 3), x.substr(15, 3), x.substr(18));
+  const std::string digits = hex({reinterpret_cast<const uint8_t*>(digest.data()), 15});
+  return fmt::format("{}-{}-4{}-a{}-{}", digits.substr(0, 8), digits.substr(8, 4), digits.substr(12, 3), digits.substr(15, 3), digits.substr(18));
 }
 
-void stage_operation(Cluster& cluster, const Operation& operation) {
+void stage_operation(state::Cluster& cluster, const Operation& operation) {
   cluster.stage({kOperationKind, operation.id, to_string(operation.tenant), encode_operation(operation)});
   cluster.stage({kOpenKind, operation.id, to_string(operation.tenant), operation.is_open() ? "{}" : ""});
 }
 
-Result<Operation> load_operation(const Cluster& cluster, const std::string& id) {
-  HELIUM_ASSIGN(const Document found, cluster.state().find(kOperationKind, id));
+Result<Operation> load_operation(const state::Cluster& cluster, const std::string& id) {
+  HELIUM_ASSIGN(const state::Document found, cluster.state().find(kOperationKind, id));
   return decode_operation(found.body);
 }
 
-Result<std::vector<Operation>> open_operations(const Cluster& cluster, const TenantId& tenant) {
-  HELIUM_ASSIGN(const std::vector<Document> marks, cluster.state().list(kOpenKind, to_string(tenant)));
+Result<std::vector<Operation>> open_operations(const state::Cluster& cluster, const TenantId& tenant) {
+  HELIUM_ASSIGN(const std::vector<state::Document> markers, cluster.state().list(kOpenKind, to_string(tenant)));
   std::vector<Operation> open;
-  for (const Document& mark : marks) {
-    HELIUM_ASSIGN(open.emplace_back(), load_operation(cluster, mark.id));
+  for (const state::Document& marker : markers) {
+    HELIUM_ASSIGN(open.emplace_back(), load_operation(cluster, marker.id));
   }
   return open;
 }
 
-Status check_not_busy(const Cluster& cluster, const TenantId& tenant, const TimelineConfig* timeline) {
+Status check_not_busy(const state::Cluster& cluster, const TenantId& tenant, const state::TimelineConfig* timeline) {
   HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant));
-  Status free = check_no_conflict({.tenant = tenant, .holds = {timeline ? timeline->branch.id : to_string(tenant)}}, open);
+  Status status = check_no_conflict({.tenant = tenant, .holds = {timeline ? timeline->branch.id : to_string(tenant)}}, open);
   // Only commands call this function, so the hint is for the operator.
-  if (!free) free.error().hint = "Try again when it has finished. If helium_control is not running, run 'helium start'.";
-  return free;
+  if (!status) status.error().hint = "Try again when it has finished. If helium_control is not running, run 'helium start'.";
+  return status;
 }
 
 }  // namespace helium::control

@@ -11,17 +11,17 @@ inline constexpr const char* kOperationKind = "operation";
 std::string encode_operation(const Operation& operation);
 Result<Operation> decode_operation(std::string_view text);  // Errors: kCorrupt.
 // Derives a UUID deterministically from `seed`. It has the format of version 4.
-std::string uuid_of(std::string_view seed);
+std::string uuid_from_seed(std::string_view seed);
 
 // Stages the operation for the next Cluster::store().
-void stage_operation(Cluster& cluster, const Operation& operation);
+void stage_operation(state::Cluster& cluster, const Operation& operation);
 // Returns kNotFound if no operation has this id.
-Result<Operation> load_operation(const Cluster& cluster, const std::string& id);
+Result<Operation> load_operation(const state::Cluster& cluster, const std::string& id);
 // Returns the tenant's operations that have neither finished nor failed.
-Result<std::vector<Operation>> open_operations(const Cluster& cluster, const TenantId& tenant);
+Result<std::vector<Operation>> open_operations(const state::Cluster& cluster, const TenantId& tenant);
 
 // Returns kLocked if an open operation locks the branch or, if `timeline` is null, anything in the tenant. Commands
 // call it under the cluster lock before they make a change.
-Status check_not_busy(const Cluster& cluster, const TenantId& tenant, const TimelineConfig* timeline = nullptr);
+Status check_not_busy(const state::Cluster& cluster, const TenantId& tenant, const state::TimelineConfig* timeline = nullptr);
 
 }  // namespace helium::control

@@ -3,12 +3,10 @@
 
 #include "common/base/check.h"
 
-using namespace helium::control;
-
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
-  if (const auto operation = decode_operation({reinterpret_cast<const char*>(data), size})) {
-    const std::string again = encode_operation(*operation);
-    CHECK(encode_operation(*decode_operation(again)) == again);
+  if (const auto operation = helium::control::decode_operation({reinterpret_cast<const char*>(data), size})) {
+    const std::string encoded = helium::control::encode_operation(*operation);
+    CHECK(helium::control::encode_operation(*decode_operation(encoded)) == encoded);
   }
   return 0;
 }

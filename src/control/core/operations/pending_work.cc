@@ -31,7 +31,7 @@ std::vector<Endpoint> pending_endpoints(const Operation& operation) {
   return endpoints;
 }
 
-Result<PendingWork> load_pending_work(const Cluster& cluster, const TenantId& tenant) {
+Result<PendingWork> load_pending_work(const state::Cluster& cluster, const TenantId& tenant) {
   HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant));
   PendingWork work;
   for (const Operation& operation : open) {

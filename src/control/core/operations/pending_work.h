@@ -21,7 +21,7 @@ struct PendingWork {
   std::set<TimelineId> replaced;       // timelines that a restore or a reset will take from their branches
 };
 
-Result<PendingWork> load_pending_work(const Cluster& cluster, const TenantId& tenant);
+Result<PendingWork> load_pending_work(const state::Cluster& cluster, const TenantId& tenant);
 
 // Returns the endpoints that the operation's remaining steps will register.
 std::vector<Endpoint> pending_endpoints(const Operation& operation);

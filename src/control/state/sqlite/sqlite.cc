@@ -10,7 +10,7 @@
 
 #include "common/base/text/percent_encoding.h"
 
-namespace helium::cluster {
+namespace helium::state {
 
 int64_t SqlRow::number() { return sqlite3_column_int64(statement_, next_++); }
 
@@ -44,8 +44,8 @@ Status Sqlite::open_as(const std::string& name, int flags) {
   sqlite3_wal_hook(
       db_,
       [](void* commits, sqlite3* db, const char*, int pages) {
-        constexpr uint64_t kLogPages = 256, kCommitsOfACommand = 16;
-        const int mode = ++*static_cast<uint64_t*>(commits) > kCommitsOfACommand ? SQLITE_CHECKPOINT_RESTART : SQLITE_CHECKPOINT_TRUNCATE;
+        constexpr uint64_t kLogPages = 256, kMaxCommitsPerCommand = 16;
+        const int mode = ++*static_cast<uint64_t*>(commits) > kMaxCommitsPerCommand ? SQLITE_CHECKPOINT_RESTART : SQLITE_CHECKPOINT_TRUNCATE;
         if (static_cast<uint64_t>(pages) >= kLogPages) sqlite3_wal_checkpoint_v2(db, nullptr, mode, nullptr, nullptr);
         return SQLITE_OK;
       },
@@ -104,4 +104,4 @@ Status Sqlite::transaction(bool writes, const std::function<Status()>& work) {
   return done;
 }
 
-}  // namespace helium::cluster
+}  // namespace helium::state

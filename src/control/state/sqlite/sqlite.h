@@ -15,7 +15,7 @@
 struct sqlite3;
 struct sqlite3_stmt;
 
-namespace helium::cluster {
+namespace helium::state {
 
 using SqlValue = std::variant<int64_t, std::string>;
 
@@ -60,4 +60,4 @@ class Sqlite {
   std::map<std::string, sqlite3_stmt*> prepared_;
 };
 
-}  // namespace helium::cluster
+}  // namespace helium::state

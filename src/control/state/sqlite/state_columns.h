@@ -10,7 +10,7 @@
 #include "control/state/config.h"
 #include "control/state/sqlite/sqlite.h"
 
-namespace helium::cluster {
+namespace helium::state {
 
 template <typename Visit>
 void visit_columns(TenantConfig& tenant, Visit&& column) {
@@ -55,7 +55,7 @@ void visit_columns(TimelineConfig& timeline, Visit&& column) {
   column("is_protected", branch.is_protected);
   column("is_closed", branch.is_closed);
   column("annotation", branch.annotation);
-  column("meant_to_replace", branch.meant_to_replace);
+  column("meant_to_replace", branch.source_branch_id);
 }
 
 // Encodes fields as column values. A compound value becomes space-separated words, and an absent value becomes no word.
@@ -64,76 +64,76 @@ struct ColumnWriter {
 
   void operator()(const char*, const std::integral auto& value) { values.emplace_back(static_cast<int64_t>(value)); }
   void operator()(const char*, const std::string& value) { values.emplace_back(value); }
-  void operator()(const char*, const auto& value) { values.emplace_back(words(value)); }
+  void operator()(const char*, const auto& value) { values.emplace_back(encode(value)); }
 
-  static std::string words(const auto& value) { return to_string(value); }
-  static std::string words(const std::integral auto& value) { return std::to_string(value); }
-  static std::string words(const TenantTimelineId& id) { return words(id.tenant) + " " + words(id.timeline); }
-  static std::string words(const Instant& value) { return value ? fmt::format("{} {}", value.at, value.ran_ms) : ""; }
-  static std::string words(const Creation& value) {
-    return fmt::format("{} {} {}", words(value.ancestor_lsn), words(value.exact), words(value.data_checksums));
+  static std::string encode(const auto& value) { return to_string(value); }
+  static std::string encode(const std::integral auto& value) { return std::to_string(value); }
+  static std::string encode(const TenantTimelineId& id) { return encode(id.tenant) + " " + encode(id.timeline); }
+  static std::string encode(const Instant& value) { return value ? fmt::format("{} {}", value.at, value.uptime_ms) : ""; }
+  static std::string encode(const PendingCreation& value) {
+    return fmt::format("{} {} {}", encode(value.ancestor_lsn), encode(value.exact), encode(value.data_checksums));
   }
   template <typename T>
-  static std::string words(const std::optional<T>& value) {
-    return value ? words(*value) : "";
+  static std::string encode(const std::optional<T>& value) {
+    return value ? encode(*value) : "";
   }
-  static std::string words(const std::ranges::range auto& list) {
+  static std::string encode(const std::ranges::range auto& list) {
     std::string text;
-    for (const auto& each : list) text += (text.empty() ? "" : " ") + words(each);
+    for (const auto& each : list) text += (text.empty() ? "" : " ") + encode(each);
     return text;
   }
 };
 
 class ColumnReader {
  public:
-  // `damage` receives the name of a column that cannot be parsed.
-  ColumnReader(SqlRow row, std::string& damage) : row_(row), damage_(damage) {}
+  // `bad_column` receives the name of a column that cannot be parsed.
+  ColumnReader(SqlRow row, std::string& bad_column) : row_(row), bad_column_(bad_column) {}
 
   void operator()(const char*, std::integral auto& value) { value = row_.number(); }
   void operator()(const char*, std::string& value) { value = row_.text(); }
   void operator()(const char* name, auto& value) {
-    rest_ = row_.text();
+    remaining_ = row_.text();
     value = {};
-    if (!take(value) || !rest_.empty()) damage_ = name;
+    if (!parse(value) || !remaining_.empty()) bad_column_ = name;
   }
 
  private:
-  std::string_view word() {
-    const std::string_view first = rest_.substr(0, rest_.find(' '));
-    rest_.remove_prefix(std::min(rest_.size(), first.size() + 1));
+  std::string_view next_word() {
+    const std::string_view first = remaining_.substr(0, remaining_.find(' '));
+    remaining_.remove_prefix(std::min(remaining_.size(), first.size() + 1));
     return first;
   }
   template <typename T>
-  static bool keep(Result<T> parsed, T& value) {
+  static bool assign_if_ok(Result<T> parsed, T& value) {
     if (parsed) value = *parsed;
     return parsed.has_value();
   }
-  bool take(std::integral auto& value) {
-    const std::string_view text = word();
+  bool parse(std::integral auto& value) {
+    const std::string_view text = next_word();
     return !text.empty() && std::from_chars(text.begin(), text.end(), value).ptr == text.end();
   }
-  bool take(bool& value) { return keep(Result<bool>(word() == "1"), value); }
-  bool take(Lsn& value) { return keep(parse_lsn(word()), value); }
-  bool take(TenantId& value) { return keep(parse_tenant_id(word()), value); }
-  bool take(TimelineId& value) { return keep(parse_timeline_id(word()), value); }
-  bool take(TenantTimelineId& value) { return take(value.tenant) && take(value.timeline); }
-  bool take(Instant& value) { return rest_.empty() || (take(value.at) && take(value.ran_ms)); }
-  bool take(Creation& value) { return take(value.ancestor_lsn) && take(value.exact) && take(value.data_checksums); }
+  bool parse(bool& value) { return assign_if_ok(Result<bool>(next_word() == "1"), value); }
+  bool parse(Lsn& value) { return assign_if_ok(parse_lsn(next_word()), value); }
+  bool parse(TenantId& value) { return assign_if_ok(parse_tenant_id(next_word()), value); }
+  bool parse(TimelineId& value) { return assign_if_ok(parse_timeline_id(next_word()), value); }
+  bool parse(TenantTimelineId& value) { return parse(value.tenant) && parse(value.timeline); }
+  bool parse(Instant& value) { return remaining_.empty() || (parse(value.at) && parse(value.uptime_ms)); }
+  bool parse(PendingCreation& value) { return parse(value.ancestor_lsn) && parse(value.exact) && parse(value.data_checksums); }
   template <typename T>
-  bool take(std::optional<T>& value) {
-    return rest_.empty() || take(value.emplace());
+  bool parse(std::optional<T>& value) {
+    return remaining_.empty() || parse(value.emplace());
   }
   template <std::ranges::range List>
-  bool take(List& list) {
-    for (typename List::value_type each{}; !rest_.empty(); list.insert(list.end(), each)) {
-      if (!take(each)) return false;
+  bool parse(List& list) {
+    for (typename List::value_type each{}; !remaining_.empty(); list.insert(list.end(), each)) {
+      if (!parse(each)) return false;
     }
     return true;
   }
 
   SqlRow row_;
-  std::string& damage_;
-  std::string_view rest_;
+  std::string& bad_column_;
+  std::string_view remaining_;
 };
 
-}  // namespace helium::cluster
+}  // namespace helium::state

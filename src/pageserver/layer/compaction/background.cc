@@ -36,14 +36,14 @@ int default_background_nice() { return getsid(0) == getpid() && schedules_by_ses
 
 void set_background_nice(int nice) { background_nice = nice; }
 
-void work_in_background() {
+void enter_background_mode() {
   is_background_thread = true;
   if (background_nice == 0) return;
-  const sched_param none{};
-  sched_setscheduler(0, SCHED_BATCH, &none);  // the thread preempts no other thread when it wakes up
+  const sched_param parameters{};
+  sched_setscheduler(0, SCHED_BATCH, &parameters);  // the thread preempts no other thread when it wakes up
   setpriority(PRIO_PROCESS, static_cast<id_t>(gettid()), getpriority(PRIO_PROCESS, static_cast<id_t>(getpid())) + background_nice);
 }
 
-bool works_in_background() { return is_background_thread; }
+bool is_in_background_mode() { return is_background_thread; }
 
 }  // namespace helium::layer

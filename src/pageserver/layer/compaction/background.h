@@ -24,7 +24,7 @@ int default_background_nice();
 // 0.
 void set_background_nice(int nice);
 // Makes the calling thread a background thread until it exits. If the system refuses, the thread keeps its priority.
-void work_in_background();
-bool works_in_background();
+void enter_background_mode();
+bool is_in_background_mode();
 
 }  // namespace helium::layer

@@ -9,7 +9,7 @@ namespace {
 
 TEST(Background, SessionsShareTheProcessorsUnlessACgroupDoes) {
   const auto by_session = [](const char* enabled, const char* cgroups, const std::string& file = "other") {
-    const TemporaryFolder root;
+    const TemporaryDir root;
     const auto write = [&](const std::string& name, const char* text) {
       std::filesystem::create_directories((root.path() / name).parent_path());
       std::ofstream(root.path() / name) << text;

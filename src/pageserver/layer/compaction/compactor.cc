@@ -2,7 +2,7 @@
 
 #include "common/base/log.h"
 #include "common/base/threads/backoff.h"
-#include "pageserver/layer/compaction/job_run.h"
+#include "pageserver/layer/compaction/compaction_job.h"
 
 namespace helium::layer {
 
@@ -22,7 +22,7 @@ void Compactor::set_interpreter(const Interpreter* interpreter) {
 }
 
 void Compactor::stop() {
-  task_.end();
+  task_.stop();
   const MutexLock lock(job_mutex_);  // waits for a job that a caller runs on its own thread
 }
 
@@ -38,11 +38,11 @@ Status Compactor::with_jobs_paused(const std::function<Status(const Interpreter&
   return work(*interpreter_);
 }
 
-Result<bool> Compactor::run_job(const JobOrder& order) {
+Result<bool> Compactor::run_job(const CompactionRequest& request) {
   bool ran_job = false;
   const auto run_one = [&](const Interpreter& interpreter) REQUIRES(job_mutex_) {
-    ran_job = step(interpreter, order);
-    return ran_job ? Status() : take_trouble();
+    ran_job = step(interpreter, request);
+    return ran_job ? Status() : take_error();
   };
   HELIUM_TRY(with_jobs_paused(run_one));
   return ran_job;
@@ -51,7 +51,7 @@ Result<bool> Compactor::run_job(const JobOrder& order) {
 Result<NextStep> Compactor::background_step() {
   if (interpreter_ == nullptr) return NextStep::kWhenWoken;
   if (waiting_callers_ > 0 || !interpreter_.load()->is_ready()) return NextStep::kLater;
-  NextStep next = NextStep::kAtOnce;
+  NextStep next = NextStep::kImmediately;
   const auto run_one = [&](const Interpreter& interpreter) REQUIRES(job_mutex_) {
     if (!step(interpreter, {})) next = error_ ? NextStep::kLater : NextStep::kWhenWoken;
     return Status();
@@ -60,66 +60,66 @@ Result<NextStep> Compactor::background_step() {
   return next;
 }
 
-bool Compactor::step(const Interpreter& interpreter, const JobOrder& order) {
+bool Compactor::step(const Interpreter& interpreter, const CompactionRequest& request) {
   const uint64_t deep_reads = reader_.deep_reads();
-  if (error_ && std::abs(options_.clock() - failed_at_) >= rest_) (void)take_trouble();
+  if (error_ && std::abs(options_.clock() - failed_at_) >= backoff_) (void)take_error();
   const std::shared_ptr<const LayerMap> map = state_.map();
   const auto live = [&]() REQUIRES(job_mutex_) { return live_blocks(interpreter, map->index.compacted_lsn()); };
   if (const auto job =
-          plan_job({map->index, options_.limits, trouble_, live, deep_reads, order.compact_upto_lsn, order.image_upto_lsn})) {
+          pick_compaction({map->index, options_.limits, failed_jobs_, live, deep_reads, request.compact_upto_lsn, request.image_upto_lsn})) {
     run(*job, *map, interpreter);
     return true;
   }
   if (error_) return false;
-  if (std::exchange(rest_, 0) > 0) log::info("layer compaction succeeded after earlier failures", {{"timeline", timeline_id_}});
-  live_at_ = {};
-  live_.reset();
+  if (std::exchange(backoff_, 0) > 0) log::info("layer compaction succeeded after earlier failures", {{"timeline", timeline_id_}});
+  live_blocks_lsn_ = {};
+  live_blocks_.reset();
   return false;
 }
 
-Status Compactor::take_trouble() {
-  trouble_ = {};
-  live_at_ = {};
+Status Compactor::take_error() {
+  failed_jobs_ = {};
+  live_blocks_lsn_ = {};
   return error_ ? fail(*std::exchange(error_, std::nullopt)) : Status();
 }
 
 const LiveBlocks* Compactor::live_blocks(const Interpreter& interpreter, Lsn at) {
-  if (std::exchange(live_at_, at) != at) {
+  if (std::exchange(live_blocks_lsn_, at) != at) {
     Result<LiveBlocks> live = interpreter.live_blocks(at);
-    live_.reset();
-    if (live) live_ = std::move(*live);
-    else note(std::move(live).error());
+    live_blocks_.reset();
+    if (live) live_blocks_ = std::move(*live);
+    else record_error(std::move(live).error());
   }
-  return live_ ? &*live_ : nullptr;
+  return live_blocks_ ? &*live_blocks_ : nullptr;
 }
 
-void Compactor::run(const Job& job, const LayerMap& map, const Interpreter& interpreter) {
-  const LiveBlocks* live = job.kind == Job::Kind::kImage ? live_blocks(interpreter, map.index.compacted_lsn()) : nullptr;
-  JobRun run({reader_, map, state_.home(), interpreter, options_.limits, live, canceled_}, job);
-  run.output().keep_to(options_.job_pace.get());
+void Compactor::run(const JobSpec& job, const LayerMap& map, const Interpreter& interpreter) {
+  const LiveBlocks* live = job.kind == JobSpec::Kind::kImage ? live_blocks(interpreter, map.index.compacted_lsn()) : nullptr;
+  CompactionJob run({reader_, map, state_.layer_context(), interpreter, options_.limits, live, canceled_}, job);
+  run.output().set_rate_limiter(options_.job_rate_limiter.get());
   const auto run_and_publish = [&]() -> Status {
-    HELIUM_ASSIGN(std::vector<Column> columns, run.run());
+    HELIUM_ASSIGN(std::vector<KeyPartition> partitions, run.run());
     Status published = state_.publish([&](TimelineIndex& index) {
       std::vector<LayoutEntry>& level0 = index.layout.level0;
       level0.erase(level0.begin(), level0.begin() + static_cast<ptrdiff_t>(job.level0_files));
-      index.layout.columns = std::move(columns);
+      index.layout.partitions = std::move(partitions);
     });
     if (!StoreState::may_be_on_disk(published)) return published;
     run.output().keep();
     if (!published) state_.remove_after_next_index(run.output().layers());
     return published;
   };
-  Status done = run_and_publish();
-  if (job.kind == Job::Kind::kLevel0) level0_is_stuck_ = !done;
-  if (!done) {
-    if (job.kind == Job::Kind::kLevel0) trouble_.level0 = true;
-    else if (job.kind == Job::Kind::kDrop) trouble_.drops = true;
-    else trouble_.columns.insert(run.column_at_work());
-    if (done.error().code == ErrorCode::kNoSpace) {
-      options_.budget->give_back(options_.limits.job_bytes);
-      for (const Column& column : map.index.layout.columns) trouble_.columns.insert(column.keys.start);
+  Status status = run_and_publish();
+  if (job.kind == JobSpec::Kind::kLevel0) level0_job_failed_ = !status;
+  if (!status) {
+    if (job.kind == JobSpec::Kind::kLevel0) failed_jobs_.level0 = true;
+    else if (job.kind == JobSpec::Kind::kDrop) failed_jobs_.drops = true;
+    else failed_jobs_.partitions.insert(run.current_partition());
+    if (status.error().code == ErrorCode::kNoSpace) {
+      options_.disk_budget->evict_bytes(options_.limits.job_bytes);
+      for (const KeyPartition& partition : map.index.layout.partitions) failed_jobs_.partitions.insert(partition.keys.start);
     }
-    return note(std::move(done).error().context(std::string("run ") + to_string(job.kind) + " compaction job"));
+    return record_error(std::move(status).error().context(std::string("run ") + to_string(job.kind) + " compaction job"));
   }
   uint64_t bytes = 0;
   for (const LayerDesc& layer : run.output().layers()) bytes += layer.file_size;
@@ -129,16 +129,16 @@ void Compactor::run(const Job& job, const LayerMap& map, const Interpreter& inte
              {{"timeline", map.index.timeline_id}, {"kind", to_string(job.kind)}, {"parts", job.parts.size()}, {"bytes", bytes}});
 }
 
-void Compactor::note(Error error) {
+void Compactor::record_error(Error error) {
   constexpr Backoff<UnixSeconds> kBackoff{2, 300};
   ++options_.counters->job_errors;
   if (error_) return;
-  if (rest_ == 0 && !canceled_ && error.code != ErrorCode::kCanceled) {
+  if (backoff_ == 0 && !canceled_ && error.code != ErrorCode::kCanceled) {
     log::warn("layer compaction failed, retrying", {{"timeline", timeline_id_}, {"error", error}});
   }
   error_ = std::move(error);
   failed_at_ = options_.clock();
-  rest_ = kBackoff.next(rest_);
+  backoff_ = kBackoff.next(backoff_);
 }
 
 }  // namespace helium::layer

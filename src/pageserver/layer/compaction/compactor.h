@@ -1,4 +1,4 @@
-// Compactor runs the compaction jobs of a TimelineStore. It picks the next job (job_plan.h), executes it (job_run.h)
+// Compactor runs the compaction jobs of a TimelineStore. It picks the next job (compaction_picker.h), executes it (compaction_job.h)
 // and publishes the result.
 //
 // Jobs limit the number of files that a read needs, and remove versions that are not visible at any retained LSN
@@ -11,7 +11,7 @@
 #pragma once
 
 #include "common/base/threads/mutex.h"
-#include "pageserver/layer/compaction/job_plan.h"
+#include "pageserver/layer/compaction/compaction_picker.h"
 #include "pageserver/layer/compaction/scheduler.h"
 #include "pageserver/layer/store_reader.h"
 #include "pageserver/layer/store_state.h"
@@ -19,7 +19,7 @@
 namespace helium::layer {
 
 // Requests compaction work that is not otherwise due.
-struct JobOrder {
+struct CompactionRequest {
   Lsn compact_upto_lsn;  // compact level 0 up to this LSN
   Lsn image_upto_lsn;    // cover all deltas up to this LSN with an image
 };
@@ -32,14 +32,14 @@ class Compactor {
   // Runs one job on the calling thread. Returns false if no job is left.
   // Errors: the error of a failed job is returned once all other jobs are done. kUnavailable if the interpreter is not
   // ready.
-  Result<bool> run_job(const JobOrder& order);
+  Result<bool> run_job(const CompactionRequest& request);
 
   // Waits for a running job, and calls `work` while no job can start. The retention may change only inside such a call.
   // Errors: those of `work`, kCanceled, and kUnavailable if the interpreter is not ready.
   Status with_jobs_paused(const std::function<Status(const Interpreter&)>& work);
 
   const Interpreter* interpreter() const { return interpreter_; }  // null until TimelineStore::set_interpreter()
-  bool level0_is_stuck() const { return level0_is_stuck_; }        // true if the last level 0 job failed
+  bool level0_job_failed() const { return level0_job_failed_; }        // true if the last level 0 job failed
 
  private:
   friend class TimelineStore;
@@ -50,11 +50,11 @@ class Compactor {
 
   Result<NextStep> background_step();
   // Runs one job. Returns false if no job is due, apart from failed jobs that wait for their retry.
-  bool step(const Interpreter& interpreter, const JobOrder& order) REQUIRES(job_mutex_);
-  Status take_trouble() REQUIRES(job_mutex_);  // Returns and clears the first error. Failed jobs become due again.
+  bool step(const Interpreter& interpreter, const CompactionRequest& request) REQUIRES(job_mutex_);
+  Status take_error() REQUIRES(job_mutex_);  // Returns and clears the first error. Failed jobs become due again.
   const LiveBlocks* live_blocks(const Interpreter& interpreter, Lsn at) REQUIRES(job_mutex_);
-  void run(const Job& job, const LayerMap& map, const Interpreter& interpreter) REQUIRES(job_mutex_);
-  void note(Error error) REQUIRES(job_mutex_);
+  void run(const JobSpec& job, const LayerMap& map, const Interpreter& interpreter) REQUIRES(job_mutex_);
+  void record_error(Error error) REQUIRES(job_mutex_);
 
   StoreState& state_;
   const StoreOptions& options_;
@@ -62,18 +62,18 @@ class Compactor {
   const StoreReader& reader_;
   const TimelineId timeline_id_;
   std::atomic<const Interpreter*> interpreter_{nullptr};
-  std::atomic<bool> level0_is_stuck_{false};
+  std::atomic<bool> level0_job_failed_{false};
   std::atomic<int> waiting_callers_{0};  // Number of callers waiting for job_mutex_. Background jobs yield to them.
 
   Mutex job_mutex_;  // held for the whole of a job
-  JobTrouble trouble_ GUARDED_BY(job_mutex_);
+  FailedJobs failed_jobs_ GUARDED_BY(job_mutex_);
   std::optional<Error> error_ GUARDED_BY(job_mutex_);
   UnixSeconds failed_at_ GUARDED_BY(job_mutex_) = 0;
-  UnixSeconds rest_ GUARDED_BY(job_mutex_) = 0;
-  Lsn live_at_ GUARDED_BY(job_mutex_);
-  std::optional<LiveBlocks> live_ GUARDED_BY(job_mutex_);  // cached while jobs are due
+  UnixSeconds backoff_ GUARDED_BY(job_mutex_) = 0;
+  Lsn live_blocks_lsn_ GUARDED_BY(job_mutex_);
+  std::optional<LiveBlocks> live_blocks_ GUARDED_BY(job_mutex_);  // cached while jobs are due
 
-  Task task_;
+  BackgroundTask task_;
 };
 
 }  // namespace helium::layer

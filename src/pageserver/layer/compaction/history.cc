@@ -23,19 +23,19 @@ History::History(StoreState& state, const StoreOptions& options, Compactor& comp
       remote_(remote),
       ancestor_(ancestor),
       start_lsn_(state.map()->index.start_lsn),
-      granted_(state.map()->index.retention) {}
+      in_memory_retention_(state.map()->index.retention) {}
 
 // A branch point that was rounded down may be in the inherited history. In that case an ancestor holds it.
-Status History::hold(const TimelineId& branch, Lsn lsn) {
+Status History::retain_branch_point(const TimelineId& branch, Lsn lsn) {
   History* owner = this;
   while (owner->ancestor_ != nullptr && lsn < owner->start_lsn_) owner = owner->ancestor_;
   const MutexLock lock(owner->mutex_);
-  HELIUM_TRY(check_retained(owner->state_.map()->index, owner->granted_, KeyRange::all(), lsn));
+  HELIUM_TRY(check_retained(owner->state_.map()->index, owner->in_memory_retention_, KeyRange::all(), lsn));
   owner->branch_points_[branch] = lsn;
   return {};
 }
 
-void History::release(const TimelineId& branch) {
+void History::release_branch_point(const TimelineId& branch) {
   for (History* history = this; history != nullptr; history = history->ancestor_) {
     const MutexLock lock(history->mutex_);
     history->branch_points_.erase(branch);
@@ -63,56 +63,56 @@ Status History::publish_lease(LsnAndTime lease) {
   }
   {
     const MutexLock lock(mutex_);
-    HELIUM_TRY(check_retained(map->index, granted_, KeyRange::all(), lease.lsn));
+    HELIUM_TRY(check_retained(map->index, in_memory_retention_, KeyRange::all(), lease.lsn));
   }
   return state_.publish([&](TimelineIndex& index) {
-    const auto known = std::ranges::find(index.leases, lease.lsn, &LsnAndTime::lsn);
-    if (known == index.leases.end()) index.leases.push_back(lease);
-    else known->time = std::max(known->time, lease.time);
+    const auto existing = std::ranges::find(index.leases, lease.lsn, &LsnAndTime::lsn);
+    if (existing == index.leases.end()) index.leases.push_back(lease);
+    else existing->time = std::max(existing->time, lease.time);
   });
 }
 
-Retention History::narrow_grants(Lsn cutoff_lsn, const std::vector<LsnAndTime>& leases) {
+Retention History::advance_in_memory_cutoff(Lsn cutoff_lsn, const std::vector<LsnAndTime>& leases) {
   const MutexLock lock(mutex_);
   std::set<Lsn> needed;
   for (const auto& [branch, lsn] : branch_points_) needed.insert(lsn);
   for (const LsnAndTime& lease : leases) needed.insert(lease.lsn);
-  granted_ = {std::max(granted_.cutoff_lsn, cutoff_lsn), {}};
+  in_memory_retention_ = {std::max(in_memory_retention_.cutoff_lsn, cutoff_lsn), {}};
   for (const Lsn lsn : needed) {
-    if (lsn < granted_.cutoff_lsn) granted_.points.push_back({lsn});
+    if (lsn < in_memory_retention_.cutoff_lsn) in_memory_retention_.points.push_back({lsn});
   }
-  return granted_;
+  return in_memory_retention_;
 }
 
 // Of the LSNs from the cutoff on, it is enough to check the cutoff itself, because a database that is copied later has
 // its source after the cutoff.
-Status History::add_points_read_from(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter) {
-  std::map<RetainedPoint, std::vector<RetainedPoint>> reached;
-  std::vector<RetainedPoint> open = std::exchange(retention.points, {});
-  open.push_back({retention.cutoff_lsn});
-  while (!open.empty()) {
-    const RetainedPoint point = open.back();
-    open.pop_back();
-    if (reached.contains(point) || (index.ancestor && point.lsn <= index.start_lsn)) continue;
-    if (!read_from_.contains(point)) {
-      HELIUM_ASSIGN(read_from_[point], interpreter.points_read_from(point));
+Status History::add_copy_sources_locked(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter) {
+  std::map<RetainedPoint, std::vector<RetainedPoint>> visited;
+  std::vector<RetainedPoint> pending = std::exchange(retention.points, {});
+  pending.push_back({retention.cutoff_lsn});
+  while (!pending.empty()) {
+    const RetainedPoint point = pending.back();
+    pending.pop_back();
+    if (visited.contains(point) || (index.ancestor && point.lsn <= index.start_lsn)) continue;
+    if (!copy_sources_.contains(point)) {
+      HELIUM_ASSIGN(copy_sources_[point], interpreter.copy_source_points(point));
     }
-    const std::vector<RetainedPoint>& further = reached[point] = read_from_[point];
-    open.insert(open.end(), further.begin(), further.end());
+    const std::vector<RetainedPoint>& sources = visited[point] = copy_sources_[point];
+    pending.insert(pending.end(), sources.begin(), sources.end());
   }
-  for (const auto& [point, further] : reached) {
+  for (const auto& [point, sources] : visited) {
     if (point.lsn < retention.cutoff_lsn) retention.points.push_back(point);
   }
-  read_from_ = std::move(reached);
+  copy_sources_ = std::move(visited);
   return {};
 }
 
-Status History::complete(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter) {
+Status History::add_copy_sources(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter) {
   const MutexLock change_lock(change_mutex_);
-  return add_points_read_from(retention, index, interpreter);
+  return add_copy_sources_locked(retention, index, interpreter);
 }
 
-Status History::forget_before(Lsn cutoff_lsn, UnixSeconds now) {
+Status History::advance_gc_cutoff(Lsn cutoff_lsn, UnixSeconds now) {
   return compactor_.with_jobs_paused([&](const Interpreter& interpreter) {
     if (state_.map()->index.is_archived()) return Status();
     return publish_cutoff(cutoff_lsn, now, interpreter);
@@ -122,15 +122,15 @@ Status History::forget_before(Lsn cutoff_lsn, UnixSeconds now) {
 Status History::publish_cutoff(Lsn cutoff_lsn, UnixSeconds now, const Interpreter& interpreter) {
   const MutexLock change_lock(change_mutex_);
   const std::shared_ptr<const LayerMap> map = state_.map();
-  const TimelineIndex& before = map->index;
-  std::vector<LsnAndTime> leases = before.leases;
+  const TimelineIndex& previous = map->index;
+  std::vector<LsnAndTime> leases = previous.leases;
   std::erase_if(leases, [&](const LsnAndTime& lease) { return lease.time < now; });
-  cutoff_lsn = std::min(cutoff_lsn, before.disk_consistent_lsn);
-  Retention retention = narrow_grants(cutoff_lsn > before.first_lsn() ? cutoff_lsn : Lsn(), leases);
-  if (retention.cutoff_lsn.is_valid()) HELIUM_TRY(add_points_read_from(retention, before, interpreter));
+  cutoff_lsn = std::min(cutoff_lsn, previous.disk_consistent_lsn);
+  Retention retention = advance_in_memory_cutoff(cutoff_lsn > previous.first_lsn() ? cutoff_lsn : Lsn(), leases);
+  if (retention.cutoff_lsn.is_valid()) HELIUM_TRY(add_copy_sources_locked(retention, previous, interpreter));
   // True for an index of the first release, which has no time samples.
-  const bool has_no_age = before.samples.empty() && before.disk_consistent_lsn > before.start_lsn;
-  if (retention == before.retention && leases == before.leases && !has_no_age) return {};
+  const bool lacks_samples = previous.samples.empty() && previous.disk_consistent_lsn > previous.start_lsn;
+  if (retention == previous.retention && leases == previous.leases && !lacks_samples) return {};
   return state_.publish([&](TimelineIndex& index) {
     index.retention = retention;
     index.leases = leases;
@@ -138,7 +138,7 @@ Status History::publish_cutoff(Lsn cutoff_lsn, UnixSeconds now, const Interprete
   });
 }
 
-Status History::correct_samples() {
+Status History::clamp_future_samples() {
   const UnixSeconds now = options_.clock();
   if (const auto map = state_.map(); map->index.samples.empty() || map->index.samples.back().time <= now) return {};
   return state_.publish([&](TimelineIndex& index) {

@@ -27,31 +27,31 @@ class History {
   History(StoreState& state, const StoreOptions& options, Compactor& compactor, RemoteTimeline& remote,
           History* ancestor);
 
-  // Retains `lsn` for `branch` until release() is called. This is recorded only in memory, so after a restart all
+  // Retains `lsn` for `branch` until release_branch_point() is called. This is recorded only in memory, so after a restart all
   // branch points must be held again before the cutoff advances.
-  Status hold(const TimelineId& branch, Lsn lsn);
-  void release(const TimelineId& branch);
+  Status retain_branch_point(const TimelineId& branch, Lsn lsn);
+  void release_branch_point(const TimelineId& branch);
   // Retains an LSN until the given time. When the call returns, the lease is durable, also in the object store. An
   // existing lease is never shortened.
   Status lease(LsnAndTime lease);
   // Advances the cutoff to `cutoff_lsn`, which must be the end of a record, but not past disk_consistent_lsn(). Before
   // the cutoff, the store still retains branch points, leases that have not expired at `now`, and the points that reads
   // at those LSNs depend on. Later jobs free the space. Waits for a running job.
-  Status forget_before(Lsn cutoff_lsn, UnixSeconds now);
+  Status advance_gc_cutoff(Lsn cutoff_lsn, UnixSeconds now);
   // Moves time samples that lie in the future, because the clock was wrong, to the current time. Call it only when the
   // clock is known to be correct.
-  Status correct_samples();
+  Status clamp_future_samples();
 
-  // Returns the LSNs that hold() retains in this timeline.
+  // Returns the LSNs that retain_branch_point() retains in this timeline.
   std::vector<Lsn> branch_points();
   // Adds to the points of `retention` the earlier points that reads at those points, or after its cutoff, depend on.
-  Status complete(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter);
+  Status add_copy_sources(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter);
 
  private:
   Status publish_lease(LsnAndTime lease);
   Status publish_cutoff(Lsn cutoff_lsn, UnixSeconds now, const Interpreter& interpreter);
-  Retention narrow_grants(Lsn cutoff_lsn, const std::vector<LsnAndTime>& leases);
-  Status add_points_read_from(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter)
+  Retention advance_in_memory_cutoff(Lsn cutoff_lsn, const std::vector<LsnAndTime>& leases);
+  Status add_copy_sources_locked(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter)
       REQUIRES(change_mutex_);
 
   StoreState& state_;
@@ -62,11 +62,11 @@ class History {
   const Lsn start_lsn_;
 
   Mutex change_mutex_;  // Serializes changes of the leases and the cutoff. Lock it before mutex_
-  // Cached results of Interpreter::points_read_from(), which never change.
-  std::map<RetainedPoint, std::vector<RetainedPoint>> read_from_ GUARDED_BY(change_mutex_);
+  // Cached results of Interpreter::copy_source_points(), which never change.
+  std::map<RetainedPoint, std::vector<RetainedPoint>> copy_sources_ GUARDED_BY(change_mutex_);
 
   Mutex mutex_;   // never held during disk I/O
-  Retention granted_ GUARDED_BY(mutex_);  // the index retains at least these LSNs
+  Retention in_memory_retention_ GUARDED_BY(mutex_);  // the index retains at least these LSNs
   std::map<TimelineId, Lsn> branch_points_ GUARDED_BY(mutex_);
 };
 

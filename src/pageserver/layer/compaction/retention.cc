@@ -5,8 +5,8 @@
 
 namespace helium::layer {
 
-bool RetainedPoint::is_for_all_of(const KeyRange& keys) const {
-  const KeyRange blocks = keys.within(KeyRange::all_of(KeyKind::kRelBlock));
+bool RetainedPoint::covers_all_of(const KeyRange& keys) const {
+  const KeyRange blocks = keys.intersect(KeyRange::all_of(KeyKind::kRelBlock));
   return blocks.empty() || rel_blocks.contains(blocks);
 }
 
@@ -18,7 +18,7 @@ bool Retention::retains(const KeyRange& keys, Lsn lsn) const {
   if (lsn >= cutoff_lsn || keeps_whole_history(keys)) return true;
   for (auto point = std::ranges::lower_bound(points, lsn, {}, &RetainedPoint::lsn); point != points.end() && point->lsn == lsn;
        ++point) {
-    if (point->is_for_all_of(keys)) return true;
+    if (point->covers_all_of(keys)) return true;
   }
   return false;
 }
@@ -26,7 +26,7 @@ bool Retention::retains(const KeyRange& keys, Lsn lsn) const {
 Lsn Retention::next_retained(const KeyRange& keys, Lsn lsn) const {
   if (lsn >= cutoff_lsn || keeps_whole_history(keys)) return lsn;
   for (auto point = std::ranges::lower_bound(points, lsn, {}, &RetainedPoint::lsn); point != points.end(); ++point) {
-    if (point->is_for_any_of(keys)) return point->lsn;
+    if (point->covers_any_of(keys)) return point->lsn;
   }
   return cutoff_lsn;
 }
@@ -40,11 +40,11 @@ void add_sample(std::vector<LsnAndTime>& samples, LsnAndTime sample) {
   samples.push_back(sample);
   if (samples.size() <= kSamplesMax) return;
   const auto gap_without = [&](size_t i) { return samples[i + 1].time - samples[i - 1].time; };
-  size_t least = 1;
+  size_t closest = 1;
   for (size_t i = 2; i + 1 < samples.size(); ++i) {
-    if (gap_without(i) < gap_without(least)) least = i;
+    if (gap_without(i) < gap_without(closest)) closest = i;
   }
-  samples.erase(samples.begin() + static_cast<ptrdiff_t>(least));
+  samples.erase(samples.begin() + static_cast<ptrdiff_t>(closest));
 }
 
 }  // namespace helium::layer

@@ -13,11 +13,11 @@ constexpr Backoff kTaskBackoff{std::chrono::milliseconds(100), std::chrono::mill
 constexpr std::chrono::milliseconds kLaterDelay{1000}, kNoDelay{0};
 }
 
-Lane::Lane(std::string what, size_t threads) : what_(std::move(what)) {
-  while (threads_.size() < threads) threads_.emplace_back([this] { work(); });
+TaskPool::TaskPool(std::string activity, size_t threads) : activity_(std::move(activity)) {
+  while (threads_.size() < threads) threads_.emplace_back([this] { run_worker(); });
 }
 
-Lane::~Lane() {
+TaskPool::~TaskPool() {
   {
     const MutexLock lock(mutex_);
     stopping_ = true;
@@ -26,8 +26,8 @@ Lane::~Lane() {
   for (std::thread& thread : threads_) thread.join();
 }
 
-void Lane::work() {
-  work_in_background();
+void TaskPool::run_worker() {
+  enter_background_mode();
   MutexLock lock(mutex_);
   while (!stopping_) {
     if (due_.empty()) {
@@ -35,13 +35,13 @@ void Lane::work() {
       continue;
     }
     const TimePoint when = due_.begin()->first;
-    Task& task = *due_.begin()->second;
+    BackgroundTask& task = *due_.begin()->second;
     if (when > std::chrono::steady_clock::now()) {
       due_changed_.wait_until(lock, when);
       continue;
     }
     due_.erase(due_.begin());
-    task.lane_->mutex_.assume_held();  // task.lane_ is this pool
+    task.pool_->mutex_.assume_held();  // task.pool_ is this pool
     task.is_running_ = true;
     task.is_woken_ = false;
     lock.unlock();
@@ -53,23 +53,23 @@ void Lane::work() {
   }
 }
 
-void Lane::after_step_locked(Task& task, const Result<NextStep>& next) {
-  task.lane_->mutex_.assume_held();  // task.lane_ is this pool
-  if (task.has_ended_ || (!next && next.error().code == ErrorCode::kCanceled)) return;
+void TaskPool::after_step_locked(BackgroundTask& task, const Result<NextStep>& next) {
+  task.pool_->mutex_.assume_held();  // task.pool_ is this pool
+  if (task.is_stopped_ || (!next && next.error().code == ErrorCode::kCanceled)) return;
   const bool was_failing = task.retry_delay_ != kNoDelay;
   if (!next) {
-    if (!was_failing) log::warn(what_ + " failed, retrying", {{"timeline", task.timeline_}, {"error", next.error()}});
+    if (!was_failing) log::warn(activity_ + " failed, retrying", {{"timeline", task.timeline_}, {"error", next.error()}});
     task.retry_delay_ = kTaskBackoff.next(task.retry_delay_);
     return enqueue_locked(task, task.retry_delay_);
   }
-  if (was_failing) log::info(what_ + " succeeded after earlier failures", {{"timeline", task.timeline_}});
+  if (was_failing) log::info(activity_ + " succeeded after earlier failures", {{"timeline", task.timeline_}});
   task.retry_delay_ = kNoDelay;
-  if (task.is_woken_ || *next == NextStep::kAtOnce) return enqueue_locked(task, kNoDelay);
+  if (task.is_woken_ || *next == NextStep::kImmediately) return enqueue_locked(task, kNoDelay);
   if (*next == NextStep::kLater) enqueue_locked(task, kLaterDelay);
 }
 
-void Lane::enqueue_locked(Task& task, std::chrono::milliseconds delay) {
-  task.lane_->mutex_.assume_held();  // task.lane_ is this pool
+void TaskPool::enqueue_locked(BackgroundTask& task, std::chrono::milliseconds delay) {
+  task.pool_->mutex_.assume_held();  // task.pool_ is this pool
   due_.erase({task.due_, &task});
   task.due_ = std::chrono::steady_clock::now() + delay;
   task.is_woken_ = delay == kNoDelay;
@@ -77,19 +77,19 @@ void Lane::enqueue_locked(Task& task, std::chrono::milliseconds delay) {
   due_changed_.notify_all();
 }
 
-void Task::wake() {
-  if (lane_ == nullptr) return;
-  const MutexLock lock(lane_->mutex_);
-  if (std::exchange(is_woken_, true) || is_running_ || has_ended_ || retry_delay_ != kNoDelay) return;
-  lane_->enqueue_locked(*this, kNoDelay);
+void BackgroundTask::wake() {
+  if (pool_ == nullptr) return;
+  const MutexLock lock(pool_->mutex_);
+  if (std::exchange(is_woken_, true) || is_running_ || is_stopped_ || retry_delay_ != kNoDelay) return;
+  pool_->enqueue_locked(*this, kNoDelay);
 }
 
-void Task::end() {
-  if (lane_ == nullptr) return;
-  MutexLock lock(lane_->mutex_);
-  has_ended_ = true;
-  lane_->due_.erase({due_, this});
-  lane_->step_ended_.wait(lock, [this]() REQUIRES(lane_->mutex_) { return !is_running_; });
+void BackgroundTask::stop() {
+  if (pool_ == nullptr) return;
+  MutexLock lock(pool_->mutex_);
+  is_stopped_ = true;
+  pool_->due_.erase({due_, this});
+  pool_->step_ended_.wait(lock, [this]() REQUIRES(pool_->mutex_) { return !is_running_; });
 }
 
 const std::shared_ptr<Scheduler>& Scheduler::process_wide() {

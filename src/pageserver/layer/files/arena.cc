@@ -18,9 +18,9 @@ Mutex spare_huge_pages_mutex;
 void* spare_huge_pages GUARDED_BY(spare_huge_pages_mutex) = nullptr;
 uint64_t spare_bytes GUARDED_BY(spare_huge_pages_mutex) = 0;
 
-void* take_spare_huge_page(uint64_t leave_bytes = 0) {
+void* take_spare_huge_page(uint64_t keep_bytes = 0) {
   const MutexLock lock(spare_huge_pages_mutex);
-  if (spare_bytes <= leave_bytes) return nullptr;
+  if (spare_bytes <= keep_bytes) return nullptr;
   spare_bytes -= Arena::kHugePageBytes;
   return std::exchange(spare_huge_pages, load<void*>(spare_huge_pages));
 }
@@ -46,8 +46,8 @@ void Arena::Free::operator()(void* chunk) const {
   spare_bytes += size;
 }
 
-void Arena::release_spare_pages(uint64_t leave_bytes) {
-  while (void* spare = take_spare_huge_page(leave_bytes)) munmap(spare, kHugePageBytes);
+void Arena::release_spare_pages(uint64_t keep_bytes) {
+  while (void* spare = take_spare_huge_page(keep_bytes)) munmap(spare, kHugePageBytes);
 }
 
 MutableByteView Arena::add_chunk(size_t size) {

@@ -22,18 +22,18 @@ class Arena {
 
   std::byte* allocate(size_t size) {
     size = (size + 7) & ~size_t{7};
-    if (size > rest_.size()) {
+    if (size > free_space_.size()) {
       const size_t chunk_bytes = std::clamp<size_t>(bytes() / 2, 512, kHugePageBytes);
       if (size > chunk_bytes / 4) return add_chunk(size).data();  // the current chunk stays in use
-      rest_ = add_chunk(chunk_bytes);
+      free_space_ = add_chunk(chunk_bytes);
     }
-    std::byte* taken = rest_.data();
-    rest_ = rest_.subspan(size);
-    return taken;
+    std::byte* allocated = free_space_.data();
+    free_space_ = free_space_.subspan(size);
+    return allocated;
   }
   uint64_t bytes() const { return bytes_.load(std::memory_order_relaxed); }
-  // Returns the spare huge pages of the process to the kernel, except for `leave_bytes`.
-  static void release_spare_pages(uint64_t leave_bytes = 0);
+  // Returns the spare huge pages of the process to the kernel, except for `keep_bytes`.
+  static void release_spare_pages(uint64_t keep_bytes = 0);
 
  private:
   struct Free {
@@ -43,7 +43,7 @@ class Arena {
   MutableByteView add_chunk(size_t size);
 
   std::vector<std::unique_ptr<void, Free>> chunks_;
-  MutableByteView rest_;
+  MutableByteView free_space_;
   std::atomic<uint64_t> bytes_{0};
 };
 

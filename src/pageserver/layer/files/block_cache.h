@@ -25,8 +25,8 @@ class BlockCache {
   static uint64_t new_file_id();
 
   // Returns null if the block is not cached.
-  Block find(uint64_t file_id, uint64_t offset, Use use = Use::kNormal) { return lru_.find({file_id, offset}, use).value_or(nullptr); }
-  void insert(uint64_t file_id, uint64_t offset, const Block& block, Use use = Use::kNormal) {
+  Block find(uint64_t file_id, uint64_t offset, CachePriority use = CachePriority::kNormal) { return lru_.find({file_id, offset}, use).value_or(nullptr); }
+  void insert(uint64_t file_id, uint64_t offset, const Block& block, CachePriority use = CachePriority::kNormal) {
     lru_.insert({file_id, offset}, block, block->size(), use);
   }
   CacheStats stats() const { return lru_.stats(); }

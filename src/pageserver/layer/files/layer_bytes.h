@@ -36,7 +36,7 @@ class DiskBudget {
 
   // If the limit is exceeded, evicts layers until 90 % of it is in use.
   void enforce();
-  void give_back(uint64_t bytes);  // Tries to evict `bytes` regardless of the limit. Called when the disk is full.
+  void evict_bytes(uint64_t bytes);  // Tries to evict `bytes` regardless of the limit. Called when the disk is full.
 
   uint64_t used_bytes() const { return used_bytes_; }
   uint64_t fetched_bytes() const { return fetched_bytes_; }
@@ -47,17 +47,17 @@ class DiskBudget {
   void shrink_to(uint64_t bytes);
 
   const uint64_t limit_bytes_;
-  std::atomic<uint64_t> used_bytes_{0}, fetched_bytes_{0}, evictions_{0}, uses_{0};
-  std::atomic<bool> store_is_away_{false};  // the last fetch found the object store unavailable
+  std::atomic<uint64_t> used_bytes_{0}, fetched_bytes_{0}, evictions_{0}, use_counter_{0};
+  std::atomic<bool> store_is_unavailable_{false};  // the last fetch found the object store unavailable
   Mutex probe_mutex_;  // Serializes fetches while the object store is unavailable.
   Mutex mutex_;  // lock it before the mutex of a layer
   std::set<LayerBytes*> layers_ GUARDED_BY(mutex_);
 };
 
 // The context that all layers of one timeline share.
-struct LayerHome {
+struct LayerContext {
   std::shared_ptr<Disk> disk;
-  std::string folder;
+  std::string dir;
   std::shared_ptr<BlockCache> cache;
   std::shared_ptr<DiskBudget> budget = std::make_shared<DiskBudget>();
   std::shared_ptr<ObjectStore> store;  // may be null
@@ -72,11 +72,11 @@ class LayerBytes {
   // Validates the bytes that were read, and may replace them with their decoded form.
   using Decode = std::function<Status(Bytes&)>;
 
-  LayerBytes(std::shared_ptr<const LayerHome> home, std::string name, uint64_t size, bool is_whole);
+  LayerBytes(std::shared_ptr<const LayerContext> layer_context, std::string name, uint64_t size, bool is_complete);
   ~LayerBytes();
 
   const std::string& name() const { return name_; }
-  std::string path() const { return home_->folder + "/" + name_; }
+  std::string path() const { return layer_context_->dir + "/" + name_; }
   uint64_t local_bytes() const { return local_bytes_; }
 
   // Reads a byte range and passes it through `decode`. If the local bytes cannot be read or `decode` rejects them, they
@@ -87,14 +87,14 @@ class LayerBytes {
   Status upload(const std::atomic<bool>& canceled) const;
   // Gives another timeline the same file under `name`, in each place where this timeline has the whole file. Does not
   // sync the other timeline's directory.
-  Status share_with(const LayerHome& other, const std::string& name) const;
+  Status link_or_copy_to(const LayerContext& other, const std::string& name) const;
   // Downloads the whole file to the local disk. The disk budget may evict it again.
   Status download(const std::atomic<bool>& canceled);
 
   // True if the object store is known to have the whole file.
-  bool is_stored() const { return is_stored_; }
-  void set_stored() { is_stored_ = true; }
-  void evict();  // Removes the local copy. A whole file is kept until set_stored() has been called.
+  bool is_uploaded() const { return is_uploaded_; }
+  void mark_uploaded() { is_uploaded_ = true; }
+  void evict();  // Removes the local copy. A whole file is kept until mark_uploaded() has been called.
   void retire() { is_retired_ = true; }  // Marks the file as referenced by no index, so that the destructor removes it.
 
  private:
@@ -107,24 +107,24 @@ class LayerBytes {
   Extents extents_of(uint64_t offset, size_t size) const;
   Result<Bytes> fetch(uint64_t offset, size_t size) const;
   // The analysis is off because it cannot follow a lock that is passed by reference.
-  Result<Bytes> fetch_and_keep(uint64_t offset, size_t size, MutexLock& lock)
+  Result<Bytes> fetch_and_save(uint64_t offset, size_t size, MutexLock& lock)
       REQUIRES(mutex_) NO_THREAD_SAFETY_ANALYSIS;
-  Status keep_locked(Extents extents, ByteView bytes) REQUIRES(mutex_);
-  void drop_locked() REQUIRES(mutex_);
+  Status save_extents_locked(Extents extents, ByteView bytes) REQUIRES(mutex_);
+  void remove_local_copy_locked() REQUIRES(mutex_);
 
-  const std::shared_ptr<const LayerHome> home_;
+  const std::shared_ptr<const LayerContext> layer_context_;
   const std::string name_;
   const uint64_t size_;
-  std::atomic<bool> is_stored_{false}, is_retired_{false};
+  std::atomic<bool> is_uploaded_{false}, is_retired_{false};
   std::atomic<uint64_t> last_use_, local_bytes_{0};
 
   // This mutex is held while extents are written, but never during an object store request.
   Mutex mutex_;
   CondVar fetched_;
-  bool is_whole_ GUARDED_BY(mutex_);
-  uint64_t copy_ GUARDED_BY(mutex_) = 0;       // changes whenever the local file is removed or renamed
-  std::vector<bool> have_ GUARDED_BY(mutex_);  // one flag per extent; empty if there is no partial file
-  std::set<size_t> coming_ GUARDED_BY(mutex_);  // the first extent of each fetch in progress
+  bool is_complete_ GUARDED_BY(mutex_);
+  uint64_t local_copy_id_ GUARDED_BY(mutex_) = 0;       // changes whenever the local file is removed or renamed
+  std::vector<bool> has_extent_ GUARDED_BY(mutex_);  // one flag per extent; empty if there is no partial file
+  std::set<size_t> fetches_in_progress_ GUARDED_BY(mutex_);  // the first extent of each fetch in progress
 };
 
 }  // namespace helium::layer

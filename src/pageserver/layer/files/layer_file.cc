@@ -10,7 +10,7 @@
 
 namespace helium::layer {
 
-bool LayerFile::lies_in_data(const LayerHeader& header, const BlockRef& ref) {
+bool LayerFile::is_in_data_section(const LayerHeader& header, const BlockRef& ref) {
   return ref.offset >= kLayerHeaderSize && ref.size > kBlockHeaderSize && ref.offset <= header.index_offset &&
          ref.size <= header.index_offset - ref.offset;
 }
@@ -21,28 +21,28 @@ Result<Bytes> LayerFile::open_data_block(ByteView sealed, uint64_t offset) {
   return raw;
 }
 
-LayerFile::LayerFile(std::shared_ptr<const LayerHome> home, const LayerDesc& desc, bool is_local)
-    : cache_(home->cache),
+LayerFile::LayerFile(std::shared_ptr<const LayerContext> layer_context, const LayerDesc& desc, bool is_local)
+    : cache_(layer_context->cache),
       desc_(desc),
-      bytes_(std::move(home), layer_name(desc), desc.file_size, is_local),
+      bytes_(std::move(layer_context), layer_name(desc), desc.file_size, is_local),
       file_id_(BlockCache::new_file_id()) {}
 
-LayerFile::LayerFile(std::shared_ptr<Disk> disk, std::shared_ptr<BlockCache> cache, const std::filesystem::path& folder,
+LayerFile::LayerFile(std::shared_ptr<Disk> disk, std::shared_ptr<BlockCache> cache, const std::filesystem::path& dir,
                      const LayerDesc& desc)
-    : LayerFile(std::make_shared<LayerHome>(LayerHome{std::move(disk), folder.string(), std::move(cache)}), desc, true) {}
+    : LayerFile(std::make_shared<LayerContext>(LayerContext{std::move(disk), dir.string(), std::move(cache)}), desc, true) {}
 
-std::string LayerFile::at(const char* part, uint64_t offset) const {
+std::string LayerFile::error_context(const char* part, uint64_t offset) const {
   return fmt::format("read layer '{}': {} at {}", bytes_.path(), part, offset);
 }
 
 template <typename Decode>
 Result<BlockCache::Block> LayerFile::load_part(const char* part, uint64_t offset, size_t size, Caching caching,
-                                               const Decode& decode, Use use) const {
+                                               const Decode& decode, CachePriority use) const {
   if (auto block = cache_->find(file_id_, offset, use)) return block;
   Result<Bytes> bytes = bytes_.read(offset, size, decode);
-  if (!bytes) return fail(std::move(bytes).error().context(at(part, offset)));
+  if (!bytes) return fail(std::move(bytes).error().context(error_context(part, offset)));
   auto block = std::make_shared<const Bytes>(std::move(*bytes));
-  if (caching == Caching::kKeep) cache_->insert(file_id_, offset, block, use);
+  if (caching == Caching::kInsert) cache_->insert(file_id_, offset, block, use);
   return block;
 }
 
@@ -53,9 +53,9 @@ Result<LayerHeader> LayerFile::header() const {
 
 Result<const LayerHeader*> LayerFile::loaded_header() const {
   if (header_loaded_.load(std::memory_order_acquire)) return &header_;
-  // The header is read without the lock, so that a thread with a ReachLimit never waits for another thread's fetch.
+  // The header is read without the lock, so that a thread with a ReadTierLimit never waits for another thread's fetch.
   LayerHeader header;
-  HELIUM_TRY(load_part("header", 0, kLayerHeaderSize, Caching::kPassBy, [&](Bytes& bytes) -> Status {
+  HELIUM_TRY(load_part("header", 0, kLayerHeaderSize, Caching::kBypass, [&](Bytes& bytes) -> Status {
     HELIUM_ASSIGN(header, decode_layer_header(bytes));
     if (header.range == desc_.range && header.file_size == desc_.file_size) return {};
     return fail(ErrorCode::kCorrupt, "range or size does not match the timeline index");
@@ -67,57 +67,57 @@ Result<const LayerHeader*> LayerFile::loaded_header() const {
 }
 
 Result<BlockCache::Block> LayerFile::index_page(const LayerHeader& header, uint32_t page_no) const {
-  return load_part("index page", header.index_offset + uint64_t{page_no} * kIndexPageSize, kIndexPageSize, Caching::kKeep,
+  return load_part("index page", header.index_offset + uint64_t{page_no} * kIndexPageSize, kIndexPageSize, Caching::kInsert,
                    [&](Bytes& page) { return IndexPage::validate(page, page_no); });
 }
 
 Result<BlockCache::Block> LayerFile::filter_page(const LayerHeader& header, uint32_t page_no) const {
-  return load_part("key filter", header.filter_offset + uint64_t{page_no} * kFilterPageSize, kFilterPageSize, Caching::kKeep,
+  return load_part("key filter", header.filter_offset + uint64_t{page_no} * kFilterPageSize, kFilterPageSize, Caching::kInsert,
                    [&](Bytes& page) { return validate_filter_page(page, page_no); });
 }
 
 Result<BlockCache::Block> LayerFile::data_block(const LayerHeader& header, const BlockRef& ref, Caching caching) const {
-  if (!lies_in_data(header, ref)) return fail(ErrorCode::kCorrupt, at("data block", ref.offset) + ": block is outside the data section");
+  if (!is_in_data_section(header, ref)) return fail(ErrorCode::kCorrupt, error_context("data block", ref.offset) + ": block is outside the data section");
   const auto decode = [&](Bytes& block) -> Status {
     HELIUM_ASSIGN(block, open_data_block(block, ref.offset));
     return {};
   };
-  return load_part("data block", ref.offset, ref.size, caching, decode, works_in_background() ? Use::kInPassing : Use::kNormal);
+  return load_part("data block", ref.offset, ref.size, caching, decode, is_in_background_mode() ? CachePriority::kLowPriority : CachePriority::kNormal);
 }
 
 Result<uint64_t> LayerFile::offset_of(const Key& key) const {
   HELIUM_ASSIGN(const LayerHeader* header, loaded_header());
-  HELIUM_ASSIGN(const Place place, find_place(*header, {key, Lsn()}));
+  HELIUM_ASSIGN(const IndexPosition place, find_in_index(*header, {key, Lsn()}));
   if (!place.page) return kLayerHeaderSize;
   const BlockRef block = IndexPage(*place.page).block(place.slot);
   return block.offset + block.size;
 }
 
-Result<LayerFile::Place> LayerFile::find_place(const LayerHeader& header, const Position& position) const {
+Result<LayerFile::IndexPosition> LayerFile::find_in_index(const LayerHeader& header, const Position& position) const {
   uint32_t page_no = header.index_pages - 1;
   for (uint32_t level = header.index_levels; level-- > 0;) {
     HELIUM_ASSIGN(BlockCache::Block block, index_page(header, page_no));
     const IndexPage page(*block);
     if (page.level() != level) {
-      return fail(ErrorCode::kCorrupt, at("index page", header.index_offset + uint64_t{page_no} * kIndexPageSize) +
+      return fail(ErrorCode::kCorrupt, error_context("index page", header.index_offset + uint64_t{page_no} * kIndexPageSize) +
                                            ": page level does not match its parent page");
     }
     const size_t up_to = page.count_up_to(position);
-    if (up_to == 0) return Place{};
-    if (level == 0) return Place{std::move(block), page_no, up_to - 1};
+    if (up_to == 0) return IndexPosition{};
+    if (level == 0) return IndexPosition{std::move(block), page_no, up_to - 1};
     page_no = page.child_page(up_to - 1);
   }
   CHECK(!"an index has at least one level");
-  return Place{};
+  return IndexPosition{};
 }
 
-Result<LayerFile::Place> LayerFile::first_place(const LayerHeader& header) const {
+Result<LayerFile::IndexPosition> LayerFile::first_index_position(const LayerHeader& header) const {
   HELIUM_ASSIGN(BlockCache::Block block, index_page(header, 0));
-  if (!IndexPage(*block).is_leaf()) return fail(ErrorCode::kCorrupt, at("index page", header.index_offset) + ": first index page is not a leaf");
-  return Place{std::move(block), 0, 0};
+  if (!IndexPage(*block).is_leaf()) return fail(ErrorCode::kCorrupt, error_context("index page", header.index_offset) + ": first index page is not a leaf");
+  return IndexPosition{std::move(block), 0, 0};
 }
 
-Result<bool> LayerFile::move_back(const LayerHeader& header, Place& place) const {
+Result<bool> LayerFile::move_to_previous_block(const LayerHeader& header, IndexPosition& place) const {
   if (place.slot > 0) {
     --place.slot;
     return true;
@@ -125,14 +125,14 @@ Result<bool> LayerFile::move_back(const LayerHeader& header, Place& place) const
   if (place.page_no == 0) return false;
   HELIUM_ASSIGN(place.page, index_page(header, place.page_no - 1));
   if (!IndexPage(*place.page).is_leaf()) {
-    return fail(ErrorCode::kCorrupt, at("index page", header.index_offset) + ": leaf pages are not contiguous");
+    return fail(ErrorCode::kCorrupt, error_context("index page", header.index_offset) + ": leaf pages are not contiguous");
   }
   --place.page_no;
   place.slot = IndexPage(*place.page).count() - 1;
   return true;
 }
 
-Result<bool> LayerFile::move_on(const LayerHeader& header, Place& place) const {
+Result<bool> LayerFile::move_to_next_block(const LayerHeader& header, IndexPosition& place) const {
   if (place.slot + 1 < IndexPage(*place.page).count()) {
     ++place.slot;
     return true;
@@ -152,7 +152,7 @@ Result<SharedBytes> LayerFile::value_of(const LayerHeader& header, const BlockCa
     HELIUM_ASSIGN(target, data_block(header, entry.reference->block));
   }
   Result<ByteView> value = DataBlock(*target).value_at(entry.reference->value_offset, entry.value_size);
-  if (!value) return fail(std::move(value).error().context(at("data block", entry.reference->block.offset)));
+  if (!value) return fail(std::move(value).error().context(error_context("data block", entry.reference->block.offset)));
   return SharedBytes(std::move(target), *value);
 }
 
@@ -164,7 +164,7 @@ Status LayerFile::verify() const {
     return fail(ErrorCode::kCorrupt, fmt::format("read layer '{}': {}", bytes_.path(), what));
   };
 
-  HELIUM_ASSIGN(Place place, first_place(header));
+  HELIUM_ASSIGN(IndexPosition place, first_index_position(header));
   uint64_t expected_offset = kLayerHeaderSize;
   uint64_t entry_count = 0;
   uint64_t key_count = 0;
@@ -178,7 +178,7 @@ Status LayerFile::verify() const {
     HELIUM_ASSIGN(const BlockCache::Block block, data_block(header, ref));
     const DataBlock entries(*block);
     if (entries.entry(0).position != page.position(place.slot)) return corrupt("first entry of a data block does not match the index");
-    HELIUM_ASSIGN(const Place found, find_place(header, page.position(place.slot)));
+    HELIUM_ASSIGN(const IndexPosition found, find_in_index(header, page.position(place.slot)));
     if (!found.page || found.page_no != place.page_no || found.slot != place.slot) {
       return corrupt("a data block is not reachable from the index root");
     }
@@ -197,7 +197,7 @@ Status LayerFile::verify() const {
       last = entry.position;
       ++entry_count;
     }
-    HELIUM_ASSIGN(more, move_on(header, place));
+    HELIUM_ASSIGN(more, move_to_next_block(header, place));
   }
   if (expected_offset != header.index_offset || entry_count != header.entry_count || key_count != header.key_count) {
     return corrupt("counts in the header do not match the content");
@@ -208,12 +208,12 @@ Status LayerFile::verify() const {
 Status LayerCursor::seek(const Position& from) {
   block_ = nullptr;
   HELIUM_ASSIGN(header_, file_->header());
-  HELIUM_ASSIGN(place_, file_->find_place(header_, from));
+  HELIUM_ASSIGN(place_, file_->find_in_index(header_, from));
   if (!place_.page) {
-    HELIUM_ASSIGN(place_, file_->first_place(header_));
+    HELIUM_ASSIGN(place_, file_->first_index_position(header_));
   }
   HELIUM_TRY(load_block());
-  i_ = DataBlock(*block_).lower_bound(from);
+  entry_index_ = DataBlock(*block_).lower_bound(from);
   return skip_to_entry();
 }
 
@@ -223,28 +223,28 @@ Status LayerCursor::load_block() {
 }
 
 Status LayerCursor::skip_to_entry() {
-  if (i_ == DataBlock(*block_).count()) {
+  if (entry_index_ == DataBlock(*block_).count()) {
     block_ = nullptr;
-    HELIUM_ASSIGN(const bool moved, file_->move_on(header_, place_));
+    HELIUM_ASSIGN(const bool moved, file_->move_to_next_block(header_, place_));
     if (!moved) return {};
     HELIUM_TRY(load_block());
-    i_ = 0;
+    entry_index_ = 0;
   }
-  entry_ = DataBlock(*block_).entry(i_);
+  entry_ = DataBlock(*block_).entry(entry_index_);
   return {};
 }
 
 Result<SharedBytes> LayerCursor::value() const { return file_->value_of(header_, block_, entry_); }
 
-ValueRef LayerCursor::value_place() const {
-  const BlockRef here = IndexPage(*place_.page).block(place_.slot);
-  if (!entry_.reference) return {here, entry_.value_offset};
-  return {entry_.reference->block.size == 0 ? here : entry_.reference->block, entry_.reference->value_offset};
+ValueRef LayerCursor::value_location() const {
+  const BlockRef current_block = IndexPage(*place_.page).block(place_.slot);
+  if (!entry_.reference) return {current_block, entry_.value_offset};
+  return {entry_.reference->block.size == 0 ? current_block : entry_.reference->block, entry_.reference->value_offset};
 }
 
 Status LayerCursor::next() {
   CHECK(valid());
-  ++i_;
+  ++entry_index_;
   return skip_to_entry();
 }
 

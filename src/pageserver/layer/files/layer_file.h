@@ -27,15 +27,15 @@
 
 namespace helium::layer {
 
-// Whether a read adds blocks to the block cache. kPassBy bypasses it, so that reading a whole file evicts nothing.
-enum class Caching { kKeep, kPassBy };
+// Whether a read adds blocks to the block cache. kBypass bypasses it, so that reading a whole file evicts nothing.
+enum class Caching { kInsert, kBypass };
 
 class LayerFile {
  public:
   // `is_local` is true if the local directory has the whole file.
-  LayerFile(std::shared_ptr<const LayerHome> home, const LayerDesc& desc, bool is_local);
+  LayerFile(std::shared_ptr<const LayerContext> layer_context, const LayerDesc& desc, bool is_local);
   // Creates a handle for a file that exists only in a local directory.
-  LayerFile(std::shared_ptr<Disk> disk, std::shared_ptr<BlockCache> cache, const std::filesystem::path& folder,
+  LayerFile(std::shared_ptr<Disk> disk, std::shared_ptr<BlockCache> cache, const std::filesystem::path& dir,
             const LayerDesc& desc);
 
   const LayerDesc& desc() const { return desc_; }
@@ -56,7 +56,7 @@ class LayerFile {
   friend class LayerReader;
 
   // The position of a data block in the index. It can be moved to the adjacent blocks.
-  struct Place {
+  struct IndexPosition {
     BlockCache::Block page;  // a leaf page
     uint32_t page_no = 0;
     size_t slot = 0;
@@ -65,23 +65,23 @@ class LayerFile {
   Result<const LayerHeader*> loaded_header() const;
   Result<BlockCache::Block> index_page(const LayerHeader& header, uint32_t page_no) const;
   Result<BlockCache::Block> filter_page(const LayerHeader& header, uint32_t page_no) const;
-  Result<BlockCache::Block> data_block(const LayerHeader& header, const BlockRef& ref, Caching caching = Caching::kKeep) const;
+  Result<BlockCache::Block> data_block(const LayerHeader& header, const BlockRef& ref, Caching caching = Caching::kInsert) const;
   // Returns a part of the file from the cache, or reads it and validates it with `decode`.
   template <typename Decode>
   Result<BlockCache::Block> load_part(const char* part, uint64_t offset, size_t size, Caching caching, const Decode& decode,
-                                      Use use = Use::kNormal) const;
-  static bool lies_in_data(const LayerHeader& header, const BlockRef& ref);
+                                      CachePriority use = CachePriority::kNormal) const;
+  static bool is_in_data_section(const LayerHeader& header, const BlockRef& ref);
   static Result<Bytes> open_data_block(ByteView sealed, uint64_t offset);
 
   // Finds the last data block that begins at or before `position`. The page is null if all blocks begin after it.
-  Result<Place> find_place(const LayerHeader& header, const Position& position) const;
-  Result<Place> first_place(const LayerHeader& header) const;
+  Result<IndexPosition> find_in_index(const LayerHeader& header, const Position& position) const;
+  Result<IndexPosition> first_index_position(const LayerHeader& header) const;
   // Move `place` to the previous or the next data block. Return false if there is none.
-  Result<bool> move_back(const LayerHeader& header, Place& place) const;
-  Result<bool> move_on(const LayerHeader& header, Place& place) const;
+  Result<bool> move_to_previous_block(const LayerHeader& header, IndexPosition& place) const;
+  Result<bool> move_to_next_block(const LayerHeader& header, IndexPosition& place) const;
   Result<SharedBytes> value_of(const LayerHeader& header, const BlockCache::Block& block, const EntryView& entry) const;
 
-  std::string at(const char* part, uint64_t offset) const;
+  std::string error_context(const char* part, uint64_t offset) const;
 
   const std::shared_ptr<BlockCache> cache_;
   const LayerDesc desc_;
@@ -95,26 +95,26 @@ class LayerFile {
 // Iterates over the versions of a layer in ascending (key, LSN) order. Pins one data block and one index page.
 class LayerCursor {
  public:
-  explicit LayerCursor(std::shared_ptr<const LayerFile> file, Caching caching = Caching::kKeep)
+  explicit LayerCursor(std::shared_ptr<const LayerFile> file, Caching caching = Caching::kInsert)
       : file_(std::move(file)), caching_(caching) {}
 
   Status seek(const Position& from);  // moves to the first version at or after `from`
   bool valid() const { return block_ != nullptr; }
   const EntryView& entry() const { return entry_; }  // requires valid()
   Result<SharedBytes> value() const;
-  ValueRef value_place() const;  // equal for versions that share their value
+  ValueRef value_location() const;  // equal for versions that share their value
   Status next();
 
  private:
   Status load_block();
-  Status skip_to_entry();  // loads entry i_, moving to the next block at the end of this one
+  Status skip_to_entry();  // loads entry entry_index_, moving to the next block at the end of this one
 
   std::shared_ptr<const LayerFile> file_;
   Caching caching_;
   LayerHeader header_;
-  LayerFile::Place place_;
+  LayerFile::IndexPosition place_;
   BlockCache::Block block_;
-  size_t i_ = 0;
+  size_t entry_index_ = 0;
   EntryView entry_;
 };
 

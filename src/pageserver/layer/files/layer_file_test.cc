@@ -59,10 +59,10 @@ struct Layer {
 };
 
 Layer write_layer(std::vector<Written> versions) {
-  const TemporaryFolder folder;
+  const TemporaryDir dir;
   const LayerRange range{
       LayerKind::kDelta, {versions.front().position.key, versions.back().position.key.next()}, {Lsn(1000), Lsn(1500)}};
-  const auto path = folder.path() / layer_name(range);
+  const auto path = dir.path() / layer_name(range);
   auto writer = *LayerWriter::create(real_disk(), path, range);
   std::map<Bytes, uint64_t> ids;
   for (const Written& v : versions) {
@@ -96,7 +96,7 @@ TEST(LayerFile, RoundTripByKeyAndByCursor) {
 
   std::vector<Key> keys = model.keys();
   keys.push_back(page(77, 0));
-  LayerReader ahead(*file, Caching::kPassBy);
+  LayerReader ahead(*file, Caching::kBypass);
   std::vector<Position> positions;
   for (const Key& key : keys) positions.insert(positions.begin(), {key, Lsn(1250)});
   ASSERT_TRUE(is_ok(ahead.read_ahead(positions)));
@@ -146,7 +146,7 @@ TEST(LayerFile, AnIndexOfSeveralLevelsFindsEverything) {
   }
 }
 
-TEST(LayerFile, AValueLargerThanABlockIsKept) {
+TEST(LayerFile, AValueLargerThanABlockRoundTrips) {
   std::vector<Written> versions;
   for (uint32_t i = 0; i < 5; ++i) {
     versions.push_back({{page(1, i), Lsn(1100)}, {ValueKind::kRecord, true, Bytes(i * 1'000'000, static_cast<std::byte>(i))}});

@@ -33,9 +33,9 @@ inline std::span<const LayoutEntry> entries_for(const std::vector<LayoutEntry>& 
   return std::span(stack).subspan(begin, end - begin);
 }
 
-// Implements Layout::ShareBefore. Weights only determine when compaction is due, so an unreadable file yields an
+// Implements Layout::FractionBefore. Weights only determine when compaction is due, so an unreadable file yields an
 // estimate instead of an error.
-inline double share_before(const LayerFile& file, const KeyRange& keys, const Key& key) {
+inline double fraction_before(const LayerFile& file, const KeyRange& keys, const Key& key) {
   const auto begin = file.offset_of(keys.start), at = file.offset_of(key), end = file.offset_of(keys.end);
   if (!begin || !at || !end || *begin == *end) return 0.5;
   return static_cast<double>(*at - *begin) / static_cast<double>(*end - *begin);

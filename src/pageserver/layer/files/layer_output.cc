@@ -5,29 +5,29 @@
 namespace helium::layer {
 
 LayerOutput::~LayerOutput() {
-  if (is_kept_) return;
+  if (keep_files_) return;
   for (const LayerDesc& layer : layers_)
     // If this fails, the next start removes the file.
-    (void)home_.disk->remove_file(home_.folder + "/" + layer_name(layer));
+    (void)layer_context_.disk->remove_file(layer_context_.dir + "/" + layer_name(layer));
 }
 
-void LayerOutput::begin(const LayerRange& covers, uint64_t split_weight, uint32_t pruned_for) {
-  entry_ = {covers, std::nullopt, 0, pruned_for};
+void LayerOutput::begin(const LayerRange& covers, uint64_t split_weight, uint32_t pruned_point_count) {
+  entry_ = {covers, std::nullopt, 0, pruned_point_count};
   split_weight_ = split_weight;
 }
 
 Status LayerOutput::begin_key(const Key& key) {
   if (entry_.weight >= split_weight_) {
-    LayerRange rest = entry_.covers;
-    rest.keys.start = key;
+    LayerRange remainder = entry_.covers;
+    remainder.keys.start = key;
     HELIUM_TRY(end_before(key));
-    begin(rest, split_weight_, entry_.pruned_for);
+    begin(remainder, split_weight_, entry_.pruned_point_count);
   }
   if (!entry_.layer && !bounds_.is_image()) entry_.covers.keys.start = key;
   if (!writer_) {
     file_ = {.range = {bounds_.kind, {entry_.covers.keys.start, bounds_.keys.end}, bounds_.lsns},
-             .id = new_layer_id(home_.random())};
-    HELIUM_ASSIGN(writer_, LayerWriter::create(home_.disk, home_.folder + "/" + layer_name(file_), file_.range, packing_));
+             .id = new_layer_id(layer_context_.random())};
+    HELIUM_ASSIGN(writer_, LayerWriter::create(layer_context_.disk, layer_context_.dir + "/" + layer_name(file_), file_.range, compression_));
   }
   entry_.layer = file_;
   key_ = key;
@@ -42,11 +42,11 @@ Status LayerOutput::add(const Key& key, const Version& version, uint64_t share_i
   // planner would schedule another image, which would be no smaller.
   const uint64_t weight = bounds_.is_image() && key.is_block() ? kPageBytes - key_weight_ : kEntryHeaderSize + version.bytes.size();
   if (key.kind() == KeyKind::kRelBlock && key_weight_ < file_weight_ / 2 && key_weight_ + weight >= file_weight_ / 2)
-    heavy_keys_.push_back(key);
+    hot_keys_.push_back(key);
   key_weight_ += weight;
   entry_.weight += weight;
   file_.weight += weight;
-  if (pace_ != nullptr && (unpaid_ += weight) >= 8 * kPageBytes) pace_->spend(std::exchange(unpaid_, 0), canceled_);
+  if (rate_limiter_ != nullptr && (unthrottled_weight_ += weight) >= 8 * kPageBytes) rate_limiter_->acquire(std::exchange(unthrottled_weight_, 0), canceled_);
   return writer_->add({key, version.lsn}, version.kind, version.will_init, version.bytes, share_id);
 }
 
@@ -75,7 +75,7 @@ Status LayerOutput::close_file() {
 
 Status LayerOutput::finish() {
   if (writer_) HELIUM_TRY(close_file());
-  return layers_.empty() ? Status() : home_.disk->sync_folder(home_.folder);
+  return layers_.empty() ? Status() : layer_context_.disk->sync_dir(layer_context_.dir);
 }
 
 }  // namespace helium::layer

@@ -12,47 +12,47 @@
 #include "pageserver/layer/files/layer_bytes.h"
 #include "pageserver/layer/files/layer_writer.h"
 #include "pageserver/layer/format/layout.h"
-#include "pageserver/layer/compaction/pace.h"
+#include "pageserver/layer/compaction/rate_limiter.h"
 
 namespace helium::layer {
 
 class LayerOutput {
  public:
   // All versions that are written must be inside `bounds`.
-  LayerOutput(const LayerHome& home, const LayerRange& bounds, Packing packing, uint64_t file_weight,
+  LayerOutput(const LayerContext& layer_context, const LayerRange& bounds, CompressionOptions compression, uint64_t file_weight,
               const std::atomic<bool>& canceled)
-      : home_(home), bounds_(bounds), packing_(packing), file_weight_(file_weight), canceled_(canceled) {}
+      : layer_context_(layer_context), bounds_(bounds), compression_(compression), file_weight_(file_weight), canceled_(canceled) {}
   ~LayerOutput();
-  void keep_to(Pace* pace) { pace_ = pace; }  // limits the write rate, counted by weight; null means no limit
+  void set_rate_limiter(RateLimiter* rate_limiter) { rate_limiter_ = rate_limiter; }  // limits the write rate, counted by weight; null means no limit
 
   // Starts an entry for `covers`. A delta entry shrinks to the keys that it contains, and is omitted if it is empty.
   // When the entry reaches `split_weight`, a new entry starts at the next key.
-  void begin(const LayerRange& covers, uint64_t split_weight = UINT64_MAX, uint32_t pruned_for = 0);
+  void begin(const LayerRange& covers, uint64_t split_weight = UINT64_MAX, uint32_t pruned_point_count = 0);
   Status add(const Key& key, const Version& version, uint64_t share_id = 0);
   uint64_t entry_weight() const { return entry_.weight; }
   Status end();
   Status end_before(const Key& key);  // ends the entry before `key`, and records a partition split there
   Status finish();                    // makes the files and their directory entries durable
-  void keep() { is_kept_ = true; }
+  void keep() { keep_files_ = true; }
 
   const std::vector<LayoutEntry>& entries() const { return entries_; }
   const std::vector<LayerDesc>& layers() const { return layers_; }
   const std::vector<Key>& splits() const { return splits_; }
   // Returns the blocks whose versions alone fill half a file.
-  const std::vector<Key>& heavy_keys() const { return heavy_keys_; }
+  const std::vector<Key>& hot_keys() const { return hot_keys_; }
 
  private:
   Status begin_key(const Key& key);
   Status close_file();
 
-  const LayerHome& home_;
+  const LayerContext& layer_context_;
   const LayerRange bounds_;
-  const Packing packing_;
+  const CompressionOptions compression_;
   const uint64_t file_weight_;
   const std::atomic<bool>& canceled_;
 
-  Pace* pace_ = nullptr;
-  uint64_t unpaid_ = 0;
+  RateLimiter* rate_limiter_ = nullptr;
+  uint64_t unthrottled_weight_ = 0;
   std::unique_ptr<LayerWriter> writer_;
   LayerDesc file_;  // the file that writer_ is writing
   LayoutEntry entry_;
@@ -61,8 +61,8 @@ class LayerOutput {
   uint64_t key_weight_ = 0;
   std::vector<LayoutEntry> entries_;
   std::vector<LayerDesc> layers_;
-  std::vector<Key> splits_, heavy_keys_;
-  bool is_kept_ = false;
+  std::vector<Key> splits_, hot_keys_;
+  bool keep_files_ = false;
 };
 
 }  // namespace helium::layer

@@ -7,7 +7,7 @@
 namespace helium::layer {
 namespace {
 
-constexpr uint64_t kJoinedGapBytes = 16 << 10, kJoinedReadBytes = 256 << 10;
+constexpr uint64_t kCoalescedGapBytes = 16 << 10, kCoalescedReadBytes = 256 << 10;
 
 uint64_t end_of(const BlockRef& ref) { return ref.offset + ref.size; }
 
@@ -26,7 +26,7 @@ Result<bool> LayerReader::may_contain(uint64_t key_hash) {
 
 // Reuses the current leaf if possible. A position that falls into the leaf's last block may also belong to the next
 // leaf, so that case needs a search from the root.
-Status LayerReader::find_place(const LayerHeader& header, const Position& position) {
+Status LayerReader::find_in_index(const LayerHeader& header, const Position& position) {
   if (place_.page) {
     const IndexPage leaf(*place_.page);
     if (const size_t up_to = leaf.count_up_to(position); up_to > 0 && up_to < leaf.count()) {
@@ -34,7 +34,7 @@ Status LayerReader::find_place(const LayerHeader& header, const Position& positi
       return {};
     }
   }
-  HELIUM_ASSIGN(place_, file_.find_place(header, position));
+  HELIUM_ASSIGN(place_, file_.find_in_index(header, position));
   return {};
 }
 
@@ -42,66 +42,66 @@ Status LayerReader::choose_blocks(std::span<const Position> positions) {
   HELIUM_ASSIGN(const LayerHeader* header, file_.loaded_header());
   blocks_.reserve(positions.size());
   for (const Position& position : positions) {
-    HELIUM_TRY(find_place(*header, position));
+    HELIUM_TRY(find_in_index(*header, position));
     if (!place_.page) continue;
     const BlockRef ref = IndexPage(*place_.page).block(place_.slot);
-    if (LayerFile::lies_in_data(*header, ref)) blocks_.push_back({ref, nullptr});
+    if (LayerFile::is_in_data_section(*header, ref)) blocks_.push_back({ref, nullptr});
   }
-  std::ranges::sort(blocks_, {}, [](const HeldBlock& block) { return block.ref.offset; });
-  blocks_.erase(std::ranges::unique(blocks_, {}, &HeldBlock::ref).begin(), blocks_.end());
-  for (HeldBlock& block : blocks_) {
+  std::ranges::sort(blocks_, {}, [](const PinnedBlock& block) { return block.ref.offset; });
+  blocks_.erase(std::ranges::unique(blocks_, {}, &PinnedBlock::ref).begin(), blocks_.end());
+  for (PinnedBlock& block : blocks_) {
     block.bytes = file_.cache_->find(file_.file_id_, block.ref.offset);
     // The previous part of a scan cached only one block. If a later block is not cached, the remaining ones are
     // unlikely to be.
-    if (caching_ == Caching::kPassBy && !block.bytes && &block != blocks_.data()) break;
+    if (caching_ == Caching::kBypass && !block.bytes && &block != blocks_.data()) break;
   }
   return {};
 }
 
 Status LayerReader::read_ahead(std::span<const Position> positions) {
   blocks_.clear();
-  Status done = choose_blocks(positions);
-  if (!done) blocks_.clear();
-  for (size_t first = 0, end = 1; done && first < blocks_.size(); first = end++) {
+  Status status = choose_blocks(positions);
+  if (!status) blocks_.clear();
+  for (size_t first = 0, end = 1; status && first < blocks_.size(); first = end++) {
     if (blocks_[first].bytes) continue;
-    const auto joins = [&](const HeldBlock& next) {
+    const auto can_coalesce = [&](const PinnedBlock& next) {
       const uint64_t before = end_of(blocks_[end - 1].ref);
-      return !next.bytes && next.ref.offset >= before && next.ref.offset - before <= kJoinedGapBytes &&
-             end_of(next.ref) - blocks_[first].ref.offset <= kJoinedReadBytes;
+      return !next.bytes && next.ref.offset >= before && next.ref.offset - before <= kCoalescedGapBytes &&
+             end_of(next.ref) - blocks_[first].ref.offset <= kCoalescedReadBytes;
     };
-    while (end < blocks_.size() && joins(blocks_[end])) ++end;
-    done = read_joined(std::span(blocks_).subspan(first, end - first));
+    while (end < blocks_.size() && can_coalesce(blocks_[end])) ++end;
+    status = read_coalesced(std::span(blocks_).subspan(first, end - first));
   }
-  return done || may_pass(done.error()) ? done : Status();
+  return status || is_retryable(status.error()) ? status : Status();
 }
 
 // Reads adjacent blocks with a single read. A lone block is left to collect(), which falls back to the object store if
 // the local copy is damaged.
-Status LayerReader::read_joined(std::span<HeldBlock> blocks) {
+Status LayerReader::read_coalesced(std::span<PinnedBlock> blocks) {
   if (blocks.size() < 2) return {};
   const uint64_t begin = blocks.front().ref.offset;
   HELIUM_ASSIGN(const Bytes bytes, file_.bytes_.read(begin, end_of(blocks.back().ref) - begin, [](Bytes&) { return Status(); }));
-  for (HeldBlock& block : blocks) {
+  for (PinnedBlock& block : blocks) {
     const ByteView sealed = ByteView(bytes).subspan(block.ref.offset - begin, block.ref.size);
     HELIUM_ASSIGN(Bytes raw, LayerFile::open_data_block(sealed, block.ref.offset));
     block.bytes = std::make_shared<const Bytes>(std::move(raw));
-    if (caching_ == Caching::kKeep || &block == &blocks_.back()) file_.cache_->insert(file_.file_id_, block.ref.offset, block.bytes);
+    if (caching_ == Caching::kInsert || &block == &blocks_.back()) file_.cache_->insert(file_.file_id_, block.ref.offset, block.bytes);
   }
   return {};
 }
 
 Result<BlockCache::Block> LayerReader::data_block(const LayerHeader& header, const BlockRef& ref) const {
-  const auto held = std::ranges::lower_bound(blocks_, ref.offset, {}, [](const HeldBlock& block) { return block.ref.offset; });
-  if (held != blocks_.end() && held->ref == ref && held->bytes) return held->bytes;
+  const auto pinned = std::ranges::lower_bound(blocks_, ref.offset, {}, [](const PinnedBlock& block) { return block.ref.offset; });
+  if (pinned != blocks_.end() && pinned->ref == ref && pinned->bytes) return pinned->bytes;
   return file_.data_block(header, ref);
 }
 
 Result<bool> LayerReader::collect(const VersionQuery& query, std::vector<Version>& found) {
   HELIUM_ASSIGN(const LayerHeader* header, file_.loaded_header());
   const Position newest{query.key, query.at};
-  HELIUM_TRY(find_place(*header, newest));
+  HELIUM_TRY(find_in_index(*header, newest));
   if (!place_.page) return false;
-  for (LayerFile::Place place = place_;;) {
+  for (LayerFile::IndexPosition place = place_;;) {
     HELIUM_ASSIGN(const BlockCache::Block block, data_block(*header, IndexPage(*place.page).block(place.slot)));
     const DataBlock entries(*block);
     for (size_t i = entries.upper_bound(newest); i-- > 0;) {
@@ -111,7 +111,7 @@ Result<bool> LayerReader::collect(const VersionQuery& query, std::vector<Version
       found.push_back({entry.position.lsn, entry.kind, entry.will_init, std::move(value)});
       if (query.ends_at(found.back())) return true;
     }
-    HELIUM_ASSIGN(const bool moved, file_.move_back(*header, place));
+    HELIUM_ASSIGN(const bool moved, file_.move_to_previous_block(*header, place));
     if (!moved) return false;
   }
 }

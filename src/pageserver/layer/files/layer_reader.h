@@ -15,14 +15,14 @@ namespace helium::layer {
 
 class LayerReader {
  public:
-  // Use kPassBy for one part of a sequential scan. Of the blocks that are read ahead, only the last is then cached,
+  // Use kBypass for one part of a sequential scan. Of the blocks that are read ahead, only the last is then cached,
   // because the next part of the scan begins in it.
-  explicit LayerReader(const LayerFile& file, Caching caching = Caching::kKeep) : file_(file), caching_(caching) {}
+  explicit LayerReader(const LayerFile& file, Caching caching = Caching::kInsert) : file_(file), caching_(caching) {}
 
   // Checks the key filter. False means that the layer has no version of the key, and true that it probably has one.
   Result<bool> may_contain(uint64_t key_hash);
   // Prefetches the data blocks that contain `positions`, combining nearby blocks into one read. Returns only retryable
-  // errors (see may_pass()). Damage is reported later, by the read that needs the block.
+  // errors (see is_retryable()). Damage is reported later, by the read that needs the block.
   Status read_ahead(std::span<const Position> positions);
   // Appends the versions that match the query, newest first. Returns true if the last one completes the query.
   Result<bool> collect(const VersionQuery& query, std::vector<Version>& found);
@@ -32,21 +32,21 @@ class LayerReader {
     uint32_t page_no = 0;
     BlockCache::Block bytes;
   };
-  struct HeldBlock {
+  struct PinnedBlock {
     BlockRef ref;
     BlockCache::Block bytes;  // null until the block has been read
   };
 
-  Status find_place(const LayerHeader& header, const Position& position);  // stores the result in place_
+  Status find_in_index(const LayerHeader& header, const Position& position);  // stores the result in place_
   Status choose_blocks(std::span<const Position> positions);
-  Status read_joined(std::span<HeldBlock> blocks);
+  Status read_coalesced(std::span<PinnedBlock> blocks);
   Result<BlockCache::Block> data_block(const LayerHeader& header, const BlockRef& ref) const;
 
   const LayerFile& file_;
   const Caching caching_;
   std::array<FilterPage, 4> filter_pages_;  // indexed by page number modulo 4
-  LayerFile::Place place_;
-  std::vector<HeldBlock> blocks_;  // sorted by offset
+  LayerFile::IndexPosition place_;
+  std::vector<PinnedBlock> blocks_;  // sorted by offset
 };
 
 }  // namespace helium::layer

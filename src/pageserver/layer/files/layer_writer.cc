@@ -20,20 +20,20 @@ LayerWriter::~LayerWriter() {
 }
 
 Result<std::unique_ptr<LayerWriter>> LayerWriter::create(std::shared_ptr<Disk> disk, const std::filesystem::path& path,
-                                                         const LayerRange& range, Packing packing) {
+                                                         const LayerRange& range, CompressionOptions compression) {
   HELIUM_ASSIGN(auto file, disk->create_file(path));
   std::unique_ptr<LayerWriter> writer(new LayerWriter(std::move(disk), path, std::move(file)));
   writer->header_.range = range;
-  writer->packing_ = packing;
-  const Bytes room_for_header(kLayerHeaderSize);
-  HELIUM_TRY(writer->put(room_for_header));
+  writer->compression_ = compression;
+  const Bytes header_placeholder(kLayerHeaderSize);
+  HELIUM_TRY(writer->append(header_placeholder));
   return writer;
 }
 
 Status LayerWriter::add(const Position& position, ValueKind kind, bool will_init, ByteView value, uint64_t share_id) {
   CHECK(header_.range.may_hold(position.key, position.lsn));
   CHECK(header_.entry_count == 0 || last_ < position);
-  if (!block_.empty() && block_.raw_size() + value.size() > packing_.block_bytes) HELIUM_TRY(close_block());
+  if (!block_.empty() && block_.raw_size() + value.size() > compression_.block_bytes) HELIUM_TRY(close_block());
 
   if (header_.entry_count == 0 || position.key != last_.key) {
     key_hashes_.push_back(position.key.hash());
@@ -61,17 +61,17 @@ Status LayerWriter::add(const Position& position, ValueKind kind, bool will_init
 
 Status LayerWriter::close_block() {
   const ByteView raw = block_.finish();
-  const size_t size = seal_block(raw, file_offset_, packing_.codec, room(kBlockHeaderSize + raw.size()));
+  const size_t size = seal_block(raw, file_offset_, compression_.codec, reserve_buffer(kBlockHeaderSize + raw.size()));
   leaves_.push_back({block_first_, {file_offset_, static_cast<uint32_t>(size)}});
   return advance(size);
 }
 
-Status LayerWriter::put(ByteView bytes) {
-  std::copy(bytes.begin(), bytes.end(), room(bytes.size()).begin());
+Status LayerWriter::append(ByteView bytes) {
+  std::copy(bytes.begin(), bytes.end(), reserve_buffer(bytes.size()).begin());
   return advance(bytes.size());
 }
 
-MutableByteView LayerWriter::room(size_t size) {
+MutableByteView LayerWriter::reserve_buffer(size_t size) {
   if (buffer_.size() < buffered_ + size) buffer_.resize(buffered_ + size);
   return MutableByteView(buffer_).subspan(buffered_, size);
 }
@@ -79,10 +79,10 @@ MutableByteView LayerWriter::room(size_t size) {
 Status LayerWriter::advance(size_t size) {
   buffered_ += size;
   file_offset_ += size;
-  return buffered_ >= kWriteSize ? write_out() : Status();
+  return buffered_ >= kWriteSize ? flush_buffer() : Status();
 }
 
-Status LayerWriter::write_out() { return file_->append(ByteView(buffer_).first(std::exchange(buffered_, 0))); }
+Status LayerWriter::flush_buffer() { return file_->append(ByteView(buffer_).first(std::exchange(buffered_, 0))); }
 
 Result<LayerHeader> LayerWriter::finish() {
   CHECK(header_.entry_count > 0 && !finished_);
@@ -92,13 +92,13 @@ Result<LayerHeader> LayerWriter::finish() {
   const BuiltIndex index = build_index(leaves_);
   header_.index_pages = index.page_count;
   header_.index_levels = index.levels;
-  HELIUM_TRY(put(index.pages));
+  HELIUM_TRY(append(index.pages));
   header_.filter_offset = file_offset_;
   const Bytes filter = build_filter(key_hashes_);
   header_.filter_pages = static_cast<uint32_t>(filter.size() / kFilterPageSize);
-  HELIUM_TRY(put(filter));
+  HELIUM_TRY(append(filter));
   header_.file_size = file_offset_;
-  HELIUM_TRY(write_out());
+  HELIUM_TRY(flush_buffer());
   HELIUM_TRY(file_->write_at(0, encode_layer_header(header_)));
   HELIUM_TRY(file_->sync());
   file_.reset();

@@ -103,15 +103,15 @@ MemLayer::Node* MemLayer::insert(const Key& key, uint64_t hash) {
 // Allocates small versions of adjacent blocks close together. A flush reads in key order, so storing them in arrival
 // order would cost it a TLB miss per version.
 std::byte* MemLayer::allocate_near(const Key& key, size_t size) {
-  constexpr size_t kLanes = 64, kLaneBlocks = 256, kPieceBytes = 16 << 10;
-  if (size > kPieceBytes / 16 || entries_.bytes() < 4 * kLanes * kPieceBytes) return entries_.allocate(size);
-  lanes_.resize(kLanes);
-  MutableByteView& lane = lanes_[key.blkno() / kLaneBlocks % kLanes];
-  if (lane.size() < size) lane = {entries_.allocate(kPieceBytes), kPieceBytes};
-  std::byte* taken = lane.data();
-  lane = lane.subspan((size + 7) & ~size_t{7});
-  for (const size_t ahead : {64, 128}) __builtin_prefetch(lane.data() + std::min(ahead, lane.size()), 1);
-  return taken;
+  constexpr size_t kGroups = 64, kGroupBlocks = 256, kPieceBytes = 16 << 10;
+  if (size > kPieceBytes / 16 || entries_.bytes() < 4 * kGroups * kPieceBytes) return entries_.allocate(size);
+  group_free_space_.resize(kGroups);
+  MutableByteView& free_space = group_free_space_[key.blkno() / kGroupBlocks % kGroups];
+  if (free_space.size() < size) free_space = {entries_.allocate(kPieceBytes), kPieceBytes};
+  std::byte* allocated = free_space.data();
+  free_space = free_space.subspan((size + 7) & ~size_t{7});
+  for (const size_t ahead : {64, 128}) __builtin_prefetch(free_space.data() + std::min(ahead, free_space.size()), 1);
+  return allocated;
 }
 
 // Puts whose values point to the same memory share one stored copy. Small batches find duplicates by linear search, and
@@ -136,7 +136,7 @@ MemLayer::Entry* MemLayer::make_entries(Lsn lsn, std::span<const Put> puts) {
   return entries;
 }
 
-void MemLayer::expect(std::span<const uint64_t> key_hashes) const {
+void MemLayer::prefetch(std::span<const uint64_t> key_hashes) const {
   const Table& table = *table_.load(std::memory_order_acquire);
   for (const uint64_t hash : key_hashes) touch(&table.slots[hash & table.mask]);
   for (const uint64_t hash : key_hashes) {
@@ -192,12 +192,12 @@ Status MemLayer::for_each(const std::function<Status(const Key&, const Entry&)>&
       }
     }
     for (Chain& chain : chains) {
-      for (auto& left = chain.newest_first; !left.empty(); left.pop_back()) {
-        if (left.size() > 16) {  // a long chain has already been evicted from the CPU cache
-          __builtin_prefetch(left.end()[-16]);
-          __builtin_prefetch(left.end()[-8]->data);
+      for (auto& remaining = chain.newest_first; !remaining.empty(); remaining.pop_back()) {
+        if (remaining.size() > 16) {  // a long chain has already been evicted from the CPU cache
+          __builtin_prefetch(remaining.end()[-16]);
+          __builtin_prefetch(remaining.end()[-8]->data);
         }
-        HELIUM_TRY(visit(*chain.key, *left.back()));
+        HELIUM_TRY(visit(*chain.key, *remaining.back()));
       }
     }
   }

@@ -45,7 +45,7 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
 
   // LSNs must not decrease. A second put of the same (key, lsn) replaces the first.
   void put(Lsn lsn, std::span<const Put> puts);
-  void expect(std::span<const uint64_t> key_hashes) const;  // prefetches memory for keys that will be put soon
+  void prefetch(std::span<const uint64_t> key_hashes) const;  // prefetches memory for keys that will be put soon
 
   bool empty() const { return first() == nullptr; }
   uint64_t memory() const { return nodes_.bytes() + entries_.bytes() + table_bytes_.load(std::memory_order_relaxed); }
@@ -90,7 +90,7 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
   // Nodes have their own arena, so that the only old memory that a put touches is the hash table and its node.
   Arena nodes_, entries_;
   // The unused remainder of each piece of entries_ that is reserved for a group of adjacent blocks.
-  std::vector<MutableByteView> lanes_;
+  std::vector<MutableByteView> group_free_space_;
   std::vector<std::unique_ptr<Table>> tables_;  // old tables are kept for readers that still use them
   size_t keys_ = 0;
   uint64_t random_ = 0x2545F4914F6CDD1D;

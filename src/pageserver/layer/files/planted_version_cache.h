@@ -10,9 +10,9 @@ enum class CacheBug {
   kNone,
   kCheckedAhead,  // an entry claims to be valid for later LSNs that were not searched
   kValidBefore,   // an entry claims to be valid for LSNs before its version
-  kOneForAll,     // branches use each other's entries
+  kSharedByBranches,     // branches use each other's entries
 };
-inline constexpr CacheBug kCacheBugs[] = {CacheBug::kCheckedAhead, CacheBug::kValidBefore, CacheBug::kOneForAll};
+inline constexpr CacheBug kCacheBugs[] = {CacheBug::kCheckedAhead, CacheBug::kValidBefore, CacheBug::kSharedByBranches};
 
 class PlantedVersionCache : public VersionCache {
  public:
@@ -30,7 +30,7 @@ class PlantedVersionCache : public VersionCache {
  private:
   // Only blocks are affected, because wrong sizes would be too easy to detect.
   bool has(CacheBug bug, const Key& key) const { return bug == bug_ && key.is_block(); }
-  uint64_t id_of(uint64_t store_id, const Key& key) const { return has(CacheBug::kOneForAll, key) ? 1 : store_id; }
+  uint64_t id_of(uint64_t store_id, const Key& key) const { return has(CacheBug::kSharedByBranches, key) ? 1 : store_id; }
   const CacheBug bug_;
 };
 

@@ -23,9 +23,9 @@ struct CacheStats {
   uint64_t capacity_bytes = 0;
 };
 
-// With kInPassing, a new item is the next to be evicted and a lookup does not refresh an item. This keeps a full scan
+// With kLowPriority, a new item is the next to be evicted and a lookup does not refresh an item. This keeps a full scan
 // from displacing the other items.
-enum class Use { kNormal, kInPassing };
+enum class CachePriority { kNormal, kLowPriority };
 
 // Id must have a hash() function whose high bits are well distributed.
 template <typename Id, typename Value>
@@ -33,18 +33,18 @@ class ShardedLru {
  public:
   explicit ShardedLru(uint64_t capacity_bytes) : shard_capacity_(capacity_bytes / kShards) {}
 
-  std::optional<Value> find(const Id& id, Use use = Use::kNormal) {
+  std::optional<Value> find(const Id& id, CachePriority use = CachePriority::kNormal) {
     Shard& shard = shard_of(id);
     const MutexLock lock(shard.mutex);
     const auto found = shard.by_id.find(id);
     ++(found == shard.by_id.end() ? shard.misses : shard.hits);
     if (found == shard.by_id.end()) return std::nullopt;
-    if (use == Use::kNormal) shard.items.splice(shard.items.begin(), shard.items, found->second);
+    if (use == CachePriority::kNormal) shard.items.splice(shard.items.begin(), shard.items, found->second);
     return found->second->value;
   }
 
   // Inserts or replaces the value for `id`. `bytes` is the size of the memory that the value owns.
-  void insert(const Id& id, Value value, uint64_t bytes, Use use = Use::kNormal) {
+  void insert(const Id& id, Value value, uint64_t bytes, CachePriority use = CachePriority::kNormal) {
     bytes += sizeof(Item) + kItemOverhead;
     if (bytes > shard_capacity_) return;
     Shard& shard = shard_of(id);
@@ -61,7 +61,7 @@ class ShardedLru {
       evict(std::prev(shard.items.end()));
     }
     shard.bytes += bytes;
-    slot->second = shard.items.insert(use == Use::kNormal ? shard.items.begin() : shard.items.end(), Item{id, std::move(value), bytes});
+    slot->second = shard.items.insert(use == CachePriority::kNormal ? shard.items.begin() : shard.items.end(), Item{id, std::move(value), bytes});
   }
 
   CacheStats stats() const {

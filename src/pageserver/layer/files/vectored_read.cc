@@ -7,99 +7,99 @@
 namespace helium::layer {
 namespace {
 
-void end_in_layer(KeyRead& read) {
-  read.has_ended = true;
+void finish_in_layer(KeyRead& read) {
+  read.is_finished = true;
   read.cached.reset();
 }
 
-Status end_with_error(KeyRead& read, Error error) {
-  if (may_pass(error)) return fail(std::move(error));
-  end_in_layer(read);
+Status finish_with_error(KeyRead& read, Error error) {
+  if (is_retryable(error)) return fail(std::move(error));
+  finish_in_layer(read);
   read.status = fail(std::move(error));
   return {};
 }
 
 }  // namespace
 
-bool VectoredRead::wants(Lsn lsn) const {
-  return std::ranges::any_of(keys_, [&](const KeyRead& read) { return read.wants(lsn); });
+bool VectoredRead::needs_versions_at(Lsn lsn) const {
+  return std::ranges::any_of(keys_, [&](const KeyRead& read) { return read.needs_versions_at(lsn); });
 }
 
-Status VectoredRead::through(const StoreSnapshot& snapshot, Lsn at) {
+Status VectoredRead::search(const StoreSnapshot& snapshot, Lsn at) {
   at_ = at;
   const TimelineIndex& index = snapshot.map->index;
   for (KeyRead& read : keys_) {
-    if (read.has_ended || at >= index.retention.cutoff_lsn) continue;
+    if (read.is_finished || at >= index.retention.cutoff_lsn) continue;
     if (Status retained = check_retained(index, index.retention, {read.key, read.key.next()}, at); !retained)
-      HELIUM_TRY(end_with_error(read, std::move(retained).error()));
+      HELIUM_TRY(finish_with_error(read, std::move(retained).error()));
   }
   if (at > index.disk_consistent_lsn) {
-    through(*snapshot.open);
-    for (const auto& layer : snapshot.frozen) through(*layer);
+    search(*snapshot.open);
+    for (const auto& layer : snapshot.frozen) search(*layer);
   }
-  if (!wants(std::min(at, index.disk_consistent_lsn))) return {};
-  HELIUM_TRY(through(*snapshot.map, index.layout.level0, keys_));
-  for (std::span<KeyRead> rest = keys_; !rest.empty();) {
-    const Column& column = index.layout.columns[index.layout.column_of(rest.front().key)];
+  if (!needs_versions_at(std::min(at, index.disk_consistent_lsn))) return {};
+  HELIUM_TRY(search(*snapshot.map, index.layout.level0, keys_));
+  for (std::span<KeyRead> remaining = keys_; !remaining.empty();) {
+    const KeyPartition& partition = index.layout.partitions[index.layout.partition_of(remaining.front().key)];
     size_t count = 1;
-    while (count < rest.size() && column.keys.contains(rest[count].key)) ++count;
-    HELIUM_TRY(through(*snapshot.map, column.stack, rest.first(count)));
-    rest = rest.subspan(count);
+    while (count < remaining.size() && partition.keys.contains(remaining[count].key)) ++count;
+    HELIUM_TRY(search(*snapshot.map, partition.stack, remaining.first(count)));
+    remaining = remaining.subspan(count);
   }
   return {};
 }
 
-void VectoredRead::note_collected(KeyRead& read, bool has_ended) const {
-  read.is_put_off = keys_.size() > 1 && read.found.size() > kVersionsAmongOthersMax;
-  if (has_ended || read.is_put_off) end_in_layer(read);
-  if (!read.is_put_off) return;
+void VectoredRead::after_collect(KeyRead& read, bool is_finished) const {
+  read.is_deferred = keys_.size() > 1 && read.found.size() > kBatchedVersionsMax;
+  if (is_finished || read.is_deferred) finish_in_layer(read);
+  if (!read.is_deferred) return;
   read.found = std::vector<Version>();
   read.status = fail(ErrorCode::kInternal, "the block has too many versions to be read together with other blocks");
 }
 
-void VectoredRead::through(const MemLayer& layer) {
+void VectoredRead::search(const MemLayer& layer) {
   for (KeyRead& read : keys_) {
-    if (read.wants(at_)) note_collected(read, layer.collect({read.key, at_, read.search_after(), until_}, read.found));
+    if (read.needs_versions_at(at_)) after_collect(read, layer.collect({read.key, at_, read.search_after(), until_}, read.found));
   }
 }
 
-Status VectoredRead::through(const LayerMap& map, const std::vector<LayoutEntry>& stack, std::span<KeyRead> keys) {
+Status VectoredRead::search(const LayerMap& map, const std::vector<LayoutEntry>& stack, std::span<KeyRead> keys) {
   const std::span<const LayoutEntry> entries = entries_for(stack, at_);
   for (auto entry = entries.rbegin(); entry != entries.rend(); ++entry) {
     const bool is_image = entry->covers.is_image();
     // An image omits deleted keys, so an image that is newer than the cache entry overrides that entry.
     for (KeyRead& read : keys) {
-      if (is_image && read.wants(entry->covers.last_lsn())) read.cached.reset();
+      if (is_image && read.needs_versions_at(entry->covers.last_lsn())) read.cached.reset();
     }
-    if (entry->layer) HELIUM_TRY(through(map, *entry, keys));
-    for (KeyRead& read : keys) read.has_ended |= is_image;
+    if (entry->layer) HELIUM_TRY(search(map, *entry, keys));
+    for (KeyRead& read : keys) read.is_finished |= is_image;
   }
   return {};
 }
 
-Status VectoredRead::through(const LayerMap& map, const LayoutEntry& entry, std::span<KeyRead> keys) {
+Status VectoredRead::search(const LayerMap& map, const LayoutEntry& entry, std::span<KeyRead> keys) {
   const Lsn at = std::min(at_, entry.covers.last_lsn());
   std::optional<LayerReader> file;
-  passed_.clear();
+  filter_matches_.clear();
   for (KeyRead& read : keys) {
-    if (!read.wants(at) || !entry.covers.keys.contains(read.key)) continue;
+    if (!read.needs_versions_at(at) || !entry.covers.keys.contains(read.key)) continue;
     if (!file) file.emplace(*map.file_of(entry), caching_);
-    Result<bool> maybe = file->may_contain(read.hash);
-    if (!maybe) HELIUM_TRY(end_with_error(read, std::move(maybe).error()));
-    else if (*maybe) passed_.push_back(&read);
+    Result<bool> may_contain = file->may_contain(read.hash);
+    if (!may_contain) HELIUM_TRY(finish_with_error(read, std::move(may_contain).error()));
+    else if (*may_contain) filter_matches_.push_back(&read);
     else ++read.files_skipped;
   }
-  if (passed_.size() > 1) {
+  if (filter_matches_.size() > 1) {
     std::vector<Position> positions;
-    positions.reserve(passed_.size());
-    for (const KeyRead* read : passed_) positions.push_back({read->key, at});
+    positions.reserve(filter_matches_.size());
+    for (const KeyRead* read : filter_matches_) positions.push_back({read->key, at});
     HELIUM_TRY(file->read_ahead(positions));
   }
-  for (KeyRead* read : passed_) {
+  for (KeyRead* read : filter_matches_) {
     ++read->files_visited;
-    Result<bool> ended = file->collect({read->key, at, std::max(read->search_after(), entry.covers.floor_lsn()), until_}, read->found);
-    if (!ended) HELIUM_TRY(end_with_error(*read, std::move(ended).error()));
-    else note_collected(*read, *ended);
+    Result<bool> is_finished = file->collect({read->key, at, std::max(read->search_after(), entry.covers.floor_lsn()), until_}, read->found);
+    if (!is_finished) HELIUM_TRY(finish_with_error(*read, std::move(is_finished).error()));
+    else after_collect(*read, *is_finished);
   }
   return {};
 }

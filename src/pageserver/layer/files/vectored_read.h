@@ -22,11 +22,11 @@ struct KeyRead {
   std::optional<CachedVersion> cached;
   std::vector<Version> found;           // the versions found in layers, newest first
   Status status;
-  bool has_ended = false, is_put_off = false;
+  bool is_finished = false, is_deferred = false;
   uint32_t files_visited = 0, files_skipped = 0;
 
   Lsn search_after() const { return cached ? std::max(after, cached->checked_lsn) : after; }
-  bool wants(Lsn lsn) const { return !has_ended && lsn > search_after(); }
+  bool needs_versions_at(Lsn lsn) const { return !is_finished && lsn > search_after(); }
 };
 
 class VectoredRead {
@@ -34,20 +34,20 @@ class VectoredRead {
   VectoredRead(std::span<KeyRead> keys, Until until, Caching caching) : keys_(keys), until_(until), caching_(caching) {}
 
   // Searches the layers of one timeline for versions at or before `at`. Call it for each ancestor in turn.
-  Status through(const StoreSnapshot& snapshot, Lsn at);
-  bool wants(Lsn lsn) const;  // returns true if some key may still need versions at `lsn`
+  Status search(const StoreSnapshot& snapshot, Lsn at);
+  bool needs_versions_at(Lsn lsn) const;  // returns true if some key may still need versions at `lsn`
 
  private:
-  void note_collected(KeyRead& read, bool has_ended) const;
-  void through(const MemLayer& layer);
-  Status through(const LayerMap& map, const std::vector<LayoutEntry>& stack, std::span<KeyRead> keys);
-  Status through(const LayerMap& map, const LayoutEntry& entry, std::span<KeyRead> keys);
+  void after_collect(KeyRead& read, bool is_finished) const;
+  void search(const MemLayer& layer);
+  Status search(const LayerMap& map, const std::vector<LayoutEntry>& stack, std::span<KeyRead> keys);
+  Status search(const LayerMap& map, const LayoutEntry& entry, std::span<KeyRead> keys);
 
   const std::span<KeyRead> keys_;
   const Until until_;
   const Caching caching_;
   Lsn at_;
-  std::vector<KeyRead*> passed_;  // the keys that passed the filter of the current file
+  std::vector<KeyRead*> filter_matches_;  // the keys that passed the filter of the current file
 };
 
 }  // namespace helium::layer

@@ -95,7 +95,7 @@ void compact_golden(const std::filesystem::path& dir) {
   const auto store = *TimelineStore::open(dir, nullptr);
   store->set_interpreter(&interpreter);
   ASSERT_TRUE(is_ok(store->history().lease({golden_lsn(kGoldenLease), 1'800'000'000})));
-  ASSERT_TRUE(is_ok(store->history().forget_before(golden_lsn(kGoldenCutoff), 0)));
+  ASSERT_TRUE(is_ok(store->history().advance_gc_cutoff(golden_lsn(kGoldenCutoff), 0)));
   for (Result<bool> more = true; *more;) ASSERT_TRUE(is_ok(more = store->compactor().run_job({Lsn::max(), Lsn::max()})));
 }
 
@@ -138,24 +138,24 @@ void check_golden(const std::filesystem::path& dir, bool is_compacted) {
 }
 
 TEST(Compat, FormatVersion1IsReadable) {
-  const TemporaryFolder folder;
-  std::filesystem::copy(source_path("tests/compat/layer_v1"), folder.path() / "t",
+  const TemporaryDir dir;
+  std::filesystem::copy(source_path("tests/compat/layer_v1"), dir.path() / "t",
                         std::filesystem::copy_options::recursive);
-  check_golden(folder.path() / "t", false);
-  compact_golden(folder.path() / "t");
-  check_golden(folder.path() / "t", true);
+  check_golden(dir.path() / "t", false);
+  compact_golden(dir.path() / "t");
+  check_golden(dir.path() / "t", true);
 }
 
 TEST(Compat, FormatVersion2IsReadable) {
-  const TemporaryFolder folder;
-  std::filesystem::copy(source_path("tests/compat/layer_v2"), folder.path() / "t", std::filesystem::copy_options::recursive);
-  check_golden(folder.path() / "t", true);
+  const TemporaryDir dir;
+  std::filesystem::copy(source_path("tests/compat/layer_v2"), dir.path() / "t", std::filesystem::copy_options::recursive);
+  check_golden(dir.path() / "t", true);
 }
 
-TEST(Compat, TheGoldenHistoryCanBeWrittenAnew) {
-  const TemporaryFolder folder;
+TEST(Compat, TheGoldenHistoryCanBeWrittenAgain) {
+  const TemporaryDir directory;
   const char* wanted = std::getenv("HELIUM_WRITE_GOLDEN");
-  const std::filesystem::path dir = wanted != nullptr ? std::filesystem::path(wanted) : folder.path() / "t";
+  const std::filesystem::path dir = wanted != nullptr ? std::filesystem::path(wanted) : directory.path() / "t";
   write_golden(dir);
   check_golden(dir, false);
   compact_golden(dir);

@@ -48,15 +48,15 @@ Result<Bytes> unpack_zstd(ByteView payload, uint32_t raw_size) {
 
 }  // namespace
 
-size_t seal_block(ByteView raw, uint64_t file_offset, BlockCodec codec, MutableByteView room) {
-  CHECK(raw.size() <= kRawBlockSizeMax && room.size() >= kBlockHeaderSize + raw.size());
-  size_t stored_size = compress_block(codec, raw, room.subspan(kBlockHeaderSize, raw.size() - raw.size() / 16));
+size_t seal_block(ByteView raw, uint64_t file_offset, BlockCodec codec, MutableByteView buffer) {
+  CHECK(raw.size() <= kRawBlockSizeMax && buffer.size() >= kBlockHeaderSize + raw.size());
+  size_t stored_size = compress_block(codec, raw, buffer.subspan(kBlockHeaderSize, raw.size() - raw.size() / 16));
   if (stored_size == 0) {
     codec = BlockCodec::kNone;
     stored_size = raw.size();
-    std::memcpy(room.data() + kBlockHeaderSize, raw.data(), raw.size());
+    std::memcpy(buffer.data() + kBlockHeaderSize, raw.data(), raw.size());
   }
-  const MutableByteView sealed = room.first(kBlockHeaderSize + stored_size);
+  const MutableByteView sealed = buffer.first(kBlockHeaderSize + stored_size);
   store(&sealed[0], static_cast<uint32_t>(stored_size));
   store(&sealed[4], static_cast<uint32_t>(raw.size()));
   store(&sealed[8], static_cast<uint32_t>(codec));
@@ -83,25 +83,25 @@ Result<Bytes> unseal_block(ByteView sealed, uint64_t file_offset) {
   if (codec != static_cast<uint32_t>(BlockCodec::kLz4)) return corrupt_block(fmt::format("unknown codec {}", codec));
   if (raw_size / 255 > stored_size) return corrupt_block("invalid compression ratio");  // LZ4's maximum ratio
   Bytes raw(raw_size);
-  const int got = LZ4_decompress_safe(reinterpret_cast<const char*>(payload.data()), reinterpret_cast<char*>(raw.data()),
+  const int decompressed_size = LZ4_decompress_safe(reinterpret_cast<const char*>(payload.data()), reinterpret_cast<char*>(raw.data()),
                                       static_cast<int>(stored_size), static_cast<int>(raw_size));
-  if (got < 0 || static_cast<uint32_t>(got) != raw_size) return corrupt_block("decompression failed");
+  if (decompressed_size < 0 || static_cast<uint32_t>(decompressed_size) != raw_size) return corrupt_block("decompression failed");
   return raw;
 }
 
-void DataBlockBuilder::header(const Position& position, ValueKind kind, uint8_t flags, uint32_t value_size) {
+void DataBlockBuilder::append_entry_header(const Position& position, ValueKind kind, uint8_t flags, uint32_t value_size) {
   offsets_.push_back(static_cast<uint32_t>(size_));
-  std::byte* header = extend(kEntryHeaderSize);
-  store(&header[0], position.key);
-  store(&header[kKeySize], position.lsn.bytes());
-  store(&header[26], kind);
-  store(&header[27], flags);
-  store(&header[28], value_size);
+  std::byte* append_entry_header = extend(kEntryHeaderSize);
+  store(&append_entry_header[0], position.key);
+  store(&append_entry_header[kKeySize], position.lsn.bytes());
+  store(&append_entry_header[26], kind);
+  store(&append_entry_header[27], flags);
+  store(&append_entry_header[28], value_size);
 }
 
 uint32_t DataBlockBuilder::add(const Position& position, ValueKind kind, bool will_init, ByteView value) {
   CHECK(value.size() <= kValueSizeMax);
-  header(position, kind, will_init ? kEntryWillInit : 0, static_cast<uint32_t>(value.size()));
+  append_entry_header(position, kind, will_init ? kEntryWillInit : 0, static_cast<uint32_t>(value.size()));
   const auto value_offset = static_cast<uint32_t>(size_);
   append(value);
   return value_offset;
@@ -109,7 +109,7 @@ uint32_t DataBlockBuilder::add(const Position& position, ValueKind kind, bool wi
 
 void DataBlockBuilder::add_reference(const Position& position, ValueKind kind, bool will_init, uint32_t value_size,
                                      const ValueRef& to) {
-  header(position, kind, static_cast<uint8_t>((will_init ? kEntryWillInit : 0) | kEntryReference), value_size);
+  append_entry_header(position, kind, static_cast<uint8_t>((will_init ? kEntryWillInit : 0) | kEntryReference), value_size);
   std::array<std::byte, kReferenceSize> reference;
   store<uint64_t>(&reference[0], to.block.offset);
   store<uint32_t>(&reference[8], to.block.size);
@@ -197,13 +197,13 @@ EntryView DataBlock::entry(size_t i) const {
   return entry;
 }
 
-size_t DataBlock::upper_bound(const Position& wanted) const {
-  return count_while(count_, [&](size_t i) { return position(i) <= wanted; });
+size_t DataBlock::upper_bound(const Position& target_position) const {
+  return count_while(count_, [&](size_t i) { return position(i) <= target_position; });
 }
 
-size_t DataBlock::lower_bound(const Position& wanted) const {
-  const size_t above = upper_bound(wanted);
-  return above > 0 && position(above - 1) == wanted ? above - 1 : above;
+size_t DataBlock::lower_bound(const Position& target_position) const {
+  const size_t above = upper_bound(target_position);
+  return above > 0 && position(above - 1) == target_position ? above - 1 : above;
 }
 
 Result<ByteView> DataBlock::value_at(uint32_t value_offset, uint32_t value_size) const {

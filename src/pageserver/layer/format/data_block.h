@@ -74,9 +74,9 @@ struct EntryView {
   uint32_t value_offset = 0;  // offset of `value` in the raw block
 };
 
-// Writes the sealed form of `raw` into the buffer `room` and returns its size. The buffer must be at least
+// Writes the sealed form of `raw` into the buffer `buffer` and returns its size. The buffer must be at least
 // kBlockHeaderSize bytes larger than `raw`. A block that `codec` does not shrink is stored uncompressed.
-size_t seal_block(ByteView raw, uint64_t file_offset, BlockCodec codec, MutableByteView room);
+size_t seal_block(ByteView raw, uint64_t file_offset, BlockCodec codec, MutableByteView buffer);
 
 // Verifies and decompresses a sealed block. Errors: kTruncated if it is shorter than its header states, and kCorrupt.
 Result<Bytes> unseal_block(ByteView sealed, uint64_t file_offset);
@@ -92,7 +92,7 @@ class DataBlockBuilder {
   ByteView finish();  // Returns the raw block and resets the builder. The view is valid until the next entry is added.
 
  private:
-  void header(const Position& position, ValueKind kind, uint8_t flags, uint32_t value_size);
+  void append_entry_header(const Position& position, ValueKind kind, uint8_t flags, uint32_t value_size);
   std::byte* extend(size_t size);
   void append(ByteView bytes);
   Bytes buffer_;                    // reused for every block
@@ -110,10 +110,10 @@ class DataBlock {
 
   size_t count() const { return count_; }
   EntryView entry(size_t i) const;
-  // Return the index of the first entry that is greater than `wanted` (upper_bound) or not less than it (lower_bound),
+  // Return the index of the first entry that is greater than `target_position` (upper_bound) or not less than it (lower_bound),
   // or count() if there is none.
-  size_t upper_bound(const Position& wanted) const;
-  size_t lower_bound(const Position& wanted) const;
+  size_t upper_bound(const Position& target_position) const;
+  size_t lower_bound(const Position& target_position) const;
   // Returns the value that a reference points to. Fails with kCorrupt if this block has no such value.
   Result<ByteView> value_at(uint32_t value_offset, uint32_t value_size) const;
 

@@ -46,35 +46,35 @@ BuiltIndex build_index(std::span<const LeafEntry> leaves) {
     return built.pages.data() + built.pages.size() - kIndexPageSize;
   };
 
-  for (size_t done = 0; done < leaves.size();) {
-    const size_t count = std::min(kLeafEntriesMax, leaves.size() - done);
+  for (size_t offset = 0; offset < leaves.size();) {
+    const size_t count = std::min(kLeafEntriesMax, leaves.size() - offset);
     std::byte* page = new_page();
     for (size_t i = 0; i < count; ++i) {
       std::byte* entry = page + kIndexPageHeaderSize + i * kLeafEntrySize;
-      put_position(entry, leaves[done + i].first);
-      store(entry + kPositionSize, leaves[done + i].block.offset);
-      store(entry + kPositionSize + 8, leaves[done + i].block.size);
+      put_position(entry, leaves[offset + i].first);
+      store(entry + kPositionSize, leaves[offset + i].block.offset);
+      store(entry + kPositionSize + 8, leaves[offset + i].block.size);
     }
     finish_page(page, built.page_count - 1, count, 0);
-    level_pages.push_back({leaves[done].first, built.page_count - 1});
-    done += count;
+    level_pages.push_back({leaves[offset].first, built.page_count - 1});
+    offset += count;
   }
 
   uint8_t level = 0;
   while (level_pages.size() > 1) {
     ++level;
     std::vector<Child> parents;
-    for (size_t done = 0; done < level_pages.size();) {
-      const size_t count = std::min(kInnerEntriesMax, level_pages.size() - done);
+    for (size_t offset = 0; offset < level_pages.size();) {
+      const size_t count = std::min(kInnerEntriesMax, level_pages.size() - offset);
       std::byte* page = new_page();
       for (size_t i = 0; i < count; ++i) {
         std::byte* entry = page + kIndexPageHeaderSize + i * kInnerEntrySize;
-        put_position(entry, level_pages[done + i].first);
-        store(entry + kPositionSize, level_pages[done + i].page_no);
+        put_position(entry, level_pages[offset + i].first);
+        store(entry + kPositionSize, level_pages[offset + i].page_no);
       }
       finish_page(page, built.page_count - 1, count, level);
-      parents.push_back({level_pages[done].first, built.page_count - 1});
-      done += count;
+      parents.push_back({level_pages[offset].first, built.page_count - 1});
+      offset += count;
     }
     level_pages = std::move(parents);
   }
@@ -109,8 +109,8 @@ BlockRef IndexPage::block(size_t i) const {
 
 uint32_t IndexPage::child_page(size_t i) const { return load<uint32_t>(entry(i) + kPositionSize); }
 
-size_t IndexPage::count_up_to(const Position& wanted) const {
-  return count_while(count(), [&](size_t i) { return position(i) <= wanted; });
+size_t IndexPage::count_up_to(const Position& target) const {
+  return count_while(count(), [&](size_t i) { return position(i) <= target; });
 }
 
 }  // namespace helium::layer

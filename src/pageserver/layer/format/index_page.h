@@ -59,9 +59,9 @@ class IndexPage {
   Position position(size_t i) const;
   BlockRef block(size_t i) const;       // leaf pages only
   uint32_t child_page(size_t i) const;  // inner pages only
-  // Returns the number of entries whose position is <= `wanted`. A search continues in the last of them. 0 means that
-  // all entries come after `wanted`.
-  size_t count_up_to(const Position& wanted) const;
+  // Returns the number of entries whose position is <= `target`. A search continues in the last of them. 0 means that
+  // all entries come after `target`.
+  size_t count_up_to(const Position& target) const;
 
  private:
   const std::byte* entry(size_t i) const {

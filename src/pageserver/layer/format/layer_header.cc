@@ -22,8 +22,8 @@ std::string layer_name(const LayerRange& range, uint64_t id) {
   return name;
 }
 
-std::optional<LayerDesc> parse_layer_name(std::string_view whole_name) {
-  const std::string_view name = whole_name.substr(0, whole_name.find('.'));
+std::optional<LayerDesc> parse_layer_name(std::string_view full_name) {
+  const std::string_view name = full_name.substr(0, full_name.find('.'));
   constexpr size_t kKeyDigits = 2 * kKeySize, kLsnDigits = 16, kLsnAt = 2 * kKeyDigits + 3;
   const bool is_image = name.size() == kLsnAt + kLsnDigits;
   if (!is_image && name.size() != kLsnAt + 2 * kLsnDigits + 1) return std::nullopt;
@@ -48,8 +48,8 @@ std::optional<LayerDesc> parse_layer_name(std::string_view whole_name) {
   if (start >= end || !(*start_key < *end_key)) return std::nullopt;
   const LayerRange range{is_image ? LayerKind::kImage : LayerKind::kDelta, {*start_key, *end_key}, LsnRange(Lsn(start), Lsn(end))};
   uint64_t id = 0;
-  if (name != whole_name && !number(whole_name.substr(name.size() + 1), id)) return std::nullopt;
-  if (layer_name(range, id) != whole_name) return std::nullopt;
+  if (name != full_name && !number(full_name.substr(name.size() + 1), id)) return std::nullopt;
+  if (layer_name(range, id) != full_name) return std::nullopt;
   return LayerDesc{.range = range, .id = id};
 }
 

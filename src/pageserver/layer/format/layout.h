@@ -25,11 +25,11 @@ struct LayoutEntry {
   std::optional<LayerDesc> layer;  // absent for an image of a range without live keys
   uint64_t weight = 0;             // this entry's share of the layer's weight
   // For a pruned delta, the number of retained points whose versions it kept. 0 if it was not pruned.
-  uint32_t pruned_for = 0;
+  uint32_t pruned_point_count = 0;
   friend bool operator==(const LayoutEntry&, const LayoutEntry&) = default;
 };
 
-struct Column {
+struct KeyPartition {
   KeyRange keys;
   std::vector<LayoutEntry> stack;  // oldest first
 
@@ -37,19 +37,19 @@ struct Column {
   size_t top_deltas() const { return stack.size() - top_deltas_begin(); }
   // Returns the LSN of the first image above stack[i], or Lsn::max() if there is none. Reads at or after that LSN do
   // not need stack[i].
-  Lsn hidden_from(size_t i) const;
-  friend bool operator==(const Column&, const Column&) = default;
+  Lsn shadowed_from(size_t i) const;
+  friend bool operator==(const KeyPartition&, const KeyPartition&) = default;
 };
 
 struct Layout {
   std::vector<LayoutEntry> level0;                // oldest first
-  std::vector<Column> columns = first_columns();  // ascending, without gaps
+  std::vector<KeyPartition> partitions = initial_partitions();  // ascending, without gaps
 
   // Returns the initial partitions: WAL positions, the control file, other small values, SLRU blocks and relation blocks.
   // These groups never share a partition.
-  static std::vector<Column> first_columns();
+  static std::vector<KeyPartition> initial_partitions();
 
-  size_t column_of(const Key& key) const;
+  size_t partition_of(const Key& key) const;
   void for_each_entry(const std::function<void(const LayoutEntry&)>& visit) const;
   std::vector<LayerDesc> layers() const;  // lists each layer once
 
@@ -57,16 +57,16 @@ struct Layout {
   void insert(LayoutEntry entry);
   // Estimates which fraction (0 to 1) of an entry's data comes before a key. It is called only for entries that have a
   // layer.
-  using ShareBefore = std::function<double(const LayoutEntry&, const Key&)>;
+  using FractionBefore = std::function<double(const LayoutEntry&, const Key&)>;
   // Splits a partition, if necessary, so that a partition begins at `key`.
-  void split(const Key& key, const ShareBefore& share_before);
+  void split(const Key& key, const FractionBefore& fraction_before);
   // Returns the part of the layout that a branch at `lsn` sees.
-  Layout seen_at(Lsn lsn) const;
+  Layout visible_at(Lsn lsn) const;
   // Inserts the entries of an ancestor's layout into this layout's partitions. They must all lie below this layout's own
   // entries.
-  void lay_over(const Layout& below, const ShareBefore& share_before);
+  void insert_ancestor_layout(const Layout& ancestor, const FractionBefore& fraction_before);
   // Joins adjacent partitions that have no live keys.
-  void join_vacant();
+  void merge_empty_partitions();
 
   // Fails with kCorrupt if the layout does not have the structure shown at the top of this file, or extends past
   // `last_lsn`.

@@ -9,7 +9,7 @@ namespace {
 
 // Goal: a read gets exactly the entries at or below its LSN, down to the first image, also after splits.
 // Method: the results for random stacks are compared with a linear search.
-TEST(LayerMap, FindsWhatALoopFinds) {
+TEST(LayerMap, MatchesALinearSearch) {
   std::mt19937_64 random(1);
   const auto block = [](uint64_t number) { return Key::rel_block(test_rel(1), static_cast<uint32_t>(number)); };
   for (const uint64_t count : {0, 1, 2, 17, 100}) {
@@ -18,7 +18,7 @@ TEST(LayerMap, FindsWhatALoopFinds) {
     for (uint64_t lsn = 10; lsn <= 10 * count; lsn += 10) {
       const uint64_t from = random() % 100;
       ranges.push_back({LayerKind::kDelta, {block(from), block(from + 1 + random() % 50)}, LsnRange(Lsn(lsn - 9), Lsn(lsn + 1))});
-      if (random() % 4 == 0) ranges.push_back({LayerKind::kImage, layout.columns.back().keys, LsnRange(Lsn(lsn), Lsn(lsn + 1))});
+      if (random() % 4 == 0) ranges.push_back({LayerKind::kImage, layout.partitions.back().keys, LsnRange(Lsn(lsn), Lsn(lsn + 1))});
     }
     for (size_t i = ranges.size(); i-- > 0;) layout.insert({ranges[i], LayerDesc{ranges[i], 1, i + 1}, 100});
     for (int i = 0; i < 10; ++i) layout.split(block(random() % 150), [](const LayoutEntry&, const Key&) { return 0.5; });
@@ -31,7 +31,7 @@ TEST(LayerMap, FindsWhatALoopFinds) {
         if (ranges[n].is_image()) expected.clear();
         if (ranges[n].keys.contains(key)) expected.push_back(n + 1);
       }
-      for (const LayoutEntry& entry : entries_for(layout.columns[layout.column_of(key)].stack, at)) {
+      for (const LayoutEntry& entry : entries_for(layout.partitions[layout.partition_of(key)].stack, at)) {
         if (entry.covers.keys.contains(key)) found.push_back(entry.layer->id);
       }
       ASSERT_TRUE(found == expected) << count << " deltas, search " << i;

@@ -37,8 +37,8 @@ void put_keys(ByteWriter& out, const KeyRange& keys) {
 }
 
 KeyRange get_keys(ByteReader& in) {
-  const auto both = in.array<2 * kKeySize>();
-  const ByteView bytes = std::as_bytes(std::span(both));
+  const auto key_bytes = in.array<2 * kKeySize>();
+  const ByteView bytes = std::as_bytes(std::span(key_bytes));
   return {Key::from_bytes(bytes.first(kKeySize)), Key::from_bytes(bytes.last(kKeySize))};
 }
 
@@ -53,8 +53,8 @@ Result<LayerRange> get_range(ByteReader& in) {
   const uint32_t kind = in.u32();
   const KeyRange keys = get_keys(in);
   const Lsn start = in.lsn(), end = in.lsn();
-  const bool is_kind = kind == static_cast<uint16_t>(LayerKind::kImage) || kind == static_cast<uint16_t>(LayerKind::kDelta);
-  if (!is_kind || keys.empty() || end <= start) return corrupt_index("invalid layer range");
+  const bool is_known_kind = kind == static_cast<uint16_t>(LayerKind::kImage) || kind == static_cast<uint16_t>(LayerKind::kDelta);
+  if (!is_known_kind || keys.empty() || end <= start) return corrupt_index("invalid layer range");
   return LayerRange{static_cast<LayerKind>(kind), keys, LsnRange(start, end)};
 }
 
@@ -66,14 +66,14 @@ void put_layout(ByteWriter& out, const Layout& layout, const std::vector<LayerDe
     for (const LayoutEntry& entry : entries) {
       put_range(out, entry.covers);
       out.u32(entry.layer ? numbers.at(entry.layer->identity()) : kNoLayer);
-      out.u32(entry.pruned_for);
+      out.u32(entry.pruned_point_count);
       out.u64(entry.weight);
     }
   };
   put_entries(layout.level0);
-  for (const Column& column : layout.columns) {
-    put_keys(out, column.keys);
-    put_entries(column.stack);
+  for (const KeyPartition& partition : layout.partitions) {
+    put_keys(out, partition.keys);
+    put_entries(partition.stack);
   }
 }
 
@@ -85,7 +85,7 @@ Status get_entries(ByteReader& in, const std::vector<LayerDesc>& layers, std::ve
       if (number >= layers.size()) return corrupt_index("an entry refers to an unknown layer");
       entry.layer = layers[number];
     }
-    entry.pruned_for = in.u32();
+    entry.pruned_point_count = in.u32();
     entry.weight = in.u64();
   }
   return {};
@@ -99,9 +99,9 @@ void put_sections(ByteWriter& out, const TimelineIndex& index, const std::vector
     content = {};
   };
   const auto put_times = [&](const std::vector<LsnAndTime>& times) {
-    for (const LsnAndTime& each : times) {
-      content.lsn(each.lsn);
-      content.u64(static_cast<uint64_t>(each.time));
+    for (const LsnAndTime& entry : times) {
+      content.lsn(entry.lsn);
+      content.u64(static_cast<uint64_t>(entry.time));
     }
   };
   content.u32(index.version.generation);
@@ -142,10 +142,10 @@ Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& la
     case Section::kGeneration: index.version.generation = in.u32(); break;
     case Section::kLayout:
       HELIUM_TRY(get_entries(in, layers, index.layout.level0));
-      index.layout.columns.clear();
+      index.layout.partitions.clear();
       while (in.remaining() > 0) {
-        index.layout.columns.push_back({get_keys(in), {}});
-        HELIUM_TRY(get_entries(in, layers, index.layout.columns.back().stack));
+        index.layout.partitions.push_back({get_keys(in), {}});
+        HELIUM_TRY(get_entries(in, layers, index.layout.partitions.back().stack));
       }
       break;
     case Section::kRetention:
@@ -183,8 +183,8 @@ Layout layout_of_version_1(const std::vector<LayerDesc>& layers) {
       layout.level0.push_back({layer.range, layer, layer.weight});
       continue;
     }
-    for (Column& column : layout.columns) column.stack.push_back({{LayerKind::kImage, column.keys, layer.range.lsns}, layer});
-    layout.columns.back().stack.back().weight = layer.weight;
+    for (KeyPartition& partition : layout.partitions) partition.stack.push_back({{LayerKind::kImage, partition.keys, layer.range.lsns}, layer});
+    layout.partitions.back().stack.back().weight = layer.weight;
   }
   return layout;
 }
@@ -278,7 +278,7 @@ Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
     if (!in.failed()) HELIUM_TRY(get_section(tag, ByteReader(content), layers, index));
   }
   if (!in.done()) return corrupt_index("section sizes do not add up to the file size");
-  if (const Status fits = index.layout.check(index.disk_consistent_lsn); !fits) return corrupt_index(fits.error().message);
+  if (const Status checked = index.layout.check(index.disk_consistent_lsn); !checked) return corrupt_index(checked.error().message);
   if (index.layout.layers().size() != layers.size()) return corrupt_index("a layer is listed twice or is not used by any entry");
   if (index.retention.cutoff_lsn > index.disk_consistent_lsn ||
       !std::is_sorted(index.retention.points.begin(), index.retention.points.end())) {

@@ -78,7 +78,7 @@ struct TimelineIndex {
 
   Lsn first_lsn() const { return inherited_lsn.is_valid() ? inherited_lsn : start_lsn; }  // where its own layers start
   // Returns the branch point, also after a promotion, or 0 if the timeline never was a branch.
-  Lsn birth_lsn() const { return ancestor || inherited_lsn.is_valid() ? start_lsn : Lsn(); }
+  Lsn branch_point_lsn() const { return ancestor || inherited_lsn.is_valid() ? start_lsn : Lsn(); }
   bool is_archived() const { return archived_lsn.is_valid() && archived_lsn == disk_consistent_lsn; }
   // The partitions have all data up to this LSN, and level 0 has the later data.
   Lsn compacted_lsn() const { return layout.level0.empty() ? disk_consistent_lsn : layout.level0.front().covers.floor_lsn(); }

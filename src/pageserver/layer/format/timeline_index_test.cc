@@ -22,7 +22,7 @@ TimelineIndex example() {
   const LayerRange delta{
       LayerKind::kDelta, {Key::checkpoint(), Key::rel_block(test_rel(9), 5)}, LsnRange(Lsn(0x1001), Lsn(0x3001))};
   index.layout.level0.push_back({delta, LayerDesc{delta, 12345, 77, 20000}, 20000});
-  index.layout.insert({{LayerKind::kImage, index.layout.columns[2].keys, LsnRange(Lsn(0x1000), Lsn(0x1001))}});
+  index.layout.insert({{LayerKind::kImage, index.layout.partitions[2].keys, LsnRange(Lsn(0x1000), Lsn(0x1001))}});
   index.retention = {Lsn(0x2000), {{Lsn(0x1800)}, {Lsn(0x1900), KeyRange::rel_blocks(1663, 5)}}};
   index.leases = {{Lsn(0x1800), 1'800'000'600}};
   index.samples = {{Lsn(0x3000), 1'800'000'000}};
@@ -37,7 +37,7 @@ TimelineIndex promoted_example() {
   return index;
 }
 
-TEST(TimelineIndex, TheGoldenOneOfAPromotedAndArchivedBranchIsRead) {
+TEST(TimelineIndex, TheGoldenIndexOfAPromotedAndArchivedBranchIsRead) {
   const Result<Bytes> golden = real_disk()->read_all(source_path("tests/compat/index_v2_promoted"));
   ASSERT_TRUE(is_ok(golden));
   EXPECT_EQ(decode_timeline_index(*golden), promoted_example());
@@ -49,7 +49,7 @@ TimelineIndex example_with_standby() {
   return index;
 }
 
-TEST(TimelineIndex, TheGoldenOneWithAStandbysLeaseIsRead) {
+TEST(TimelineIndex, TheGoldenIndexWithAStandbyLeaseIsRead) {
   const Result<Bytes> golden = real_disk()->read_all(source_path("tests/compat/index_v2_standby"));
   ASSERT_TRUE(is_ok(golden));
   EXPECT_EQ(decode_timeline_index(*golden), example_with_standby());
@@ -80,7 +80,7 @@ TEST(TimelineIndex, ANewerFormatIsRefusedAsSuch) {
   EXPECT_EQ(decode_timeline_index(bytes).error().code, ErrorCode::kTooNew);
 }
 
-TEST(TimelineIndex, AnUnknownSectionIsSkippedOnlyIfItSaysSo) {
+TEST(TimelineIndex, AnUnknownSectionIsSkippedOnlyIfItIsOptional) {
   const auto with_section = [](uint32_t tag) {
     const Bytes known = encode_timeline_index(example());
     ByteWriter out;

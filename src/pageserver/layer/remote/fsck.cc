@@ -6,7 +6,7 @@
 namespace helium::layer {
 namespace {
 
-bool is_of_content(const Error& error) {
+bool is_data_error(const Error& error) {
   return error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kTruncated || error.code == ErrorCode::kTooNew ||
          error.code == ErrorCode::kNotFound;
 }
@@ -34,43 +34,43 @@ Status check_ancestor(const TimelineIndex& index, const std::map<TimelineId, Tim
 Result<FsckReport> fsck(const RemoteTenant& remote, const std::function<void(const FsckReport&)>& progress) {
   HELIUM_ASSIGN(auto listing, remote.list());
   FsckReport report;
-  const auto problem = [&](const TimelineId& id, const Error& error) {
+  const auto report_problem = [&](const TimelineId& id, const Error& error) {
     report.problems.push_back("timeline " + to_string(id) + ": " + error.message);
   };
   std::map<TimelineId, TimelineIndex> indexes;
-  for (const auto& [id, there] : listing) {
-    if (there.indexes.empty() || there.is_deleted()) continue;
+  for (const auto& [id, remote_objects] : listing) {
+    if (remote_objects.indexes.empty() || remote_objects.is_deleted()) continue;
     ++report.timelines;
-    Result<TimelineIndex> index = remote.get_index(id, there.newest());
+    Result<TimelineIndex> index = remote.get_index(id, remote_objects.newest());
     if (index) indexes.emplace(id, std::move(*index));
     else if (index.error().code == ErrorCode::kNotFound)
       return fail(ErrorCode::kUnavailable, "the timeline indexes changed while they were being read", "Try again.");
-    else if (is_of_content(index.error())) problem(id, index.error());
+    else if (is_data_error(index.error())) report_problem(id, index.error());
     else return fail(std::move(index).error());
   }
-  const auto is_still_named = [&](const TimelineId& id, const LayerDesc& layer) -> Result<bool> {
-    HELIUM_ASSIGN(auto now, remote.list(id));
-    if (now[id].is_deleted()) return false;
-    HELIUM_ASSIGN(const TimelineIndex index, remote.get_index(id, now[id].newest()));
+  const auto is_still_referenced = [&](const TimelineId& id, const LayerDesc& layer) -> Result<bool> {
+    HELIUM_ASSIGN(auto current_listing, remote.list(id));
+    if (current_listing[id].is_deleted()) return false;
+    HELIUM_ASSIGN(const TimelineIndex index, remote.get_index(id, current_listing[id].newest()));
     return std::ranges::count(index.layout.layers(), layer) > 0;
   };
   for (const auto& [id, index] : indexes) {
-    if (const Status hangs = check_ancestor(index, indexes); !hangs) problem(id, hangs.error());
+    if (const Status ancestor_status = check_ancestor(index, indexes); !ancestor_status) report_problem(id, ancestor_status.error());
     for (const LayerDesc& layer : index.layout.layers()) {
       listing[id].layers.erase(layer_name(layer));
-      if (const Status whole = verify_object(remote, id, layer); !whole) {
-        if (!is_of_content(whole.error())) return fail(whole.error());
-        HELIUM_ASSIGN(const bool counts, is_still_named(id, layer));
-        if (counts) problem(id, whole.error());
+      if (const Status verified = verify_object(remote, id, layer); !verified) {
+        if (!is_data_error(verified.error())) return fail(verified.error());
+        HELIUM_ASSIGN(const bool is_referenced, is_still_referenced(id, layer));
+        if (is_referenced) report_problem(id, verified.error());
       }
       ++report.layers;
       report.layer_bytes += layer.file_size;
       if (progress) progress(report);
     }
   }
-  for (const auto& [id, there] : listing) {
-    report.unnamed_layers += there.layers.size();
-    for (const auto& [name, size] : there.layers) report.unnamed_bytes += size;
+  for (const auto& [id, remote_objects] : listing) {
+    report.unreferenced_layers += remote_objects.layers.size();
+    for (const auto& [name, size] : remote_objects.layers) report.unreferenced_bytes += size;
   }
   return report;
 }

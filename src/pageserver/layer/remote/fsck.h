@@ -12,7 +12,7 @@ namespace helium::layer {
 
 struct FsckReport {
   uint64_t timelines = 0, layers = 0, layer_bytes = 0;
-  uint64_t unnamed_layers = 0, unnamed_bytes = 0;  // layers that no index references yet, or any more
+  uint64_t unreferenced_layers = 0, unreferenced_bytes = 0;  // layers that no index references yet, or any more
   std::vector<std::string> problems;
 };
 

@@ -12,7 +12,7 @@ namespace helium::layer {
 namespace {
 
 constexpr size_t kIdDigits = 32;
-constexpr std::string_view kClaimHead = "helium claim 1\nowner ";
+constexpr std::string_view kClaimHeader = "helium claim 1\nowner ";
 
 template <typename Number>
 bool parse_all_hex(std::string_view digits, Number& number) {
@@ -25,7 +25,7 @@ std::string checksum_line(std::string_view text) { return fmt::format("crc32c {:
 }  // namespace
 
 Bytes encode_claim(std::string_view owner, uint64_t nonce) {
-  std::string text = fmt::format("{}{}\nnonce {:016x}\n", kClaimHead, owner, nonce);
+  std::string text = fmt::format("{}{}\nnonce {:016x}\n", kClaimHeader, owner, nonce);
   text += checksum_line(text);
   return Bytes(as_bytes(text).begin(), as_bytes(text).end());
 }
@@ -36,8 +36,8 @@ Result<std::string> decode_claim(ByteView bytes) {
   if (last_line == text.npos || text.substr(last_line) != checksum_line(text.substr(0, last_line))) {
     return fail(ErrorCode::kCorrupt, "ownership claim: checksum mismatch");
   }
-  if (!text.starts_with(kClaimHead)) return fail(ErrorCode::kTooNew, "ownership claim: written by a newer version of Helium");
-  text.remove_prefix(kClaimHead.size());
+  if (!text.starts_with(kClaimHeader)) return fail(ErrorCode::kTooNew, "ownership claim: written by a newer version of Helium");
+  text.remove_prefix(kClaimHeader.size());
   return std::string(text.substr(0, text.find('\n')));
 }
 
@@ -74,11 +74,11 @@ Result<std::vector<uint32_t>> RemoteTenant::generations_in(const std::string& pr
 
 // Creates the object unless it exists. An existing object with the same content counts as success, because the response
 // to an earlier attempt may have been lost.
-Status RemoteTenant::put_once(const std::string& key, ByteView content) {
+Status RemoteTenant::put_if_absent(const std::string& key, ByteView content) {
   Status put = store_->put(key, content, PutMode::kIfAbsent);
   if (put || put.error().code != ErrorCode::kExists) return put;
-  HELIUM_ASSIGN(const Bytes there, store_->get(key));
-  return std::ranges::equal(there, content) ? Status() : put;
+  HELIUM_ASSIGN(const Bytes existing, store_->get(key));
+  return std::ranges::equal(existing, content) ? Status() : put;
 }
 
 Result<Claim> RemoteTenant::newest_claim() const {
@@ -92,27 +92,27 @@ Result<Claim> RemoteTenant::newest_claim() const {
 }
 
 Status RemoteTenant::claim(const Claim& claim) {
-  HELIUM_TRY(put_once(with_generation(claim_prefix(), claim.generation), encode_claim(claim.owner, nonce_)));
+  HELIUM_TRY(put_if_absent(with_generation(claim_prefix(), claim.generation), encode_claim(claim.owner, nonce_)));
   // The put may have succeeded only because a later owner had removed the old claims, so check for a newer one.
   HELIUM_ASSIGN(const std::vector<uint32_t> generations, generations_in(claim_prefix()));
-  if (!generations.empty() && generations.back() > claim.generation) return fail(lose());
+  if (!generations.empty() && generations.back() > claim.generation) return fail(mark_lost());
   generation_ = claim.generation;
   // Keep a few old claims, so that a concurrent listing cannot miss both the new claim and the previous one.
   for (size_t i = 0; i + 4 < generations.size(); ++i) (void)store_->remove(with_generation(claim_prefix(), generations[i]));
   return {};
 }
 
-Status RemoteTenant::confirm() {
-  if (is_lost_) return fail(lose());
+Status RemoteTenant::confirm_ownership() {
+  if (is_lost_) return fail(mark_lost());
   HELIUM_ASSIGN(const std::vector<uint32_t> generations, generations_in(claim_prefix()));
   if (generation_ == 0 || generations.empty() || generations.back() < generation_) {
     return fail(ErrorCode::kUnavailable, fmt::format("object store {} does not have this pageserver's ownership claim for tenant {}", store_->describe(), tenant_));
   }
-  if (generations.back() > generation_) return fail(lose());
+  if (generations.back() > generation_) return fail(mark_lost());
   return {};
 }
 
-Error RemoteTenant::lose() {
+Error RemoteTenant::mark_lost() {
   if (!is_lost_.exchange(true))
     log::warn("tenant no longer belongs to this pageserver, stopping its uploads and deletions", {{"tenant", tenant_}});
   return {.code = ErrorCode::kFenced,
@@ -120,20 +120,20 @@ Error RemoteTenant::lose() {
           .hint = "Run 'helium tenant attach' to take it back."};
 }
 
-Result<std::map<TimelineId, RemoteObjects>> RemoteTenant::list(std::optional<TimelineId> only) const {
+Result<std::map<TimelineId, RemoteObjects>> RemoteTenant::list(std::optional<TimelineId> only_timeline) const {
   std::map<TimelineId, RemoteObjects> timelines;
-  for (const bool of_indexes : {true, false}) {
-    const std::string folder = prefix() + (of_indexes ? "index/" : "layers/");
-    HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store_->list(only ? folder + to_string(*only) + "/" : folder));
+  for (const bool lists_indexes : {true, false}) {
+    const std::string dir = prefix() + (lists_indexes ? "index/" : "layers/");
+    HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store_->list(only_timeline ? dir + to_string(*only_timeline) + "/" : dir));
     for (const ObjectInfo& object : objects) {
-      const std::string_view rest = std::string_view(object.key).substr(folder.size());
-      const auto timeline = parse_timeline_id(rest.substr(0, rest.find('/')));
-      if (!timeline || rest.size() <= kIdDigits + 10) continue;  // ignore objects that Helium did not write
-      const std::string_view name = rest.substr(kIdDigits + 1);
+      const std::string_view suffix = std::string_view(object.key).substr(dir.size());
+      const auto timeline = parse_timeline_id(suffix.substr(0, suffix.find('/')));
+      if (!timeline || suffix.size() <= kIdDigits + 10) continue;  // ignore objects that Helium did not write
+      const std::string_view name = suffix.substr(kIdDigits + 1);
       if (IndexVersion version;
-          of_indexes && parse_all_hex(name.substr(0, 8), version.generation) && parse_all_hex(name.substr(9), version.sequence)) {
+          lists_indexes && parse_all_hex(name.substr(0, 8), version.generation) && parse_all_hex(name.substr(9), version.sequence)) {
         timelines[*timeline].indexes.insert(version);
-      } else if (!of_indexes && parse_layer_name(name)) {
+      } else if (!lists_indexes && parse_layer_name(name)) {
         timelines[*timeline].layers.emplace(name, object.size);
       }
     }
@@ -152,14 +152,14 @@ Result<TimelineIndex> RemoteTenant::get_index(const TimelineId& timeline, IndexV
 }
 
 Status RemoteTenant::put_index(const TimelineIndex& index) {
-  return put_once(index_key(index.timeline_id, index.version), encode_timeline_index(index));
+  return put_if_absent(index_key(index.timeline_id, index.version), encode_timeline_index(index));
 }
 
 Status RemoteTenant::remove_timeline(const TimelineId& timeline) {
   const IndexVersion tombstone{generation_, RemoteObjects::kTombstone};
-  HELIUM_TRY(confirm());
-  HELIUM_TRY(put_once(index_key(timeline, tombstone), as_bytes("deleted\n")));
-  HELIUM_TRY(confirm());
+  HELIUM_TRY(confirm_ownership());
+  HELIUM_TRY(put_if_absent(index_key(timeline, tombstone), as_bytes("deleted\n")));
+  HELIUM_TRY(confirm_ownership());
   HELIUM_ASSIGN(auto timelines, list(timeline));
   std::vector<std::string> keys;
   for (const auto& [name, size] : timelines[timeline].layers) keys.push_back(layer_prefix(timeline) + name);
@@ -177,9 +177,9 @@ Result<Bytes> RemoteTenant::get_config() const {
 }
 
 Status RemoteTenant::put_config(ByteView config) {
-  HELIUM_TRY(confirm());
+  HELIUM_TRY(confirm_ownership());
   HELIUM_TRY(store_->put(with_generation(prefix() + "config/", generation_), config, PutMode::kReplace));
-  return confirm();
+  return confirm_ownership();
 }
 
 }  // namespace helium::layer

@@ -6,7 +6,7 @@
 //   tenants/TENANT/config/GENERATION                   the highest is current
 //
 // Each run of an owner claims a new generation. Any process may upload objects. An irreversible action, such as a
-// deletion or an acknowledgement to a client, must first upload the object that it depends on and then call confirm().
+// deletion or an acknowledgement to a client, must first upload the object that it depends on and then call confirm_ownership().
 // This guarantees that either the next owner sees the upload or the action does not happen.
 // docs/formats/object_store.md describes the contents of the objects. Errors: those of the object store, and kFenced if
 // another process owns the tenant. Safe from any thread.
@@ -57,13 +57,13 @@ class RemoteTenant {
   Status claim(const Claim& claim);
   uint32_t generation() const { return generation_; }  // 0 until a claim has succeeded
   // Succeeds if our claim was the newest at some moment during this call.
-  Status confirm();
+  Status confirm_ownership();
   bool is_lost() const { return is_lost_; }
-  Error lose();  // Marks the tenant as permanently lost, and returns the kFenced error that reports it.
+  Error mark_lost();  // Marks the tenant as permanently lost, and returns the kFenced error that reports it.
 
-  // Lists the objects of all timelines, or of the timeline `only`. Indexes are listed before layers, because a layer is
+  // Lists the objects of all timelines, or of the timeline `only_timeline`. Indexes are listed before layers, because a layer is
   // uploaded before any index that references it.
-  Result<std::map<TimelineId, RemoteObjects>> list(std::optional<TimelineId> only = std::nullopt) const;
+  Result<std::map<TimelineId, RemoteObjects>> list(std::optional<TimelineId> only_timeline = std::nullopt) const;
   Result<TimelineIndex> get_index(const TimelineId& timeline, IndexVersion version) const;
   Status put_index(const TimelineIndex& index);
   Status remove_timeline(const TimelineId& timeline);  // leaves a tombstone
@@ -76,7 +76,7 @@ class RemoteTenant {
   std::string prefix() const { return "tenants/" + tenant_ + "/"; }
   std::string claim_prefix() const { return "claims/" + tenant_ + "/"; }
   Result<std::vector<uint32_t>> generations_in(const std::string& prefix) const;  // in ascending order
-  Status put_once(const std::string& key, ByteView content);
+  Status put_if_absent(const std::string& key, ByteView content);
 
   const std::shared_ptr<ObjectStore> store_;
   const std::string tenant_;

@@ -13,7 +13,7 @@ RemoteTimeline::RemoteTimeline(StoreState& state, const StoreOptions& options, c
                    state.map()->index.timeline_id, [this] { return upload_step(); }) {}
 
 void RemoteTimeline::stop() {
-  upload_task_.end();
+  upload_task_.stop();
   uploader_.wait();  // waits for an upload that a caller runs on its own thread
 }
 
@@ -25,22 +25,22 @@ Lsn RemoteTimeline::uploaded_lsn() const {
   return options_.remote ? uploader_.uploaded_lsn() : state_.map()->index.disk_consistent_lsn;
 }
 
-void RemoteTimeline::begin_uploads(const RemoteObjects& there, UnixSeconds remove_from) {
-  uploader_.begin(there, remove_from);
+void RemoteTimeline::begin_uploads(const RemoteObjects& remote_objects, UnixSeconds remove_not_before) {
+  uploader_.begin(remote_objects, remove_not_before);
   if (uploader_.has_work()) upload_task_.wake();
 }
 
 Status RemoteTimeline::upload() {
   if (!options_.remote) return {};
-  Status done = uploader_.upload();
-  if (done) done = uploader_.remove_unnamed();
-  if (!done) ++options_.counters->upload_errors;
-  return done;
+  Status status = uploader_.upload();
+  if (status) status = uploader_.remove_unreferenced();
+  if (!status) ++options_.counters->upload_errors;
+  return status;
 }
 
 Result<NextStep> RemoteTimeline::upload_step() {
   if (!uploader_.has_work()) return NextStep::kWhenWoken;
-  if (Status done = upload(); !done && done.error().code != ErrorCode::kFenced) return fail(std::move(done).error());
+  if (Status status = upload(); !status && status.error().code != ErrorCode::kFenced) return fail(std::move(status).error());
   return uploader_.has_work() ? NextStep::kLater : NextStep::kWhenWoken;
 }
 
@@ -62,10 +62,10 @@ Status RemoteTimeline::archive() {
 Status RemoteTimeline::unarchive() {
   HELIUM_TRY(state_.publish([](TimelineIndex& index) { index.archived_lsn = Lsn(); }));
   const std::shared_ptr<const LayerMap> map = state_.map();
-  Layout at_end = map->index.layout;
-  for (Column& column : at_end.columns)
-    column.stack.erase(column.stack.begin(), column.stack.end() - std::ssize(entries_for(column.stack, Lsn::max())));
-  for (const LayerDesc& layer : at_end.layers()) HELIUM_TRY(map->files.at(layer.identity())->bytes().download(stopping_));
+  Layout layout_at_end = map->index.layout;
+  for (KeyPartition& partition : layout_at_end.partitions)
+    partition.stack.erase(partition.stack.begin(), partition.stack.end() - std::ssize(entries_for(partition.stack, Lsn::max())));
+  for (const LayerDesc& layer : layout_at_end.layers()) HELIUM_TRY(map->files.at(layer.identity())->bytes().download(stopping_));
   return upload();
 }
 

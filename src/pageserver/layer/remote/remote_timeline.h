@@ -19,7 +19,7 @@ class RemoteTimeline {
                  Compactor& compactor);
 
   // Enables uploads. See Uploader::begin() for the arguments.
-  void begin_uploads(const RemoteObjects& there, UnixSeconds remove_from);
+  void begin_uploads(const RemoteObjects& remote_objects, UnixSeconds remove_not_before);
   // Uploads all flushed data under our claim, and removes objects that are no longer needed.
   Status upload();
   // WAL up to this LSN will never be needed again. Returns 0 until this run of the process has uploaded an index.
@@ -44,7 +44,7 @@ class RemoteTimeline {
   const std::atomic<bool>& stopping_;
   Compactor& compactor_;
   Uploader uploader_;
-  Task upload_task_;
+  BackgroundTask upload_task_;
 };
 
 }  // namespace helium::layer

@@ -6,68 +6,68 @@
 
 namespace helium::layer {
 namespace {
-constexpr size_t kIndexesKept = 3;
+constexpr size_t kRetainedIndexes = 3;
 }
 
-void Uploader::begin(const RemoteObjects& there, UnixSeconds remove_from) {
+void Uploader::begin(const RemoteObjects& remote_objects, UnixSeconds remove_not_before) {
   const MutexLock lock(mutex_);
   if (std::exchange(has_begun_, true)) return;
   state_.begin_generation(options_.remote->generation());
   const std::shared_ptr<const LayerMap> map = state_.map();
-  remove_from_ = remove_from;
-  indexes_ = there.indexes;
-  if (!there.indexes.empty()) found_ = map->index.version;
-  for (const auto& [name, size] : there.layers) layers_[name];
-  bool has_all = true;
+  remove_not_before_ = remove_not_before;
+  indexes_ = remote_objects.indexes;
+  if (!remote_objects.indexes.empty()) initial_version_ = map->index.version;
+  for (const auto& [name, size] : remote_objects.layers) layers_[name];
+  bool has_all_layers = true;
   for (const auto& [identity, file] : map->files) {
     layers_[file->bytes().name()] = {file, map->index.version.sequence};
-    const auto object = there.layers.find(file->bytes().name());
-    if (object != there.layers.end() && object->second == file->desc().file_size) file->bytes().set_stored();
-    else has_all = false;
+    const auto object = remote_objects.layers.find(file->bytes().name());
+    if (object != remote_objects.layers.end() && object->second == file->desc().file_size) file->bytes().mark_uploaded();
+    else has_all_layers = false;
   }
-  if (!has_all || there.newest() != map->index.version) return;
-  uploaded_ = map->index.version;
+  if (!has_all_layers || remote_objects.newest() != map->index.version) return;
+  uploaded_version_ = map->index.version;
   uploaded_lsn_ = map->index.disk_consistent_lsn.bytes();
 }
 
 bool Uploader::has_work() const {
   const MutexLock lock(mutex_);
   const std::shared_ptr<const LayerMap> map = state_.map();
-  return has_begun_ && !options_.remote->is_lost() && (uploaded_ != map->index.version || layers_.size() > map->files.size());
+  return has_begun_ && !options_.remote->is_lost() && (uploaded_version_ != map->index.version || layers_.size() > map->files.size());
 }
 
 // Confirms our claim before and after each upload. This detects a wrong location, such as an empty mount point, because
 // that has no claim.
 // A layer that cannot be read from the disk blocks the upload of the index, but not that of the other layers.
-Status Uploader::put_layers(const LayerMap& map) {
-  HELIUM_TRY(options_.remote->confirm());
-  Status all;
+Status Uploader::upload_layers(const LayerMap& map) {
+  HELIUM_TRY(options_.remote->confirm_ownership());
+  Status result;
   for (const LayerDesc& layer : map.index.layout.layers()) {
     const std::shared_ptr<const LayerFile>& file = map.files.at(layer.identity());
     layers_[file->bytes().name()] = {file, map.index.version.sequence};
-    if (file->bytes().is_stored()) continue;
+    if (file->bytes().is_uploaded()) continue;
     if (Status put = file->bytes().upload(canceled_); !put) {
       if (put.error().code != ErrorCode::kCorrupt) return put;
-      all = std::move(put);
+      result = std::move(put);
       continue;
     }
-    HELIUM_TRY(options_.remote->confirm());
-    file->bytes().set_stored();
+    HELIUM_TRY(options_.remote->confirm_ownership());
+    file->bytes().mark_uploaded();
     options_.counters->uploaded_bytes += layer.file_size;
-    options_.budget->enforce();
+    options_.disk_budget->enforce();
   }
-  return all;
+  return result;
 }
 
 // Gives the local index a version of our own before it is uploaded, so that the local index is never older than an
 // uploaded one. If the disk is full, this uploads and evicts layers to free space for it.
-Status Uploader::take_own_version() {
+Status Uploader::publish_own_generation() {
   const IndexVersion version = state_.map()->index.version;
-  if (version.generation == options_.remote->generation() && version != found_) return {};
+  if (version.generation == options_.remote->generation() && version != initial_version_) return {};
   Status published = state_.publish([](TimelineIndex&) {});
   if (!published && published.error().code == ErrorCode::kNoSpace) {
-    (void)put_layers(*state_.map());
-    options_.budget->give_back(options_.limits.job_bytes);
+    (void)upload_layers(*state_.map());
+    options_.disk_budget->evict_bytes(options_.limits.job_bytes);
   }
   return published;
 }
@@ -76,39 +76,39 @@ Status Uploader::upload() {
   const MutexLock lock(mutex_);
   RemoteTenant& remote = *options_.remote;
   if (canceled_) return fail(ErrorCode::kCanceled, "could not upload layers: the timeline is stopping");
-  if (remote.is_lost()) return fail(remote.lose());
+  if (remote.is_lost()) return fail(remote.mark_lost());
   if (!has_begun_)
     return fail(ErrorCode::kUnavailable, "the tenant is not attached yet: object store " + remote.store()->describe() + " has not responded");
-  HELIUM_TRY(take_own_version());
+  HELIUM_TRY(publish_own_generation());
   const std::shared_ptr<const LayerMap> map = state_.map();
-  if (uploaded_ == map->index.version) return {};
-  HELIUM_TRY(put_layers(*map));
+  if (uploaded_version_ == map->index.version) return {};
+  HELIUM_TRY(upload_layers(*map));
   indexes_.insert(map->index.version);
   HELIUM_TRY(remote.put_index(map->index));
-  HELIUM_TRY(remote.confirm());
-  uploaded_ = map->index.version;
+  HELIUM_TRY(remote.confirm_ownership());
+  uploaded_version_ = map->index.version;
   uploaded_lsn_ = confirmed_lsn_ = map->index.disk_consistent_lsn.bytes();
   return {};
 }
 
 // This needs no further check of the claim, because any later owner starts from the confirmed index or a newer one, and
 // layer names are never reused.
-Status Uploader::remove_unnamed() {
+Status Uploader::remove_unreferenced() {
   const MutexLock lock(mutex_);
-  if (confirmed_lsn_ == 0 || canceled_ || options_.clock() < remove_from_) return {};
+  if (confirmed_lsn_ == 0 || canceled_ || options_.clock() < remove_not_before_) return {};
   const TimelineId timeline = state_.map()->index.timeline_id;
   std::vector<std::string> names, keys;
   for (const auto& [name, layer] : layers_) {
-    if (layer.named_at >= uploaded_.sequence || !layer.file.expired()) continue;
+    if (layer.last_referenced_sequence >= uploaded_version_.sequence || !layer.file.expired()) continue;
     names.push_back(name);
     keys.push_back(options_.remote->layer_prefix(timeline) + name);
   }
-  auto kept = indexes_.find(uploaded_);
-  for (size_t count = 1; count < kIndexesKept && kept != indexes_.begin(); ++count) --kept;
-  for (auto index = indexes_.begin(); index != kept; ++index) keys.push_back(options_.remote->index_key(timeline, *index));
+  auto first_retained = indexes_.find(uploaded_version_);
+  for (size_t count = 1; count < kRetainedIndexes && first_retained != indexes_.begin(); ++count) --first_retained;
+  for (auto index = indexes_.begin(); index != first_retained; ++index) keys.push_back(options_.remote->index_key(timeline, *index));
   if (!keys.empty()) HELIUM_TRY(options_.remote->store()->remove_many(keys));
   for (const std::string& name : names) layers_.erase(name);
-  indexes_.erase(indexes_.begin(), kept);
+  indexes_.erase(indexes_.begin(), first_retained);
   return {};
 }
 

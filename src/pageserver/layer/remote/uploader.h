@@ -19,16 +19,16 @@ class Uploader {
   Uploader(StoreState& state, const StoreOptions& options, const std::atomic<bool>& canceled)
       : state_(state), options_(options), canceled_(canceled) {}
 
-  // Enables uploads. `there` must have been listed under our claim, and must have no index newer than the local one.
-  // Nothing is removed before the time `remove_from`. Calls after the first have no effect.
-  void begin(const RemoteObjects& there, UnixSeconds remove_from);
+  // Enables uploads. `remote_objects` must have been listed under our claim, and must have no index newer than the local one.
+  // Nothing is removed before the time `remove_not_before`. Calls after the first have no effect.
+  void begin(const RemoteObjects& remote_objects, UnixSeconds remove_not_before);
   bool has_work() const;  // false before begin()
   // Makes the current index, or a later one, the current index in the object store.
   // Errors: kUnavailable before begin(), kFenced, kCanceled.
   Status upload();
   // Removes objects that the uploaded index no longer references. Call it after upload(). Layers that readers still use
   // are left for a later call.
-  Status remove_unnamed();
+  Status remove_unreferenced();
   void wait() const { const MutexLock lock(mutex_); }  // waits for a running upload or removal
 
   Lsn uploaded_lsn() const { return Lsn(uploaded_lsn_); }    // the latest known upload, by any run
@@ -38,10 +38,10 @@ class Uploader {
   struct StoredLayer {
     std::weak_ptr<const LayerFile> file;
     // The highest sequence of an index that references this layer and was, or may have been, uploaded.
-    uint64_t named_at = 0;
+    uint64_t last_referenced_sequence = 0;
   };
-  Status put_layers(const LayerMap& map) REQUIRES(mutex_);
-  Status take_own_version() REQUIRES(mutex_);
+  Status upload_layers(const LayerMap& map) REQUIRES(mutex_);
+  Status publish_own_generation() REQUIRES(mutex_);
 
   StoreState& state_;
   const StoreOptions& options_;
@@ -51,10 +51,10 @@ class Uploader {
   // This mutex is held during uploads, and nothing but uploading needs it.
   mutable Mutex mutex_;
   bool has_begun_ GUARDED_BY(mutex_) = false;
-  UnixSeconds remove_from_ GUARDED_BY(mutex_) = 0;
+  UnixSeconds remove_not_before_ GUARDED_BY(mutex_) = 0;
   // The local index version at begin(). The object store may have different content under that version.
-  IndexVersion found_ GUARDED_BY(mutex_);
-  IndexVersion uploaded_ GUARDED_BY(mutex_);
+  IndexVersion initial_version_ GUARDED_BY(mutex_);
+  IndexVersion uploaded_version_ GUARDED_BY(mutex_);
   std::set<IndexVersion> indexes_ GUARDED_BY(mutex_);
   std::map<std::string, StoredLayer> layers_ GUARDED_BY(mutex_);  // the layers that may be in the object store, by name
 };

@@ -18,9 +18,9 @@ class EngineModel : public ::testing::Test {
   EngineModel() { log::set_level(log::Level::kError); }
   ~EngineModel() override { log::set_level(log::Level::kInfo); }
 
-  static uint64_t from_environment(const char* name, uint64_t otherwise) {
+  static uint64_t from_environment(const char* name, uint64_t fallback) {
     const char* text = std::getenv(name);
-    return text != nullptr ? std::strtoull(text, nullptr, 10) : otherwise;
+    return text != nullptr ? std::strtoull(text, nullptr, 10) : fallback;
   }
 
   static void run_seeds(uint64_t count, int steps) {
@@ -32,33 +32,33 @@ class EngineModel : public ::testing::Test {
       EXPECT_EQ(outcome.violation, "") << "HELIUM_ENGINE_SEED=" << seed << " HELIUM_ENGINE_SEEDS=1";
       EXPECT_TRUE(seed % 20 != 0 || run_schedule({.seed = seed, .steps = steps}) == outcome)
           << "seed " << seed << " does not repeat";
-      for (const auto figure :
+      for (const auto counter :
            {&Outcome::jobs, &Outcome::cutoffs, &Outcome::deletions, &Outcome::promotions, &Outcome::takeovers, &Outcome::reads})
-        sum.*figure += outcome.*figure;
+        sum.*counter += outcome.*counter;
     }
     std::printf("%lu schedules: %lu jobs, %lu cutoffs, %lu deletions, %lu promotions, %lu take-overs, %lu databases read\n",
                 count, sum.jobs, sum.cutoffs, sum.deletions, sum.promotions, sum.takeovers, sum.reads);
   }
 
   static void cut_everywhere(uint64_t seed, int steps, uint64_t stride) {
-    const Outcome whole = run_schedule({.seed = seed, .steps = steps, .is_calm = true});
-    for (uint64_t cut = 0; cut < whole.operations; cut += stride) {
-      ASSERT_EQ(run_schedule({.seed = seed, .steps = steps, .is_calm = true, .cut_before = cut}).violation, "")
+    const Outcome baseline = run_schedule({.seed = seed, .steps = steps, .no_random_failures = true});
+    for (uint64_t cut = 0; cut < baseline.operations; cut += stride) {
+      ASSERT_EQ(run_schedule({.seed = seed, .steps = steps, .no_random_failures = true, .cut_before = cut}).violation, "")
           << "seed " << seed << ", operation " << cut;
     }
-    std::printf("seed %lu: %lu operations\n", seed, whole.operations);
+    std::printf("seed %lu: %lu operations\n", seed, baseline.operations);
   }
 };
 
-TEST_F(EngineModel, SchedulesKeepWhatWasPromised) { run_seeds(kSanitized ? 10 : 1000, 120); }
-TEST_F(EngineModel, LongSchedulesKeepWhatWasPromised) { run_seeds(kSanitized ? 200 : 10'000, 600); }
+TEST_F(EngineModel, SchedulesPreserveAllRetainedData) { run_seeds(kSanitized ? 10 : 1000, 120); }
+TEST_F(EngineModel, LongSchedulesPreserveAllRetainedData) { run_seeds(kSanitized ? 200 : 10'000, 600); }
 
 // Regression: the first upload of a timeline was interrupted and the disk was lost. No deletion removed the uploaded
 // layers.
-TEST_F(EngineModel, SchedulesThatOnceFailedKeepWhatWasPromised) { EXPECT_EQ(run_schedule({.seed = 27809}).violation, ""); }
+TEST_F(EngineModel, SchedulesThatOnceFailedPreserveAllRetainedData) { EXPECT_EQ(run_schedule({.seed = 27809}).violation, ""); }
 
 // Regression: files were removed in hash table order, which made the schedule nondeterministic.
-TEST_F(EngineModel, AScheduleThatOnceDidNotRepeatDoes) {
+TEST_F(EngineModel, AScheduleThatWasNondeterministicRepeats) {
   const Outcome first = run_schedule({.seed = 89640});
   for (int again = 0; again < 5; ++again) EXPECT_TRUE(run_schedule({.seed = 89640}) == first);
 }
@@ -66,7 +66,7 @@ TEST_F(EngineModel, AScheduleThatOnceDidNotRepeatDoes) {
 TEST_F(EngineModel, APowerCutBeforeAnyOperationLosesNothing) {
   constexpr int kSteps = 50;
   for (uint64_t seed = 1; seed < 1000; ++seed) {  // find the first seed that has all kinds of work
-    const Outcome outcome = run_schedule({.seed = seed, .steps = kSteps, .is_calm = true});
+    const Outcome outcome = run_schedule({.seed = seed, .steps = kSteps, .no_random_failures = true});
     if (outcome.jobs >= 15 && outcome.cutoffs >= 3 && outcome.deletions > 0 && outcome.promotions > 0 && outcome.takeovers > 3)
       return cut_everywhere(seed, kSteps, kSanitized ? 97 : 1);
   }

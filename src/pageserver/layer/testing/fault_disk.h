@@ -91,12 +91,12 @@ class FaultDisk : public Disk {
     new_names_.erase(path);
     return real_disk()->remove_file(path);
   }
-  Status make_folder(const std::filesystem::path& path) override {
+  Status make_dir(const std::filesystem::path& path) override {
     const MutexLock lock(mutex_);
     HELIUM_TRY(step());
-    return real_disk()->make_folder(path);
+    return real_disk()->make_dir(path);
   }
-  Status sync_folder(const std::filesystem::path& path) override {
+  Status sync_dir(const std::filesystem::path& path) override {
     const MutexLock lock(mutex_);
     HELIUM_TRY(step());
     std::erase_if(new_names_, [&](const auto& name) { return name.parent_path() == path; });

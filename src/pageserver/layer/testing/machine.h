@@ -19,30 +19,30 @@ namespace helium::layer::model {
 // Bugs that can be planted at the engine's interfaces. The model must detect each of them.
 enum class Bug {
   kNone,
-  kNoLook,              // irreversible actions do not check for newer claims
+  kNoClaimCheck,              // irreversible actions do not check for newer claims
   kIndexBeforeLayers,   // a layer counts as uploaded while its upload is still in flight
   kActWithoutIndex,     // an index counts as uploaded while its upload is still in flight
   kFileNotSynced,
-  kFolderNotSynced,
-  kForgottenPoint,      // branch points are not held again after a restart
-  kForgottenCopy,       // the source of a copied database is not retained
-  kForgottenLease,
+  kDirNotSynced,
+  kBranchPointNotRetained,      // branch points are not held again after a restart
+  kCopySourceNotRetained,       // the source of a copied database is not retained
+  kLeaseNotRetained,
   kChildBeforeParent,   // jobs run before an ancestor has reached the branch point
   kRefusedBecomesPage,  // an image is created although redo failed
   kLastBlockIsDead,     // images omit the last block of a fork
-  kInheritedUncut,      // a promoted branch does not truncate its ancestors' layers at the branch point
-  kPromotionForgotten,  // an unfinished promotion is not noticed after a restart
+  kInheritedNotTruncated,      // a promoted branch does not truncate its ancestors' layers at the branch point
+  kPromotionNotResumed,  // an unfinished promotion is not noticed after a restart
   kCount,
 };
 
 // The state that all machines of a schedule share.
-struct Fate {
+struct Simulation {
   std::mt19937_64 random;
   Bug bug = Bug::kNone;
-  uint64_t trouble_one_in = 0;  // each operation fails with probability 1/n; 0 means never
+  uint64_t failure_one_in = 0;  // each operation fails with probability 1/n; 0 means never
   uint64_t operations = 0, cut_before = UINT64_MAX;
   MemoryStore objects;
-  std::vector<std::function<Status()>> late;  // uploads and removals that are still in flight
+  std::vector<std::function<Status()>> in_flight;  // uploads and removals that are still in flight
 
   uint64_t below(uint64_t bound) { return random() % bound; }
   bool one_in(uint64_t n) { return n > 0 && below(n) == 0; }
@@ -52,24 +52,24 @@ class Machine final : public Disk, public ObjectStore {
   using Path = std::filesystem::path;
 
  public:
-  explicit Machine(Fate& fate) : fate_(fate) {}
+  explicit Machine(Simulation& simulation) : simulation_(simulation) {}
 
   bool is_off = false;                 // while true, all operations fail
   bool sees_claims = true;             // if false, listing the claims returns the previous result
-  std::function<void()> meanwhile;     // called before each object store request
+  std::function<void()> before_request;     // called before each object store request
 
-  void forget_unsynced() { settle(*root_); }
+  void drop_unsynced() { apply_power_loss(*root_); }
   void lose_disk() { root_ = std::make_shared<Node>(); }
   void flip_a_bit(const Path& path) {
     if (const auto file = find(path); file && !(*file)->content.empty())
-      (*file)->content[fate_.below(std::min<size_t>(600, (*file)->content.size()))] ^= std::byte{4};
+      (*file)->content[simulation_.below(std::min<size_t>(600, (*file)->content.size()))] ^= std::byte{4};
   }
 
   Result<std::unique_ptr<WritableFile>> create_file(const Path& path) override {
     HELIUM_TRY(step(ErrorCode::kNoSpace));
-    const auto file = std::make_shared<Node>(Node{.is_folder = false});
+    const auto file = std::make_shared<Node>(Node{.is_dir = false});
     HELIUM_TRY(change(path, {{}, path.filename(), file}));
-    return std::make_unique<Growing>(*this, file);
+    return std::make_unique<AppendedFile>(*this, file);
   }
   Status create_filled(const Path& path, std::span<const Piece>, uint64_t size, uint64_t) override {
     HELIUM_ASSIGN(const auto file, create_file(path));
@@ -77,7 +77,7 @@ class Machine final : public Disk, public ObjectStore {
   }
   Result<std::unique_ptr<OpenFile>> open_file(const Path& path, Access) override {
     HELIUM_ASSIGN(const auto file, find(path));
-    return std::make_unique<Opened>(Growing(*this, file));
+    return std::make_unique<Opened>(AppendedFile(*this, file));
   }
   Status rename(const Path& from, const Path& to) override {
     HELIUM_ASSIGN(const auto node, find(from));
@@ -89,25 +89,25 @@ class Machine final : public Disk, public ObjectStore {
   }
   Status remove_file(const Path& path) override { return remove_tree(path); }
   Status remove_tree(const Path& path) override { return exists(path) ? change(path, {path.filename(), {}, nullptr}) : Status(); }
-  Status make_folder(const Path& path) override {
+  Status make_dir(const Path& path) override {
     return exists(path) ? Status() : change(path, {{}, path.filename(), std::make_shared<Node>()});
   }
-  Status make_folders(const Path& path) override {
-    if (path.has_parent_path()) HELIUM_TRY(make_folders(path.parent_path()));
-    HELIUM_TRY(make_folder(path));
-    return sync_folder(path.parent_path());
+  Status make_dirs(const Path& path) override {
+    if (path.has_parent_path()) HELIUM_TRY(make_dirs(path.parent_path()));
+    HELIUM_TRY(make_dir(path));
+    return sync_dir(path.parent_path());
   }
-  Status sync_folder(const Path& path) override {
+  Status sync_dir(const Path& path) override {
     HELIUM_TRY(step(ErrorCode::kIo));
-    HELIUM_ASSIGN(const auto folder, find(path));
-    if (fate_.bug == Bug::kFolderNotSynced && path.filename() == "layers") return {};
-    folder->durable = folder->names;
-    folder->changes.clear();
+    HELIUM_ASSIGN(const auto dir, find(path));
+    if (simulation_.bug == Bug::kDirNotSynced && path.filename() == "layers") return {};
+    dir->durable = dir->names;
+    dir->changes.clear();
     return {};
   }
   bool exists(const Path& path) override { return find(path).has_value(); }
   Status read(const Path& path, uint64_t offset, MutableByteView to) override {
-    if (is_off || fate_.one_in(4 * fate_.trouble_one_in)) return fail(ErrorCode::kIo, "injected read failure");
+    if (is_off || simulation_.one_in(4 * simulation_.failure_one_in)) return fail(ErrorCode::kIo, "injected read failure");
     HELIUM_ASSIGN(const auto file, find(path));
     if (offset + to.size() > file->content.size()) return fail(ErrorCode::kTruncated, "unexpected end of file");
     std::memcpy(to.data(), file->content.data() + offset, to.size());
@@ -115,51 +115,51 @@ class Machine final : public Disk, public ObjectStore {
   }
   Result<Bytes> read_all(const Path& path) override {
     HELIUM_ASSIGN(const auto file, find(path));
-    if (fate_.bug == Bug::kInheritedUncut || fate_.bug == Bug::kPromotionForgotten) return misread(file->content);
+    if (simulation_.bug == Bug::kInheritedNotTruncated || simulation_.bug == Bug::kPromotionNotResumed) return read_index_with_bug(file->content);
     return file->content;
   }
-  Result<std::vector<Entry>> list_folder(const Path& path) override {
-    HELIUM_ASSIGN(const auto folder, find(path));
+  Result<std::vector<Entry>> list_dir(const Path& path) override {
+    HELIUM_ASSIGN(const auto dir, find(path));
     std::vector<Entry> files;
-    for (const auto& [name, node] : folder->names) {
-      if (!node->is_folder) files.push_back({name, node->content.size()});
+    for (const auto& [name, node] : dir->names) {
+      if (!node->is_dir) files.push_back({name, node->content.size()});
     }
     return files;
   }
-  Result<std::vector<std::string>> list_folders(const Path& path) override {
-    HELIUM_ASSIGN(const auto folder, find(path));
-    std::vector<std::string> folders;
-    for (const auto& [name, node] : folder->names) {
-      if (node->is_folder) folders.push_back(name);
+  Result<std::vector<std::string>> list_dirs(const Path& path) override {
+    HELIUM_ASSIGN(const auto dir, find(path));
+    std::vector<std::string> dirs;
+    for (const auto& [name, node] : dir->names) {
+      if (node->is_dir) dirs.push_back(name);
     }
-    return folders;
+    return dirs;
   }
 
   Status put(std::string_view key, ByteView content, PutMode mode) override {
-    const auto put = [&objects = fate_.objects, key = std::string(key), content = Bytes(content.begin(), content.end()), mode] {
+    const auto put = [&objects = simulation_.objects, key = std::string(key), content = Bytes(content.begin(), content.end()), mode] {
       return objects.put(key, content, mode);
     };
-    if (fate_.bug != (key.contains("/layers/") ? Bug::kIndexBeforeLayers : Bug::kActWithoutIndex) || key.starts_with("claims/"))
+    if (simulation_.bug != (key.contains("/layers/") ? Bug::kIndexBeforeLayers : Bug::kActWithoutIndex) || key.starts_with("claims/"))
       return send(put);
-    fate_.late.push_back(put);
+    simulation_.in_flight.push_back(put);
     return {};
   }
   Status remove(std::string_view key) override {
-    return send([&objects = fate_.objects, key = std::string(key)] { return objects.remove(key); });
+    return send([&objects = simulation_.objects, key = std::string(key)] { return objects.remove(key); });
   }
   Result<Bytes> get(std::string_view key) override {
     HELIUM_TRY(call());
-    return fate_.objects.get(key);
+    return simulation_.objects.get(key);
   }
   Status get_range(std::string_view key, uint64_t offset, MutableByteView to) override {
-    if (is_off || fate_.one_in(fate_.trouble_one_in)) return fail(ErrorCode::kTruncated, "injected short read");
-    return fate_.objects.get_range(key, offset, to);
+    if (is_off || simulation_.one_in(simulation_.failure_one_in)) return fail(ErrorCode::kTruncated, "injected short read");
+    return simulation_.objects.get_range(key, offset, to);
   }
-  Result<uint64_t> size(std::string_view key) override { return fate_.objects.size(key); }
+  Result<uint64_t> size(std::string_view key) override { return simulation_.objects.size(key); }
   Result<std::vector<ObjectInfo>> list(std::string_view prefix) override {
     HELIUM_TRY(call());
-    if (!prefix.starts_with("claims/")) return fate_.objects.list(prefix);
-    return sees_claims ? claims_ = *fate_.objects.list(prefix) : claims_;
+    if (!prefix.starts_with("claims/")) return simulation_.objects.list(prefix);
+    return sees_claims ? claims_ = *simulation_.objects.list(prefix) : claims_;
   }
   std::string describe() const override { return "the model's store"; }
 
@@ -167,23 +167,23 @@ class Machine final : public Disk, public ObjectStore {
   struct Node;
   using Names = std::map<std::string, std::shared_ptr<Node>>;
   struct NameChange {
-    std::string goes, comes;
+    std::string removed_name, added_name;
     std::shared_ptr<Node> node;
     void apply(Names& names) const {
-      names.erase(goes);
-      if (node) names[comes] = node;
+      names.erase(removed_name);
+      if (node) names[added_name] = node;
     }
   };
   struct Node {
-    bool is_folder = true, is_synced = false;
+    bool is_dir = true, is_synced = false;
     Bytes content;
     Names names, durable;
     std::vector<NameChange> changes;
   };
-  struct Growing final : WritableFile {
+  struct AppendedFile final : WritableFile {
     Machine& machine;
     std::shared_ptr<Node> file;
-    Growing(Machine& machine, std::shared_ptr<Node> file) : machine(machine), file(std::move(file)) {}
+    AppendedFile(Machine& machine, std::shared_ptr<Node> file) : machine(machine), file(std::move(file)) {}
     Status append(ByteView bytes) override { return write_at(file->content.size(), bytes); }
     Status write_at(uint64_t offset, ByteView bytes) override {
       HELIUM_TRY(machine.step(ErrorCode::kNoSpace));
@@ -193,45 +193,45 @@ class Machine final : public Disk, public ObjectStore {
     }
     Status sync() override {
       HELIUM_TRY(machine.step(ErrorCode::kIo));
-      file->is_synced = machine.fate_.bug != Bug::kFileNotSynced;
+      file->is_synced = machine.simulation_.bug != Bug::kFileNotSynced;
       return {};
     }
   };
   struct Opened final : OpenFile {
-    Growing file;
-    explicit Opened(Growing file) : file(std::move(file)) {}
+    AppendedFile file;
+    explicit Opened(AppendedFile file) : file(std::move(file)) {}
     Status read_at(uint64_t, MutableByteView) const override { return fail(ErrorCode::kInternal, "the engine reads by path"); }
     Status write_at(uint64_t offset, ByteView bytes) override { return file.write_at(offset, bytes); }
     void sync() override { file.file->is_synced = true; }
   };
 
-  Result<Bytes> misread(ByteView index_file) const {
+  Result<Bytes> read_index_with_bug(ByteView index_file) const {
     HELIUM_ASSIGN(TimelineIndex index, decode_timeline_index(index_file));
-    if (fate_.bug == Bug::kPromotionForgotten) index.former_ancestor = {};
-    for (Column& column : index.layout.columns) {
-      if (!index.former_ancestor.is_valid() || column.top_deltas() == 0) continue;
-      LayoutEntry& top = column.stack.back();
+    if (simulation_.bug == Bug::kPromotionNotResumed) index.former_ancestor = {};
+    for (KeyPartition& partition : index.layout.partitions) {
+      if (!index.former_ancestor.is_valid() || partition.top_deltas() == 0) continue;
+      LayoutEntry& top = partition.stack.back();
       top.covers.lsns = LsnRange(top.covers.lsns.start(), std::min(top.layer->range.lsns.end(), index.compacted_lsn() + 1));
     }
     return encode_timeline_index(index);
   }
-  Status step(ErrorCode trouble) {
-    is_off = is_off || fate_.operations++ == fate_.cut_before || fate_.one_in(3 * fate_.trouble_one_in);
+  Status step(ErrorCode error) {
+    is_off = is_off || simulation_.operations++ == simulation_.cut_before || simulation_.one_in(3 * simulation_.failure_one_in);
     if (is_off) return fail(ErrorCode::kIo, "the power is off");
-    if (fate_.one_in(fate_.trouble_one_in)) return fail(trouble, "injected transient failure");
+    if (simulation_.one_in(simulation_.failure_one_in)) return fail(error, "injected transient failure");
     return {};
   }
   Status call() {
-    if (meanwhile) meanwhile();
+    if (before_request) before_request();
     return step(ErrorCode::kUnavailable);
   }
   Status send(const std::function<Status()>& effect) {
     const bool was_on = !is_off;
-    Status answer = call();
-    if (answer) return effect();
-    if (was_on && fate_.one_in(2)) fate_.late.push_back(effect);
-    else if (was_on && fate_.one_in(2)) (void)effect();
-    return answer;
+    Status response = call();
+    if (response) return effect();
+    if (was_on && simulation_.one_in(2)) simulation_.in_flight.push_back(effect);
+    else if (was_on && simulation_.one_in(2)) (void)effect();
+    return response;
   }
   Result<std::shared_ptr<Node>> find(const Path& path) const {
     std::shared_ptr<Node> node = root_;
@@ -244,23 +244,23 @@ class Machine final : public Disk, public ObjectStore {
   }
   Status change(const Path& path, NameChange change) {
     HELIUM_TRY(step(ErrorCode::kIo));
-    HELIUM_ASSIGN(const auto folder, find(path.parent_path()));
-    folder->changes.emplace_back(std::move(change)).apply(folder->names);
+    HELIUM_ASSIGN(const auto dir, find(path.parent_path()));
+    dir->changes.emplace_back(std::move(change)).apply(dir->names);
     return {};
   }
-  void settle(Node& node) {
-    if (!node.is_folder && !std::exchange(node.is_synced, true)) node.content.resize(node.content.size() / 2);
+  void apply_power_loss(Node& node) {
+    if (!node.is_dir && !std::exchange(node.is_synced, true)) node.content.resize(node.content.size() / 2);
     std::map<const Node*, bool> is_lost;  // the changes to one file become durable in order
     for (const NameChange& change : std::exchange(node.changes, {})) {
       bool& lost = is_lost[change.node.get()];
-      lost = fate_.one_in(2) || (lost && change.node);
+      lost = simulation_.one_in(2) || (lost && change.node);
       if (!lost) change.apply(node.durable);
     }
     node.names = node.durable;
-    for (const auto& [name, child] : node.names) settle(*child);
+    for (const auto& [name, child] : node.names) apply_power_loss(*child);
   }
 
-  Fate& fate_;
+  Simulation& simulation_;
   std::shared_ptr<Node> root_ = std::make_shared<Node>();
   std::vector<ObjectInfo> claims_;
 };

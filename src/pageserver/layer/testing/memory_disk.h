@@ -22,8 +22,8 @@ class MemoryDisk : public Disk {
   Result<std::unique_ptr<WritableFile>> create_file(const std::filesystem::path&) override { return read_only(); }
   Status rename(const std::filesystem::path&, const std::filesystem::path&) override { return read_only(); }
   Status remove_file(const std::filesystem::path&) override { return read_only(); }
-  Status make_folder(const std::filesystem::path&) override { return read_only(); }
-  Status sync_folder(const std::filesystem::path&) override { return read_only(); }
+  Status make_dir(const std::filesystem::path&) override { return read_only(); }
+  Status sync_dir(const std::filesystem::path&) override { return read_only(); }
 
  private:
   static std::unexpected<Error> read_only() { return fail(ErrorCode::kIo, "a memory disk is read-only"); }

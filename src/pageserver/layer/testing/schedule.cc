@@ -15,11 +15,11 @@ namespace {
 
 // The expected state of a timeline, as its users see it.
 struct Branch {
-  enum class State { kThere, kInDoubt, kDeleted };
+  enum class State { kExists, kUnknown, kDeleted };
   TimelineId id;
   Branch* ancestor = nullptr;  // the timeline that it was created from
   std::vector<Record> wal;  // the first record marks the start of the timeline
-  State state = State::kInDoubt;
+  State state = State::kUnknown;
   Lsn cutoff_lsn;       // the highest cutoff ever requested
   Lsn wal_dropped_lsn;  // the highest remote_consistent_lsn ever reported
   std::vector<LsnAndTime> leases;
@@ -42,45 +42,45 @@ struct Pageserver {
 
 class World {
  public:
-  explicit World(const Schedule& schedule) : schedule_(schedule), fate_{std::mt19937_64(schedule.seed), schedule.bug} {
-    has_store_ = schedule.is_calm || !fate_.one_in(6);
+  explicit World(const Schedule& schedule) : schedule_(schedule), simulation_{std::mt19937_64(schedule.seed), schedule.bug} {
+    has_store_ = schedule.no_random_failures || !simulation_.one_in(6);
     options_.scheduler = nullptr;
     // The process-wide cache would have entries from earlier schedules.
-    options_.versions = std::make_shared<VersionCache>(1 << 30);
+    options_.version_cache = std::make_shared<VersionCache>(1 << 30);
     options_.clock = [this] { return now_; };
-    options_.random = [this] { return fate_.random(); };
+    options_.random = [this] { return simulation_.random(); };
     options_.extent_bytes = 12 << 10;
-    options_.limits = {.level0_files = 1 + fate_.below(3),
-                       .deltas = 1 + fate_.below(3),
-                       .column_bytes = uint64_t{12'000} << fate_.below(4),
+    options_.limits = {.level0_files = 1 + simulation_.below(3),
+                       .max_deltas = 1 + simulation_.below(3),
+                       .partition_bytes = uint64_t{12'000} << simulation_.below(4),
                        .job_bytes = 60'000,
-                       .gain_bytes = 100,
-                       .chain_records = 3 + uint32_t(fate_.below(9)),
-                       .deep_ancestors = 1 + fate_.below(3),
+                       .min_gain_bytes = 100,
+                       .max_chain_records = 3 + uint32_t(simulation_.below(9)),
+                       .deep_ancestors = 1 + simulation_.below(3),
                        .deep_reads = 64};
     for (Pageserver& server : servers_) {
-      server = {std::make_shared<Machine>(fate_), &server == &servers_[0] ? "a" : "b"};
-      server.machine->meanwhile = [this, &server] {
-        if (fate_.one_in(fate_.trouble_one_in)) take_over(other(server));
+      server = {std::make_shared<Machine>(simulation_), &server == &servers_[0] ? "a" : "b"};
+      server.machine->before_request = [this, &server] {
+        if (simulation_.one_in(simulation_.failure_one_in)) take_over(other(server));
       };
     }
   }
   ~World() {
-    fate_.trouble_one_in = 0;
-    for (Pageserver& server : servers_) end_life(server);
+    simulation_.failure_one_in = 0;
+    for (Pageserver& server : servers_) stop_pageserver(server);
   }
 
   Outcome run() {
     take_over(servers_[0]);
     create(servers_[0], nullptr);
-    fate_.operations = 0;
-    fate_.cut_before = schedule_.cut_before;
-    fate_.trouble_one_in = schedule_.is_calm ? 0 : 60 << fate_.below(4);
+    simulation_.operations = 0;
+    simulation_.cut_before = schedule_.cut_before;
+    simulation_.failure_one_in = schedule_.no_random_failures ? 0 : 60 << simulation_.below(4);
     for (; step_ < schedule_.steps && outcome_.violation.empty(); ++step_) step();
-    outcome_.operations = fate_.operations;
-    if (outcome_.violation.empty()) calmly([&] { check_end(); });
+    outcome_.operations = simulation_.operations;
+    if (outcome_.violation.empty()) without_failures([&] { check_end(); });
     outcome_.jobs = options_.counters->jobs;
-    outcome_.fetched_bytes = options_.budget->fetched_bytes();
+    outcome_.fetched_bytes = options_.disk_budget->fetched_bytes();
     return outcome_;
   }
 
@@ -89,33 +89,33 @@ class World {
 
   Pageserver& other(Pageserver& server) { return servers_[&server == &servers_[0] ? 1 : 0]; }
 
-  void end_life(Pageserver& server) {
+  void stop_pageserver(Pageserver& server) {
     server.machine->is_off = true;
     server.tenant.reset();
     server.timelines.clear();
     server.machine->is_off = false;
   }
 
-  void begin_life(Pageserver& server) {
-    end_life(server);
-    if (fate_.one_in(2)) server.machine->forget_unsynced();
+  void start_pageserver(Pageserver& server) {
+    stop_pageserver(server);
+    if (simulation_.one_in(2)) server.machine->drop_unsynced();
     server.machine->sees_claims = true;
     StoreOptions options = options_;
     options.disk = server.machine;
-    options.cache = std::make_shared<BlockCache>(fate_.one_in(16) ? 0 : 1 << 30);
+    options.block_cache = std::make_shared<BlockCache>(simulation_.one_in(16) ? 0 : 1 << 30);
     if (has_store_) options.remote = std::make_shared<RemoteTenant>(server.machine, TenantId());
     server.tenant = std::make_unique<TenantStore>("", options, server.name);
-    calmly([&] {
-      demand(server.machine->make_folders("timelines"));
-      demand(server.tenant->load());
+    without_failures([&] {
+      require_ok(server.machine->make_dirs("timelines"));
+      require_ok(server.tenant->load());
     });
-    follow_members(server);
+    sync_open_timelines(server);
   }
 
-  void attach(Pageserver& server, TenantStore::Take take) {
+  void attach(Pageserver& server, TenantStore::AttachMode take) {
     const bool was_busy = std::exchange(server.is_busy, true);
-    if (server.tenant->attach(take) && fate_.bug == Bug::kNoLook) server.machine->sees_claims = false;
-    follow_members(server);
+    if (server.tenant->attach(take) && simulation_.bug == Bug::kNoClaimCheck) server.machine->sees_claims = false;
+    sync_open_timelines(server);
     server.is_busy = was_busy;
   }
 
@@ -123,25 +123,25 @@ class World {
     if (server.is_busy) return;
     ++outcome_.takeovers;
     active_ = &server;
-    begin_life(server);
-    attach(server, TenantStore::Take::kFromAnybody);
+    start_pageserver(server);
+    attach(server, TenantStore::AttachMode::kTakeOver);
   }
 
-  void follow_members(Pageserver& server) {
+  void sync_open_timelines(Pageserver& server) {
     std::map<TimelineId, Opened> before = std::exchange(server.timelines, {});
     for (const TenantStore::Member& member : server.tenant->members()) {
       if (!member.store) continue;
       Opened& opened = server.timelines[member.id] = std::move(before[member.id]);
       if (opened.store == member.store) continue;
-      const auto is_ready = [&server, &branch = branches_[member.id.bytes[0] - 1u]] { return inherits_all(server, branch); };
-      opened = {member.store, std::make_unique<ToyReader>(*member.store, fate_.bug, is_ready), member.store->disk_consistent_lsn()};
+      const auto is_ready = [&server, &branch = branches_[member.id.bytes[0] - 1u]] { return ancestors_are_caught_up(server, branch); };
+      opened = {member.store, std::make_unique<ToyReader>(*member.store, simulation_.bug, is_ready), member.store->disk_consistent_lsn()};
       member.store->set_interpreter(opened.reader.get());
-      if (fate_.bug == Bug::kForgottenPoint && before.size() == server.timelines.size() && member.ancestor_id)
-        member.store->ancestor()->history().release(member.id);
+      if (simulation_.bug == Bug::kBranchPointNotRetained && before.size() == server.timelines.size() && member.ancestor_id)
+        member.store->ancestor()->history().release_branch_point(member.id);
     }
   }
 
-  static bool inherits_all(const Pageserver& server, const Branch& branch) {
+  static bool ancestors_are_caught_up(const Pageserver& server, const Branch& branch) {
     for (auto store = server.timelines.at(branch.id).store; store->ancestor(); store = store->ancestor()) {
       if (server.timelines.at(store->ancestor()->timeline_id()).last_lsn < store->start_lsn()) return false;
     }
@@ -150,84 +150,84 @@ class World {
 
   bool is_owner(Pageserver& server) {
     return server.tenant->check_attached() &&
-           (!has_store_ || server.tenant->remote()->generation() == spectator().newest_claim()->generation);
+           (!has_store_ || server.tenant->remote()->generation() == read_only_tenant().newest_claim()->generation);
   }
-  RemoteTenant spectator() { return {std::shared_ptr<ObjectStore>(std::shared_ptr<void>(), &fate_.objects), TenantId()}; }
+  RemoteTenant read_only_tenant() { return {std::shared_ptr<ObjectStore>(std::shared_ptr<void>(), &simulation_.objects), TenantId()}; }
 
   // --- steps ---
 
   void step() {
-    now_ += static_cast<UnixSeconds>(fate_.below(80));
-    if (!fate_.late.empty() && fate_.one_in(8)) {
-      std::swap(fate_.late[fate_.below(fate_.late.size())], fate_.late.back());
-      (void)fate_.late.back()();
-      fate_.late.pop_back();
+    now_ += static_cast<UnixSeconds>(simulation_.below(80));
+    if (!simulation_.in_flight.empty() && simulation_.one_in(8)) {
+      std::swap(simulation_.in_flight[simulation_.below(simulation_.in_flight.size())], simulation_.in_flight.back());
+      (void)simulation_.in_flight.back()();
+      simulation_.in_flight.pop_back();
     }
-    Pageserver& server = has_store_ && fate_.one_in(5) ? other(*active_) : *active_;
-    if (has_store_ && fate_.one_in(60)) {
-      end_life(server);
+    Pageserver& server = has_store_ && simulation_.one_in(5) ? other(*active_) : *active_;
+    if (has_store_ && simulation_.one_in(60)) {
+      stop_pageserver(server);
       server.machine->lose_disk();
     }
-    if (!server.tenant || server.machine->is_off || fate_.one_in(40)) begin_life(server);
+    if (!server.tenant || server.machine->is_off || simulation_.one_in(40)) start_pageserver(server);
     const bool is_lost = has_store_ && server.tenant->remote()->is_lost();
-    if (&server == active_ ? is_lost : fate_.one_in(10)) return take_over(server);
-    if (!server.tenant->check_attached() && fate_.one_in(2)) return attach(server, TenantStore::Take::kIfOurs);
+    if (&server == active_ ? is_lost : simulation_.one_in(10)) return take_over(server);
+    if (!server.tenant->check_attached() && simulation_.one_in(2)) return attach(server, TenantStore::AttachMode::kOnlyIfOwner);
 
-    Branch& branch = branches_[fate_.one_in(3) ? 0 : fate_.below(branches_.size())];
+    Branch& branch = branches_[simulation_.one_in(3) ? 0 : simulation_.below(branches_.size())];
     server.is_busy = true;
     (void)server.tenant->finish_removals();
-    if (!server.tenant->check_no_promotion() && fate_.one_in(3))
-      (void)server.tenant->finish_promotions([&] { follow_members(server); });
+    if (!server.tenant->check_no_promotion() && simulation_.one_in(3))
+      (void)server.tenant->finish_promotions([&] { sync_open_timelines(server); });
     if (server.timelines.contains(branch.id)) act(server, branch, server.timelines.at(branch.id));
     server.is_busy = false;
-    if (!server.machine->is_off && fate_.one_in(2)) calmly([&] { check(server, branch, false); });
+    if (!server.machine->is_off && simulation_.one_in(2)) without_failures([&] { check(server, branch, false); });
   }
 
   void act(Pageserver& server, Branch& branch, Opened& opened) {
     TimelineStore& store = *opened.store;
-    const uint64_t dice = fate_.below(100);
+    const uint64_t choice = simulation_.below(100);
     // the store must refuse this
-    for (int i = 0; i < 8 && !inherits_all(server, branch); ++i) (void)store.compactor().run_job({Lsn::max(), Lsn::max()});
-    if (dice < 36) {
-      for (uint64_t i = fate_.below(14); i > 0; --i) branch.wal.push_back(next_record(branch.wal.back(), fate_));
-      if (inherits_all(server, branch)) ingest(opened, branch);
-      if (!fate_.one_in(4) && !store.writer().freeze_would_wait()) (void)store.writer().freeze(opened.last_lsn, {});
-      if (!fate_.one_in(6)) (void)store.writer().flush_and_wait();
-    } else if (dice < 56) {
-      const Lsn upto = fate_.one_in(4) ? store.disk_consistent_lsn() : Lsn();
-      for (uint64_t i = 1 + fate_.below(8); i > 0 && store.compactor().run_job({upto, dice % 2 == 0 ? upto : Lsn()}).value_or(false);) --i;
-    } else if (dice < 68) {
-      if (!server.tenant->check_may_forget()) return;
+    for (int i = 0; i < 8 && !ancestors_are_caught_up(server, branch); ++i) (void)store.compactor().run_job({Lsn::max(), Lsn::max()});
+    if (choice < 36) {
+      for (uint64_t i = simulation_.below(14); i > 0; --i) branch.wal.push_back(next_record(branch.wal.back(), simulation_));
+      if (ancestors_are_caught_up(server, branch)) ingest(opened, branch);
+      if (!simulation_.one_in(4) && !store.writer().freeze_would_wait()) (void)store.writer().freeze(opened.last_lsn, {});
+      if (!simulation_.one_in(6)) (void)store.writer().flush_and_wait();
+    } else if (choice < 56) {
+      const Lsn upto = simulation_.one_in(4) ? store.disk_consistent_lsn() : Lsn();
+      for (uint64_t i = 1 + simulation_.below(8); i > 0 && store.compactor().run_job({upto, choice % 2 == 0 ? upto : Lsn()}).value_or(false);) --i;
+    } else if (choice < 68) {
+      if (!server.tenant->check_gc_allowed()) return;
       branch.cutoff_lsn = std::max(branch.cutoff_lsn, std::min(recent(branch).lsn, store.disk_consistent_lsn()));
-      outcome_.cutoffs += store.history().forget_before(branch.cutoff_lsn, fate_.bug == Bug::kForgottenLease ? INT64_MAX : now_).has_value();
-    } else if (dice < 78) {
+      outcome_.cutoffs += store.history().advance_gc_cutoff(branch.cutoff_lsn, simulation_.bug == Bug::kLeaseNotRetained ? INT64_MAX : now_).has_value();
+    } else if (choice < 78) {
       (void)store.remote().upload();
       branch.wal_dropped_lsn = std::max(branch.wal_dropped_lsn, store.remote().remote_consistent_lsn());
-    } else if (dice < 80) {
+    } else if (choice < 80) {
       store.remote().evict();
-    } else if (dice < 82) {
-      (void)(dice % 2 == 0 ? store.remote().archive() : store.remote().unarchive());
-    } else if (dice < 86) {
-      promote(server, branches_[fate_.below(branches_.size())]);
-    } else if (dice < 88) {
+    } else if (choice < 82) {
+      (void)(choice % 2 == 0 ? store.remote().archive() : store.remote().unarchive());
+    } else if (choice < 86) {
+      promote(server, branches_[simulation_.below(branches_.size())]);
+    } else if (choice < 88) {
       damage(server, store);
-    } else if (dice < 91) {
-      const LsnAndTime lease{recent(branch).lsn, now_ + static_cast<UnixSeconds>(fate_.below(4000))};
+    } else if (choice < 91) {
+      const LsnAndTime lease{recent(branch).lsn, now_ + static_cast<UnixSeconds>(simulation_.below(4000))};
       if (store.history().lease(lease)) branch.leases.push_back(lease);
-    } else if (dice < 97) {
-      if (branch.state == Branch::State::kThere && branches_.size() < 6) create(server, &branch);
+    } else if (choice < 97) {
+      if (branch.state == Branch::State::kExists && branches_.size() < 6) create(server, &branch);
     } else if (server.timelines.size() > 1) {
       remove(server, branch);
     }
   }
 
   const Record& recent(const Branch& branch) {
-    return branch.wal[branch.wal.size() - 1 - fate_.below(std::min<size_t>(branch.wal.size(), 20))];
+    return branch.wal[branch.wal.size() - 1 - simulation_.below(std::min<size_t>(branch.wal.size(), 20))];
   }
 
   void ingest(Opened& opened, const Branch& branch) {
     for (const Record& record : branch.wal) {
-      if (record.lsn > opened.last_lsn) demand(record.write_to(*opened.store));
+      if (record.lsn > opened.last_lsn) require_ok(record.write_to(*opened.store));
     }
     opened.last_lsn = branch.wal.back().lsn;
   }
@@ -237,99 +237,99 @@ class World {
     const std::vector<LayerDesc> layers = store.index()->layout.layers();
     if (!has_store_ || layers.empty() || !store.remote().upload()) return;
     server.machine->flip_a_bit("timelines/" + to_string(store.timeline_id()) + "/layers/" +
-                               layer_name(layers[fate_.below(layers.size())]));
+                               layer_name(layers[simulation_.below(layers.size())]));
   }
 
   void create(Pageserver& server, Branch* ancestor) {
     Record first = ancestor ? recent(*ancestor) : Record{Lsn(1000)};
     const Branch* owner = ancestor;
-    if (ancestor && ancestor->ancestor && fate_.one_in(3) && ancestor->wal[0].lsn > ancestor->ancestor->wal[0].lsn) {
+    if (ancestor && ancestor->ancestor && simulation_.one_in(3) && ancestor->wal[0].lsn > ancestor->ancestor->wal[0].lsn) {
       owner = ancestor->ancestor;  // simulates a branch point rounded down into the ancestor's inherited history
       first = *std::prev(std::ranges::find(owner->wal, ancestor->wal[0].lsn, &Record::lsn));
     }
     Branch& branch = branches_.emplace_back(Branch{{{uint8_t(branches_.size() + 1)}}, ancestor, {first}});
     const Lsn lsn = branch.wal[0].lsn;
-    const auto made =
+    const auto created =
         server.tenant->create({branch.id, lsn, ancestor ? server.timelines.at(ancestor->id).store : nullptr, lsn, {}, options_});
-    if (made) branch.state = Branch::State::kThere;
-    else if (made.error().code == ErrorCode::kLsnTooOld && lsn >= owner->cutoff_lsn && (owner == ancestor || !may_have_promoted_))
-      demand(made);
-    follow_members(server);
+    if (created) branch.state = Branch::State::kExists;
+    else if (created.error().code == ErrorCode::kLsnTooOld && lsn >= owner->cutoff_lsn && (owner == ancestor || !may_have_promoted_))
+      require_ok(created);
+    sync_open_timelines(server);
   }
 
   // Promotes a branch. It often deletes the former ancestor afterwards, which is the purpose of a promotion.
   void promote(Pageserver& server, Branch& branch) {
-    if (!server.timelines.contains(branch.id) || branch.state != Branch::State::kThere) return;
+    if (!server.timelines.contains(branch.id) || branch.state != Branch::State::kExists) return;
     const std::shared_ptr<TimelineStore> ancestor = server.timelines.at(branch.id).store->ancestor();
     if (!ancestor) return;
     if (!ancestor->writer().freeze_would_wait()) (void)ancestor->writer().freeze(server.timelines.at(ancestor->timeline_id()).last_lsn, {});
     (void)ancestor->writer().flush_and_wait();
     may_have_promoted_ = true;
-    if (server.tenant->promote(branch.id, [&] { follow_members(server); })) {
+    if (server.tenant->promote(branch.id, [&] { sync_open_timelines(server); })) {
       branch.is_promoted = true;
       ++outcome_.promotions;
     }
     Branch& former = branches_[ancestor->timeline_id().bytes[0] - 1u];
-    if (server.timelines.contains(former.id) && fate_.one_in(3)) remove(server, former);
+    if (server.timelines.contains(former.id) && simulation_.one_in(3)) remove(server, former);
   }
 
   void remove(Pageserver& server, Branch& branch) {
     const bool has_branches = std::ranges::count(server.tenant->members(), branch.id, &TenantStore::Member::ancestor_id) > 0;
-    if (!has_branches && branch.state == Branch::State::kThere) branch.state = Branch::State::kInDoubt;
+    if (!has_branches && branch.state == Branch::State::kExists) branch.state = Branch::State::kUnknown;
     if (server.tenant->remove(branch.id) && server.tenant->finish_removals()) {
-      if (has_branches) violate("a timeline with branches was deleted");
+      if (has_branches) report_violation("a timeline with branches was deleted");
       branch.state = Branch::State::kDeleted;
       ++outcome_.deletions;
     }
-    follow_members(server);
+    sync_open_timelines(server);
   }
 
   // --- checks ---
 
-  void calmly(const std::function<void()>& work) {
-    const uint64_t trouble = std::exchange(fate_.trouble_one_in, 0), cut = std::exchange(fate_.cut_before, UINT64_MAX),
-                   operations = fate_.operations;
+  void without_failures(const std::function<void()>& work) {
+    const uint64_t error = std::exchange(simulation_.failure_one_in, 0), cut = std::exchange(simulation_.cut_before, UINT64_MAX),
+                   operations = simulation_.operations;
     work();
-    fate_.trouble_one_in = trouble;
-    fate_.cut_before = cut;
-    fate_.operations = operations;
+    simulation_.failure_one_in = error;
+    simulation_.cut_before = cut;
+    simulation_.operations = operations;
   }
-  void violate(const std::string& what) {
+  void report_violation(const std::string& what) {
     if (outcome_.violation.empty()) outcome_.violation = "step " + std::to_string(step_) + ": " + what;
   }
   template <typename T>
-  bool demand(const Result<T>& result) {
-    if (!result) violate(result.error().message);
+  bool require_ok(const Result<T>& result) {
+    if (!result) report_violation(result.error().message);
     return result.has_value();
   }
 
   void check(Pageserver& server, const Branch& branch, bool thoroughly) {
     const std::string name = "timeline " + std::to_string(branch.id.bytes[0]) + " at " + server.name;
-    const bool owns = is_owner(server), must_read = owns && branch.state == Branch::State::kThere;
+    const bool owns = is_owner(server), must_read = owns && branch.state == Branch::State::kExists;
     const auto opened = server.timelines.find(branch.id);
     if (opened == server.timelines.end()) {
-      const auto has_failed = [](const TenantStore::Member& member) { return member.broken.contains("injected transient failure"); };
-      if (must_read && std::ranges::none_of(server.tenant->members(), has_failed)) violate(name + " is missing");
+      const auto has_failed = [](const TenantStore::Member& member) { return member.broken_reason.contains("injected transient failure"); };
+      if (must_read && std::ranges::none_of(server.tenant->members(), has_failed)) report_violation(name + " is missing");
       return;
     }
-    if (owns && branch.state == Branch::State::kDeleted) violate(name + " exists again after its deletion");
+    if (owns && branch.state == Branch::State::kDeleted) report_violation(name + " exists again after its deletion");
     if (must_read && opened->second.store->disk_consistent_lsn() < branch.wal_dropped_lsn)
-      violate(name + " needs WAL that was dropped");
-    if (must_read && branch.is_promoted && opened->second.store->ancestor()) violate(name + " has an ancestor again");
-    if (!inherits_all(server, branch)) return;
-    const auto read_at = [&](const Record& record, bool is_promised) {
+      report_violation(name + " needs WAL that was dropped");
+    if (must_read && branch.is_promoted && opened->second.store->ancestor()) report_violation(name + " has an ancestor again");
+    if (!ancestors_are_caught_up(server, branch)) return;
+    const auto read_at = [&](const Record& record, bool must_be_retained) {
       const Result<Database> read = opened->second.reader->read_all(record.lsn);
       outcome_.reads += read.has_value();
-      if (read && *read != record.after) violate(name + " is wrong at " + to_string(record.lsn));
-      if (!read && must_read && (is_promised || read.error().code != ErrorCode::kLsnTooOld))
-        violate(name + ": " + read.error().message);
+      if (read && *read != record.after) report_violation(name + " is wrong at " + to_string(record.lsn));
+      if (!read && must_read && (must_be_retained || read.error().code != ErrorCode::kLsnTooOld))
+        report_violation(name + ": " + read.error().message);
     };
     // Check the history that a promoted branch took over. It must be readable from the cutoff that the branch reports.
     const Lsn cutoff_lsn = opened->second.store->gc_cutoff_lsn();
     Lsn before = branch.wal[0].lsn;
     for (const Branch* above = branch.ancestor; above && !opened->second.store->ancestor(); above = above->ancestor) {
       for (const Record& record : above->wal) {
-        if (record.lsn < before && (record.lsn == cutoff_lsn || fate_.one_in(above->wal.size())))
+        if (record.lsn < before && (record.lsn == cutoff_lsn || simulation_.one_in(above->wal.size())))
           read_at(record, record.lsn >= cutoff_lsn);
       }
       before = std::min(before, above->wal[0].lsn);
@@ -337,66 +337,66 @@ class World {
     for (const Record& record : branch.wal) {
       const bool is_leased = std::ranges::any_of(
           branch.leases, [&](const LsnAndTime& lease) { return lease.lsn == record.lsn && lease.time >= now_; });
-      const bool is_promised = record.lsn >= branch.cutoff_lsn || is_leased;
+      const bool must_be_retained = record.lsn >= branch.cutoff_lsn || is_leased;
       const bool is_edge = record.lsn == branch.cutoff_lsn || record.lsn == opened->second.last_lsn || is_leased;
-      if (record.lsn <= opened->second.last_lsn && fate_.one_in(thoroughly ? (is_edge ? 1 : 8) : (is_edge ? 2 : branch.wal.size())))
-        read_at(record, is_promised);
+      if (record.lsn <= opened->second.last_lsn && simulation_.one_in(thoroughly ? (is_edge ? 1 : 8) : (is_edge ? 2 : branch.wal.size())))
+        read_at(record, must_be_retained);
     }
   }
 
-  void settle(Pageserver& server, const Branch& branch) {
+  void flush_compact_and_upload(Pageserver& server, const Branch& branch) {
     Opened& opened = server.timelines.at(branch.id);
     TimelineStore& store = *opened.store;
     ingest(opened, branch);
-    demand(store.writer().freeze(opened.last_lsn, {}));
-    demand(store.writer().flush_and_wait());
-    if (store.index()->is_archived()) demand(store.remote().unarchive());
+    require_ok(store.writer().freeze(opened.last_lsn, {}));
+    require_ok(store.writer().flush_and_wait());
+    if (store.index()->is_archived()) require_ok(store.remote().unarchive());
     int jobs = 0;
-    for (Result<bool> more = true; demand(more) && *more; more = store.compactor().run_job({})) {
-      if (++jobs > 500) return violate("compaction does not terminate");
+    for (Result<bool> more = true; require_ok(more) && *more; more = store.compactor().run_job({})) {
+      if (++jobs > 500) return report_violation("compaction does not terminate");
     }
-    demand(store.remote().upload());
+    require_ok(store.remote().upload());
     const Layout layout = store.index()->layout;
-    const auto is_deep = [&](const Column& column) { return column.top_deltas() > options_.limits.deltas; };
-    if (layout.level0.size() >= options_.limits.level0_files || std::ranges::any_of(layout.columns, is_deep))
-      violate("too many files for a read");
-    if (server.machine->list_folder("timelines/" + to_string(branch.id) + "/layers")->size() > layout.layers().size())
-      violate("the disk has unreferenced layer files");
+    const auto is_deep = [&](const KeyPartition& partition) { return partition.top_deltas() > options_.limits.max_deltas; };
+    if (layout.level0.size() >= options_.limits.level0_files || std::ranges::any_of(layout.partitions, is_deep))
+      report_violation("too many files for a read");
+    if (server.machine->list_dir("timelines/" + to_string(branch.id) + "/layers")->size() > layout.layers().size())
+      report_violation("the disk has unreferenced layer files");
   }
 
   void check_end() {
-    for (const auto& effect : std::exchange(fate_.late, {})) (void)effect();
+    for (const auto& effect : std::exchange(simulation_.in_flight, {})) (void)effect();
     Pageserver& server = *active_;
     take_over(server);
-    now_ += kLeasePeriod;
+    now_ += kHandoverPeriod;
     for (auto branch = branches_.rbegin(); branch != branches_.rend(); ++branch) {
-      if (branch->state == Branch::State::kInDoubt && !server.timelines.contains(branch->id))
+      if (branch->state == Branch::State::kUnknown && !server.timelines.contains(branch->id))
         (void)server.tenant->remove(branch->id);
     }
-    demand(server.tenant->finish_promotions([&] { follow_members(server); }));
+    require_ok(server.tenant->finish_promotions([&] { sync_open_timelines(server); }));
     for (auto branch = branches_.rbegin(); branch != branches_.rend(); ++branch) {
-      if (branch->state == Branch::State::kInDoubt) (void)server.tenant->remove(branch->id);
+      if (branch->state == Branch::State::kUnknown) (void)server.tenant->remove(branch->id);
     }
-    demand(server.tenant->finish_removals());
-    follow_members(server);
+    require_ok(server.tenant->finish_removals());
+    sync_open_timelines(server);
     for (const Branch& branch : branches_) check(server, branch, false);
     for (const TenantStore::Member& member : server.tenant->members()) {
-      if (member.store) settle(server, branches_[member.id.bytes[0] - 1u]);
+      if (member.store) flush_compact_and_upload(server, branches_[member.id.bytes[0] - 1u]);
     }
     if (has_store_) {
-      end_life(server);
+      stop_pageserver(server);
       server.machine->lose_disk();
       take_over(server);
-      const FsckReport report = *fsck(spectator());
-      for (const std::string& problem : report.problems) violate(problem);
-      if (report.unnamed_layers > 0) violate("the object store has unreferenced layers");
+      const FsckReport report = *fsck(read_only_tenant());
+      for (const std::string& problem : report.problems) report_violation(problem);
+      if (report.unreferenced_layers > 0) report_violation("the object store has unreferenced layers");
     }
-    if (!is_owner(server)) violate("the tenant cannot be attached");
+    if (!is_owner(server)) report_violation("the tenant cannot be attached");
     for (const Branch& branch : branches_) check(server, branch, true);
   }
 
   const Schedule schedule_;
-  Fate fate_;
+  Simulation simulation_;
   StoreOptions options_ = StoreOptions::defaults();
   bool has_store_ = true, may_have_promoted_ = false;
   UnixSeconds now_ = 1'000'000;

@@ -23,7 +23,7 @@ struct Schedule {
   uint64_t seed = 0;
   int steps = 120;
   Bug bug = Bug::kNone;
-  bool is_calm = false;              // if true, no operation fails at random
+  bool no_random_failures = false;              // if true, no operation fails at random
   uint64_t cut_before = UINT64_MAX;  // the power fails before this disk or object store operation
 };
 

@@ -17,16 +17,16 @@
 
 namespace helium::layer {
 
-class TemporaryFolder {
+class TemporaryDir {
  public:
-  TemporaryFolder() {
+  TemporaryDir() {
     // Use a memory file system if there is one. The tests create many small files and do not depend on a real disk.
     const std::filesystem::path shm = "/dev/shm";
     const bool usable = ::access(shm.c_str(), W_OK) == 0;
     std::string pattern = ((usable ? shm : std::filesystem::temp_directory_path()) / "helium_layer_XXXXXX").string();
     path_ = ::mkdtemp(pattern.data());
   }
-  ~TemporaryFolder() { std::filesystem::remove_all(path_); }
+  ~TemporaryDir() { std::filesystem::remove_all(path_); }
   const std::filesystem::path& path() const { return path_; }
 
  private:
@@ -64,7 +64,7 @@ class TestInterpreter final : public Interpreter {
     for (const uint32_t relnode : {1, 1259}) live.add(KeyRange::rel_blocks(test_rel(relnode), 0, 1000));
     return live;
   }
-  Result<std::vector<RetainedPoint>> points_read_from(const RetainedPoint&) const override { return {}; }
+  Result<std::vector<RetainedPoint>> copy_source_points(const RetainedPoint&) const override { return {}; }
 
  private:
   const std::function<Result<Bytes>(const Key&, Lsn)> page_;

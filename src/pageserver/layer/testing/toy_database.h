@@ -60,9 +60,9 @@ Bytes padded(const T& value, size_t size = sizeof(T)) {
   return bytes;
 }
 
-inline Record next_record(const Record& last, Fate& fate) {
+inline Record next_record(const Record& last, Simulation& simulation) {
   Record record{last.lsn + 8, last.after, {}};
-  const auto any_rel = [&] { return pg::RelTag{1, 1 + uint32_t(fate.below(3)), uint32_t(fate.below(2)), pg::Fork::kMain}; };
+  const auto any_rel = [&] { return pg::RelTag{1, 1 + uint32_t(simulation.below(3)), uint32_t(simulation.below(2)), pg::Fork::kMain}; };
   const auto resize = [&](const pg::RelTag& rel, size_t blocks) {
     Relation& relation = record.after[Key::rel_size(rel)];
     relation.pages.resize(relation.size.blocks = uint32_t(blocks));
@@ -71,27 +71,27 @@ inline Record next_record(const Record& last, Fate& fate) {
     record.changes.push_back({Key::rel_size(rel), ValueKind::kData, true, padded(relation.size)});
   };
   const pg::RelTag rel = any_rel();
-  if (fate.one_in(25)) {
+  if (simulation.one_in(25)) {
     record.after.erase(Key::rel_size(rel));
     record.changes.push_back({Key::rel_size(rel), ValueKind::kTombstone, true, {}});
     return record;
   }
   Relation& relation = record.after[Key::rel_size(rel)];
   const pg::RelTag source{1, any_rel().dbnode, rel.relnode, pg::Fork::kMain};
-  if (fate.one_in(25)) {
-    resize(rel, fate.below(relation.pages.size() + 1));
-  } else if (last.after.contains(Key::rel_size(source)) && fate.one_in(20)) {
+  if (simulation.one_in(25)) {
+    resize(rel, simulation.below(relation.pages.size() + 1));
+  } else if (last.after.contains(Key::rel_size(source)) && simulation.one_in(20)) {
     relation.pages = last.after.at(Key::rel_size(source)).pages;
     relation.size = {0, source.dbnode, relation.pages.size(), last.lsn};
     resize(rel, relation.pages.size());
   } else {
-    const uint64_t number = fate.one_in(40) ? kRefused : fate.random() | 1;
-    const Bytes bytes = padded(number, fate.one_in(3) ? 5000 : 8 + fate.below(900));
-    const size_t first = fate.below(std::min<size_t>(relation.pages.size() + 1, 4)), end = first + 1 + fate.below(2),
-                 had = relation.pages.size();
-    if (end > had) resize(rel, end);
+    const uint64_t number = simulation.one_in(40) ? kRefused : simulation.random() | 1;
+    const Bytes bytes = padded(number, simulation.one_in(3) ? 5000 : 8 + simulation.below(900));
+    const size_t first = simulation.below(std::min<size_t>(relation.pages.size() + 1, 4)), end = first + 1 + simulation.below(2),
+                 old_size = relation.pages.size();
+    if (end > old_size) resize(rel, end);
     for (size_t block = first; block < end; ++block) {
-      const bool will_init = block >= had || fate.one_in(12);
+      const bool will_init = block >= old_size || simulation.one_in(12);
       relation.pages[block] = will_init ? number : redo(relation.pages[block], number);
       record.changes.push_back({Key::rel_block(rel, uint32_t(block)), ValueKind::kRecord, will_init, bytes});
     }
@@ -129,11 +129,11 @@ class ToyReader final : public Interpreter {
     }
     return live;
   }
-  Result<std::vector<RetainedPoint>> points_read_from(const RetainedPoint& point) const override {
+  Result<std::vector<RetainedPoint>> copy_source_points(const RetainedPoint& point) const override {
     HELIUM_ASSIGN(const Database database, sizes(point.lsn));
     std::vector<RetainedPoint> points;
     for (const auto& [key, relation] : database) {
-      if (relation.size.from_blocks == 0 || bug_ == Bug::kForgottenCopy || !point.is_for_any_of(KeyRange::rel_blocks(key.rel())))
+      if (relation.size.from_blocks == 0 || bug_ == Bug::kCopySourceNotRetained || !point.covers_any_of(KeyRange::rel_blocks(key.rel())))
         continue;
       points.push_back({relation.size.from_lsn, KeyRange::rel_blocks(1, relation.size.from_database)});
     }
@@ -156,7 +156,7 @@ class ToyReader final : public Interpreter {
     if (block >= size.blocks) return fail(ErrorCode::kNotFound, "no such block");
     const bool is_copied = block < size.from_blocks;
     const BlockQuery query{Key::rel_block(rel, block), is_copied ? size.from_lsn : Lsn()};
-    HELIUM_ASSIGN(const std::vector<BlockHistory> histories, store_.reader().get_many({&query, 1}, at));
+    HELIUM_ASSIGN(const std::vector<BlockHistory> histories, store_.reader().get_blocks({&query, 1}, at));
     if (!histories[0].versions) return fail(histories[0].versions.error());
     const std::vector<Version>& versions = *histories[0].versions;
     uint64_t page = 0;
@@ -169,7 +169,7 @@ class ToyReader final : public Interpreter {
       page = version->will_init ? value : redo(page, value);
     }
     // Cache only some pages, because the cache would hide a layer that was removed too early.
-    if (block % 2 == 1) store_.reader().remember(histories[0], SharedBytes::copy_of(padded(page)));
+    if (block % 2 == 1) store_.reader().cache_page(histories[0], SharedBytes::copy_of(padded(page)));
     return page;
   }
 

@@ -14,9 +14,9 @@ void before_backup_of_control_file(const char* name) {
   const bool* is_walsender;
   uint64_t (*replayed)(uint32_t*);
   void (*flush)(uint64_t);
-  symbol(is_walsender, "am_walsender");
-  symbol(replayed, "GetXLogReplayRecPtr");
-  symbol(flush, "XLogFlush");
+  find_symbol(is_walsender, "am_walsender");
+  find_symbol(replayed, "GetXLogReplayRecPtr");
+  find_symbol(flush, "XLogFlush");
   // In recovery, XLogFlush() writes no WAL. It advances the minimum recovery point, as before the write of a page.
   if (is_walsender != nullptr && *is_walsender && replayed != nullptr && flush != nullptr) flush(replayed(nullptr));
 }

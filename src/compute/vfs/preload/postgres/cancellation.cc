@@ -29,16 +29,16 @@ struct ErrorSymbols {
   bool is_complete;
 
   bool load() {
-    return symbol(callbacks, "error_context_stack") &&
-           symbol(sqlstate, "geterrcode") &&
-           symbol(copy_error, "CopyErrorData") &&
-           symbol(free_error, "FreeErrorData") &&
-           symbol(current_context, "CurrentMemoryContext") &&
-           symbol(top_context, "TopMemoryContext") &&
-           symbol(critical_sections, "CritSectionCount") &&
-           symbol(holdoffs, "InterruptHoldoffCount") &&
-           symbol(cancel_holdoffs, "QueryCancelHoldoffCount") &&
-           symbol(process_interrupts, "ProcessInterrupts");
+    return find_symbol(callbacks, "error_context_stack") &&
+           find_symbol(sqlstate, "geterrcode") &&
+           find_symbol(copy_error, "CopyErrorData") &&
+           find_symbol(free_error, "FreeErrorData") &&
+           find_symbol(current_context, "CurrentMemoryContext") &&
+           find_symbol(top_context, "TopMemoryContext") &&
+           find_symbol(critical_sections, "CritSectionCount") &&
+           find_symbol(holdoffs, "InterruptHoldoffCount") &&
+           find_symbol(cancel_holdoffs, "QueryCancelHoldoffCount") &&
+           find_symbol(process_interrupts, "ProcessInterrupts");
   }
 };
 
@@ -59,7 +59,7 @@ void raise_interrupt_instead(void*) {
   const ErrorSymbols& pg = postgres_symbols<ErrorSymbols>();
   if (!g_has_canceled_call || *pg.critical_sections != 0 || level_of_report(pg) != kErrorLevel) return;
   g_has_canceled_call = false;
-  if (pg.sqlstate() != kInternalError || !is_wanted_out()) return;
+  if (pg.sqlstate() != kInternalError || !is_cancel_pending()) return;
   // The ERROR in progress is about to reset both counts, and its abort releases the locks that they stand for.
   *pg.holdoffs = 0;
   *pg.cancel_holdoffs = 0;
@@ -73,7 +73,7 @@ bool waits_for_reads_at_exit() {
   static const auto is_exiting = static_cast<const bool*>(dlsym(RTLD_DEFAULT, "proc_exit_inprogress"));
   if (is_exiting == nullptr || !*is_exiting || !is_in_io_wait("AioIoCompletion")) return false;
   bool (*in_transaction)();
-  symbol(in_transaction, "IsTransactionOrTransactionBlock");
+  find_symbol(in_transaction, "IsTransactionOrTransactionBlock");
   return in_transaction != nullptr && !in_transaction();
 }
 
@@ -83,8 +83,8 @@ bool waits_for_reads_at_exit() {
 void finish_exit() {
   void** aio_state;
   void (*end_process)(int);
-  symbol(aio_state, "pgaio_my_backend");
-  symbol(end_process, "proc_exit");
+  find_symbol(aio_state, "pgaio_my_backend");
+  find_symbol(end_process, "proc_exit");
   if (aio_state == nullptr || end_process == nullptr) return;
   *aio_state = nullptr;
   end_process(1);
@@ -112,11 +112,11 @@ void report_failure_as_interrupt() {
 
 bool has_canceled_call() { return g_has_canceled_call; }
 
-int epoll_wait_or_finish_exit(int set, epoll_event* events, int most, int timeout) {
-  if (timeout >= 0 || !waits_for_reads_at_exit()) return REAL(epoll_wait)(set, events, most, timeout);
-  if (const int ready = REAL(epoll_wait)(set, events, most, kExitWaitMillis); ready != 0) return ready;
+int epoll_wait_or_finish_exit(int set, epoll_event* events, int max_count, int timeout) {
+  if (timeout >= 0 || !waits_for_reads_at_exit()) return REAL(epoll_wait)(set, events, max_count, timeout);
+  if (const int ready = REAL(epoll_wait)(set, events, max_count, kExitWaitMillis); ready != 0) return ready;
   finish_exit();
-  return REAL(epoll_wait)(set, events, most, timeout);
+  return REAL(epoll_wait)(set, events, max_count, timeout);
 }
 
 }  // namespace helium::vfs

@@ -24,6 +24,6 @@ bool has_canceled_call();
 
 // Does epoll_wait(). If an exiting PostgreSQL 18 backend waits here for reads that its I/O workers cannot finish, the
 // backend continues its exit without them, and the call does not return.
-int epoll_wait_or_finish_exit(int set, epoll_event* events, int most, int timeout);
+int epoll_wait_or_finish_exit(int set, epoll_event* events, int max_count, int timeout);
 
 }  // namespace helium::vfs

@@ -9,15 +9,15 @@
 namespace helium::vfs {
 
 // Each process opens pg_internal.init once, before it reads any catalog and with no lock held.
-void hold_launcher(const char* name) {
+void wait_for_hold_files(const char* name) {
   if (name == nullptr || strcmp(name, "global/pg_internal.init") != 0) return;
   bool (*is_launcher)();
   void (*process_interrupts)();
-  symbol(is_launcher, "IsLogicalLauncher");
-  symbol(process_interrupts, "ProcessInterrupts");
+  find_symbol(is_launcher, "IsLogicalLauncher");
+  find_symbol(process_interrupts, "ProcessInterrupts");
   const bool *is_walsender, *has_database;
-  symbol(is_walsender, "am_walsender");
-  symbol(has_database, "am_db_walsender");
+  find_symbol(is_walsender, "am_walsender");
+  find_symbol(has_database, "am_db_walsender");
   const bool reads_tables = is_walsender != nullptr && has_database != nullptr && (!*is_walsender || *has_database);
   while (reads_tables && REAL(access)(kBackendHold, F_OK) == 0) {
     usleep(2'000);

@@ -13,6 +13,6 @@ inline constexpr const char* kBackendHold = "standby_feedback_pending.signal";
 
 // Waits while one of these files applies to this process. Call it before fopen(name) in every process. It processes
 // PostgreSQL's interrupts, so it may not return.
-void hold_launcher(const char* name);
+void wait_for_hold_files(const char* name);
 
 }  // namespace helium::vfs

@@ -7,7 +7,7 @@
 
 #include "common/pg/rel.h"
 #include "compute/vfs/preload/auxiliary.h"
-#include "compute/vfs/preload/postgres/errand.h"
+#include "compute/vfs/preload/postgres/backend_tasks.h"
 #include "compute/vfs/preload/postgres/new_sequences.h"
 #include "compute/vfs/preload/process.h"
 
@@ -33,18 +33,18 @@ struct TransactionFunctions {
   bool is_complete;
 
   bool load() {
-    return symbol(register_callback, "RegisterXactCallback") &&
-           symbol(in_transaction, "IsTransactionState") &&
-           symbol(in_parallel_mode, "IsInParallelMode") &&
-           symbol(current_xid, "GetCurrentTransactionIdIfAny") &&
-           symbol(assign_xid, "GetCurrentTransactionId") &&
-           symbol(allocate, "MemoryContextAlloc") &&
-           symbol(setting, "GetConfigOption") &&
-           symbol(begin_insert, "XLogBeginInsert") &&
-           symbol(register_data, "XLogRegisterData") &&
-           symbol(insert, "XLogInsert") &&
-           symbol(transaction_context, "TopTransactionContext") &&
-           symbol(last_record_end, "XactLastRecEnd");
+    return find_symbol(register_callback, "RegisterXactCallback") &&
+           find_symbol(in_transaction, "IsTransactionState") &&
+           find_symbol(in_parallel_mode, "IsInParallelMode") &&
+           find_symbol(current_xid, "GetCurrentTransactionIdIfAny") &&
+           find_symbol(assign_xid, "GetCurrentTransactionId") &&
+           find_symbol(allocate, "MemoryContextAlloc") &&
+           find_symbol(setting, "GetConfigOption") &&
+           find_symbol(begin_insert, "XLogBeginInsert") &&
+           find_symbol(register_data, "XLogRegisterData") &&
+           find_symbol(insert, "XLogInsert") &&
+           find_symbol(transaction_context, "TopTransactionContext") &&
+           find_symbol(last_record_end, "XactLastRecEnd");
   }
 };
 
@@ -128,13 +128,13 @@ void log_database_drop(const MappedPath& directory) {
 }  // namespace
 
 void note_unused_file_name(const MappedPath& file, const void* caller) {
-  const int saved = errno;
+  const int saved_errno = errno;
   const TransactionFunctions& pg = postgres_symbols<TransactionFunctions>();
   if (is_first_file_of_relation(file) && watch_transaction() && pg.current_xid() == 0 && !pg.in_parallel_mode() &&
-      is_of_postgres(caller)) {
+      is_postgres_code(caller)) {
     pg.assign_xid();
   }
-  errno = saved;
+  errno = saved_errno;
 }
 
 void note_creating_file(const MappedPath& file) {

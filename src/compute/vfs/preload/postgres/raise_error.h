@@ -23,7 +23,7 @@ inline void raise_error(const char (&sqlstate)[6], const char* text, const char*
   for (int i = 0; i < 5; ++i) packed |= (sqlstate[i] - '0') << (6 * i);
   code(packed);
   message("%s", text);
-  if (Message add_hint; hint_text != nullptr && symbol(add_hint, "errhint")) add_hint("%s", hint_text);
+  if (Message add_hint; hint_text != nullptr && find_symbol(add_hint, "errhint")) add_hint("%s", hint_text);
   finish("helium_vfs", 0, "raise_error");
 }
 

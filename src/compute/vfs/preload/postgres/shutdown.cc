@@ -37,19 +37,19 @@ bool is_connecting(int fd) {
 // The connections include those that the process has opened itself, for example for dblink or postgres_fdw.
 void disconnect(int, siginfo_t* signal, void*) {
   if (signal->si_code != SI_QUEUE || signal->si_value.sival_int != kDisconnectValue) return;
-  const int saved = errno;
+  const int saved_errno = errno;
   bool was_connected = false;
   for (int fd = STDERR_FILENO + 1; fd < kDescriptorsSearched; ++fd) {
     if ((is_stream_connection(fd) || is_connecting(fd)) && shutdown(fd, SHUT_RDWR) == 0) was_connected = true;
   }
   if (was_connected) kill(getpid(), SIGTERM);
-  errno = saved;
+  errno = saved_errno;
 }
 
 // The postmaster's children inherit the handler.
 __attribute__((constructor)) void handle_disconnect_signal() {
   void* postgres_marker;
-  symbol(postgres_marker, "MyProcPort");
+  find_symbol(postgres_marker, "MyProcPort");
   if (postgres_marker == nullptr) return;
   struct sigaction action {};
   action.sa_sigaction = disconnect;
@@ -67,11 +67,11 @@ void save_slots_at_shutdown(const char* name, int flags) {
   void* (*search_slot)(const char*, bool);
   void (*mark_dirty)();
   void** my_slot;
-  symbol(search_slot, "SearchNamedReplicationSlot");
-  symbol(mark_dirty, "ReplicationSlotMarkDirty");
-  symbol(my_slot, "MyReplicationSlot");
+  find_symbol(search_slot, "SearchNamedReplicationSlot");
+  find_symbol(mark_dirty, "ReplicationSlotMarkDirty");
+  find_symbol(my_slot, "MyReplicationSlot");
   if (search_slot == nullptr || mark_dirty == nullptr || my_slot == nullptr) return;
-  const int saved = errno;
+  const int saved_errno = errno;
   if (DIR* slots = postmaster_is_stopping() ? opendir("pg_replslot") : nullptr) {
     while (const dirent* entry = readdir(slots)) {
       *my_slot = search_slot(entry->d_name, true);
@@ -80,7 +80,7 @@ void save_slots_at_shutdown(const char* name, int flags) {
     *my_slot = nullptr;
     closedir(slots);
   }
-  errno = saved;
+  errno = saved_errno;
 }
 
 }  // namespace helium::vfs

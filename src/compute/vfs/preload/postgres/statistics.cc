@@ -18,7 +18,7 @@ namespace {
 template <typename Returned, typename... Arguments>
 Returned call(const char* name, Arguments... arguments) {
   Returned (*function)(Arguments...);
-  symbol(function, name);
+  find_symbol(function, name);
   return function(arguments...);
 }
 
@@ -30,7 +30,7 @@ const char* setting(const char* name) {
 // PostgreSQL's function also sets a "shut down" flag, which only assertions check.
 void write_cumulative_statistics() {
   void (*write)(int code, uintptr_t);
-  symbol(write, "pgstat_before_server_shutdown");
+  find_symbol(write, "pgstat_before_server_shutdown");
   if (write != nullptr && strcmp(setting("debug_assertions"), "off") == 0) write(0, 0);
 }
 
@@ -62,8 +62,8 @@ void* attach_statements(const StatementsLayout& layout) {
     void* functions_and_context[5];
     const std::byte* header;
   } control{{}, kKeySize, layout.entry_size, {}, nullptr};
-  const long most = atol(setting("pg_stat_statements.max"));
-  void* const table = call<void*>("ShmemInitHash", "pg_stat_statements hash", most, most, &control, kElementsAndBlobs);
+  const long max_entries = atol(setting("pg_stat_statements.max"));
+  void* const table = call<void*>("ShmemInitHash", "pg_stat_statements hash", max_entries, max_entries, &control, kElementsAndBlobs);
   if (load<size_t>(control.header + kSizesAt) == kKeySize && load<size_t>(control.header + kSizesAt + 8) == layout.entry_size)
     return table;
   dprintf(2, "libhelium_vfs: unrecognized build of pg_stat_statements: its statistics are saved only at a clean shutdown\n");
@@ -74,11 +74,11 @@ void* attach_statements(const StatementsLayout& layout) {
 bool copy_text(int texts, off_t offset, int32_t length, FILE* out) {
   char buffer[8192];
   for (int64_t left = int64_t{length} + 1; left > 0;) {
-    const ssize_t got = REAL(pread)(texts, buffer, std::min(sizeof buffer, static_cast<size_t>(left)), offset);
-    if (got <= 0) return false;
-    fwrite(buffer, 1, static_cast<size_t>(got), out);
-    offset += got;
-    left -= got;
+    const ssize_t bytes_read = REAL(pread)(texts, buffer, std::min(sizeof buffer, static_cast<size_t>(left)), offset);
+    if (bytes_read <= 0) return false;
+    fwrite(buffer, 1, static_cast<size_t>(bytes_read), out);
+    offset += bytes_read;
+    left -= bytes_read;
   }
   return length >= 0;
 }
@@ -91,17 +91,17 @@ bool dump_statements(const StatementsLayout& layout, const StatementsState& stat
   const int texts = REAL(open)("pg_stat_tmp/pgss_query_texts.stat", O_RDONLY | O_CLOEXEC);
   const uint32_t head[] = {layout.file_magic, layout.version, static_cast<uint32_t>(call<long>("hash_get_num_entries", table))};
   fwrite(head, sizeof head, 1, out);
-  bool is_whole = true;
+  bool is_complete = true;
   void* scan[8];  // Space for a HASH_SEQ_STATUS.
   call<void>("hash_seq_init", &scan, table);
   while (const auto* entry = call<const std::byte*>("hash_seq_search", &scan)) {
     fwrite(entry, layout.entry_size, 1, out);
-    is_whole = is_whole && copy_text(texts, load<off_t>(entry + layout.text_at), load<int32_t>(entry + layout.text_at + 8), out);
+    is_complete = is_complete && copy_text(texts, load<off_t>(entry + layout.text_at), load<int32_t>(entry + layout.text_at + 8), out);
   }
   fwrite(state.totals, sizeof state.totals, 1, out);
   call<void>("LWLockRelease", state.lock);
   if (texts >= 0) REAL(close)(texts);
-  return is_whole && ferror(out) == 0;
+  return is_complete && ferror(out) == 0;
 }
 
 void write_statements() {

@@ -12,7 +12,7 @@ namespace helium::vfs {
 // Sets `target` to the address of a function or variable of PostgreSQL. If the program does not have it, sets `target`
 // to null and returns false.
 template <typename T>
-bool symbol(T& target, const char* name) {
+bool find_symbol(T& target, const char* name) {
   target = reinterpret_cast<T>(dlsym(RTLD_DEFAULT, name));
   return target != nullptr;
 }

@@ -16,8 +16,8 @@ namespace {
 
 constexpr const char* kFile = "postgresql.auto.conf";
 constexpr const char* kTemporary = "postgresql.auto.conf.tmp";
-constexpr const char* kKept = "../postgresql.auto.conf";
-constexpr const char* kKeptTemporary = "../postgresql.auto.conf.new";
+constexpr const char* kSavedFile = "../postgresql.auto.conf";
+constexpr const char* kSavedTemporary = "../postgresql.auto.conf.new";
 constexpr off_t kSizeMax = 16 << 20;
 
 // Returns true if `fd`, whose path is `link_target`, is the file `name` in the data directory. A relative name is
@@ -25,31 +25,31 @@ constexpr off_t kSizeMax = 16 << 20;
 bool names_file(int fd, const char* link_target, const char* name) {
   const size_t size = strlen(link_target), length = strlen(name);
   if (size <= length || link_target[size - length - 1] != '/' || strcmp(link_target + size - length, name) != 0) return false;
-  struct stat open_one, named;
-  return fstat(fd, &open_one) == 0 && REAL(stat)(name, &named) == 0 && open_one.st_dev == named.st_dev &&
-         open_one.st_ino == named.st_ino;
+  struct stat opened, named;
+  return fstat(fd, &opened) == 0 && REAL(stat)(name, &named) == 0 && opened.st_dev == named.st_dev &&
+         opened.st_ino == named.st_ino;
 }
 
-bool read_whole(const char* name, std::string& content) {
+bool read_file(const char* name, std::string& content) {
   const int fd = REAL(open)(name, O_RDONLY | O_CLOEXEC);
   if (fd < 0) return false;
   struct stat file;
-  bool good = fstat(fd, &file) == 0 && file.st_size <= kSizeMax;
-  if (good) {
+  bool ok = fstat(fd, &file) == 0 && file.st_size <= kSizeMax;
+  if (ok) {
     content.resize(static_cast<size_t>(file.st_size));
-    good = REAL(pread)(fd, content.data(), content.size(), 0) == file.st_size;
+    ok = REAL(pread)(fd, content.data(), content.size(), 0) == file.st_size;
   }
-  const int error = good ? 0 : EIO;
+  const int error = ok ? 0 : EIO;
   REAL(close)(fd);
   errno = error;
-  return good;
+  return ok;
 }
 
 // The reason for refusing the first refused setting. It is empty if none is refused.
 struct Refusal {
   char text[1024] = {};
 };
-Refusal look_for_refusal() {
+Refusal find_refusal() {
   Refusal refusal;
   if (struct stat file; REAL(stat)(kTemporary, &file) == 0 && file.st_size > kSizeMax) {
     snprintf(refusal.text, sizeof refusal.text,
@@ -58,18 +58,18 @@ Refusal look_for_refusal() {
     return refusal;
   }
   std::string content;
-  if (!read_whole(kTemporary, content)) return refusal;
+  if (!read_file(kTemporary, content)) return refusal;
   for (const pg::SystemSetting& setting : pg::parse_system_settings(content)) {
-    const std::string why = pg::refuse_system_setting(setting.name, setting.value);
-    if (why.empty()) continue;
-    snprintf(refusal.text, sizeof refusal.text, "%s", why.c_str());
+    const std::string reason = pg::system_setting_error(setting.name, setting.value);
+    if (reason.empty()) continue;
+    snprintf(refusal.text, sizeof refusal.text, "%s", reason.c_str());
     break;
   }
   return refusal;
 }
 
 int write_copy(const std::string& content) {
-  const int fd = REAL(open)(kKeptTemporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+  const int fd = REAL(open)(kSavedTemporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
   if (fd < 0) return -1;
   size_t done = 0;
   int error = 0;
@@ -85,11 +85,11 @@ int write_copy(const std::string& content) {
 }
 
 int publish_copy() {
-  if (REAL(rename)(kKeptTemporary, kKept) != 0) return -1;
-  const int folder = REAL(open)("..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (folder < 0) return -1;
-  const int result = REAL(fsync)(folder), error = errno;
-  REAL(close)(folder);
+  if (REAL(rename)(kSavedTemporary, kSavedFile) != 0) return -1;
+  const int dir = REAL(open)("..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  if (dir < 0) return -1;
+  const int result = REAL(fsync)(dir), error = errno;
+  REAL(close)(dir);
   errno = error;
   return result;
 }
@@ -98,16 +98,16 @@ int publish_copy() {
 // leaves no new setting in effect.
 int prepare_copy() {
   std::string content;
-  return read_whole(kTemporary, content) ? write_copy(content) : -1;
+  return read_file(kTemporary, content) ? write_copy(content) : -1;
 }
 
-int keep_file() {
+int save_file() {
   // The file is about to be replaced, and was saved when it was written.
   if (REAL(access)(kTemporary, F_OK) == 0) return 0;
   std::string content, copy;
-  if (!read_whole(kFile, content)) return -1;
-  if (read_whole(kKept, copy) && copy == content) return 0;
-  if (!(read_whole(kKeptTemporary, copy) && copy == content) && write_copy(content) != 0) return -1;
+  if (!read_file(kFile, content)) return -1;
+  if (read_file(kSavedFile, copy) && copy == content) return 0;
+  if (!(read_file(kSavedTemporary, copy) && copy == content) && write_copy(content) != 0) return -1;
   return publish_copy();
 }
 
@@ -115,17 +115,17 @@ int keep_file() {
 
 bool sync_system_settings(int fd, int& result) {
   if (g_process.arena.header().auxiliary_ready.load() == 0) return false;  // No agent would read the copy.
-  const int saved = errno;
+  const int saved_errno = errno;
   char link[64], target[4096];
   snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
   const ssize_t size = REAL(readlink)(link, target, sizeof target - 1);
   target[size > 0 ? size : 0] = 0;
-  errno = saved;
+  errno = saved_errno;
   if (names_file(fd, target, kTemporary)) {
-    const Refusal refusal = look_for_refusal();
+    const Refusal refusal = find_refusal();
     if (refusal.text[0] == 0) {
       result = prepare_copy();
-      if (result == 0) errno = saved;
+      if (result == 0) errno = saved_errno;
       return true;
     }
     raise_error("55P02", refusal.text);
@@ -134,8 +134,8 @@ bool sync_system_settings(int fd, int& result) {
     return true;
   }
   if (!names_file(fd, target, kFile)) return false;
-  result = keep_file();
-  if (result == 0) errno = saved;
+  result = save_file();
+  if (result == 0) errno = saved_errno;
   return true;
 }
 

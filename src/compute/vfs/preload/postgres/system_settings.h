@@ -1,7 +1,7 @@
 // Validates and saves the settings of ALTER SYSTEM. PostgreSQL writes postgresql.auto.conf.tmp, syncs it, renames it
 // and syncs it again. The first sync refuses settings that Helium manages, and writes a copy next to the data
 // directory. The second sync renames the copy to the name under which the agent finds it at the next start
-// (compute/agent/saved_state/kept_settings.h).
+// (compute/agent/saved_state/saved_settings.h).
 //
 // Errors: Like fsync, -1 and errno. A refusal exits through PostgreSQL's ereport(ERROR), so nothing may be held across
 // it.

@@ -1,0 +1,80 @@
+#include "common/object_store/wal_dir.h"
+
+#include <fmt/format.h>
+
+#include <charconv>
+
+#include "common/pg/constants.h"
+
+namespace helium {
+namespace {
+
+constexpr uint32_t kStoredPgTimeline = 1;
+
+// Parses as much of `text` as forms a number. Callers validate a name by formatting it again and comparing.
+uint64_t number_in_name(std::string_view text, int base) {
+  uint64_t value = 0;
+  std::from_chars(text.data(), text.data() + text.size(), value, base);
+  return value;
+}
+
+}  // namespace
+
+Lsn WalHorizon::retained_from_lsn() const { return pg::wal_segment_start(pg::wal_segment_number(lsn)); }
+
+std::string horizon_name(const WalHorizon& horizon) { return fmt::format("{:016X}_{}", horizon.lsn.bytes(), horizon.term); }
+
+std::optional<WalHorizon> parse_horizon_name(std::string_view name) {
+  if (name.size() < 18) return std::nullopt;
+  const WalHorizon horizon{Lsn(number_in_name(name.substr(0, 16), 16)), number_in_name(name.substr(17), 10)};
+  if (horizon_name(horizon) != name || !horizon.lsn.is_valid() || horizon.lsn.bytes() % 8 != 0 || horizon.term == 0) return std::nullopt;
+  return horizon;
+}
+
+std::optional<uint64_t> parse_segment_name(std::string_view name) {
+  if (name.size() != 24) return std::nullopt;
+  const uint64_t segno =
+      number_in_name(name.substr(8, 8), 16) * (0x100000000ull / pg::kWalSegmentSize) + number_in_name(name.substr(16), 16);
+  if (pg::wal_segment_name(kStoredPgTimeline, segno) != name) return std::nullopt;
+  return segno;
+}
+
+std::string WalDir::segment_key(uint64_t segno) const { return prefix_ + pg::wal_segment_name(kStoredPgTimeline, segno); }
+
+Result<WalDir::Content> WalDir::list() const {
+  HELIUM_ASSIGN(const auto objects, store_.list(prefix_));
+  Content content;
+  for (const ObjectInfo& object : objects) {
+    content.bytes += object.size;
+    const auto segno = parse_segment_name(std::string_view(object.key).substr(prefix_.size()));
+    if (segno && object.size == pg::kWalSegmentSize) content.segments.insert(*segno);
+  }
+  return content;
+}
+
+Result<WalHorizon> WalDir::horizon() const {
+  HELIUM_ASSIGN(const auto objects, store_.list(horizon_prefix()));
+  if (objects.empty()) return WalHorizon();
+  if (const auto highest = parse_horizon_name(objects.back().key.substr(horizon_prefix().size()))) return *highest;
+  return fail(ErrorCode::kCorrupt, fmt::format("object '{}' in {} is not a WAL horizon that this release understands",
+                                               objects.back().key, store_.describe()),
+              "Upgrade Helium, or move the object out of the object store.");
+}
+
+Status WalDir::put_horizon(const WalHorizon& horizon) const {
+  return store_.put(horizon_prefix() + horizon_name(horizon), {}, PutMode::kReplace);
+}
+
+Status WalDir::remove_before(const WalHorizon& horizon, const Content& content) const {
+  std::vector<std::string> keys;
+  for (const uint64_t segno : content.segments) {
+    if (segno < pg::wal_segment_number(horizon.lsn)) keys.push_back(segment_key(segno));
+  }
+  HELIUM_ASSIGN(const auto horizons, store_.list(horizon_prefix()));
+  for (const ObjectInfo& object : horizons) {
+    if (object.key < horizon_prefix() + horizon_name(horizon)) keys.push_back(object.key);
+  }
+  return store_.remove_many(keys);
+}
+
+}  // namespace helium

@@ -1,0 +1,66 @@
+// WalDir manages the objects that hold one timeline's WAL in the object store. Safekeepers upload the WAL, and the
+// timeline's pageserver expires it.
+//
+//   wal/TENANT/TIMELINE/SEGMENT            A finished segment.
+//   wal/TENANT/TIMELINE/horizon/LSN_TERM   An empty object that records a horizon. Only the highest one is in effect.
+//                                          Segments before the one that contains LSN were deleted on purpose.
+//
+// docs/formats/object_store.md describes the format, and docs/internals/wal-expiry.md explains why expiry loses no data. The
+// methods block and are thread safe. They return the store's errors, or kCorrupt for a malformed horizon name.
+
+#pragma once
+
+#include <optional>
+#include <set>
+
+#include "common/base/ids.h"
+#include "common/base/lsn.h"
+#include "common/object_store/object_store.h"
+
+namespace helium {
+
+// A position at which a log can begin after its earlier WAL has expired.
+struct WalHorizon {
+  Lsn lsn;            // The end of a record in the first retained segment. The record after it is also committed.
+  uint64_t term = 0;  // A term whose log contains that record and that is part of the committed term history.
+
+  Lsn retained_from_lsn() const;  // Returns the start of the segment that contains `lsn`.
+  friend bool operator==(const WalHorizon&, const WalHorizon&) = default;
+};
+// These functions format and parse object names without their prefix. The parsers return nullopt for a malformed name.
+std::string horizon_name(const WalHorizon& horizon);
+std::optional<WalHorizon> parse_horizon_name(std::string_view name);
+std::optional<uint64_t> parse_segment_name(std::string_view name);
+
+inline std::string wal_prefix(const TenantId& tenant) { return "wal/" + to_string(tenant) + "/"; }
+
+class WalDir {
+ public:
+  // `store` must outlive this object.
+  WalDir(ObjectStore& store, const TenantTimelineId& id)
+      : store_(store), prefix_(wal_prefix(id.tenant) + to_string(id.timeline) + "/") {}
+
+  const std::string& prefix() const { return prefix_; }
+  std::string segment_key(uint64_t segno) const;
+
+  struct Content {
+    std::set<uint64_t> segments;  // The numbers of the complete segments.
+    uint64_t bytes = 0;           // The total size of all objects.
+  };
+  Result<Content> list() const;
+
+  // Returns the current horizon. Its lsn is invalid if no WAL has expired.
+  Result<WalHorizon> horizon() const;
+  Status put_horizon(const WalHorizon& horizon) const;
+  // Removes the segments before the horizon's segment, and all lower horizons. Call it after put_horizon(). Partial
+  // segments are left to the safekeepers that uploaded them.
+  Status remove_before(const WalHorizon& horizon, const Content& content) const;
+
+ private:
+  std::string horizon_prefix() const { return prefix_ + "horizon/"; }
+
+  ObjectStore& store_;
+  const std::string prefix_;
+};
+
+}  // namespace helium

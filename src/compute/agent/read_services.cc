@@ -1,0 +1,144 @@
+#include "compute/agent/read_services.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cstdlib>
+
+#include "common/base/quantity.h"
+#include "common/base/threads/mutex.h"
+#include "compute/agent/postgres/data_directory.h"
+#include "compute/agent/pages/first_catalogs.h"
+#include "compute/agent/pages/page_compare.h"
+
+namespace helium::agent {
+namespace {
+
+// HELIUM_PREWARM=off disables prefetching the first catalogs, so that its benefit can be measured.
+bool is_prewarm_enabled() {
+  const char* value = std::getenv("HELIUM_PREWARM");
+  return value == nullptr || std::string_view(value) != "off";
+}
+
+// Tests set HELIUM_ARENA_MB=4 to make the table of files and blocks fill up quickly, and check that dropped entries
+// free their space.
+uint64_t arena_bytes() {
+  const char* value = std::getenv("HELIUM_ARENA_MB");
+  return value == nullptr ? vfs::CacheOptions().arena_bytes : std::strtoull(value, nullptr, 10) << 20;
+}
+
+std::string describe_waiters(const std::vector<vfs::ProcessWait>& waits, vfs::WaitKind kind) {
+  const auto oldest = std::ranges::find(waits, kind, &vfs::ProcessWait::kind);
+  if (oldest == waits.end()) return "";
+  const auto others = std::ranges::count(waits, kind, &vfs::ProcessWait::kind) - 1;
+  return fmt::format(", process {} needs {}{}", oldest->pid, oldest->description,
+                     others == 0 ? "" : fmt::format(", {} more are waiting", others));
+}
+
+}  // namespace
+
+Status ReadServices::make_cache() {
+  vfs::CacheOptions options;
+  options.pgdata_dir = kPgdata;
+  options.cache_dir = kCache;
+  options.arena_bytes = arena_bytes();
+  options.budget_bytes = spec_.cache_bytes;
+  options.temporary_limit_bytes = spec_.disk_limits.temporary_limit_bytes;
+  options.disk_reserve_bytes = spec_.disk_limits.disk_reserve_bytes;
+  if (std::getenv("HELIUM_CACHE_PATIENT") != nullptr) options.stall_timeout = std::chrono::hours(1);  // for tests on a slow machine
+  if (std::getenv("HELIUM_CACHE_STRESS") != nullptr) options.stress = compare_evicted_page;
+  HELIUM_ASSIGN(auto cache, vfs::CacheServer::create(options));
+  const MutexLock lock(mutex_);
+  cache_ = std::move(cache);
+  return {};
+}
+
+Status ReadServices::connect(const WalRole& role, std::function<void()> on_fenced,
+                         std::function<void(const Error&)> on_history_conflict) {
+  const MutexLock lock(mutex_);
+  if (canceled_) return fail(ErrorCode::kCanceled, "the compute is stopping");
+  PageClient::Options options{
+      .pageservers = pageservers_,
+      .timeline = spec_.timeline,
+      .term = role.term(),
+      .pg_version = spec_.pg_version,
+      .on_fenced = std::move(on_fenced),
+      .primary = spec_.mode == EndpointMode::kPrimary,
+      .history = role.term_history(),
+      .on_history_conflict = std::move(on_history_conflict),
+  };
+  client_ = std::make_shared<PageClient>(options);
+  options.on_fenced = nullptr;  // The prefetch connection does not report these errors.
+  options.on_history_conflict = nullptr;
+  prefetch_client_ = std::make_shared<PageClient>(options);
+  return {};
+}
+
+Status ReadServices::start(const wire::BootstrapReply& bootstrap, const WalRole& role) {
+  source_ = std::make_unique<PageserverSource>(PageserverSource::Options{
+      .client = &client(),
+      .start_lsn = bootstrap.lsn,
+      .shipped_lsn = [&role] { return role.read_lsn(); },
+      .to_storage_lsn = [&role](Lsn lsn) { return role.to_storage_lsn(lsn); },
+      .writes_are_stored = [&role] { return role.writes_are_stored(); },
+      .prefetch_connection = &prefetch_client(),
+  });
+  HELIUM_TRY(cache().start(source_.get()));
+  if (is_prewarm_enabled()) cache().prefetch_small_relations(first_catalogs(bootstrap));
+  return {};
+}
+
+std::vector<StorageWait> ReadServices::waits() const {
+  const vfs::CacheMetrics cache = this->cache().metrics();
+  std::vector<StorageWait> waits;
+  if (const auto oldest = client().oldest_outstanding()) {
+    const std::string waiters = describe_waiters(cache.waits, vfs::WaitKind::kPage);
+    waits.push_back({"a page", fmt::format("the pageserver at {}: {}{}", to_string(pageserver()), oldest->reason, waiters), oldest->id});
+  }
+  if (const auto oldest = std::ranges::find(cache.waits, vfs::WaitKind::kDiskSpace, &vfs::ProcessWait::kind);
+      oldest != cache.waits.end()) {
+    waits.push_back({"free space in the cache",
+                     fmt::format("the pageserver at {} has not yet confirmed {} of written blocks{}", to_string(pageserver()),
+                                 format_size(cache.unstored_bytes), describe_waiters(cache.waits, vfs::WaitKind::kDiskSpace)),
+                     static_cast<uint64_t>(oldest->since.time_since_epoch().count())});
+  }
+  return waits;
+}
+
+void ReadServices::set_pageservers(const std::vector<HostPort>& pageservers) {
+  const MutexLock lock(mutex_);
+  pageservers_ = pageservers;
+  if (client_) client_->set_pageservers(pageservers);
+  if (prefetch_client_) prefetch_client_->set_pageservers(pageservers);
+}
+
+HostPort ReadServices::pageserver() const {
+  const MutexLock lock(mutex_);
+  return client_ ? client_->pageserver() : pageservers_.front();
+}
+
+void ReadServices::kill_postgres() {
+  const MutexLock lock(mutex_);
+  if (!cache_) return;
+  cache_->fence();
+  cache_->kill_all();
+}
+
+void ReadServices::cancel() {
+  std::shared_ptr<PageClient> client, prefetch_connection;
+  {
+    const MutexLock lock(mutex_);
+    canceled_ = true;
+    client = client_;
+    prefetch_connection = prefetch_client_;
+  }
+  // Called without the lock, because the client's threads may be about to call kill_postgres().
+  if (client) client->stop();
+  if (prefetch_connection) prefetch_connection->stop();
+}
+
+void ReadServices::stop() {
+  if (has_cache()) cache().stop();
+}
+
+}  // namespace helium::agent

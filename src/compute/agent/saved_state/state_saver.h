@@ -1,0 +1,76 @@
+// StateSaver writes to a primary's WAL the state that PostgreSQL neither logs nor guarantees to be durable
+// (docs/reference/saved-state.md):
+//
+//   within a second    the archiver's position, WAL summaries, a marker that a branch owns its subscriptions,
+//                      and a marker that cloud_admin has a password
+//   every 10 minutes   the list of hot blocks
+//   every 15 minutes   statistics and free space maps
+//   at a clean stop    the remaining changes to all of these, and the token of the cache's seal
+//
+// Ownership: the constructor's arguments must stay valid until after stop().
+// Errors: a failed attempt is logged, and the next one saves what it missed.
+// Threads: it runs its own thread. start() is called before that thread exists, and the other methods from the main
+// thread.
+
+#pragma once
+
+#include <condition_variable>
+#include <mutex>
+#include <set>
+#include <thread>
+
+#include "compute/agent/postgres/free_space_maps.h"
+#include "compute/agent/postgres/local_files.h"
+#include "compute/agent/wal/wal_summaries.h"
+
+namespace helium::agent {
+
+class StateSaver {
+ public:
+  StateSaver(const EndpointSpec& spec, const LocalFiles& files, vfs::CacheServer& cache, OldWal& old_wal)
+      : spec_(spec), files_(files), cache_(cache), old_wal_(old_wal) {}
+
+  // Converts the state restored from storage into the files that PostgreSQL expects. Call it before PostgreSQL starts.
+  Status start(PageClient& client, Lsn start_lsn);
+  // Returns true when the work that must precede the first client has finished or failed. Call it repeatedly once
+  // PostgreSQL accepts connections. The first call starts the thread.
+  bool is_ready();
+  // Stops the thread. Call it after PostgreSQL has exited.
+  void stop();
+  // Returns the main data of the final logical messages. Call it after stop().
+  std::vector<Bytes> shutdown_messages(Lsn end_of_wal);
+  // Returns the random number that is stored both in WAL and in the saved cache, to show that they belong together.
+  uint64_t cache_token() const { return cache_token_; }
+
+ private:
+  void run(const std::stop_token& stop);
+  bool may_lack_password() const;
+  FileChanges pending_changes() const;
+  FileChanges hot_blocks() const;
+  Status write_to_wal(const FileChanges& changes, const std::stop_token& stop);
+  Status save_statistics(const std::stop_token& stop);
+  Status save_maps(const std::stop_token& stop);
+
+  const EndpointSpec& spec_;
+  const LocalFiles& files_;
+  vfs::CacheServer& cache_;
+  OldWal& old_wal_;
+
+  bool holds_subscriptions_ = false;
+  bool inherits_subscriptions_ = false;  // The WAL does not have the marker yet that the branch owns its subscriptions.
+  // The WAL has the password marker, so later starts need no session to check.
+  bool saved_password_marker_ = files_.requirements().admin_has_password;
+  bool has_password_ = saved_password_marker_;
+  std::optional<Lsn> saved_archive_lsn_;
+  std::set<std::string> saved_statistics_;
+  WalSummaries summaries_{kPgdata};
+  FreeSpaceMaps maps_;
+  Bytes saved_hot_blocks_ = files_.requirements().hot_blocks;
+  const uint64_t cache_token_ = random_u64() | 1;  // Never 0, which means no token.
+
+  bool has_served_ = false;  // PostgreSQL has accepted connections.
+  std::atomic<bool> ready_{false};
+  std::jthread thread_;
+};
+
+}  // namespace helium::agent

@@ -1,0 +1,220 @@
+#include "compute/agent/server/suspend_controller.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <sys/eventfd.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+
+#include "common/base/log.h"
+#include "common/base/threads/mutex.h"
+#include "compute/agent/server/catalog.h"
+#include "common/io/accept_backoff.h"
+#include "common/io/durable_file.h"
+#include "common/io/unix_socket.h"
+
+namespace helium::agent {
+namespace {
+
+constexpr std::chrono::milliseconds kMaxPollInterval{1000};
+constexpr std::chrono::milliseconds kOpeningPoll{2};  // Used while a proxy is waiting for PostgreSQL to start.
+constexpr std::chrono::milliseconds kVoteTimeout{2000};
+// Maximum age of the agent's session. A statement that copies or drops its database waits only five seconds for it to
+// close.
+constexpr std::chrono::milliseconds kSessionMaxAge{2000};
+
+}  // namespace
+
+SuspendController::~SuspendController() {
+  thread_.request_stop();
+  wake();
+}
+
+Status SuspendController::start() {
+  removed_copy_ = ::unlink(wire::kRolesCopy) == 0;
+  ::unlink(wire::kCatalogCopy);
+  if (::mkdir(wire::kSocketDir, 0700) != 0 && (errno != EEXIST || ::chmod(wire::kSocketDir, 0700) != 0)) {
+    return fail_errno("create the socket directory", errno);
+  }
+  HELIUM_ASSIGN(dir_, open_file(wire::kSocketDir, O_PATH | O_DIRECTORY));
+  HELIUM_ASSIGN(listener_, listen_in(dir_, wire::kAgentSocket));
+  wakeup_fd_ = Fd(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
+  thread_ = std::jthread([this](const std::stop_token& stop) { run(stop); });
+  return {};
+}
+
+void SuspendController::wake() { ::eventfd_write(wakeup_fd_.get(), 1); }
+
+void SuspendController::set_suspend_timeout(double seconds) {
+  timeout_seconds_ = seconds;
+  wake();
+}
+
+IdleTracker SuspendController::activity() const {
+  const MutexLock lock(mutex_);
+  return idle_;
+}
+
+void SuspendController::try_suspend_now() {
+  if (compute_.state().status != ComputeStatus::kRunning) return;
+  MutexLock lock(mutex_);
+  suspend_requested_ = true;
+  wake();
+  suspend_attempted_.wait_for(lock, 2 * kVoteTimeout, [this] { return !suspend_requested_; });
+}
+
+// ---- The controller's own thread
+
+void SuspendController::run(const std::stop_token& stop) {
+  for (bool is_suspending = false; !is_suspending && !stop.stop_requested();) {
+    const ComputeStatus status = compute_.state().status;
+    if (status == ComputeStatus::kStarting) {
+      session_.close_if_older({});
+      serve(std::ranges::all_of(links_, [](const auto& link) { return link.second.is_open; }) ? kMaxPollInterval : kOpeningPoll);
+      continue;
+    }
+    if (status != ComputeStatus::kRunning) break;
+    open_links();
+    if (std::exchange(removed_copy_, false)) (void)sync_dir(".");
+    session_.close_if_older(kSessionMaxAge);
+    if (suspend_requested_) {
+      // Retry, because a client that has just disconnected may still show up as activity.
+      for (int tries = 0; tries < 3 && !is_suspending; ++tries) {
+        std::this_thread::sleep_for(std::chrono::milliseconds(20) * tries);
+        open_links();
+        poll_activity();
+        is_suspending = try_suspend();
+      }
+      const MutexLock lock(mutex_);
+      suspend_requested_ = false;
+      suspend_attempted_.notify_all();
+    } else if (const Clock::duration delay = time_until_next_poll(); delay > Clock::duration::zero()) {
+      serve(std::min<Clock::duration>(delay, kMaxPollInterval));
+    } else if (const std::chrono::duration<double> timeout(timeout_seconds_.load()); !poll_activity() && timeout.count() > 0) {
+      is_suspending = activity().idle() >= timeout && try_suspend();
+    }
+  }
+  ::unlinkat(dir_.get(), wire::kAgentSocket, 0);
+  listener_.reset();
+  links_.clear();
+}
+
+// Waits up to the timeout for events, then handles incoming messages and connections.
+void SuspendController::serve(Clock::duration timeout) {
+  std::vector<pollfd> fds{{wakeup_fd_.get(), POLLIN, 0}, {listener_.get(), POLLIN, 0}};
+  for (const auto& [fd, link] : links_) fds.push_back({fd, POLLIN, 0});
+  if (::poll(fds.data(), fds.size(), static_cast<int>(std::chrono::ceil<std::chrono::milliseconds>(timeout).count())) <= 0) return;
+  if (eventfd_t wakeups = 0; fds[0].revents != 0) ::eventfd_read(wakeup_fd_.get(), &wakeups);
+  for (const pollfd& each : std::span(fds).subspan(2)) {
+    if (each.revents == 0 || receive_messages(links_.at(each.fd))) continue;
+    links_.erase(each.fd);
+    quiesce_.on_disconnected(each.fd);
+  }
+  if (fds[1].revents == 0) return;
+  Fd socket = accept_nonblocking(listener_);
+  if (!socket) return std::this_thread::sleep_for(AcceptBackoff::kRetryDelay);
+  const int fd = socket.get();
+  links_[fd].socket = std::move(socket);
+}
+
+bool SuspendController::receive_messages(Link& link) {
+  char bytes[wire::kLinkLineBytes];
+  const ssize_t size = ::recv(link.socket.get(), bytes, sizeof(bytes), 0);
+  if (size <= 0) return size < 0 && errno == EAGAIN;
+  link.received.append(bytes, static_cast<size_t>(size));
+  while (true) {
+    const auto message = wire::take_link_message(link.received);
+    if (!message || !*message) return message.has_value();
+    if (const auto* vote = std::get_if<wire::LinkVote>(&**message)) quiesce_.on_vote(link.socket.get(), *vote);
+    if (const auto* request = std::get_if<wire::LinkRoleRequest>(&**message)) send_message(link, read_role(request->name));
+  }
+}
+
+// Sends a message without blocking. A proxy has few outstanding requests, so the socket buffer is full only if the
+// proxy has not read for minutes. In that case the link is closed.
+void SuspendController::send_message(Link& link, const wire::LinkMessage& message) {
+  const std::string line = wire::encode_link_message(message);
+  if (send_nonblocking(link.socket, {as_bytes(line)}).value_or(0) != line.size()) shutdown_socket(link.socket);
+}
+
+void SuspendController::open_links() {
+  const EndpointSpec& spec = compute_.spec();
+  for (auto& [fd, link] : links_) {
+    if (!std::exchange(link.is_open, true)) send_message(link, wire::LinkOpen{spec.pg_address.port, to_string(spec.timeline.timeline)});
+  }
+}
+
+wire::LinkMessage SuspendController::read_role(const std::string& name) {
+  const auto roles = session_.run([&](PgConnection& connection) { return read_roles(connection, name); });
+  if (roles) return roles->empty() ? wire::LinkRole{name} : roles->front();
+  log::info("could not read a role for the proxy", {{"error", roles.error()}});
+  return wire::LinkFailed{};
+}
+
+bool SuspendController::poll_activity() {
+  Result<Activity> observed = session_.read_activity();
+  if (!observed) observed = Activity{{"could not read the activity: " + observed.error().message}};
+  polled_at_ = Clock::now();
+  const MutexLock lock(mutex_);
+  return idle_.observe(polled_at_, std::move(*observed));
+}
+
+SuspendController::Clock::duration SuspendController::time_until_next_poll() const {
+  const double timeout = timeout_seconds_;
+  if (timeout == 0) return Clock::duration::max();
+  const std::chrono::duration<double> interval(std::clamp(timeout / 4, 0.01, 10.0));
+  return polled_at_ + std::chrono::duration_cast<Clock::duration>(interval) - Clock::now();
+}
+
+bool SuspendController::quiesce_proxies() {
+  std::set<int> polled_links;
+  for (auto& [fd, link] : links_) {
+    if (std::exchange(link.is_open, false)) polled_links.insert(fd);
+  }
+  const wire::LinkQuiesce request = quiesce_.begin(polled_links);
+  for (const int fd : polled_links) send_message(links_.at(fd), request);
+  const Clock::time_point deadline = Clock::now() + kVoteTimeout;
+  for (auto now = Clock::now(); quiesce_.state() == wire::Quiesce::State::kVoting && now < deadline; now = Clock::now()) {
+    serve(deadline - now);
+  }
+  return quiesce_.state() == wire::Quiesce::State::kAgreed;
+}
+
+// Tries to suspend the endpoint, and returns true if the stop was requested. Activity is checked after the roles are
+// read. If there was none, no client that bypasses the proxies can have changed the roles.
+bool SuspendController::try_suspend() {
+  bool is_suspending = quiesce_proxies();
+  if (is_suspending) {
+    const auto roles = session_.run([](PgConnection& connection) { return read_roles(connection); });
+    const bool is_primary = compute_.spec().mode == EndpointMode::kPrimary;
+    const std::string catalog = is_primary ? session_.run(catalog_json).value_or("") : "";
+    is_suspending = !poll_activity();
+    serve(Clock::duration::zero());  // A client may have connected to a proxy in the meantime.
+    is_suspending = is_suspending && quiesce_.state() == wire::Quiesce::State::kAgreed;
+    if (is_suspending) {
+      log::info("suspending the endpoint", {{"idle_seconds", std::chrono::duration<double>(activity().idle()).count()}});
+      session_.close_if_older({});
+      compute_.request_stop(StopMode::kFast);
+      if (roles) save_roles(*roles);
+      // Without this file the control plane uses what it saw last.
+      const std::string catalog_copy = to_string(compute_.spec().timeline.timeline) + "\n" + catalog;
+      if (!catalog.empty()) (void)write_durable(wire::kCatalogCopy, as_bytes(catalog_copy));
+    }
+  } else {
+    const MutexLock lock(mutex_);
+    idle_.observe(Clock::now(), {{"client of the proxy"}});
+  }
+  quiesce_.end();
+  return is_suspending;
+}
+
+void SuspendController::save_roles(const std::vector<wire::LinkRole>& roles) {
+  const std::string copy = wire::encode_roles_copy(to_string(compute_.spec().timeline.timeline), roles);
+  if (Status saved = write_durable(wire::kRolesCopy, as_bytes(copy)); !saved) {
+    log::warn("could not save the roles: the next client will wake the endpoint before it is authenticated", {{"error", saved.error()}});
+  }
+}
+
+}  // namespace helium::agent

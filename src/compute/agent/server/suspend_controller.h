@@ -1,0 +1,78 @@
+// Doorman is the agent's side of its links to proxies (docs/guides/proxy.md). It notifies them when PostgreSQL accepts
+// clients, and returns the current verifier of a role on request. It also suspends an idle endpoint: it quiesces the
+// proxies, checks for activity once more, saves a copy of the roles and requests a fast stop.
+//
+// It runs no SQL if the endpoint has no suspend timeout and no proxy sends a request.
+// Ownership: the Compute must outlive it. Threads: it runs its own thread. Any other thread may call the public
+// methods.
+
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <map>
+#include <thread>
+
+#include "common/base/threads/mutex.h"
+#include "compute/agent/compute.h"
+#include "compute/agent/postgres/agent_session.h"
+#include "common/wire/quiesce.h"
+
+namespace helium::agent {
+
+class SuspendController {
+ public:
+  explicit SuspendController(Compute& compute) : compute_(compute), timeout_seconds_(compute.spec().suspend_timeout_seconds) {}
+  ~SuspendController();
+
+  // Creates the socket in the endpoint's directory and starts the thread. Call it before PostgreSQL starts.
+  Status start();
+
+  void set_suspend_timeout(double seconds);  // 0 means never suspend.
+  // Returns the idle time and the reasons not to suspend, as of the last poll.
+  IdleTracker activity() const;
+  AgentSession& session() { return session_; }
+  // Suspends the endpoint now, unless it is busy. Returns when that is decided, or after a few seconds.
+  void try_suspend_now();
+
+ private:
+  using Clock = std::chrono::steady_clock;
+  struct Link {
+    Fd socket;
+    std::string received;
+    bool is_open = false;
+  };
+
+  void run(const std::stop_token& stop);
+  void serve(Clock::duration timeout);
+  bool receive_messages(Link& link);  // Receives and handles messages. Returns false if the link has ended.
+  void send_message(Link& link, const wire::LinkMessage& message);
+  void open_links();
+  wire::LinkMessage read_role(const std::string& name);
+  bool poll_activity();  // Polls PostgreSQL. Returns true if there was activity.
+  Clock::duration time_until_next_poll() const;
+  bool try_suspend();
+  bool quiesce_proxies();
+  void save_roles(const std::vector<wire::LinkRole>& roles);
+  void wake();
+
+  Compute& compute_;
+  std::atomic<double> timeout_seconds_;
+  AgentSession session_{compute_.spec().pg_address};
+  Fd dir_, listener_, wakeup_fd_;
+
+  // Only the controller's own thread uses the following fields.
+  bool removed_copy_ = false;  // The saved copy of the roles was removed, and the removal is not synced yet.
+  std::map<int, Link> links_;  // Keyed by file descriptor.
+  wire::Quiesce quiesce_;
+  Clock::time_point polled_at_ = Clock::now();
+
+  mutable Mutex mutex_;
+  CondVar suspend_attempted_;
+  IdleTracker idle_ GUARDED_BY(mutex_);
+  std::atomic<bool> suspend_requested_{false};  // Changed only while mutex_ is held.
+
+  std::jthread thread_;
+};
+
+}  // namespace helium::agent

@@ -1,0 +1,20 @@
+// Turns the scratch copy in the working directory into a cleanly stopped cluster that an endpoint can serve.
+//
+// Stock PostgreSQL replays the copy's WAL with a configuration that Helium writes. Afterwards the cluster has the
+// superuser cloud_admin and a database named postgres, and its subscriptions are disabled. Error messages are meant for
+// the user. The process must be single-threaded and must not run as root.
+
+#pragma once
+
+#include <filesystem>
+#include <string>
+#include <vector>
+
+#include "compute/transfer/backup_files.h"
+
+namespace helium::transfer {
+
+// Returns notes about the result for the user, one sentence each.
+Result<std::vector<std::string>> prepare_cluster(const std::filesystem::path& postgres, int pg_version, const Locations& locations);
+
+}  // namespace helium::transfer

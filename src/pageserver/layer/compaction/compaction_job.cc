@@ -1,0 +1,179 @@
+#include "pageserver/layer/compaction/compaction_job.h"
+
+#include <algorithm>
+
+#include "pageserver/layer/compaction/version_filter.h"
+
+namespace helium::layer {
+namespace {
+
+LayerRange range_over(std::span<const LayoutEntry> entries, const KeyRange& keys) {
+  return {entries.front().covers.kind, keys, LsnRange(entries.front().covers.lsns.start(), entries.back().covers.lsns.end())};
+}
+
+struct MergeInput {
+  LayerCursor cursor;
+  LayerRange covers;
+  uint64_t number;  // unique within the job, starting at 1
+
+  bool has_more() const { return cursor.valid() && key() < covers.keys.end; }
+  const Key& key() const { return cursor.entry().position.key; }
+  // Returns an id under which a large record that touches several blocks is stored only once in the output. Returns 0
+  // for small records, where sharing is not worth the memory.
+  uint64_t share_id() const {
+    if (cursor.entry().kind != ValueKind::kRecord || cursor.entry().value_size < 512) return 0;
+    const ValueRef place = cursor.value_location();
+    const bool fits = number >> 16 == 0 && place.block.offset >> 32 == 0 && place.value_offset >> 16 == 0;
+    return fits ? number << 48 | place.block.offset << 16 | place.value_offset : 0;
+  }
+};
+
+std::optional<Key> lowest_key(const std::vector<MergeInput>& inputs) {
+  std::optional<Key> lowest;
+  for (const MergeInput& input : inputs) {
+    if (input.has_more() && (!lowest || input.key() < *lowest)) lowest = input.key();
+  }
+  return lowest;
+}
+
+}  // namespace
+
+CompactionJob::CompactionJob(const Context& context, const JobSpec& job)
+    : context_(context),
+      job_(job),
+      index_(context.map.index),
+      output_(*context.layer_context, bounds(), kHighCompression, context.limits.partition_bytes, context.canceled) {}
+
+LayerRange CompactionJob::bounds() const {
+  const Layout& layout = index_.layout;
+  if (job_.kind == JobSpec::Kind::kLevel0) return range_over(std::span(layout.level0).first(job_.level0_files), KeyRange::all());
+  const KeyRange keys{layout.partitions[job_.parts.front().partition].keys.start, layout.partitions[job_.parts.back().partition].keys.end};
+  if (job_.kind == JobSpec::Kind::kImage)
+    return {LayerKind::kImage, keys, LsnRange(index_.compacted_lsn(), index_.compacted_lsn() + 1)};
+  LayerRange all = range_over(entries_of(layout, job_.parts.front()), keys);
+  for (const StackPart& part : job_.parts) {
+    const LsnRange lsns = range_over(entries_of(layout, part), keys).lsns;
+    all.lsns = LsnRange(std::min(all.lsns.start(), lsns.start()), std::max(all.lsns.end(), lsns.end()));
+  }
+  return all;
+}
+
+// Returns the weight at which to split `total_weight` into equal parts, none of them smaller than the target size of a partition.
+uint64_t CompactionJob::split_weight(uint64_t total_weight) const {
+  const uint64_t parts = total_weight / context_.limits.partition_bytes;
+  return parts < 2 ? 3 * context_.limits.partition_bytes : total_weight / parts + 1;
+}
+
+Result<std::vector<KeyPartition>> CompactionJob::run() {
+  if (job_.kind == JobSpec::Kind::kLevel0) HELIUM_TRY(write_level0());
+  for (const StackPart& part : job_.parts) {
+    current_partition_ = index_.layout.partitions[part.partition].keys.start;
+    if (job_.kind == JobSpec::Kind::kImage) HELIUM_TRY(write_image(index_.layout.partitions[part.partition]));
+    if (job_.kind == JobSpec::Kind::kMerge) HELIUM_TRY(write_merged(part));
+  }
+  HELIUM_TRY(output_.finish());
+
+  Layout layout = index_.layout;
+  for (auto part = job_.parts.rbegin(); part != job_.parts.rend(); ++part) {
+    std::vector<LayoutEntry>& stack = layout.partitions[part->partition].stack;
+    stack.erase(stack.begin() + static_cast<ptrdiff_t>(part->begin), stack.begin() + static_cast<ptrdiff_t>(part->end));
+  }
+  for (const Key& key : output_.splits()) split(layout, key);
+  for (const LayoutEntry& entry : output_.entries()) layout.insert(entry);
+  // A heavily modified block gets its own partition, so that it gets images. On a branch it could otherwise share a partition
+  // with a terabyte of the ancestor's data, and its deltas would be merged forever.
+  for (const Key& key : output_.hot_keys()) {
+    split(layout, key);
+    split(layout, key.next());
+  }
+  layout.merge_empty_partitions();
+  return std::move(layout.partitions);
+}
+
+void CompactionJob::split(Layout& layout, const Key& key) const {
+  layout.split(key, [&](const LayoutEntry& entry, const Key&) {
+    const auto existing = context_.map.files.find(entry.layer->identity());
+    const auto file =
+        existing != context_.map.files.end() ? existing->second : std::make_shared<const LayerFile>(context_.layer_context, *entry.layer, true);
+    return fraction_before(*file, entry.covers.keys, key);
+  });
+}
+
+Status CompactionJob::write_level0() {
+  const auto inputs = std::span(index_.layout.level0).first(job_.level0_files);
+  for (const KeyPartition& partition : index_.layout.partitions) {
+    output_.begin(range_over(inputs, partition.keys), context_.limits.partition_bytes);
+    HELIUM_TRY(copy(inputs, partition.keys, Lsn::max()));
+    HELIUM_TRY(output_.end());
+  }
+  return {};
+}
+
+Status CompactionJob::write_merged(const StackPart& part) {
+  const KeyPartition& partition = index_.layout.partitions[part.partition];
+  const auto inputs = entries_of(index_.layout, part);
+  output_.begin(range_over(inputs, partition.keys), split_weight(weight_of(inputs)),
+                count_points_needing(partition, part.begin, index_.retention));
+  HELIUM_TRY(copy(inputs, partition.keys, partition.shadowed_from(part.end - 1)));
+  return output_.end();
+}
+
+// The inputs are ordered by LSN, so the versions of a key ascend from one input to the next.
+Status CompactionJob::copy(std::span<const LayoutEntry> entries, const KeyRange& keys, Lsn shadowed_from) {
+  std::vector<MergeInput> inputs;
+  for (const LayoutEntry& entry : entries) {
+    const LayerRange covers{entry.covers.kind, entry.covers.keys.intersect(keys), entry.covers.lsns};
+    if (covers.keys.empty()) continue;
+    inputs.push_back({LayerCursor(context_.map.file_of(entry), Caching::kBypass), covers, ++input_count_});
+    HELIUM_TRY(inputs.back().cursor.seek({covers.keys.start, Lsn()}));
+  }
+  VersionFilter filter(
+      {index_.retention, &context_.interpreter, context_.limits.max_chain_records, entries.back().covers.last_lsn(), shadowed_from},
+      output_);
+  while (const std::optional<Key> key = lowest_key(inputs)) {
+    for (MergeInput& input : inputs) {
+      while (input.has_more() && input.key() == *key) {
+        if (const EntryView& entry = input.cursor.entry(); input.covers.may_hold(*key, entry.position.lsn)) {
+          HELIUM_ASSIGN(SharedBytes value, input.cursor.value());
+          Version version{entry.position.lsn, entry.kind, entry.will_init, std::move(value)};
+          HELIUM_TRY(input.covers.is_image() ? output_.add(*key, version) : filter.add(*key, std::move(version), input.share_id()));
+        }
+        HELIUM_TRY(input.cursor.next());
+      }
+    }
+  }
+  return filter.finish();
+}
+
+// If the partition has grown too large, this writes only its first part. The remainder becomes a separate partition with its
+// own job.
+Status CompactionJob::write_image(const KeyPartition& partition) {
+  const uint64_t blocks = context_.live_blocks->count(partition.keys);
+  const uint64_t max_weight = split_weight(blocks * kPageBytes);
+  output_.begin(bounds());
+  if (blocks == 0 && partition.keys.start.is_block()) return output_.end();
+  Status added;
+  std::optional<Key> remainder_start;
+  HELIUM_TRY(context_.reader.scan_latest(partition.keys, index_.compacted_lsn(), [&](const Key& key, const Version& newest) {
+    if (!context_.live_blocks->contains(key)) return true;
+    if (output_.entry_weight() >= max_weight) remainder_start = key;
+    else added = add_to_image(key, newest);
+    return added && !remainder_start;
+  }));
+  HELIUM_TRY(added);
+  return remainder_start ? output_.end_before(*remainder_start) : output_.end();
+}
+
+Status CompactionJob::add_to_image(const Key& key, const Version& newest) {
+  if (newest.kind != ValueKind::kRecord) return output_.add(key, newest);
+  if (const Result<Bytes> page = context_.interpreter.page(key, index_.compacted_lsn())) {
+    return output_.add(key, {newest.lsn, ValueKind::kImage, true, {nullptr, *page}});
+  }
+  // Redo failed, so the image stores the records themselves. No older layer is needed then, and a later release may be
+  // able to redo them.
+  HELIUM_ASSIGN(const std::vector<Version> chain, context_.reader.get_versions(key, index_.compacted_lsn()));
+  for (auto version = chain.rbegin(); version != chain.rend(); ++version) HELIUM_TRY(output_.add(key, *version));
+  return {};
+}
+
+}  // namespace helium::layer

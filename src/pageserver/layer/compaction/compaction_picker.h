@@ -1,0 +1,66 @@
+// Chooses the next compaction job of a timeline, as a pure function of its index. docs/internals/engine.md lists the rules and
+// the bounds that they guarantee.
+
+#pragma once
+
+#include <optional>
+#include <set>
+#include <vector>
+
+#include "pageserver/layer/interpreter.h"
+#include "pageserver/layer/store_options.h"
+#include "pageserver/layer/format/timeline_index.h"
+
+namespace helium::layer {
+
+// The adjacent entries [begin, end) in the stack of one partition.
+struct StackPart {
+  size_t partition = 0;
+  size_t begin = 0;
+  size_t end = 0;
+  friend bool operator==(const StackPart&, const StackPart&) = default;
+};
+
+// The description of one compaction job.
+struct JobSpec {
+  enum class Kind {
+    kDrop,    // removes `parts`, which are not visible at any retained LSN
+    kLevel0,  // turns the oldest `level0_files` files into one delta in each partition
+    kImage,   // creates an image at compacted_lsn() in the partition of the single, empty part
+    kMerge,   // merges each part into one entry, dropping versions that are not visible at any retained LSN
+  };
+  Kind kind = Kind::kDrop;
+  std::vector<StackPart> parts;  // in ascending order
+  size_t level0_files = 0;
+};
+const char* to_string(JobSpec::Kind kind);
+
+// The work that failed recently. The planner skips it so that it does not block other jobs.
+struct FailedJobs {
+  bool level0 = false, drops = false;
+  std::set<Key> partitions;  // each partition is identified by its first key
+};
+
+// Everything that the choice of the next job depends on.
+struct PickerInput {
+  const TimelineIndex& index;
+  const CompactionLimits& limits;
+  const FailedJobs& failed_jobs;
+  // Returns the live blocks at compacted_lsn(), or null if they cannot be determined. It reads from the store, so the
+  // planner calls it only when necessary.
+  std::function<const LiveBlocks*()> live_blocks;
+  uint64_t deep_reads = 0;  // keys read through many ancestors, weighted by the number of ancestors
+  Lsn compact_upto_lsn;     // on request: compact level 0 up to this LSN
+  Lsn image_upto_lsn;       // on request: cover all deltas up to this LSN with an image
+};
+
+// Returns the most urgent job that is due, or nullopt if there is none.
+std::optional<JobSpec> pick_compaction(const PickerInput& input);
+
+std::span<const LayoutEntry> entries_of(const Layout& layout, const StackPart& part);
+uint64_t weight_of(std::span<const LayoutEntry> entries);  // the total size in bytes before compression
+// Returns the number of retained points that need stack[i], if that entry lies under an image at or before the cutoff.
+// Returns 0 for all other entries.
+uint32_t count_points_needing(const KeyPartition& partition, size_t i, const Retention& retention);
+
+}  // namespace helium::layer

@@ -1,0 +1,38 @@
+#include "pageserver/layer/compaction/version_filter.h"
+
+namespace helium::layer {
+
+Status VersionFilter::add(const Key& key, Version version, uint64_t share_id) {
+  if (key != key_ || version.lsn > visible_at_) {
+    HELIUM_TRY(flush_buffer(key != key_));
+    key_ = key;
+    visible_at_ = options_.retention.next_retained({key, key.next()}, version.lsn);
+  }
+  if (visible_at_ >= options_.shadowed_from) return {};
+  if (version.will_init) buffered_.clear();
+  chain_length_ = version.will_init ? 0 : chain_length_ + 1;
+  buffered_.emplace_back(std::move(version), share_id);
+  return {};
+}
+
+Status VersionFilter::flush_buffer(bool ends_key) {
+  uint64_t bytes = 0;
+  for (const auto& [version, share_id] : buffered_) bytes += kEntryHeaderSize + version.bytes.size();
+  const bool needs_image =
+      (buffered_.size() > 1 && bytes > kPageBytes) || (ends_key && !buffered_.empty() && chain_length_ >= options_.max_chain_records);
+  if (needs_image && key_.is_block() && visible_at_ <= options_.last_lsn && options_.interpreter != nullptr) {
+    if (const Result<Bytes> page = options_.interpreter->page(key_, visible_at_)) {
+      buffered_ = {{Version{buffered_.back().first.lsn, ValueKind::kImage, true, SharedBytes::copy_of(*page)}, 0}};
+      chain_length_ = 0;
+      ++images_;
+    } else if (page.error().code == ErrorCode::kUnavailable) {
+      options_.interpreter = nullptr;  // Create no more images, because each would also wait for the object store.
+    }
+  }
+  for (const auto& [version, share_id] : buffered_) HELIUM_TRY(output_.add(key_, version, share_id));
+  buffered_.clear();
+  if (ends_key) chain_length_ = 0;
+  return {};
+}
+
+}  // namespace helium::layer

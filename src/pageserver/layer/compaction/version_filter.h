@@ -1,0 +1,46 @@
+// VersionFilter filters the versions that are written to a delta layer:
+//
+// - A version that is not visible at any retained LSN is dropped.
+// - Several records that no retained LSN separates are replaced by an image, if that is smaller.
+// - The last record of a long chain is replaced by an image.
+//
+// An image gets the LSN of the newest record that it includes. If the interpreter cannot produce the image, the records
+// are kept.
+// It buffers the versions of one key between two retained LSNs, starting at the last one with will_init. Not thread
+// safe.
+
+#pragma once
+
+#include "pageserver/layer/interpreter.h"
+#include "pageserver/layer/files/layer_output.h"
+
+namespace helium::layer {
+
+class VersionFilter {
+ public:
+  struct Options {
+    const Retention& retention;
+    const Interpreter* interpreter;  // may be null
+    uint32_t max_chain_records;
+    Lsn last_lsn;                    // the input includes all versions of a key up to this LSN
+    Lsn shadowed_from = Lsn::max();    // reads at or after this LSN stop at a newer image
+  };
+  VersionFilter(const Options& options, LayerOutput& output) : options_(options), output_(output) {}
+
+  Status add(const Key& key, Version version, uint64_t share_id);  // in ascending (key, LSN) order
+  Status finish() { return flush_buffer(true); }  // writes the versions that are still buffered
+  uint64_t images() const { return images_; }  // the number of images that were created
+
+ private:
+  Status flush_buffer(bool ends_key);
+
+  Options options_;
+  LayerOutput& output_;
+  Key key_;
+  Lsn visible_at_;  // the first retained LSN at which the versions in buffered_ are visible
+  std::vector<std::pair<Version, uint64_t>> buffered_;  // buffered versions with their share ids
+  uint32_t chain_length_ = 0;                                // number of records of key_ since its last version with will_init
+  uint64_t images_ = 0;
+};
+
+}  // namespace helium::layer

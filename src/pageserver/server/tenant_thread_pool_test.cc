@@ -1,0 +1,50 @@
+#include "pageserver/server/tenant_thread_pool.h"
+
+#include <gtest/gtest.h>
+
+#include "common/base/threads/mutex.h"
+#include "pageserver/testing/fake_safekeeper.h"
+
+namespace helium::pageserver {
+namespace {
+
+TEST(TenantThreadPool, TenantsAreServedRoundRobinRegardlessOfQueueLength) {
+  std::string compaction_request;
+  std::atomic<int> done{0};
+  Mutex gate;  // Serializes the tasks after the test, which holds it while it submits them.
+  TenantThreadPool pool(1, 1);
+  {
+    const MutexLock closed(gate);
+    for (const uint8_t tenant : std::string("aaaaabbc")) {
+      pool.submit(TenantId{{tenant}}, [&, tenant] {
+        const MutexLock passed(gate);
+        compaction_request += static_cast<char>(tenant);
+        ++done;
+      });
+    }
+  }
+  ASSERT_TRUE(eventually([&] { return done == 8; }));
+  EXPECT_EQ(compaction_request, "abcabaaa");
+}
+
+TEST(TenantThreadPool, ATenantWhoseWorkHangsLeavesThreadsToOthers) {
+  std::atomic<int> hanging{0}, others{0};
+  Mutex gate;  // Serializes the tasks after the test, which holds it while it submits them.
+  TenantThreadPool pool(4, 3);
+  MutexLock closed(gate);
+  for (int i = 0; i < 20; ++i) {
+    pool.submit(TenantId{{1}}, [&] {
+      ++hanging;
+      const MutexLock passed(gate);
+    });
+  }
+  ASSERT_TRUE(eventually([&] { return hanging >= 3; }));
+  for (int i = 0; i < 20; ++i) pool.submit(TenantId{{2}}, [&] { ++others; });
+  EXPECT_TRUE(eventually([&] { return others == 20; }));
+  EXPECT_EQ(hanging, 3);
+  closed.unlock();
+  EXPECT_TRUE(eventually([&] { return hanging == 20; }));
+}
+
+}  // namespace
+}  // namespace helium::pageserver

@@ -1,0 +1,95 @@
+#include "pageserver/tenant/maintenance.h"
+
+#include <malloc.h>
+
+#include <algorithm>
+
+#include "common/base/log.h"
+#include "common/base/threads/mutex.h"
+#include "pageserver/layer/files/arena.h"
+
+namespace helium::pageserver {
+namespace {
+
+// Uploads the index of each timeline for which a previous run uploaded data without notifying the safekeepers. This run
+// can report that position only after it has uploaded an index of its own.
+Status confirm_unreported_uploads(const Tenant& tenant) {
+  for (const TimelineEntry& entry : tenant.timelines()) {
+    if (!entry.timeline) continue;
+    layer::TimelineStore& store = *entry.timeline->store();
+    const bool is_inherited = !store.remote().remote_consistent_lsn().is_valid() && store.remote().uploaded_lsn() == store.disk_consistent_lsn();
+    if (is_inherited && entry.receiver->would_report(store.remote().uploaded_lsn())) HELIUM_TRY(store.remote().upload());
+  }
+  return {};
+}
+
+}  // namespace
+
+Maintenance::Maintenance(Tenants& tenants)
+    : tenants_(tenants), clock_(*tenants.options().store.disk, tenants.options().data_dir / "clock") {
+  using enum PeriodicTask::FirstRun;
+  timeline_task_ = PeriodicTask(std::chrono::milliseconds(200), kAfterInterval, [this] { maintain_timelines(); });
+  tenant_task_ = PeriodicTask(std::chrono::seconds(1), kImmediately, [this] { maintain_tenants(); });
+  MutexLock lock(mutex_);
+  changed_.wait_for(lock, std::chrono::seconds(3), [this]() REQUIRES(mutex_) { return first_round_done_; });
+}
+
+void Maintenance::maintain_timelines() {
+  const auto now = Clock::now();
+  const std::vector<TimelineEntry> entries = tenants_.all_timelines();
+  std::vector<std::pair<uint64_t, Timeline*>> by_memory;
+  for (const TimelineEntry& entry : entries) {
+    if (!entry.timeline) continue;
+    entry.timeline->run_maintenance(now);
+    entry.receiver->poll();
+    if (const uint64_t bytes = entry.timeline->store()->writer().memory_bytes(); bytes > 0)
+      by_memory.emplace_back(bytes, entry.timeline.get());
+  }
+  // The largest timelines must release memory, so that a bulk load in one tenant does not stall small tenants.
+  std::sort(by_memory.begin(), by_memory.end());
+  uint64_t sum = 0;
+  for (const auto& [bytes, timeline] : by_memory)
+    if ((sum += bytes) > tenants_.options().memory_bytes) timeline->request_flush();
+  layer::Arena::release_spare_pages(std::max(tenants_.options().memory_bytes, sum) - sum);
+}
+
+void Maintenance::maintain_tenants() {
+  const auto now = Clock::now();
+  std::optional<layer::UnixSeconds> history_now;
+  if (now - last_gc_ >= tenants_.options().gc_period) {
+    history_now = clock_.read(tenants_.options().store.clock(), now);
+    last_gc_ = now;
+    malloc_trim(0);  // Memory that ingest has freed is scattered between long-lived allocations.
+    layer::Arena::release_spare_pages();
+  }
+  log_if_changed(TenantId(), tenants_.discover());
+  for (const auto& tenant : tenants_.tenants())
+    if (const Status status = maintain_tenant(*tenant, history_now); !status || history_now) log_if_changed(tenant->id(), status);
+  const MutexLock lock(mutex_);
+  first_round_done_ = true;
+  changed_.notify_all();
+}
+
+Status Maintenance::maintain_tenant(Tenant& tenant, std::optional<layer::UnixSeconds> history_now) {
+  if (tenant.is_promoting()) return {};
+  Status status = tenant.run_pending_work();
+  if (status) {
+    if (history_now) status = tenant.expire_history(*history_now);
+    if (history_now && status) status = confirm_unreported_uploads(tenant);
+    // kUnavailable, for example from a lagging ancestor, is retried in the next period.
+    return status || status.error().code == ErrorCode::kUnavailable ? Status() : status;
+  }
+  if (tenant.was_deleted()) return tenants_.delete_tenant(tenant.id());
+  if (status.error().code == ErrorCode::kFenced) tenant.stop_if_lost_for(layer::kHandoverPeriod);
+  // Those states have already been logged.
+  return tenant.is_broken() || tenant.is_closed() || status.error().code == ErrorCode::kFenced ? Status() : status;
+}
+
+void Maintenance::log_if_changed(const TenantId& tenant, const Status& status) {
+  if (status || status.error().code == ErrorCode::kCanceled) errors_.erase(tenant);
+  else if (std::exchange(errors_[tenant], status.error().code) != status.error().code)
+    log::warn("tenant maintenance failed, retrying",
+              {{"tenant", tenant.is_valid() ? to_string(tenant) : "all"}, {"error", status.error()}});
+}
+
+}  // namespace helium::pageserver

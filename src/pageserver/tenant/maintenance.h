@@ -1,0 +1,42 @@
+// Caretaker runs the periodic maintenance of all tenants on two threads.
+//
+// - The first thread runs five times a second and never blocks. It expires LSN waiters, freezes old in-memory layers,
+//   lets WAL receivers check their sources, and enforces the memory budget.
+// - The second thread runs once a second and may block. It discovers and attaches tenants and completes deletions. Once
+//   per gc_period it advances the GC cutoffs.
+//
+// An error is logged when it first occurs or changes. The constructor waits up to three seconds for the second thread's
+// first round.
+
+#pragma once
+
+#include "common/base/threads/mutex.h"
+#include "common/base/threads/periodic_task.h"
+#include "pageserver/tenant/history_clock.h"
+#include "pageserver/tenant/tenants.h"
+
+namespace helium::pageserver {
+
+class Maintenance {
+ public:
+  explicit Maintenance(Tenants& tenants);
+
+ private:
+  void maintain_timelines();
+  void maintain_tenants();
+  Status maintain_tenant(Tenant& tenant, std::optional<layer::UnixSeconds> history_now);
+  void log_if_changed(const TenantId& tenant, const Status& status);
+
+  Tenants& tenants_;
+  // Only the second thread (tenant_task_) uses these fields.
+  HistoryClock clock_;
+  Clock::time_point last_gc_ = Clock::now();
+  std::map<TenantId, ErrorCode> errors_;
+
+  Mutex mutex_;
+  CondVar changed_;
+  bool first_round_done_ GUARDED_BY(mutex_) = false;
+  PeriodicTask timeline_task_, tenant_task_;
+};
+
+}  // namespace helium::pageserver

@@ -1,0 +1,52 @@
+// Lists the planted bugs (common/base/testing/planted_bugs.h) by name, each with the kind of schedule that is likely to find it.
+
+#pragma once
+
+#include "common/base/testing/planted_bugs.h"
+#include "safekeeper/sim/world.h"
+
+namespace helium::sim {
+
+struct PlantedBug {
+  Bug bug;
+  const char* name;
+  Profile profile;  // The kind of schedule that targets the bug.
+  uint64_t seed;    // The first such schedule that found it in the last search.
+};
+inline constexpr PlantedBug kPlantedBugs[] = {
+    {Bug::kVotesWithAdoptedTerm, "VoteWithUncutHistory", Profile::kGeneral, 59},
+    {Bug::kStartCommittedByVote, "StartCommittedByVote", Profile::kGeneral, 76},
+    {Bug::kPartialRecordCounts, "IncompleteRecordCounts", Profile::kGeneral, 6},
+    {Bug::kNoTruncation, "NoTruncation", Profile::kDisks, 159},
+    {Bug::kHistoryBeforeTruncation, "HistoryBeforeTruncation", Profile::kDisks, 543},
+    {Bug::kVoteBeforeFlush, "VoteBeforeFlush", Profile::kDisks, 127},
+    {Bug::kVoteNotPersisted, "VoteNotPersisted", Profile::kGeneral, 6},
+    {Bug::kTermGrantedTwice, "TermGrantedTwice", Profile::kGeneral, 3},
+    {Bug::kPromiseStopsCompute, "FencedByPromise", Profile::kGeneral, 49},
+    {Bug::kRefusalStopsCompute, "FencedByRefusal", Profile::kChanges, 10},
+    {Bug::kPeersOfAnyTerm, "PeersOfAnyTerm", Profile::kDisks, 263},
+    {Bug::kCommitOfAnyTerm, "CommitOfAnyTerm", Profile::kDisks, 263},
+    {Bug::kCountsAfterLaterPromise, "CountsAfterLaterPromise", Profile::kChanges, 362},
+    {Bug::kCatchUpKeepsTail, "CatchUpKeepsTail", Profile::kGeneral, 201},
+    {Bug::kTrimsHistoryBeforePeers, "TrimsHistoryBeforePeers", Profile::kChanges, 184},
+    {Bug::kTrimsHistoryBeforeReaders, "TrimsHistoryBeforeReaders", Profile::kGeneral, 2139},
+    {Bug::kRejoinsAfterDiskLoss, "RejoinsAfterDiskLoss", Profile::kGeneral, 25},
+    {Bug::kOldGenerationAccepted, "OldGenerationAccepted", Profile::kChanges, 8},
+    {Bug::kJointIgnoresNewMembers, "JointIgnoresNewMembers", Profile::kChanges, 21},
+    {Bug::kNewMemberVotesEmpty, "NewMemberVotesWithoutWal", Profile::kChanges, 2},
+    {Bug::kChangerSkipsPrepare, "ChangerSkipsPrepare", Profile::kChanges, 53},
+    {Bug::kVoteInUnownedTerm, "VoteInUnownedTerm", Profile::kGeneral, kSeedsWithTokens + 6},
+    {Bug::kElectedInUnownedTerm, "ElectedInUnownedTerm", Profile::kGeneral, kSeedsWithTokens + 6},
+    {Bug::kAppendInUnownedTerm, "AppendInUnownedTerm", Profile::kGeneral, kSeedsWithTokens + 6},
+    {Bug::kSkipsInAnyTerm, "SkipsInAnyTerm", Profile::kDisks, 119},
+    {Bug::kServesSkippedFiles, "ServesSkippedFiles", Profile::kDisks, 247},
+    {Bug::kAckBeforeFsync, "AckBeforeFsync", Profile::kGeneral, 6},
+    {Bug::kServeUncommitted, "ServeUncommitted", Profile::kGeneral, 4},
+    {Bug::kControlNotSynced, "ControlNotSynced", Profile::kGeneral, 3},
+    {Bug::kDirNotSynced, "DirNotSynced", Profile::kGeneral, 1},
+    {Bug::kFlushLsnNotLowered, "FlushedLsnNotLowered", Profile::kDisks, 263},
+    {Bug::kRecoveryNotSynced, "RecoveryNotSynced", Profile::kDisks, 703},
+    {Bug::kDamageTakenForTornWrite, "DamageTakenForEndOfLog", Profile::kGeneral, 193},
+};
+
+}  // namespace helium::sim
