@@ -6,7 +6,7 @@
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (const auto operation = helium::control::decode_operation({reinterpret_cast<const char*>(data), size})) {
     const std::string encoded = helium::control::encode_operation(*operation);
-    CHECK(helium::control::encode_operation(*decode_operation(encoded)) == encoded);
+    CHECK(helium::control::encode_operation(*helium::control::decode_operation(encoded)) == encoded);
   }
   return 0;
 }
