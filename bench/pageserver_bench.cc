@@ -22,7 +22,10 @@ struct Cost {
 };
 
 Cost measure(const std::function<void()>& work) {
-  const auto now = [] { return Cost{read_clock_seconds(CLOCK_MONOTONIC), read_clock_seconds(CLOCK_PROCESS_CPUTIME_ID), read_clock_seconds(CLOCK_THREAD_CPUTIME_ID)}; };
+  const auto now = [] {
+    return Cost{read_clock_seconds(CLOCK_MONOTONIC), read_clock_seconds(CLOCK_PROCESS_CPUTIME_ID),
+                read_clock_seconds(CLOCK_THREAD_CPUTIME_ID)};
+  };
   const Cost before = now();
   work();
   const Cost after = now();
@@ -51,7 +54,8 @@ SyntheticWal large_records() {
 
 void write_durably(const BenchPageserver& pageserver, ByteView bytes) {
   const auto file = must(pageserver.disk->create_file(pageserver.dir / "sequential"));
-  for (size_t at = 0; at < bytes.size(); at += 1 << 20) must(file->append(bytes.subspan(at, std::min<size_t>(1 << 20, bytes.size() - at))));
+  for (size_t at = 0; at < bytes.size(); at += 1 << 20)
+    must(file->append(bytes.subspan(at, std::min<size_t>(1 << 20, bytes.size() - at))));
   must(file->sync());
 }
 
@@ -67,7 +71,8 @@ double sequential_write_rate(const BenchPageserver& pageserver, const SyntheticW
 
 void bench_ingest(const char* label, const SyntheticWal& wal, double target_ratio) {
   std::vector<double> write_rates, elapsed, per_core, ingest_only;
-  BenchPageserver pageserver({});  // All rounds share one pageserver, because a running pageserver reuses the memory of flushed layers.
+  BenchPageserver pageserver(
+      {});  // All rounds share one pageserver, because a running pageserver reuses the memory of flushed layers.
   for (int round = 0; round < 5; ++round) {
     write_rates.push_back(sequential_write_rate(pageserver, wal));
     const std::shared_ptr<Timeline> timeline = pageserver.create_branch(*pageserver.measured);
@@ -78,9 +83,12 @@ void bench_ingest(const char* label, const SyntheticWal& wal, double target_rati
     elapsed.push_back(wal.megabytes() / cost.elapsed);
     per_core.push_back(wal.megabytes() / cost.process_cpu);
   }
-  const double write = quantile(write_rates, 0.5), ingest = quantile(ingest_only, 0.5), with_flush = quantile(per_core, 0.5);
+  const double write = quantile(write_rates, 0.5), ingest = quantile(ingest_only, 0.5),
+               with_flush = quantile(per_core, 0.5);
   fmt::print("{} records, MB/s per core and ratio to a sequential write of {:.0f} MB/s (target ratio: {}): ingest "
-             "{:.0f}, {:.2f}; including flush {:.0f}, {:.2f}; by elapsed time {:.0f}\n", label, write, target_ratio, ingest, ingest / write, with_flush, with_flush / write, quantile(elapsed, 0.5));
+             "{:.0f}, {:.2f}; including flush {:.0f}, {:.2f}; by elapsed time {:.0f}\n",
+             label, write, target_ratio, ingest, ingest / write, with_flush, with_flush / write,
+             quantile(elapsed, 0.5));
 }
 
 // --- reads
@@ -105,7 +113,8 @@ Cost read_table(const Timeline& timeline, uint32_t rounds = 1) {
   const Lsn at = timeline.last_record_lsn();
   const RelSizeValue size = *must(timeline.reader().rel_size(kRel, at));
   return measure([&] {
-    for (uint32_t i = 0; i < rounds * kTablePages; ++i) must(timeline.reader().get_rel_page(kRel, size, i * 769 % kTablePages, at));
+    for (uint32_t i = 0; i < rounds * kTablePages; ++i)
+      must(timeline.reader().get_rel_page(kRel, size, i * 769 % kTablePages, at));
   });
 }
 
@@ -116,7 +125,8 @@ void print_page_cost(const std::string& label, const Timeline& timeline, uint32_
 }
 
 // Returns the latency of each request in microseconds.
-std::vector<double> latencies(BenchClient& client, int count, uint32_t pages = 1, std::chrono::microseconds pause = {}) {
+std::vector<double> latencies(BenchClient& client, int count, uint32_t pages = 1,
+                              std::chrono::microseconds pause = {}) {
   std::vector<double> samples;
   for (int i = 0; i < count; ++i) {
     std::this_thread::sleep_for(pause);
@@ -131,8 +141,9 @@ std::vector<double> latencies(BenchClient& client, int count, uint32_t pages = 1
 void print_latencies(const std::string& label, BenchClient client, int count, uint32_t pages = 1) {
   std::vector<double> samples;
   const Cost cost = measure([&] { samples = latencies(client, count, pages); });
-  fmt::print("GetPage, {}: p50 {:.0f} us, p99 {:.0f} us; {:.1f} us server CPU per page\n", label, quantile(samples, 0.5),
-             quantile(samples, 0.99), (cost.process_cpu - cost.thread_cpu) * 1e6 / count / pages);
+  fmt::print("GetPage, {}: p50 {:.0f} us, p99 {:.0f} us; {:.1f} us server CPU per page\n", label,
+             quantile(samples, 0.5), quantile(samples, 0.99),
+             (cost.process_cpu - cost.thread_cpu) * 1e6 / count / pages);
 }
 
 void bench_cached_reads() {
@@ -155,7 +166,8 @@ void bench_cached_reads() {
 }
 
 void bench_uncached_reads() {
-  BenchPageserver warm({.version_cache_bytes = 1 << 20}), cold({.version_cache_bytes = 1 << 20, .block_cache_bytes = 2 << 20});
+  BenchPageserver warm({.version_cache_bytes = 1 << 20}),
+      cold({.version_cache_bytes = 1 << 20, .block_cache_bytes = 2 << 20});
   load_table(*warm.measured);
   print_page_cost("2 records replayed, from the open layer (target: < 5)", *warm.measured, 50);
   compact(*warm.measured);
@@ -196,7 +208,8 @@ class BackgroundLoad {
     pageserver.disk->is_full = fills_disk;
     thread_ = std::thread([this, &wal, first] {
       layer::enter_background_mode();
-      for (loaded_ = {first}; bytes_ += wal.feed(*loaded_.back(), stop_), !stop_;) loaded_.push_back(pageserver_.create_branch(*pageserver_.neighbour));
+      for (loaded_ = {first}; bytes_ += wal.feed(*loaded_.back(), stop_), !stop_;)
+        loaded_.push_back(pageserver_.create_branch(*pageserver_.neighbour));
     });
   }
   // Stops the load and returns its rate in MB/s.
@@ -233,8 +246,9 @@ void bench_neighbours(const char* label, BenchPageserver::Sizes sizes, const Syn
   const auto sample = [&] { return latencies(client, 5000, 1, std::chrono::microseconds(400)); };
   const std::vector<double> idle = sample();
   const auto print = [&](const std::string& load_label, const std::vector<double>& samples) {
-    fmt::print("GetPage, {}, with {}: p50 {:.0f} us, p99 {:.0f} us, {:.2f} times the idle p99 (target: 2)\n", label, load_label, quantile(samples, 0.5),
-               quantile(samples, 0.99), quantile(samples, 0.99) / quantile(idle, 0.99));
+    fmt::print("GetPage, {}, with {}: p50 {:.0f} us, p99 {:.0f} us, {:.2f} times the idle p99 (target: 2)\n", label,
+               load_label, quantile(samples, 0.5), quantile(samples, 0.99),
+               quantile(samples, 0.99) / quantile(idle, 0.99));
   };
   print("no other load", idle);
   BenchClient stalled_client(pageserver, *stalled_timeline);

@@ -92,7 +92,9 @@ struct FillableDisk : Disk {
     if (is_full) return fail(ErrorCode::kNoSpace, "no space left on device");
     return real_disk()->create_file(path);
   }
-  Status rename(const std::filesystem::path& from, const std::filesystem::path& to) override { return real_disk()->rename(from, to); }
+  Status rename(const std::filesystem::path& from, const std::filesystem::path& to) override {
+    return real_disk()->rename(from, to);
+  }
   Status remove_file(const std::filesystem::path& path) override { return real_disk()->remove_file(path); }
   Status make_dir(const std::filesystem::path& path) override { return real_disk()->make_dir(path); }
   Status sync_dir(const std::filesystem::path& path) override { return real_disk()->sync_dir(path); }
@@ -133,7 +135,8 @@ class BenchPageserver {
     return must(tenants_->create_timeline(parent.id().tenant, request));
   }
 
-  const std::filesystem::path dir = std::filesystem::temp_directory_path() / fmt::format("helium-bench-{:x}", random_u64());
+  const std::filesystem::path dir =
+      std::filesystem::temp_directory_path() / fmt::format("helium-bench-{:x}", random_u64());
   const std::shared_ptr<FillableDisk> disk = std::make_shared<FillableDisk>();
   std::shared_ptr<Timeline> measured, neighbour;
 
@@ -154,7 +157,8 @@ class BenchPageserver {
 
 class BenchClient {
  public:
-  BenchClient(const BenchPageserver& pageserver, const Timeline& timeline) : socket_(must(tcp_connect({"127.0.0.1", pageserver.port()}, Timeout(5000)))) {
+  BenchClient(const BenchPageserver& pageserver, const Timeline& timeline)
+      : socket_(must(tcp_connect({"127.0.0.1", pageserver.port()}, Timeout(5000)))) {
     must(send_all(socket_, wire::encode(wire::Hello{timeline.id(), 0, false})));
     must(recv_exact(socket_, MutableByteView(responses_).first(wire::encode(wire::HelloAck{}).size())));
   }
@@ -163,7 +167,8 @@ class BenchClient {
     ByteWriter frames;
     for (uint32_t i = 0; i < requests; ++i) {
       wire::GetPagesRequest request{++request_id_, kRel, {Lsn::max(), Lsn()}, std::vector<uint32_t>(pages)};
-      std::iota(request.blknos.begin(), request.blknos.end(), static_cast<uint32_t>(random_() % (table_pages - pages + 1)));
+      std::iota(request.blknos.begin(), request.blknos.end(),
+                static_cast<uint32_t>(random_() % (table_pages - pages + 1)));
       frames.raw(encode(request));
     }
     must(send_all(socket_, frames.view()));
@@ -172,8 +177,10 @@ class BenchClient {
   void receive_responses(uint32_t requests, uint32_t pages) {
     const size_t response_bytes = wire::kFrameHeaderSize + 12 + pages * (2 + pg::kBlockSize);
     for (size_t received = 0, checked = 0; received < requests * response_bytes;) {
-      received += must(recv_some(socket_, MutableByteView(responses_).first(requests * response_bytes).subspan(received)));
-      for (; checked + 4 <= received; checked += response_bytes) CHECK(load<uint32_t>(&responses_[checked]) + 4 == response_bytes);
+      received +=
+          must(recv_some(socket_, MutableByteView(responses_).first(requests * response_bytes).subspan(received)));
+      for (; checked + 4 <= received; checked += response_bytes)
+        CHECK(load<uint32_t>(&responses_[checked]) + 4 == response_bytes);
     }
   }
 

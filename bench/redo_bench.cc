@@ -155,7 +155,8 @@ void run() {
   fmt::print("{:<28}{:>10}{:>8}\n", "record type", "recorded", "us");
   for (const auto& [name, type] : types) {
     const bool has_page = type.samples.front().block.has_value();
-    fmt::print("{:<28}{:>10}{:>8.2f}{}\n", name, type.records, us_per_sample(type.samples), has_page ? "" : "  (no block)");
+    fmt::print("{:<28}{:>10}{:>8.2f}{}\n", name, type.records, us_per_sample(type.samples),
+               has_page ? "" : "  (no block)");
   }
   fmt::print("\nrebuilding a page from an image and 128 heap inserts: {:.1f} us\n", rebuild_us());
 }

@@ -148,7 +148,8 @@ double metric(const HostPort& address, const std::string& name) {
 // A set of safekeepers and an elected proposer.
 class WalService {
  public:
-  explicit WalService(int safekeepers) : cluster_(safekeepers), proposer_((cluster_.create_timeline(), cluster_.proposer_options())) {
+  explicit WalService(int safekeepers)
+      : cluster_(safekeepers), proposer_((cluster_.create_timeline(), cluster_.proposer_options())) {
     const auto elected = proposer_.elect(10s);
     if (!elected) {
       std::fprintf(stderr, "wal_bench: could not win the election: %s\n", elected.error().message.c_str());
@@ -178,7 +179,8 @@ class WalService {
     }
     wait(at);
     const double rate = static_cast<double>(total) / seconds_since(begin);
-    sample_bytes_[{batch, record}] = static_cast<size_t>(std::min(rate * std::chrono::duration<double>(kSample).count(), 256e6));
+    sample_bytes_[{batch, record}] =
+        static_cast<size_t>(std::min(rate * std::chrono::duration<double>(kSample).count(), 256e6));
     return rate;
   }
   // Commits one record at a time and appends each duration to `out`, in seconds.
@@ -197,7 +199,8 @@ class WalService {
     double bytes, syncs;
   };
   SyncStats sync_stats() const {
-    return {metric(cluster_.http(1), "safekeeper_append_bytes_total"), metric(cluster_.http(1), "safekeeper_fsync_seconds_count")};
+    return {metric(cluster_.http(1), "safekeeper_append_bytes_total"),
+            metric(cluster_.http(1), "safekeeper_fsync_seconds_count")};
   }
   const std::filesystem::path& dir() const { return dir_; }
 
@@ -268,7 +271,8 @@ void run(int rounds, const char* json_file) {
   fmt::print("WAL append, one safekeeper (aim: at least)                 ratio   aim\n");
   fmt::print("  128 kB batches: {:.0f} MB/s, local {:.0f} MB/s into a new file ({:.0f} kB a sync){:>8.2f}  0.80\n",
              mb("wal_128k"), mb("local_new_128k"), per_batch / 1024, ratios.at("append_128k"));
-  fmt::print("    local {:.0f} MB/s into a file of zeros{:>24.2f}\n", mb("local_128k"), ratios.at("append_128k_to_zeroed"));
+  fmt::print("    local {:.0f} MB/s into a file of zeros{:>24.2f}\n", mb("local_128k"),
+             ratios.at("append_128k_to_zeroed"));
   fmt::print("  1 kB records, streamed: {:.0f} MB/s ({:.0f} kB a sync){:>15.2f}  0.50\n", mb("wal_1k_streamed"),
              per_stream / 1024, ratios.at("append_1k_streamed"));
   fmt::print("    to the file of zeros{:>38.2f}\n", ratios.at("append_1k_streamed_to_zeroed"));
@@ -280,7 +284,8 @@ void run(int rounds, const char* json_file) {
   if (json_file != nullptr) {
     std::ofstream(json_file) << nlohmann::json{{"figures", medians},
                                                {"ratios", ratios},
-                                               {"bytes_per_sync", {{"wal_128k", per_batch}, {"wal_1k_streamed", per_stream}}}}
+                                               {"bytes_per_sync",
+                                                {{"wal_128k", per_batch}, {"wal_1k_streamed", per_stream}}}}
                                     .dump(2)
                              << "\n";
   }

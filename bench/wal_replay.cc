@@ -43,7 +43,8 @@ namespace {
 using pg::Fork;
 using pg::RelTag;
 
-// -- pages ----------------------------------------------------------------------------------------------------------------
+// -- pages
+// ----------------------------------------------------------------------------------------------------------------
 
 // Allocates zeroed pages and never frees them.
 class PageArena {
@@ -75,8 +76,8 @@ struct Relation {
 
 struct RelTagHash {
   size_t operator()(const RelTag& rel) const {
-    const uint64_t mixed = (uint64_t{rel.relnode} << 32 | rel.dbnode) ^ (uint64_t{rel.spcnode} << 2) ^
-                           static_cast<uint64_t>(rel.forknum);
+    const uint64_t mixed =
+        (uint64_t{rel.relnode} << 32 | rel.dbnode) ^ (uint64_t{rel.spcnode} << 2) ^ static_cast<uint64_t>(rel.forknum);
     return static_cast<size_t>(mixed * 0x9E3779B97F4A7C15u >> 16);
   }
 };
@@ -120,7 +121,8 @@ class Pages {
   void for_each(const Visit& visit) const {
     for (const auto& [rel, relation] : relations_) {
       for (size_t i = 0; i < relation.pages.size(); ++i) {
-        if (relation.pages[i] != nullptr) visit(rel, static_cast<uint32_t>(i), ByteView(relation.pages[i], pg::kBlockSize));
+        if (relation.pages[i] != nullptr)
+          visit(rel, static_cast<uint32_t>(i), ByteView(relation.pages[i], pg::kBlockSize));
       }
     }
   }
@@ -147,13 +149,16 @@ class Pages {
   std::map<std::pair<pg::SlruSegment, uint32_t>, std::byte*> slru_;
 };
 
-// -- replay ---------------------------------------------------------------------------------------------------------------
+// -- replay
+// ---------------------------------------------------------------------------------------------------------------
 
 class Replay {
  public:
   Replay(const std::filesystem::path& base, const pg::ControlFile& control)
-      : pages_(base), hints_(control.data_checksums() || control.wal_log_hints()),
-        commit_ts_(control.track_commit_timestamp()), decoder_(control.checkpoint().redo) {}
+      : pages_(base),
+        hints_(control.data_checksums() || control.wal_log_hints()),
+        commit_ts_(control.track_commit_timestamp()),
+        decoder_(control.checkpoint().redo) {}
 
   Lsn next_lsn() const { return decoder_.fed_lsn(); }
   // Replays `wal`, which must start at next_lsn(). Returns false at the end of valid WAL.
@@ -218,7 +223,8 @@ class Replay {
         return {};
       case pg::Rmgr::kDbase:
       case pg::Rmgr::kTblspc:
-        return fail(ErrorCode::kInvalid, "this benchmark cannot replay WAL that creates or drops a database or tablespace",
+        return fail(ErrorCode::kInvalid,
+                    "this benchmark cannot replay WAL that creates or drops a database or tablespace",
                     "Remove those statements from the workload.");
       default: return {};
     }
@@ -233,7 +239,9 @@ class Replay {
 
 // -- output --
 
-double seconds_of(const timeval& time) { return static_cast<double>(time.tv_sec) + static_cast<double>(time.tv_usec) / 1e6; }
+double seconds_of(const timeval& time) {
+  return static_cast<double>(time.tv_sec) + static_cast<double>(time.tv_usec) / 1e6;
+}
 
 // Replays all WAL in the directory from replay.next_lsn() on, reading it in small pieces as PostgreSQL does.
 Status replay_dir(Replay& replay, const std::filesystem::path& dir) {
@@ -265,15 +273,19 @@ Comparison compare(const Pages& pages, const std::filesystem::path& final_direct
     if (rel.forknum == Fork::kFsm || pg::page_is_new(redo_page)) return;
     const auto page = postgres_dir.read_block(rel, blkno);
     ++comparison.pages;
-    if (page && pg::page_lsn(*page) == pg::page_lsn(redo_page) && std::memcmp(page->data() + 12, redo_page.data() + 12, 6) == 0) return;
+    if (page && pg::page_lsn(*page) == pg::page_lsn(redo_page) &&
+        std::memcmp(page->data() + 12, redo_page.data() + 12, 6) == 0)
+      return;
     if (comparison.different++ > 0) return;
-    comparison.first = fmt::format("{} blk {}: our LSN {}, PostgreSQL's {}", pg::to_string(rel), blkno,
-                                 to_string(pg::page_lsn(redo_page)), page ? to_string(pg::page_lsn(*page)) : "(no page)");
+    comparison.first =
+        fmt::format("{} blk {}: our LSN {}, PostgreSQL's {}", pg::to_string(rel), blkno,
+                    to_string(pg::page_lsn(redo_page)), page ? to_string(pg::page_lsn(*page)) : "(no page)");
   });
   return comparison;
 }
 
-Result<bool> run(const std::filesystem::path& base, const std::filesystem::path& wal, const std::string& final_directory) {
+Result<bool> run(const std::filesystem::path& base, const std::filesystem::path& wal,
+                 const std::string& final_directory) {
   HELIUM_ASSIGN(const Bytes control_file, read_file(base / "global" / "pg_control"));
   HELIUM_ASSIGN(const pg::ControlFile control, pg::ControlFile::parse(control_file, 15));
   const Lsn start = control.checkpoint().redo;
@@ -283,7 +295,8 @@ Result<bool> run(const std::filesystem::path& base, const std::filesystem::path&
   Replay replay(base, control);
   HELIUM_TRY(replay_dir(replay, wal));
   if (replay.records == 0)
-    return fail(ErrorCode::kNotFound, fmt::format("found no WAL record in {} at the base's redo LSN {}", wal.string(), to_string(start)));
+    return fail(ErrorCode::kNotFound,
+                fmt::format("found no WAL record in {} at the base's redo LSN {}", wal.string(), to_string(start)));
   const double elapsed = std::chrono::duration<double>(std::chrono::steady_clock::now() - begin).count();
   getrusage(RUSAGE_SELF, &after);
   uint64_t pages = 0;
@@ -317,7 +330,8 @@ int main(int argc, char** argv) {
   CLI::App app{"Replays the WAL of a crashed PostgreSQL 15 cluster in memory, in one thread, and prints the time."};
   app.add_option("--base", base, "Copy of the data directory. Replay starts at its latest checkpoint.")->required();
   app.add_option("--wal", wal, "The pg_wal directory to replay.")->required();
-  app.add_option("--final", final_directory, "Data directory to compare with, after PostgreSQL's recovery and a clean shutdown.");
+  app.add_option("--final", final_directory,
+                 "Data directory to compare with, after PostgreSQL's recovery and a clean shutdown.");
   CLI11_PARSE(app, argc, argv);
   const auto same = helium::redo::run(base, wal, final_directory);
   if (!same) {

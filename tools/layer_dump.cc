@@ -24,11 +24,13 @@ Status dump_index(ByteView bytes) {
   fmt::print("timeline {}\nstart_lsn {}\ndisk_consistent_lsn {}\n", to_string(index.timeline_id),
              to_string(index.start_lsn), to_string(index.disk_consistent_lsn));
   if (index.ancestor) fmt::print("ancestor {} at {}\n", to_string(index.ancestor->id), to_string(index.ancestor->lsn));
-  if (index.inherited_lsn.is_valid()) fmt::print("promoted, with inherited history from {}\n", to_string(index.inherited_lsn));
-  if (index.former_ancestor.is_valid()) fmt::print("unfinished promotion, former ancestor {}\n", to_string(index.former_ancestor));
+  if (index.inherited_lsn.is_valid())
+    fmt::print("promoted, with inherited history from {}\n", to_string(index.inherited_lsn));
+  if (index.former_ancestor.is_valid())
+    fmt::print("unfinished promotion, former ancestor {}\n", to_string(index.former_ancestor));
   if (index.is_archived()) fmt::print("archived\n");
-  fmt::print("generation {}\nsequence {}\nmetadata {} bytes\ngc_cutoff_lsn {}\n", index.version.generation, index.version.sequence,
-             index.metadata.size(), to_string(index.retention.cutoff_lsn));
+  fmt::print("generation {}\nsequence {}\nmetadata {} bytes\ngc_cutoff_lsn {}\n", index.version.generation,
+             index.version.sequence, index.metadata.size(), to_string(index.retention.cutoff_lsn));
   for (const RetainedPoint& point : index.retention.points) {
     fmt::print("retained {}{}\n", to_string(point.lsn),
                point.rel_blocks == KeyRange::all() ? "" : ", the source of a copied database");
@@ -41,12 +43,14 @@ Status dump_index(ByteView bytes) {
   const auto print_stack = [](const std::string& title, const std::vector<LayoutEntry>& stack) {
     fmt::print("{}\n", title);
     for (auto entry = stack.rbegin(); entry != stack.rend(); ++entry) {
-      fmt::print("  {:5} up to {:>12}, weight {:>10}, {}\n", to_string(entry->covers.kind), to_string(entry->covers.last_lsn()),
-                 entry->weight, entry->layer ? fmt::format("of layer {:016x}", entry->layer->identity()) : "no live keys");
+      fmt::print("  {:5} up to {:>12}, weight {:>10}, {}\n", to_string(entry->covers.kind),
+                 to_string(entry->covers.last_lsn()), entry->weight,
+                 entry->layer ? fmt::format("of layer {:016x}", entry->layer->identity()) : "no live keys");
     }
   };
   print_stack("level 0", index.layout.level0);
-  for (const KeyPartition& column : index.layout.partitions) print_stack("key partition from " + to_string(column.keys.start), column.stack);
+  for (const KeyPartition& column : index.layout.partitions)
+    print_stack("key partition from " + to_string(column.keys.start), column.stack);
   return {};
 }
 
@@ -59,8 +63,8 @@ struct Totals {
 Status dump_layer(const std::filesystem::path& path, ByteView bytes, bool entries) {
   HELIUM_ASSIGN(const LayerHeader header, decode_layer_header(bytes));
   print_range(header.range);
-  fmt::print("file           {} bytes: {} data blocks, {} index pages in {} levels, {} filter pages\n", header.file_size,
-             header.block_count, header.index_pages, header.index_levels, header.filter_pages);
+  fmt::print("file           {} bytes: {} data blocks, {} index pages in {} levels, {} filter pages\n",
+             header.file_size, header.block_count, header.index_pages, header.index_levels, header.filter_pages);
   fmt::print("content        {} versions of {} keys\n", header.entry_count, header.key_count);
 
   const auto file = std::make_shared<LayerFile>(std::make_shared<MemoryDisk>(Bytes(bytes.begin(), bytes.end())),

@@ -29,8 +29,8 @@ struct Options {
 };
 
 std::string describe(const pg::WalRecordView& view, const pg::DecodedRecord& record, int pg_version) {
-  std::string line = fmt::format("{} end {} len {} xid {} prev {} {}", to_string(view.start_lsn), to_string(view.end_lsn),
-                                 view.bytes.size(), record.xid, to_string(record.prev_lsn),
+  std::string line = fmt::format("{} end {} len {} xid {} prev {} {}", to_string(view.start_lsn),
+                                 to_string(view.end_lsn), view.bytes.size(), record.xid, to_string(record.prev_lsn),
                                  pg::record_type_name(record.rmgr, record.info, pg_version));
   for (const pg::BlockRef& block : record.blocks) {
     line += fmt::format(" blk {}: {} {}", block.id, to_string(block.rel), block.blkno);
@@ -68,7 +68,8 @@ Result<std::optional<Error>> dump(const Options& options) {
       auto start = options.start.empty() ? pg::find_first_record(bytes, info->start_lsn) : parse_lsn(options.start);
       if (!start) return fail(std::move(start).error().context(file));
       if (*start < info->start_lsn || *start - info->start_lsn > bytes.size()) {
-        return fail(ErrorCode::kInvalid, fmt::format("--start {} is outside of segment file {}", to_string(*start), file));
+        return fail(ErrorCode::kInvalid,
+                    fmt::format("--start {} is outside of segment file {}", to_string(*start), file));
       }
       decoder.emplace(*start);
     } else if (info->start_lsn != file_start + pg::kWalSegmentSize) {
@@ -97,10 +98,14 @@ Result<std::optional<Error>> dump(const Options& options) {
 int main(int argc, char** argv) {
   Options options;
   CLI::App app("Prints the records of PostgreSQL WAL segment files (14 to 18).");
-  app.add_option("files", options.files, "Consecutive WAL segment files, in ascending order.")->required()->check(CLI::ExistingFile);
-  app.add_option("--start", options.start, "Start at this LSN, which must be a record boundary. The default is the first record.");
+  app.add_option("files", options.files, "Consecutive WAL segment files, in ascending order.")
+      ->required()
+      ->check(CLI::ExistingFile);
+  app.add_option("--start", options.start,
+                 "Start at this LSN, which must be a record boundary. The default is the first record.");
   app.add_option("--end", options.end, "Stop before the first record that starts at or after this LSN.");
-  app.add_flag("--strict", options.strict, "Exit with status 1 if an invalid record is found, as at the end of the WAL.");
+  app.add_flag("--strict", options.strict,
+               "Exit with status 1 if an invalid record is found, as at the end of the WAL.");
   CLI11_PARSE(app, argc, argv);
 
   const auto result = dump(options);

@@ -246,7 +246,8 @@ TEST(Broker, SafekeepersPublishOnlyTheirOwnProgressAndOnlyDaemonsSubscribe) {
   const auth::TestKeys keys, foreign;
   keys.authenticate_as({Role::kBroker});
   const auto server = start_broker();
-  const auto stub = v1::Broker::NewStub(grpc::CreateChannel(to_string(address(*server)), grpc::InsecureChannelCredentials()));
+  const auto stub =
+      v1::Broker::NewStub(grpc::CreateChannel(to_string(address(*server)), grpc::InsecureChannelCredentials()));
   const auto publish = [&](const std::string& token) {
     grpc::ClientContext context;
     context.AddMetadata(kTokenMetadata, token);

@@ -52,7 +52,8 @@ Result<Hub::SubscriberId> Hub::subscribe(std::optional<TenantTimelineId> filter,
     subscriber.queued.insert(key);
   };
   if (filter) {
-    for (auto entry = entries_.lower_bound({*filter, 0}); entry != entries_.end() && entry->first.first == *filter; ++entry) {
+    for (auto entry = entries_.lower_bound({*filter, 0}); entry != entries_.end() && entry->first.first == *filter;
+         ++entry) {
       enqueue(entry->first);
     }
   } else {

@@ -1,8 +1,8 @@
 // Hub is the broker's in-memory state. It holds the last value per (timeline, safekeeper) and tracks which subscribers
 // have not received it yet.
 //
-// Each subscriber has a queue of keys, without duplicates, and next_update() looks up the current value of a key. A slow
-// subscriber therefore receives only the newest value of each key, and memory is bounded by entries_max ×
+// Each subscriber has a queue of keys, without duplicates, and next_update() looks up the current value of a key. A
+// slow subscriber therefore receives only the newest value of each key, and memory is bounded by entries_max ×
 // subscribers_max. When there are more than entries_max keys, the least recently updated one is evicted.
 //
 // The hub does no I/O and has no threads. It is thread safe, and it holds no lock while it calls wake().
@@ -43,8 +43,8 @@ class Hub {
   void publish(const TimelineProgress& progress);
 
   using SubscriberId = uint64_t;
-  // Adds a subscriber. All existing values that match `filter` are immediately available from next_update(), without a call to
-  // wake(). Returns kUnavailable if there are too many subscribers.
+  // Adds a subscriber. All existing values that match `filter` are immediately available from next_update(), without a
+  // call to wake(). Returns kUnavailable if there are too many subscribers.
   Result<SubscriberId> subscribe(std::optional<TenantTimelineId> filter, std::weak_ptr<Wakeable> waker);
   void unsubscribe(SubscriberId id);
   // Returns the subscriber's next value, or nullopt if there is none. In that case wake() signals the next value.

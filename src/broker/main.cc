@@ -26,7 +26,8 @@ namespace {
 class Metrics {
  public:
   explicit Metrics(prometheus::Registry& registry)
-      : entries_(gauge(registry, "helium_broker_entries", "Number of (timeline, safekeeper) pairs with a stored value")),
+      : entries_(
+            gauge(registry, "helium_broker_entries", "Number of (timeline, safekeeper) pairs with a stored value")),
         subscribers_(gauge(registry, "helium_broker_subscribers", "Number of open subscriptions")),
         published_(counter(registry, "helium_broker_published_total", "Progress messages received from publishers")),
         delivered_(counter(registry, "helium_broker_delivered_total", "Progress messages sent to subscribers")) {}
@@ -65,7 +66,8 @@ int run(const HostPort& address, const std::optional<HostPort>& http_address) {
   Metrics metrics(*registry);
   http.set_status([&] {
     const auto counts = (*server)->counts();
-    return nlohmann::json{{"status", "running"}, {"entries", counts.entries}, {"subscribers", counts.subscribers}}.dump();
+    return nlohmann::json{{"status", "running"}, {"entries", counts.entries}, {"subscribers", counts.subscribers}}
+        .dump();
   });
   if (http_address) {
     if (auto started = http.start(*http_address); !started) return report_error(started.error());

@@ -33,8 +33,10 @@ StreamPeer authenticate_peer(grpc::CallbackServerContext& context, auth::Action 
   if (!same) return {{grpc::StatusCode::FAILED_PRECONDITION, same.error().full_text()}};
   const Result<auth::Caller> caller = auth::authenticate(metadata_value(kTokenMetadata));
   if (!caller) return {{grpc::StatusCode::UNAUTHENTICATED, caller.error().full_text()}};
-  if (const Status allowed = caller->authorize(action); !allowed) return {{grpc::StatusCode::PERMISSION_DENIED, allowed.error().full_text()}};
-  return {grpc::Status::OK, caller->claims, std::make_unique<auth::TokenWatch>(*caller, [&context] { context.TryCancel(); })};
+  if (const Status allowed = caller->authorize(action); !allowed)
+    return {{grpc::StatusCode::PERMISSION_DENIED, allowed.error().full_text()}};
+  return {grpc::Status::OK, caller->claims,
+          std::make_unique<auth::TokenWatch>(*caller, [&context] { context.TryCancel(); })};
 }
 
 // Handles one publisher's stream, reading messages until the stream ends.
@@ -177,7 +179,8 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
 class Service final : public v1::Broker::CallbackService {
  public:
   explicit Service(Hub& hub) : hub_(hub) {}
-  grpc::ServerBidiReactor<v1::TimelineProgress, v1::PublishReply>* Publish(grpc::CallbackServerContext* context) override {
+  grpc::ServerBidiReactor<v1::TimelineProgress, v1::PublishReply>* Publish(
+      grpc::CallbackServerContext* context) override {
     return new PublishReactor(hub_, authenticate_peer(*context, auth::Action::kPublish));
   }
   grpc::ServerWriteReactor<v1::TimelineProgress>* Subscribe(grpc::CallbackServerContext* context,

@@ -28,8 +28,8 @@ inline CLI::App* add_command(CLI::App& parent, const std::string& name, const st
 }
 
 // Adds a command that selects `action` to be run after parsing.
-inline CLI::App* add_action(CommandLine& line, CLI::App& parent, const std::string& name, const std::string& description,
-                            Action action) {
+inline CLI::App* add_action(CommandLine& line, CLI::App& parent, const std::string& name,
+                            const std::string& description, Action action) {
   return add_command(parent, name, description)->callback([&line, action] { line.action = action; });
 }
 
@@ -52,7 +52,8 @@ inline void add_stop_mode_option(CLI::App* command, node::StopMode& mode) {
           "-m,--mode",
           [&mode](const std::string& text) {
             if (text != "fast" && text != "immediate") {
-              throw CLI::ValidationError(fmt::format("invalid value '{}' for -m: it must be 'fast' or 'immediate'", text));
+              throw CLI::ValidationError(
+                  fmt::format("invalid value '{}' for -m: it must be 'fast' or 'immediate'", text));
             }
             mode = text == "fast" ? node::StopMode::kFast : node::StopMode::kImmediate;
           },
@@ -61,48 +62,61 @@ inline void add_stop_mode_option(CLI::App* command, node::StopMode& mode) {
       ->default_str("fast");
 }
 
-inline void add_port_option(CLI::App* command, const std::string& name, uint16_t& port, const std::string& description) {
+inline void add_port_option(CLI::App* command, const std::string& name, uint16_t& port,
+                            const std::string& description) {
   command->add_option(name, port, description)->check(CLI::Range(1, 65535).description("PORT"))->capture_default_str();
 }
 
 inline void add_initdb_options(CLI::App* command, state::InitdbOptions& cluster) {
-  command->add_option("--pg-version", cluster.pg_version, "Major version of PostgreSQL, from 14 to 18.")->capture_default_str();
-  CLI::Option* on = command->add_flag_callback("--data-checksums", [&cluster] { cluster.data_checksums = true; },
-                                               "Enable data page checksums. They are enabled by default from "
-                                            "PostgreSQL 18 on.");
-  command->add_flag_callback("--no-data-checksums", [&cluster] { cluster.data_checksums = false; }, "Disable data page checksums. They are disabled by default up to "
-                                            "PostgreSQL 17.")
+  command->add_option("--pg-version", cluster.pg_version, "Major version of PostgreSQL, from 14 to 18.")
+      ->capture_default_str();
+  CLI::Option* on = command->add_flag_callback(
+      "--data-checksums", [&cluster] { cluster.data_checksums = true; },
+      "Enable data page checksums. They are enabled by default from "
+      "PostgreSQL 18 on.");
+  command
+      ->add_flag_callback(
+          "--no-data-checksums", [&cluster] { cluster.data_checksums = false; },
+          "Disable data page checksums. They are disabled by default up to "
+          "PostgreSQL 17.")
       ->excludes(on);
 }
 
 // Rejects an empty value, so that an unset shell variable cannot select "now" or the default tenant.
 inline CLI::Option* not_empty(CLI::Option* option) {
-  return option->check([](const std::string& text) { return std::string(text.empty() ? "the value must not be empty" : ""); });
+  return option->check(
+      [](const std::string& text) { return std::string(text.empty() ? "the value must not be empty" : ""); });
 }
 
 inline void add_tenant_id_option(CLI::App* command, std::string& tenant_id, const std::string& option = "--tenant-id") {
-  not_empty(command->add_option(option, tenant_id, "ID of the tenant, or name of the project. Default: the default tenant."));
+  not_empty(
+      command->add_option(option, tenant_id, "ID of the tenant, or name of the project. Default: the default tenant."));
 }
 
 inline void add_point_in_time_options(CLI::App* command, const std::string& lsn_option, clients::PointInTime& moment) {
   CLI::Option* lsn = command->add_option(lsn_option, moment.lsn,
                                          "WAL position (LSN) to use, for example 0/16F9A00. It is rounded down to "
                                          "the end of a transaction. Default, unless --at is given: the latest commit.");
-  not_empty(command->add_option("--at", moment.time, "Point in time to use, with a time zone, for example '2026-11-22 "
-                                            "06:00:00+00'."))->excludes(not_empty(lsn));
+  not_empty(command->add_option("--at", moment.time,
+                                "Point in time to use, with a time zone, for example '2026-11-22 "
+                                "06:00:00+00'."))
+      ->excludes(not_empty(lsn));
 }
 
 inline void add_budget_options(CLI::App* command, state::PageserverConfig& pageserver, const std::string& default_disk,
-                        const std::string& default_memory, const std::string& default_job) {
+                               const std::string& default_memory, const std::string& default_job) {
   command->add_option("--disk-budget", pageserver.disk_budget,
                       "Maximum size of the layer files on a pageserver's local disk, for example 100GB. Other layers "
-                      "are read from the object store when needed. Default: " + default_disk + ".");
+                      "are read from the object store when needed. Default: " +
+                          default_disk + ".");
   command->add_option("--memory-budget", pageserver.memory_budget,
                       "Memory that a pageserver uses for WAL that is not yet written to layer files, for example "
-                      "2GB. Default: " + default_memory + ".");
+                      "2GB. Default: " +
+                          default_memory + ".");
   command->add_option("--job-budget", pageserver.job_budget,
                       "Maximum amount of data that a pageserver's compaction writes per second, measured before "
-                      "compression. 0 means no limit. Default: " + default_job + ".");
+                      "compression. 0 means no limit. Default: " +
+                          default_job + ".");
 }
 
 void add_tenant_commands(CommandLine& line);

@@ -5,19 +5,23 @@
 namespace helium::cli {
 
 void add_tenant_commands(CommandLine& line) {
-  CLI::App* group = add_group(line.app, "tenant", "Manage tenants and their history retention. A tenant is a project: a "
-                                            "set of branches.");
+  CLI::App* group = add_group(line.app, "tenant",
+                              "Manage tenants and their history retention. A tenant is a project: a "
+                              "set of branches.");
 
   static TenantCreateOptions create;
   CLI::App* command = add_command(*group, "create", "Create a tenant with an initial branch named 'main'.");
   command->add_option("--tenant-id", create.tenant_id, "ID of the new tenant, as 32 hex digits. Default: a random ID.");
-  command->add_option("--timeline-id", create.timeline_id, "Timeline ID of the initial branch, as 32 hex digits. Default: a "
-                                            "random ID.");
+  command->add_option("--timeline-id", create.timeline_id,
+                      "Timeline ID of the initial branch, as 32 hex digits. Default: a "
+                      "random ID.");
   add_initdb_options(command, create.cluster);
-  command->add_option("--pageserver", create.pageserver, "ID of the pageserver that stores the tenant. Default: the pageserver "
-                                            "with the fewest tenants.");
-  command->add_flag("--set-default", create.set_default, "Make this the default tenant, which commands use if --tenant-id is "
-                                            "not given.");
+  command->add_option("--pageserver", create.pageserver,
+                      "ID of the pageserver that stores the tenant. Default: the pageserver "
+                      "with the fewest tenants.");
+  command->add_flag("--set-default", create.set_default,
+                    "Make this the default tenant, which commands use if --tenant-id is "
+                    "not given.");
   command->callback([&line] { line.action = [] { return create_tenant_command(create); }; });
 
   static bool as_json = false;
@@ -26,34 +30,40 @@ void add_tenant_commands(CommandLine& line) {
   command->callback([&line] { line.action = [] { return list_tenants(as_json); }; });
 
   static std::string id;
-  command = add_command(*group, "set-default", "Set the default tenant, which commands use if --tenant-id is not "
-                                            "given.");
+  command = add_command(*group, "set-default",
+                        "Set the default tenant, which commands use if --tenant-id is not "
+                        "given.");
   command->add_option("--tenant-id,tenant_id", id, "ID of the tenant.")->required();
   command->callback([&line] { line.action = [] { return set_default_tenant(id); }; });
 }
 
 void add_timeline_commands(CommandLine& line) {
-  CLI::App* group =
-      add_group(line.app, "timeline", "Create, list, restore and delete branches. A timeline is the storage of a "
-                                      "branch.");
+  CLI::App* group = add_group(line.app, "timeline",
+                              "Create, list, restore and delete branches. A timeline is the storage of a "
+                              "branch.");
 
   static TimelineCreateOptions create;
-  CLI::App* command = add_command(*group, "create", "Create a branch that has no parent and contains an empty PostgreSQL "
-                                            "cluster.");
+  CLI::App* command = add_command(*group, "create",
+                                  "Create a branch that has no parent and contains an empty PostgreSQL "
+                                  "cluster.");
   command->add_option("--branch-name", create.branch_name, "Name of the new branch.")->required();
   add_tenant_id_option(command, create.tenant_id);
-  command->add_option("--timeline-id", create.timeline_id, "Timeline ID of the new branch, as 32 hex digits. Default: a random ID.");
+  command->add_option("--timeline-id", create.timeline_id,
+                      "Timeline ID of the new branch, as 32 hex digits. Default: a random ID.");
   add_initdb_options(command, create.cluster);
   command->callback([&line] { line.action = [] { return create_timeline_command(create); }; });
 
   static BranchOptions branch;
-  command = add_command(*group, "branch", "Create a branch from the current state of another branch, or from an "
-                                          "earlier time or LSN.");
+  command = add_command(*group, "branch",
+                        "Create a branch from the current state of another branch, or from an "
+                        "earlier time or LSN.");
   command->add_option("--branch-name", branch.branch_name, "Name of the new branch.")->required();
-  command->add_option("--ancestor-branch-name", branch.ancestor_branch_name, "Name of the parent branch.")->capture_default_str();
+  command->add_option("--ancestor-branch-name", branch.ancestor_branch_name, "Name of the parent branch.")
+      ->capture_default_str();
   add_point_in_time_options(command, "--ancestor-start-lsn", branch.moment);
   add_tenant_id_option(command, branch.tenant_id);
-  command->add_option("--timeline-id", branch.timeline_id, "Timeline ID of the new branch, as 32 hex digits. Default: a random ID.");
+  command->add_option("--timeline-id", branch.timeline_id,
+                      "Timeline ID of the new branch, as 32 hex digits. Default: a random ID.");
   command->callback([&line] { line.action = [] { return with_open_cluster(branch_timeline, branch); }; });
 
   static std::string tenant_id;
@@ -75,24 +85,31 @@ void add_timeline_commands(CommandLine& line) {
 void add_transfer_commands(CommandLine& line) {
   CLI::App& timeline = *line.app.get_subcommand("timeline");
   static ImportOptions import_options;
-  CLI::App* command = add_command(timeline, "import", "Import an existing PostgreSQL cluster as a new branch. See "
-                                            "docs/guides/import-export.md.");
-  CLI::Option* from = command->add_option("--from", import_options.from, "Path of the source: the data directory of a stopped server, or a base "
-                                            "backup (its directory or its base.tar).");
-  not_empty(command->add_option("--from-server", import_options.from_server, "Connection string of a running server to import: 'host=HOST port=PORT "
-                                            "user=USER', or a URI."))
+  CLI::App* command = add_command(timeline, "import",
+                                  "Import an existing PostgreSQL cluster as a new branch. See "
+                                  "docs/guides/import-export.md.");
+  CLI::Option* from = command->add_option("--from", import_options.from,
+                                          "Path of the source: the data directory of a stopped server, or a base "
+                                          "backup (its directory or its base.tar).");
+  not_empty(command->add_option("--from-server", import_options.from_server,
+                                "Connection string of a running server to import: 'host=HOST port=PORT "
+                                "user=USER', or a URI."))
       ->excludes(not_empty(from));
-  command->add_option("--branch-name,--branch", import_options.branch_name, "Name of the new branch.")->capture_default_str();
+  command->add_option("--branch-name,--branch", import_options.branch_name, "Name of the new branch.")
+      ->capture_default_str();
   add_tenant_id_option(command, import_options.tenant_id);
   command->callback([&line] {
-    if (import_options.from.empty() && import_options.from_server.empty()) throw CLI::RequiredError("--from or --from-server");
+    if (import_options.from.empty() && import_options.from_server.empty())
+      throw CLI::RequiredError("--from or --from-server");
     line.action = [] { return import_timeline(import_options); };
   });
 
   static ExportOptions export_options;
   command = add_command(timeline, "export", "Export a branch as a data directory for plain PostgreSQL.");
-  not_empty(command->add_option("--to", export_options.to, "Directory to write to. It must be empty or not exist yet."))->required();
-  not_empty(command->add_option("--branch-name,--branch", export_options.branch_name, "Name of the branch to export."))->capture_default_str();
+  not_empty(command->add_option("--to", export_options.to, "Directory to write to. It must be empty or not exist yet."))
+      ->required();
+  not_empty(command->add_option("--branch-name,--branch", export_options.branch_name, "Name of the branch to export."))
+      ->capture_default_str();
   add_point_in_time_options(command, "--lsn", export_options.moment);
   add_tenant_id_option(command, export_options.tenant_id);
   command->callback([&line] { line.action = [] { return export_timeline(export_options); }; });
@@ -120,26 +137,35 @@ void add_history_commands(CommandLine& line) {
     add_tenant_id_option(added, selection.tenant_id);
     return added;
   };
-  command = add_multi_branch_command(tenant, "gc", "Delete history older than the retention period now. This also runs "
-                                           "automatically.");
+  command = add_multi_branch_command(tenant, "gc",
+                                     "Delete history older than the retention period now. This also runs "
+                                     "automatically.");
   command->callback([&line] { line.action = [] { return run_tenant_maintenance(selection, MaintenanceKind::kGc); }; });
-  command = add_multi_branch_command(tenant, "compact", "Compact the newest layer files now. This also runs automatically.");
+  command =
+      add_multi_branch_command(tenant, "compact", "Compact the newest layer files now. This also runs automatically.");
   command->add_flag("--images", images,
                     "Also create image layers for all changed key ranges. A branch then has its own copy of those "
                     "pages.");
-  command->callback([&line] { line.action = [] { return run_tenant_maintenance(selection, images ? MaintenanceKind::kImages : MaintenanceKind::kCompact); }; });
-  command = add_multi_branch_command(timeline, "size", "Show the logical size of each branch, and the storage that its layers "
-                                            "and WAL use.");
+  command->callback([&line] {
+    line.action = [] {
+      return run_tenant_maintenance(selection, images ? MaintenanceKind::kImages : MaintenanceKind::kCompact);
+    };
+  });
+  command = add_multi_branch_command(timeline, "size",
+                                     "Show the logical size of each branch, and the storage that its layers "
+                                     "and WAL use.");
   command->add_flag("--json", as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return show_sizes(selection, as_json); }; });
-  command = add_multi_branch_command(timeline, "evict", "Remove a branch's layer files from the pageserver's local disk. They "
-                                            "stay in the object store.");
+  command = add_multi_branch_command(timeline, "evict",
+                                     "Remove a branch's layer files from the pageserver's local disk. They "
+                                     "stay in the object store.");
   command->callback([&line] { line.action = [] { return evict_timeline(selection); }; });
 
   static BranchSelector single_branch{.name = "main"};
   static std::string time;
   command = add_command(timeline, "lsn-at", "Print the LSN that a branch had at a point in time.");
-  not_empty(command->add_option("time", time, "Point in time, with a time zone, for example '2026-11-22 06:00:00+00'."))->required();
+  not_empty(command->add_option("time", time, "Point in time, with a time zone, for example '2026-11-22 06:00:00+00'."))
+      ->required();
   not_empty(command->add_option("--branch-name", single_branch.name, "Name of the branch."))->capture_default_str();
   add_tenant_id_option(command, single_branch.tenant_id);
   command->callback([&line] { line.action = [] { return show_lsn_at(single_branch, time); }; });
@@ -149,42 +175,52 @@ void add_lifecycle_commands(CommandLine& line) {
   CLI::App &tenant = *line.app.get_subcommand("tenant"), &timeline = *line.app.get_subcommand("timeline");
   static RestoreOptions options;
   const auto add_single_branch_command = [&](const std::string& name, const std::string& description,
-                                  const char* selection = "Name of the branch. Its endpoints must be stopped.") {
+                                             const char* selection =
+                                                 "Name of the branch. Its endpoints must be stopped.") {
     CLI::App* added = add_command(timeline, name, description);
     added->add_option("--branch-name,name", options.branch.name, selection)->required();
     add_tenant_id_option(added, options.branch.tenant_id);
     return added;
   };
-  CLI::App* command = add_single_branch_command("restore", "Restore a branch to an earlier time or LSN. The previous state is "
-                                            "kept as a branch named NAME_old_N.");
+  CLI::App* command =
+      add_single_branch_command("restore", "Restore a branch to an earlier time or LSN. The previous state is "
+                                           "kept as a branch named NAME_old_N.");
   add_point_in_time_options(command, "--lsn", options.moment);
-  not_empty(command->add_option("--from", options.from, "Name of another branch to restore from. Default: the branch's own "
-                                            "history."));
+  not_empty(command->add_option("--from", options.from,
+                                "Name of another branch to restore from. Default: the branch's own "
+                                "history."));
   command->callback([&line] {
     if (options.moment.lsn.empty() && options.moment.time.empty() && options.from.empty())
       throw CLI::RequiredError("--at, --lsn or --from");
     line.action = [] { return restore_timeline(options); };
   });
-  command = add_single_branch_command("reset", "Reset a branch to the current state of its parent. The previous state is kept "
-                                    "as a branch named NAME_old_N.");
-  command->callback([&line] { line.action = [] { return restore_timeline({.branch = options.branch, .to_parent = true}); }; });
+  command = add_single_branch_command("reset",
+                                      "Reset a branch to the current state of its parent. The previous state is kept "
+                                      "as a branch named NAME_old_N.");
+  command->callback(
+      [&line] { line.action = [] { return restore_timeline({.branch = options.branch, .to_parent = true}); }; });
   command = add_single_branch_command("delete", "Permanently delete a branch and its endpoints.");
   command->callback([&line] { line.action = [] { return delete_timeline_command(options.branch); }; });
-  command = add_single_branch_command("archive", "Archive a branch, so that it and its history are stored only in the object "
-                                      "store. Starting an endpoint unarchives it.");
+  command =
+      add_single_branch_command("archive", "Archive a branch, so that it and its history are stored only in the object "
+                                           "store. Starting an endpoint unarchives it.");
   command->callback([&line] { line.action = [] { return set_timeline_archived(options.branch, true); }; });
-  command = add_single_branch_command("unarchive", "Load an archived branch back onto the pageserver's local disk.", "Name of the branch.");
+  command = add_single_branch_command("unarchive", "Load an archived branch back onto the pageserver's local disk.",
+                                      "Name of the branch.");
   command->callback([&line] { line.action = [] { return set_timeline_archived(options.branch, false); }; });
-  command = add_single_branch_command("promote", "Make a branch independent of its ancestor, so that the ancestor can be "
-                                      "deleted.", "Name of the branch.");
+  command = add_single_branch_command("promote",
+                                      "Make a branch independent of its ancestor, so that the ancestor can be "
+                                      "deleted.",
+                                      "Name of the branch.");
   command->callback([&line] { line.action = [] { return promote_timeline(options.branch); }; });
 
   static std::string id;
   command = add_command(tenant, "detach", "Detach a tenant from its pageserver. Its data stays in the object store.");
   add_tenant_id_option(command, id, "--tenant-id,tenant_id");
   command->callback([&line] { line.action = [] { return set_tenant_attached(id, false); }; });
-  command = add_command(tenant, "attach", "Attach a tenant to its pageserver from the object store, even if another "
-                                          "pageserver had it before.");
+  command = add_command(tenant, "attach",
+                        "Attach a tenant to its pageserver from the object store, even if another "
+                        "pageserver had it before.");
   add_tenant_id_option(command, id, "--tenant-id,tenant_id");
   command->callback([&line] { line.action = [] { return set_tenant_attached(id, true); }; });
   command = add_command(tenant, "delete", "Permanently delete a tenant with all of its branches and endpoints.");
@@ -194,9 +230,9 @@ void add_lifecycle_commands(CommandLine& line) {
 
 void add_layer_commands(CommandLine& line) {
   static std::string tenant_id;
-  CLI::App* command =
-      add_command(line.app, "fsck", "Read and check all of a tenant's layer files in the object store. The cluster "
-                                    "does not need to be running.");
+  CLI::App* command = add_command(line.app, "fsck",
+                                  "Read and check all of a tenant's layer files in the object store. The cluster "
+                                  "does not need to be running.");
   add_tenant_id_option(command, tenant_id);
   command->callback([&line] { line.action = [] { return fsck_tenant(tenant_id); }; });
 
@@ -216,14 +252,20 @@ void add_verify_command(CommandLine& line) {
                                   "Check that storage rebuilds the same pages as PostgreSQL. Compares WAL replay "
                                   "with the page images in the WAL, and checks every page. Exits with status 1 if it "
                                   "finds a difference.");
-  command->add_option("name", verify.name, "Name of an endpoint or a branch. For a running endpoint, its cached "
-                                           "pages are also compared with storage.")->required();
-  command->add_option("--tenant-id", verify.tenant_id, "ID of the tenant, if the name is that of a branch. Default: the "
-                                            "default tenant.");
-  command->add_option("--from", verify.from_lsn, "LSN at which to start checking WAL. It is rounded down. Default: the "
-                                            "start of the branch.");
-  command->add_option("--to", verify.to_lsn, "LSN at which to stop checking WAL, and at which pages are checked. "
-                                            "Default: the end of the branch.");
+  command
+      ->add_option("name", verify.name,
+                   "Name of an endpoint or a branch. For a running endpoint, its cached "
+                   "pages are also compared with storage.")
+      ->required();
+  command->add_option("--tenant-id", verify.tenant_id,
+                      "ID of the tenant, if the name is that of a branch. Default: the "
+                      "default tenant.");
+  command->add_option("--from", verify.from_lsn,
+                      "LSN at which to start checking WAL. It is rounded down. Default: the "
+                      "start of the branch.");
+  command->add_option("--to", verify.to_lsn,
+                      "LSN at which to stop checking WAL, and at which pages are checked. "
+                      "Default: the end of the branch.");
   CLI::Option* records = command->add_flag("--records", records_only, "Check only the WAL records.");
   command->add_flag("--pages", pages_only, "Check only the pages.")->excludes(records);
   command->add_flag("--json", verify.as_json, "Print the output as JSON.");

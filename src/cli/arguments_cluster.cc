@@ -9,32 +9,45 @@ void add_cluster_commands(CommandLine& line) {
   CLI::App* command = add_command(line.app, "init", "Create the directory and the configuration of a new cluster.");
   init.config.auth = init.config.pgpass = true;
   command
-      ->add_option_function<std::string>("--auth", [](const std::string& word) { init.config.auth = word == "on"; },
-                                         "Whether tokens and passwords are required. With 'off', every user of this "
-                                         "machine has full access.")
+      ->add_option_function<std::string>(
+          "--auth", [](const std::string& word) { init.config.auth = word == "on"; },
+          "Whether tokens and passwords are required. With 'off', every user of this "
+          "machine has full access.")
       ->check(CLI::IsMember({"on", "off"}))
       ->default_str("on");
-  command->add_flag_callback("--no-pgpass", [] { init.config.pgpass = false; }, "Do not write the password of cloud_admin to ~/.pgpass.");
-  command->add_option("--num-safekeepers", init.safekeeper_count, "Number of safekeepers, which store the WAL, from 1 to 9. An odd "
-                                            "number is best.")->capture_default_str();
-  command->add_option("--num-pageservers", init.pageserver_count, "Number of pageservers. Each tenant is stored on one of them.")
+  command->add_flag_callback(
+      "--no-pgpass", [] { init.config.pgpass = false; }, "Do not write the password of cloud_admin to ~/.pgpass.");
+  command
+      ->add_option("--num-safekeepers", init.safekeeper_count,
+                   "Number of safekeepers, which store the WAL, from 1 to 9. An odd "
+                   "number is best.")
+      ->capture_default_str();
+  command
+      ->add_option("--num-pageservers", init.pageserver_count,
+                   "Number of pageservers. Each tenant is stored on one of them.")
       ->check(CLI::Range(1, 64))
       ->capture_default_str();
   command->add_option("--pg-distrib-dir", init.config.pg_distrib_dir,
                       "Directory with the PostgreSQL installations. It must contain vNN/bin/postgres for each major "
                       "version (14 to 18) that you use. Default: Debian's installations in /usr/lib/postgresql.");
-  add_port_option(command, "--pageserver-port", init.pageserver.port, "Page service port of pageserver 1. Further pageservers use the "
-                                            "following ports.");
-  add_port_option(command, "--pageserver-http-port", init.pageserver.http_port, "HTTP port of pageserver 1. Further pageservers use the following "
-                                            "ports.");
-  add_port_option(command, "--safekeeper-port", init.safekeeper_port, "WAL service port of safekeeper 1. Further safekeepers use the "
-                                            "following ports.");
-  add_port_option(command, "--safekeeper-http-port", init.safekeeper_http_port, "HTTP port of safekeeper 1. Further safekeepers use the following "
-                                            "ports.");
+  add_port_option(command, "--pageserver-port", init.pageserver.port,
+                  "Page service port of pageserver 1. Further pageservers use the "
+                  "following ports.");
+  add_port_option(command, "--pageserver-http-port", init.pageserver.http_port,
+                  "HTTP port of pageserver 1. Further pageservers use the following "
+                  "ports.");
+  add_port_option(command, "--safekeeper-port", init.safekeeper_port,
+                  "WAL service port of safekeeper 1. Further safekeepers use the "
+                  "following ports.");
+  add_port_option(command, "--safekeeper-http-port", init.safekeeper_http_port,
+                  "HTTP port of safekeeper 1. Further safekeepers use the following "
+                  "ports.");
   add_port_option(command, "--storage-broker-port", init.config.broker_port, "Port of the storage broker.");
-  add_port_option(command, "--storage-broker-http-port", init.config.broker_http_port, "HTTP port of the storage broker, for status and metrics.");
-  add_port_option(command, "--endpoint-port", init.config.endpoint_port, "PostgreSQL port of the first endpoint. Its HTTP port is the next one. "
-                                            "Further endpoints use the following pairs of ports.");
+  add_port_option(command, "--storage-broker-http-port", init.config.broker_http_port,
+                  "HTTP port of the storage broker, for status and metrics.");
+  add_port_option(command, "--endpoint-port", init.config.endpoint_port,
+                  "PostgreSQL port of the first endpoint. Its HTTP port is the next one. "
+                  "Further endpoints use the following pairs of ports.");
   command->add_flag("--check-redo", init.config.check_redo,
                     "Make the pageserver compare its WAL replay with the page images that wal_consistency_checking "
                     "writes.");
@@ -56,9 +69,10 @@ void add_cluster_commands(CommandLine& line) {
           "disk, but at most 1GB.")
       ->transform(CLI::AsSizeValue(false).description(""))
       ->type_name("SIZE");
-  command->add_option("--temp-limit", init.config.temp_limit_bytes,
-                      "Maximum disk space for each endpoint's temporary files, for example 10GB. Default: 25 % of "
-                      "the available space.")
+  command
+      ->add_option("--temp-limit", init.config.temp_limit_bytes,
+                   "Maximum disk space for each endpoint's temporary files, for example 10GB. Default: 25 % of "
+                   "the available space.")
       ->transform(CLI::AsSizeValue(false).description(""))
       ->type_name("SIZE");
   add_front_options(command, init.config);
@@ -70,8 +84,9 @@ void add_cluster_commands(CommandLine& line) {
       add_command(line.app, "start",
                   "Start the cluster: the storage daemons (broker, pageservers and safekeepers), the API, the proxy, "
                   "and the endpoints that were running before.");
-  command->add_flag("--no-endpoints", without_endpoints, "Start only the storage daemons, without the API, the proxy and the "
-                                            "endpoints.");
+  command->add_flag("--no-endpoints", without_endpoints,
+                    "Start only the storage daemons, without the API, the proxy and the "
+                    "endpoints.");
   command->callback([&line] { line.action = [] { return start_cluster(!without_endpoints); }; });
 
   static node::StopMode mode = node::StopMode::kFast;
@@ -84,48 +99,61 @@ void add_safekeeper_commands(CommandLine& line) {
   static node::StopMode mode = node::StopMode::kFast;
   static SafekeeperOptions options;
   CLI::App* group = add_group(line.app, "safekeeper", "Manage and inspect the safekeepers, which store the WAL.");
-  const auto add_id = [](CLI::App* subcommand) { subcommand->add_option("id", options.id, "ID of the safekeeper.")->capture_default_str(); };
+  const auto add_id = [](CLI::App* subcommand) {
+    subcommand->add_option("id", options.id, "ID of the safekeeper.")->capture_default_str();
+  };
   const auto add_timeline_options = [&](CLI::App* subcommand) {
     add_id(subcommand);
-    subcommand->add_option("--tenant-id", options.tenant_id, "ID of the tenant, if --timeline is a branch name. Default: the "
-                                            "default tenant.");
+    subcommand->add_option("--tenant-id", options.tenant_id,
+                           "ID of the tenant, if --timeline is a branch name. Default: the "
+                           "default tenant.");
     subcommand->add_flag("--json", options.as_json, "Print the output as JSON.");
-    return subcommand->add_option("--timeline", options.timeline, "Timeline to inspect: a timeline ID (32 hex digits) or a branch name.");
+    return subcommand->add_option("--timeline", options.timeline,
+                                  "Timeline to inspect: a timeline ID (32 hex digits) or a branch name.");
   };
   CLI::App* command = add_command(*group, "start", "Start a safekeeper.");
   add_id(command);
   command->callback([&line] { line.action = [] { return start_safekeeper(options.id); }; });
-  command = add_command(*group, "stop", "Stop a safekeeper. Commits continue as long as a majority of the "
-                                        "safekeepers is running.");
+  command = add_command(*group, "stop",
+                        "Stop a safekeeper. Commits continue as long as a majority of the "
+                        "safekeepers is running.");
   add_id(command);
   add_stop_mode_option(command, mode);
   command->callback([&line] { line.action = [] { return stop_safekeeper(options.id, mode); }; });
   command = add_command(*group, "list", "List all safekeepers.");
   command->add_flag("--json", options.as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return list_safekeepers(options.as_json); }; });
-  command = add_command(*group, "status", "Show whether a safekeeper is running, and the WAL positions of its "
-                                          "timelines.");
+  command = add_command(*group, "status",
+                        "Show whether a safekeeper is running, and the WAL positions of its "
+                        "timelines.");
   add_timeline_options(command);
   command->callback([&line] { line.action = [] { return safekeeper_status(options); }; });
-  command = add_command(*group, "dump", "Describe the control file and WAL segments of one timeline on a safekeeper. "
-                                        "The safekeeper may be running.");
+  command = add_command(*group, "dump",
+                        "Describe the control file and WAL segments of one timeline on a safekeeper. "
+                        "The safekeeper may be running.");
   add_timeline_options(command)->required();
   command->callback([&line] { line.action = [] { return dump_safekeeper(options); }; });
-  command = add_command(*group, "verify", "Read all WAL on a safekeeper, and report the first invalid record of each "
-                                          "timeline. The safekeeper may be running.");
+  command = add_command(*group, "verify",
+                        "Read all WAL on a safekeeper, and report the first invalid record of each "
+                        "timeline. The safekeeper may be running.");
   add_timeline_options(command);
   command->callback([&line] { line.action = [] { return verify_safekeeper(options); }; });
   static SafekeeperAddOptions add;
-  command = add_command(*group, "add", "Create and start a spare safekeeper, for use with 'helium safekeeper "
-                                       "replace'.");
+  command = add_command(*group, "add",
+                        "Create and start a spare safekeeper, for use with 'helium safekeeper "
+                        "replace'.");
   command->add_option("--pg-port", add.pg_port, "WAL service port of the new safekeeper. Default: a free port.");
   command->add_option("--http-port", add.http_port, "HTTP port of the new safekeeper. Default: a free port.");
   command->callback([&line] { line.action = [] { return add_safekeeper(add); }; });
   static SafekeeperReplaceOptions replace;
   command = add_command(*group, "replace", "Replace a safekeeper with another one while commits continue.");
-  command->add_option("old", replace.old_id, "ID of the safekeeper to replace. It does not need to be running.")->required();
-  command->add_option("new", replace.new_id, "ID of the replacement. If no safekeeper has this ID, one is created "
-                                            "and started.")->required();
+  command->add_option("old", replace.old_id, "ID of the safekeeper to replace. It does not need to be running.")
+      ->required();
+  command
+      ->add_option("new", replace.new_id,
+                   "ID of the replacement. If no safekeeper has this ID, one is created "
+                   "and started.")
+      ->required();
   command->add_flag("--abort", replace.abort, "Undo an unfinished replacement.");
   command->callback([&line] { line.action = [] { return replace_safekeeper(replace); }; });
 }
@@ -146,12 +174,18 @@ void add_pageserver_commands(CommandLine& line) {
     return start_pageserver(id);
   };
   with_id(add("start", "Start one or all pageservers.", [] { return start_pageserver(id); }));
-  add_stop_mode_option(with_id(add("stop", "Stop one or all pageservers. Queries that need an uncached page wait until the "
-                               "pageserver is running again.", [] { return stop_pageserver(id, mode); })), mode);
+  add_stop_mode_option(with_id(add("stop",
+                                   "Stop one or all pageservers. Queries that need an uncached page wait until the "
+                                   "pageserver is running again.",
+                                   [] { return stop_pageserver(id, mode); })),
+                       mode);
   add_stop_mode_option(with_id(add("restart", "Restart one or all pageservers.", restart)), mode);
-  with_id(add("status", "Show whether one or all pageservers are running and responding.", [] { return pageserver_status(id); }));
+  with_id(add("status", "Show whether one or all pageservers are running and responding.",
+              [] { return pageserver_status(id); }));
   static bool as_json = false;
-  add("list", "List all pageservers.", [] { return list_pageservers(as_json); })->add_flag("--json", as_json, "Print the output as JSON.");
+  add("list", "List all pageservers.", [] {
+    return list_pageservers(as_json);
+  })->add_flag("--json", as_json, "Print the output as JSON.");
 
   static state::PageserverConfig added{.port = 0, .http_port = 0};
   CLI::App* command = add("add", "Create and start an additional pageserver.", [] { return add_pageserver(added); });
@@ -159,17 +193,22 @@ void add_pageserver_commands(CommandLine& line) {
   command->add_option("--http-port", added.http_port, "HTTP port of the new pageserver. Default: a free port.");
   const std::string inherited = "the value of the most recently added pageserver";
   add_budget_options(command, added, inherited, inherited, inherited);
-  command = add("remove", "Stop a pageserver and remove it from the cluster. It must not have any tenants.", [] { return remove_pageserver(*id); });
+  command = add("remove", "Stop a pageserver and remove it from the cluster. It must not have any tenants.",
+                [] { return remove_pageserver(*id); });
   command->add_option("id", id, "ID of the pageserver.")->required();
 
   static std::optional<uint64_t> to;
-  command = add("drain", "Move all tenants of a pageserver to other pageservers. The pageserver does not need to be "
-                         "running.", [] { return drain_pageserver(*id, to); });
+  command = add("drain",
+                "Move all tenants of a pageserver to other pageservers. The pageserver does not need to be "
+                "running.",
+                [] { return drain_pageserver(*id, to); });
   command->add_option("id", id, "ID of the pageserver.")->required();
-  command->add_option("--to", to, "ID of the pageserver to move the tenants to. Default: for each tenant, the "
-                                  "pageserver with the fewest tenants.");
+  command->add_option("--to", to,
+                      "ID of the pageserver to move the tenants to. Default: for each tenant, the "
+                      "pageserver with the fewest tenants.");
   static std::string tenant_id;
-  command = add_command(*line.app.get_subcommand("tenant"), "migrate", "Move a tenant to another pageserver. Its endpoints keep running.");
+  command = add_command(*line.app.get_subcommand("tenant"), "migrate",
+                        "Move a tenant to another pageserver. Its endpoints keep running.");
   add_tenant_id_option(command, tenant_id, "--tenant-id,tenant_id");
   command->add_option("--to", to, "ID of the pageserver to move the tenant to.")->required();
   command->callback([&line] { line.action = [] { return migrate_tenant_command(tenant_id, *to); }; });
@@ -177,14 +216,18 @@ void add_pageserver_commands(CommandLine& line) {
 
 void add_broker_commands(CommandLine& line) {
   static node::StopMode mode = node::StopMode::kFast;
-  CLI::App* group = add_group(line.app, "storage_broker", "Manage the storage broker, through which pageservers and safekeepers "
-                                            "find each other.");
+  CLI::App* group = add_group(line.app, "storage_broker",
+                              "Manage the storage broker, through which pageservers and safekeepers "
+                              "find each other.");
   add_command(*group, "start", "Start the storage broker.")->callback([&line] { line.action = start_broker; });
-  CLI::App* command = add_command(*group, "stop", "Stop the storage broker. Daemons that have already found each other "
-                                            "keep exchanging data.");
+  CLI::App* command = add_command(*group, "stop",
+                                  "Stop the storage broker. Daemons that have already found each other "
+                                  "keep exchanging data.");
   add_stop_mode_option(command, mode);
   command->callback([&line] { line.action = [] { return stop_broker(mode); }; });
-  add_command(*group, "status", "Show whether the storage broker is running and responding.")->callback([&line] { line.action = broker_status; });
+  add_command(*group, "status", "Show whether the storage broker is running and responding.")->callback([&line] {
+    line.action = broker_status;
+  });
 }
 
 }  // namespace helium::cli

@@ -30,29 +30,41 @@ void add_backpressure(CLI::App* command, std::vector<std::string>& limits) {
 }  // namespace
 
 void add_endpoint_commands(CommandLine& line) {
-  CLI::App* group = add_group(line.app, "endpoint", "Manage endpoints. An endpoint is a PostgreSQL server that runs on a "
-                                            "branch.");
+  CLI::App* group = add_group(line.app, "endpoint",
+                              "Manage endpoints. An endpoint is a PostgreSQL server that runs on a "
+                              "branch.");
   static std::string name;
 
   static EndpointCreateOptions create;
   CLI::App* command = add_command(*group, "create", "Create an endpoint on a branch, without starting it.");
   command->add_option("name", create.name, "Name of the new endpoint.")->required();
-  command->add_option("--branch-name", create.branch_name, "Name of the branch that the endpoint runs on.")->capture_default_str();
+  command->add_option("--branch-name", create.branch_name, "Name of the branch that the endpoint runs on.")
+      ->capture_default_str();
   add_tenant_id_option(command, create.tenant_id);
-  CLI::Option* at_lsn = not_empty(command->add_option("--lsn", create.moment.lsn, "Create a read-only endpoint that shows the branch as of this LSN, for "
-                                            "example 0/16F9A00. The LSN is rounded down to the end of a "
-                                            "transaction."));
+  CLI::Option* at_lsn =
+      not_empty(command->add_option("--lsn", create.moment.lsn,
+                                    "Create a read-only endpoint that shows the branch as of this LSN, for "
+                                    "example 0/16F9A00. The LSN is rounded down to the end of a "
+                                    "transaction."));
   CLI::Option* at_time =
-      not_empty(command->add_option("--at", create.moment.time, "Create a read-only endpoint that shows the branch as of this time, "
-                                            "for example '2026-11-22 06:00:00+00'."))->excludes(at_lsn);
-  command->add_flag("--hot-standby", create.hot_standby, "Create a read replica, which follows the changes on the branch.")->excludes(at_lsn, at_time);
-  command->add_option("--pg-version", create.pg_version, "Major version of PostgreSQL. It must match the version of the branch, "
-                                            "which is the default.");
-  command->add_option("--pg-port", create.pg_port, "Port for PostgreSQL clients. Default: a free port.")->check(CLI::Range(1, 65535).description("PORT"));
+      not_empty(command->add_option("--at", create.moment.time,
+                                    "Create a read-only endpoint that shows the branch as of this time, "
+                                    "for example '2026-11-22 06:00:00+00'."))
+          ->excludes(at_lsn);
+  command
+      ->add_flag("--hot-standby", create.hot_standby, "Create a read replica, which follows the changes on the branch.")
+      ->excludes(at_lsn, at_time);
+  command->add_option("--pg-version", create.pg_version,
+                      "Major version of PostgreSQL. It must match the version of the branch, "
+                      "which is the default.");
+  command->add_option("--pg-port", create.pg_port, "Port for PostgreSQL clients. Default: a free port.")
+      ->check(CLI::Range(1, 65535).description("PORT"));
   command->add_option("--http-port", create.http_port, "HTTP port for status and metrics. Default: a free port.")
       ->check(CLI::Range(1, 65535).description("PORT"));
-  command->add_option("-c", create.settings, "Set a PostgreSQL parameter for the endpoint, as name=value. May be "
-                                            "repeated.")
+  command
+      ->add_option("-c", create.settings,
+                   "Set a PostgreSQL parameter for the endpoint, as name=value. May be "
+                   "repeated.")
       ->allow_extra_args(false);
   add_backpressure(command, create.backpressure);
   add_cache_size(command, create.cache_size);
@@ -60,14 +72,22 @@ void add_endpoint_commands(CommandLine& line) {
   command->callback([&line] { line.action = [] { return with_open_cluster(create_endpoint, create); }; });
 
   static EndpointSetOptions set;
-  command = add_command(*group, "set", "Change an endpoint's settings or ports. The changes take effect when the "
-                                       "endpoint next starts.");
+  command = add_command(*group, "set",
+                        "Change an endpoint's settings or ports. The changes take effect when the "
+                        "endpoint next starts.");
   command->add_option("name", set.name, "Name of the endpoint.")->required();
-  command->add_option("-c", set.settings, "Set a PostgreSQL parameter for the endpoint, as name=value. May be "
-                                          "repeated.")->allow_extra_args(false);
-  command->add_option("--unset", set.unset, "Remove a PostgreSQL parameter that was set with -c. May be repeated.")->allow_extra_args(false);
-  command->add_option("--pg-port,--port", set.pg_port, "New port for PostgreSQL clients.")->check(CLI::Range(1, 65535).description("PORT"));
-  command->add_option("--http-port", set.http_port, "New HTTP port for status and metrics. The endpoint must be stopped.")->check(CLI::Range(1, 65535).description("PORT"));
+  command
+      ->add_option("-c", set.settings,
+                   "Set a PostgreSQL parameter for the endpoint, as name=value. May be "
+                   "repeated.")
+      ->allow_extra_args(false);
+  command->add_option("--unset", set.unset, "Remove a PostgreSQL parameter that was set with -c. May be repeated.")
+      ->allow_extra_args(false);
+  command->add_option("--pg-port,--port", set.pg_port, "New port for PostgreSQL clients.")
+      ->check(CLI::Range(1, 65535).description("PORT"));
+  command
+      ->add_option("--http-port", set.http_port, "New HTTP port for status and metrics. The endpoint must be stopped.")
+      ->check(CLI::Range(1, 65535).description("PORT"));
   add_backpressure(command, set.backpressure);
   add_cache_size(command, set.cache_size);
   add_temp_limit(command, set.temp_limit);
@@ -76,30 +96,42 @@ void add_endpoint_commands(CommandLine& line) {
   static bool all = false;
   command = add_command(*group, "start", "Start an endpoint, and wait until it accepts connections.");
   CLI::Option* name_option = command->add_option("name", name, "Name of the endpoint.");
-  CLI::Option* all_flag = command->add_flag("--all", all, "Start all read-only endpoints, and one read-write endpoint on each "
-                                            "branch: the one that ran most recently.")->excludes(name_option);
+  CLI::Option* all_flag = command
+                              ->add_flag("--all", all,
+                                         "Start all read-only endpoints, and one read-write endpoint on each "
+                                         "branch: the one that ran most recently.")
+                              ->excludes(name_option);
   static bool take_over = false;
-  command->add_flag("--take-over", take_over, "If another read-write endpoint is running on the branch, stop it and "
-                                            "take over.")->excludes(all_flag);
+  command
+      ->add_flag("--take-over", take_over,
+                 "If another read-write endpoint is running on the branch, stop it and "
+                 "take over.")
+      ->excludes(all_flag);
   static control::CacheStartOptions cache_options;
   const auto add_cache_flags = [](CLI::App* subcommand) {
-    return std::array{
-        subcommand->add_flag("--cold", cache_options.cold, "Discard the cache that was saved at the last stop. Unlogged tables "
-                                            "start empty."),
-        subcommand->add_flag("--prewarm", cache_options.prewarm, "Load the blocks that were recently used on this branch or its parent "
-                                            "into the cache.")};
+    return std::array{subcommand->add_flag("--cold", cache_options.cold,
+                                           "Discard the cache that was saved at the last stop. Unlogged tables "
+                                           "start empty."),
+                      subcommand->add_flag("--prewarm", cache_options.prewarm,
+                                           "Load the blocks that were recently used on this branch or its parent "
+                                           "into the cache.")};
   };
   for (CLI::Option* flag : add_cache_flags(command)) flag->excludes(all_flag);
   static bool timing = false;
-  command->add_flag("--timing", timing, "After the start, print when each of its steps finished, in milliseconds.")->excludes(all_flag);
+  command->add_flag("--timing", timing, "After the start, print when each of its steps finished, in milliseconds.")
+      ->excludes(all_flag);
   command->callback([&line] {
     if (name.empty() && !all) throw CLI::RequiredError("name");
-    line.action = [] { return all ? start_all_endpoints() : (timing ? start_endpoint_with_timing : start_endpoint)(name, take_over, cache_options); };
+    line.action = [] {
+      return all ? start_all_endpoints()
+                 : (timing ? start_endpoint_with_timing : start_endpoint)(name, take_over, cache_options);
+    };
   });
 
   static node::StopMode mode = node::StopMode::kFast;
-  command = add_command(*group, "restart", "Restart an endpoint. This applies changes made with 'helium endpoint "
-                                           "set'.");
+  command = add_command(*group, "restart",
+                        "Restart an endpoint. This applies changes made with 'helium endpoint "
+                        "set'.");
   command->add_option("name", name, "Name of the endpoint.")->required();
   add_stop_mode_option(command, mode);
   add_cache_flags(command);
@@ -109,8 +141,9 @@ void add_endpoint_commands(CommandLine& line) {
   command = add_command(*group, "stop", "Stop an endpoint.");
   command->add_option("name", name, "Name of the endpoint.")->required();
   add_stop_mode_option(command, mode);
-  command->add_flag("--destroy", destroy, "Also delete the endpoint and its local files. The branch and its data are "
-                                          "kept.");
+  command->add_flag("--destroy", destroy,
+                    "Also delete the endpoint and its local files. The branch and its data are "
+                    "kept.");
   command->callback([&line] { line.action = [] { return stop_endpoint(name, mode, destroy); }; });
 
   static std::string tenant_id;

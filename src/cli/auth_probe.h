@@ -17,14 +17,16 @@ struct AuthProbe {
 inline std::vector<AuthProbe> probe_authentication(const state::Cluster& cluster) {
   std::vector<AuthProbe> probes;
   const auto probe = [&](std::string name, const HostPort& address) {
-    const Result<http::Response> response = http::request(auth::ClientToken(), address, "GET", "/v1", "", std::chrono::seconds(5));
+    const Result<http::Response> response =
+        http::request(auth::ClientToken(), address, "GET", "/v1", "", std::chrono::seconds(5));
     probes.push_back({std::move(name), response ? std::optional(response->status == 401) : std::nullopt});
   };
   for (const node::Daemon& daemon : node::storage_daemons(cluster)) {
     if (node::find_daemon(daemon)) probe(daemon.name, daemon.status);
   }
   for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
-    if (control::find_compute(cluster, endpoint)) probe("endpoint " + endpoint.name, {cluster.config.host, endpoint.http_port});
+    if (control::find_compute(cluster, endpoint))
+      probe("endpoint " + endpoint.name, {cluster.config.host, endpoint.http_port});
   }
   return probes;
 }

@@ -126,7 +126,8 @@ int run(int argc, char** argv) {
   try {
     status = line.action();
   } catch (const std::filesystem::filesystem_error& error) {
-    status = fail(ErrorCode::kIo, fmt::format("could not access '{}': {}", error.path1().string(), error.code().message()));
+    status =
+        fail(ErrorCode::kIo, fmt::format("could not access '{}': {}", error.path1().string(), error.code().message()));
   }
   if (status) return 0;
   std::fflush(stdout);

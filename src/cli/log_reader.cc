@@ -22,18 +22,19 @@ constexpr ptrdiff_t kUnreadLinesMax = 500'000;
 }  // namespace
 
 void LogReader::read_new_bytes(const Fd& file) {
-  struct stat status {};
+  struct stat status{};
   if (!file || ::fstat(file.get(), &status) != 0) return;
   offset_ = std::max<off_t>(offset_, status.st_size - static_cast<off_t>(kUnreadBytesMax));
   char bytes[65536];
-  for (ssize_t bytes_read; offset_ < status.st_size && (bytes_read = ::pread(file.get(), bytes, sizeof bytes, offset_)) > 0;
+  for (ssize_t bytes_read;
+       offset_ < status.st_size && (bytes_read = ::pread(file.get(), bytes, sizeof bytes, offset_)) > 0;
        offset_ += bytes_read)
     buffer_.append(bytes, bytes_read);
   if (buffer_.size() > kUnreadBytesMax) buffer_.erase(0, buffer_.size() - kUnreadBytesMax);
 }
 
 std::vector<std::string> LogReader::read() {
-  struct stat path_stat {}, open_stat {};
+  struct stat path_stat{}, open_stat{};
   if (Fd reopened = open_log(path_); reopened && ::fstat(reopened.get(), &path_stat) == 0) {
     const bool is_replaced = !file_ || ::fstat(file_.get(), &open_stat) != 0 || open_stat.st_ino != path_stat.st_ino;
     if (is_replaced) {
@@ -43,7 +44,9 @@ std::vector<std::string> LogReader::read() {
     } else if (path_stat.st_size < offset_) {  // Rotation moved the start of the file to the ".1" file.
       const Fd rotated = open_log(path_.string() + ".1");
       read_new_bytes(rotated);
-      offset_ = rotated && ::fstat(rotated.get(), &open_stat) == 0 && offset_ - open_stat.st_size <= path_stat.st_size ? offset_ - open_stat.st_size : 0;
+      offset_ = rotated && ::fstat(rotated.get(), &open_stat) == 0 && offset_ - open_stat.st_size <= path_stat.st_size
+                    ? offset_ - open_stat.st_size
+                    : 0;
     }
   }
   read_new_bytes(file_);
@@ -63,9 +66,11 @@ LogLine parse_log_line(const std::string& line) {
   nlohmann::json record = nlohmann::json::parse(line, nullptr, false);
   if (record.is_object() && record["ts"].is_string() && record["level"].is_string() && record["msg"].is_string()) {
     parsed.level = record["level"].get<std::string>();
-    parsed.text = record["ts"].get<std::string>().substr(0, kTimeSize) + " " + parsed.level + " " + record["msg"].get<std::string>();
+    parsed.text = record["ts"].get<std::string>().substr(0, kTimeSize) + " " + parsed.level + " " +
+                  record["msg"].get<std::string>();
     for (const auto& [name, value] : record.items()) {
-      if (name != "ts" && name != "level" && name != "msg" && value.is_primitive()) parsed.text += " " + name + "=" + value.dump();
+      if (name != "ts" && name != "level" && name != "msg" && value.is_primitive())
+        parsed.text += " " + name + "=" + value.dump();
     }
   }
   if (parsed.text.size() > kTimeSize && parsed.text[4] == '-' && parsed.text[13] == ':') {

@@ -55,9 +55,21 @@ std::optional<TenantFindings> examine_database(const std::vector<std::string>& a
   // run_program passes no descriptors on, so the socket's directory is named through this process.
   std::string host = arguments.at(2);
   if (host.starts_with("/proc/self/")) host.replace(6, 4, std::to_string(::getpid()));
-  std::vector<std::string> probe{"/usr/bin/env", "PGOPTIONS=" + pg::admin_session_options(pg_version),
-                                 "PGCLIENTENCODING=SQL_ASCII", "psql", "-XAtqw", "-F", " ", "-h", host,
-                                 "-p", arguments.at(4), "-U", "cloud_admin", "-c", kFindingsQuery};
+  std::vector<std::string> probe{"/usr/bin/env",
+                                 "PGOPTIONS=" + pg::admin_session_options(pg_version),
+                                 "PGCLIENTENCODING=SQL_ASCII",
+                                 "psql",
+                                 "-XAtqw",
+                                 "-F",
+                                 " ",
+                                 "-h",
+                                 host,
+                                 "-p",
+                                 arguments.at(4),
+                                 "-U",
+                                 "cloud_admin",
+                                 "-c",
+                                 kFindingsQuery};
   if (!database.empty()) probe.insert(probe.end(), {"-d", database});
   const Result<process::ProgramResult> result = process::run_program(probe, "");
   if (!result || result->status != 0) return std::nullopt;
@@ -113,7 +125,8 @@ std::string psql_session_options(const std::vector<std::string>& arguments, int 
   }
   if (found->has_overloads) {
     std::fputs("warning: a non-superuser role has overloaded a built-in function or operator in schema public of a "
-               "database, so search_path is pg_catalog. Write public.NAME to use objects in that schema.\n", stderr);
+               "database, so search_path is pg_catalog. Write public.NAME to use objects in that schema.\n",
+               stderr);
   }
   // With an encoding such as SJIS, which the database's owner can set, the server would split statements differently.
   std::string options = "-c client_encoding=" + found->encoding;

@@ -20,9 +20,10 @@ using walclient::MembershipChange;
 bool contains_id(const std::vector<uint64_t>& ids, uint64_t id) { return std::ranges::find(ids, id) != ids.end(); }
 
 // Returns the first free port above the ports of this kind that the safekeepers already use.
-uint16_t next_free_port(const state::ClusterConfig& config, uint16_t state::SafekeeperConfig::*port) {
+uint16_t next_free_port(const state::ClusterConfig& config, uint16_t state::SafekeeperConfig::* port) {
   uint16_t candidate = 0;
-  for (const state::SafekeeperConfig& safekeeper : config.safekeepers) candidate = std::max(candidate, safekeeper.*port);
+  for (const state::SafekeeperConfig& safekeeper : config.safekeepers)
+    candidate = std::max(candidate, safekeeper.*port);
   const auto is_configured = [&](uint16_t number) {
     return std::ranges::any_of(config.safekeepers, [&](const state::SafekeeperConfig& safekeeper) {
       return safekeeper.pg_port == number || safekeeper.http_port == number;
@@ -35,7 +36,8 @@ uint16_t next_free_port(const state::ClusterConfig& config, uint16_t state::Safe
 }
 
 // Adds a spare safekeeper to `config`. The caller must hold the cluster lock and store the configuration afterwards.
-Status add_spare_safekeeper(const state::Cluster& cluster, state::ClusterConfig& config, uint64_t id, const SafekeeperAddOptions& options) {
+Status add_spare_safekeeper(const state::Cluster& cluster, state::ClusterConfig& config, uint64_t id,
+                            const SafekeeperAddOptions& options) {
   state::SafekeeperConfig added;
   added.id = id;
   added.pg_port = options.pg_port.value_or(next_free_port(config, &state::SafekeeperConfig::pg_port));
@@ -69,20 +71,21 @@ Status prepare_replacement(state::Cluster& cluster, const SafekeeperReplaceOptio
                 "The replacement needs its own ID. Create one with 'helium safekeeper add'.");
   }
   if (cluster.config.find_safekeeper(options.old_id) == nullptr) {
-    return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}: this cluster has {}", options.old_id, list_safekeeper_ids()));
+    return fail(ErrorCode::kNotFound,
+                fmt::format("there is no safekeeper {}: this cluster has {}", options.old_id, list_safekeeper_ids()));
   }
   if (options.abort) return {};
   const state::SafekeeperConfig* added = cluster.config.find_safekeeper(options.new_id);
   if (added != nullptr && added->role == state::SafekeeperRole::kRetired) {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("safekeeper {} was retired and cannot be used again", options.new_id),
+    return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} was retired and cannot be used again", options.new_id),
                 "Create a new safekeeper with 'helium safekeeper add'.");
   }
   for (const state::TenantConfig& tenant : cluster.config.tenants) {
     for (const state::TimelineConfig& timeline : tenant.timelines) {
       if (!contains_id(timeline.members, options.old_id) || !contains_id(timeline.members, options.new_id)) continue;
       return fail(ErrorCode::kInvalid,
-                  fmt::format("safekeeper {} is already a member of branch '{}', together with safekeeper {}", options.new_id, timeline.branch_name, options.old_id),
+                  fmt::format("safekeeper {} is already a member of branch '{}', together with safekeeper {}",
+                              options.new_id, timeline.branch_name, options.old_id),
                   "Choose a safekeeper that is not a member, or create one with 'helium safekeeper add'.");
     }
   }
@@ -94,7 +97,8 @@ Status prepare_replacement(state::Cluster& cluster, const SafekeeperReplaceOptio
 }
 
 // Records the timeline's new membership in the cluster's state, so that computes can find the members.
-Status store_membership(state::Cluster& cluster, const TenantId& tenant, const TimelineId& id, const wire::Membership& membership) {
+Status store_membership(state::Cluster& cluster, const TenantId& tenant, const TimelineId& id,
+                        const wire::Membership& membership) {
   return cluster.update([&](state::ClusterConfig& config) -> Status {
     state::TenantConfig* found = config.find_tenant(tenant);
     state::TimelineConfig* timeline = found == nullptr ? nullptr : found->find_timeline(id);
@@ -115,7 +119,8 @@ Status store_membership(state::Cluster& cluster, const TenantId& tenant, const T
 
 bool is_used(const state::ClusterConfig& config, uint64_t safekeeper_id) {
   return std::ranges::any_of(config.tenants, [&](const state::TenantConfig& tenant) {
-    return std::ranges::any_of(tenant.timelines, [&](const auto& each) { return contains_id(each.members, safekeeper_id); });
+    return std::ranges::any_of(tenant.timelines,
+                               [&](const auto& each) { return contains_id(each.members, safekeeper_id); });
   });
 }
 
@@ -136,7 +141,7 @@ struct ReplacementOutcome {
 };
 
 Status replace_on_timeline(state::Cluster& cluster, const SafekeeperReplaceOptions& options, const TenantId& tenant,
-                  const state::TimelineConfig& timeline, const std::string& name) {
+                           const state::TimelineConfig& timeline, const std::string& name) {
   MembershipChange::Config request;
   request.id = random_id<ChangerId>();
   request.abort = options.abort;
@@ -147,7 +152,7 @@ Status replace_on_timeline(state::Cluster& cluster, const SafekeeperReplaceOptio
   }
   HELIUM_ASSIGN(const wire::Membership membership,
                 clients::run_membership_change(cluster.config, tenant, timeline, std::move(request),
-                                      [&](const std::string& line) { print_line("{}: {}", name, line); }));
+                                               [&](const std::string& line) { print_line("{}: {}", name, line); }));
   return store_membership(cluster, tenant, timeline.id, membership);
 }
 
@@ -184,10 +189,12 @@ Status switch_roles(state::Cluster& cluster, const SafekeeperReplaceOptions& opt
   });
 }
 
-Status restore_roles(state::Cluster& cluster, const SafekeeperReplaceOptions& options, const state::ClusterConfig& before) {
+Status restore_roles(state::Cluster& cluster, const SafekeeperReplaceOptions& options,
+                     const state::ClusterConfig& before) {
   return cluster.update([&](state::ClusterConfig& config) -> Status {
     for (const uint64_t id : {options.old_id, options.new_id}) {
-      config.find_safekeeper(id)->role = is_used(config, id) ? state::SafekeeperRole::kActive : before.find_safekeeper(id)->role;
+      config.find_safekeeper(id)->role =
+          is_used(config, id) ? state::SafekeeperRole::kActive : before.find_safekeeper(id)->role;
     }
     return {};
   });
@@ -212,8 +219,10 @@ Status retire_safekeeper(state::Cluster& cluster, uint64_t id) {
     return {};
   }));
   HELIUM_ASSIGN(node::Daemon daemon, node::safekeeper_daemon(cluster, id));
-  if (process::running_pid(daemon.files.pid_file)) HELIUM_TRY(node::stop_daemons({std::move(daemon)}, node::StopMode::kFast));
-  print_line("safekeeper {} is retired; its directory '{}' can be removed", id, cluster.safekeeper_files(id).dir.string());
+  if (process::running_pid(daemon.files.pid_file))
+    HELIUM_TRY(node::stop_daemons({std::move(daemon)}, node::StopMode::kFast));
+  print_line("safekeeper {} is retired; its directory '{}' can be removed", id,
+             cluster.safekeeper_files(id).dir.string());
   return {};
 }
 
@@ -248,7 +257,7 @@ Status replace_safekeeper(const SafekeeperReplaceOptions& options) {
   }
   if (options.abort) return finish_abort(cluster, options);
   print_line("safekeeper {} has replaced safekeeper {}, {} timeline{} changed", options.new_id, options.old_id,
-      outcome.changed, outcome.changed == 1 ? "" : "s");
+             outcome.changed, outcome.changed == 1 ? "" : "s");
   return retire_safekeeper(cluster, options.old_id);
 }
 

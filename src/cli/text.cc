@@ -15,7 +15,8 @@ const char* status_suffix(const TreeEntry& entry) {
 
 // Returns the width of the text on a terminal, counted as the bytes that are not UTF-8 continuation bytes.
 size_t display_width(const std::string& text) {
-  return static_cast<size_t>(std::ranges::count_if(text, [](char c) { return (static_cast<unsigned char>(c) & 0xC0) != 0x80; }));
+  return static_cast<size_t>(
+      std::ranges::count_if(text, [](char c) { return (static_cast<unsigned char>(c) & 0xC0) != 0x80; }));
 }
 
 void print_subtree(const std::vector<TreeEntry>& entries, const TreeEntry& entry, const std::string& indent,

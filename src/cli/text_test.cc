@@ -15,10 +15,11 @@ TimelineId id_of(uint8_t last) {
 std::string zeros_and(const char* last) { return std::string(30, '0') + last; }
 
 TEST(Table, ColumnsAreAsWideAsTheirWidestCell) {
-  EXPECT_EQ(format_table({"ENDPOINT", "LSN", "STATUS"}, {{"main", "0/16B5BA8", "running"}, {"migration_check", "-", ""}}),
-            " ENDPOINT         LSN        STATUS\n"
-            " main             0/16B5BA8  running\n"
-            " migration_check  -\n");
+  EXPECT_EQ(
+      format_table({"ENDPOINT", "LSN", "STATUS"}, {{"main", "0/16B5BA8", "running"}, {"migration_check", "-", ""}}),
+      " ENDPOINT         LSN        STATUS\n"
+      " main             0/16B5BA8  running\n"
+      " migration_check  -\n");
 }
 
 TEST(Table, WithoutRowsIsItsHeader) { EXPECT_EQ(format_table({"A", "B"}, {}), " A  B\n"); }
@@ -28,10 +29,9 @@ TEST(Table, CountsCharactersNotBytes) {
 }
 
 TEST(TimelineTree, ShowsOneBranchAsTheTourDoes) {
-  EXPECT_EQ(format_timeline_tree({{"main", id_of(1), std::nullopt, Lsn()},
-                                  {"migration_check", id_of(2), id_of(1), Lsn(0x16F9A00)}}),
-            "(L) main [" + zeros_and("01") + "]\n" +
-                "(L) ┗━ @0/16F9A00: migration_check [" + zeros_and("02") + "]\n");
+  EXPECT_EQ(format_timeline_tree(
+                {{"main", id_of(1), std::nullopt, Lsn()}, {"migration_check", id_of(2), id_of(1), Lsn(0x16F9A00)}}),
+            "(L) main [" + zeros_and("01") + "]\n" + "(L) ┗━ @0/16F9A00: migration_check [" + zeros_and("02") + "]\n");
 }
 
 TEST(TimelineTree, DrawsLinesPastSubtrees) {
@@ -41,16 +41,17 @@ TEST(TimelineTree, DrawsLinesPastSubtrees) {
                                                  {"trial", id_of(4), id_of(2), Lsn(0x30)},
                                                  {"deep", id_of(5), id_of(4), Lsn(0x40)},
                                                  {"last", id_of(6), id_of(3), Lsn(0x50)}});
-  EXPECT_EQ(tree, "(L) main [" + zeros_and("01") + "]\n" +                  //
-                      "(L) ┣━ @0/10: dev [" + zeros_and("02") + "]\n" +     //
-                      "(L) ┃  ┗━ @0/30: trial [" + zeros_and("04") + "]\n" +  //
+  EXPECT_EQ(tree, "(L) main [" + zeros_and("01") + "]\n" +                      //
+                      "(L) ┣━ @0/10: dev [" + zeros_and("02") + "]\n" +         //
+                      "(L) ┃  ┗━ @0/30: trial [" + zeros_and("04") + "]\n" +    //
                       "(L) ┃     ┗━ @0/40: deep [" + zeros_and("05") + "]\n" +  //
-                      "(L) ┗━ @0/20: fix [" + zeros_and("03") + "]\n" +     //
+                      "(L) ┗━ @0/20: fix [" + zeros_and("03") + "]\n" +         //
                       "(L)    ┗━ @0/50: last [" + zeros_and("06") + "]\n");
 }
 
 TEST(TimelineTree, EntryWithoutItsAncestorIsShownAsRoot) {
-  EXPECT_EQ(format_timeline_tree({{"orphan", id_of(2), id_of(9), Lsn(0x10)}}), "(L) orphan [" + zeros_and("02") + "]\n");
+  EXPECT_EQ(format_timeline_tree({{"orphan", id_of(2), id_of(9), Lsn(0x10)}}),
+            "(L) orphan [" + zeros_and("02") + "]\n");
 }
 
 }  // namespace

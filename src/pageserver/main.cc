@@ -77,10 +77,12 @@ Result<int> run_fsck(const Arguments& arguments) {
   };
   HELIUM_ASSIGN(const layer::FsckReport report, layer::fsck(layer::RemoteTenant(store, tenant), progress));
   if (report.timelines == 0)
-    return fail(ErrorCode::kNotFound, fmt::format("{} has no timeline of tenant {}", store->describe(), arguments.fsck_tenant));
+    return fail(ErrorCode::kNotFound,
+                fmt::format("{} has no timeline of tenant {}", store->describe(), arguments.fsck_tenant));
   for (const std::string& problem : report.problems) fmt::print("{}\n", problem);
-  fmt::print("timelines: {}, layers: {} ({}), not in any index: {} ({}), problems: {}\n", report.timelines, report.layers,
-             format_size(report.layer_bytes), report.unreferenced_layers, format_size(report.unreferenced_bytes), report.problems.size());
+  fmt::print("timelines: {}, layers: {} ({}), not in any index: {} ({}), problems: {}\n", report.timelines,
+             report.layers, format_size(report.layer_bytes), report.unreferenced_layers,
+             format_size(report.unreferenced_bytes), report.problems.size());
   return report.problems.empty() ? 0 : 1;
 }
 
@@ -181,23 +183,30 @@ int main(int argc, char** argv) {
   CLI::App app("Helium's pageserver. It ingests WAL from the safekeepers and serves pages at any LSN to computes.");
   app.add_option("--id", arguments.id, "Numeric id of this pageserver")->capture_default_str();
   app.add_option("--datadir", arguments.data_dir, "Directory for the pageserver's data")->required();
-  app.add_option("--listen-pg", arguments.listen_pg, "HOST:PORT on which the page service listens for computes")->capture_default_str();
-  app.add_option("--listen-http", arguments.listen_http, "HOST:PORT on which the management API listens")->capture_default_str();
+  app.add_option("--listen-pg", arguments.listen_pg, "HOST:PORT on which the page service listens for computes")
+      ->capture_default_str();
+  app.add_option("--listen-http", arguments.listen_http, "HOST:PORT on which the management API listens")
+      ->capture_default_str();
   app.add_option("--broker", arguments.broker, "HOST:PORT of the storage broker");
-  app.add_option("--pg-distrib-dir", arguments.pg_distrib_dir, "Directory that contains vNN/bin/initdb for each PostgreSQL "
-                                                      "version. By default, Debian's directories are used");
-  app.add_flag("--check-redo", arguments.check_redo, "Compare the result of redo with the page images that "
-                                                     "wal_consistency_checking adds to the WAL");
-  app.add_option("--checkpoint-distance-mb", arguments.checkpoint_distance_mb, "Flush a timeline's in-memory layer to disk when it reaches "
-                                                      "this size, in MB")
+  app.add_option("--pg-distrib-dir", arguments.pg_distrib_dir,
+                 "Directory that contains vNN/bin/initdb for each PostgreSQL "
+                 "version. By default, Debian's directories are used");
+  app.add_flag("--check-redo", arguments.check_redo,
+               "Compare the result of redo with the page images that "
+               "wal_consistency_checking adds to the WAL");
+  app.add_option("--checkpoint-distance-mb", arguments.checkpoint_distance_mb,
+                 "Flush a timeline's in-memory layer to disk when it reaches "
+                 "this size, in MB")
       ->check(CLI::Range(1, 4096))
       ->capture_default_str();
-  app.add_option("--checkpoint-timeout", arguments.checkpoint_timeout_s, "Flush a timeline's in-memory layer to disk when it reaches "
-                                                      "this age, in seconds")
+  app.add_option("--checkpoint-timeout", arguments.checkpoint_timeout_s,
+                 "Flush a timeline's in-memory layer to disk when it reaches "
+                 "this age, in seconds")
       ->check(CLI::Range(1, 86400))
       ->capture_default_str();
-  app.add_option("--page-cache-mb", arguments.page_cache_mb, "Size of the cache of reconstructed pages and relation sizes, "
-                                                      "in MB")
+  app.add_option("--page-cache-mb", arguments.page_cache_mb,
+                 "Size of the cache of reconstructed pages and relation sizes, "
+                 "in MB")
       ->check(CLI::Range(1, 65536))
       ->capture_default_str();
   app.add_option("--background-nice", arguments.background_nice,
@@ -208,24 +217,32 @@ int main(int argc, char** argv) {
                                       "Directory or s3://BUCKET/PREFIX to upload layer files to. Without it, "
                                       "--datadir has the only copy");
   add_s3_options(app, arguments.object_store.s3);
-  app.add_option("--disk-budget", arguments.disk_budget, "Maximum size of the layer files in --datadir, for example "
-                                                      "100GB. By default, there is no limit")
+  app.add_option("--disk-budget", arguments.disk_budget,
+                 "Maximum size of the layer files in --datadir, for example "
+                 "100GB. By default, there is no limit")
       ->needs(store);
-  app.add_option("--disk-reserve-bytes", arguments.disk_reserve_bytes, "Free disk space, in bytes, that layer files must not use");
-  app.add_option("--memory-budget", arguments.memory_budget, "Maximum memory, for all timelines together, for ingested WAL "
-                                                      "that is not flushed to layer files yet")
+  app.add_option("--disk-reserve-bytes", arguments.disk_reserve_bytes,
+                 "Free disk space, in bytes, that layer files must not use");
+  app.add_option("--memory-budget", arguments.memory_budget,
+                 "Maximum memory, for all timelines together, for ingested WAL "
+                 "that is not flushed to layer files yet")
       ->capture_default_str();
-  app.add_option("--job-budget", arguments.job_budget, "Maximum amount that compaction writes per second, before "
-                                                      "compression. 0 means no limit")
+  app.add_option("--job-budget", arguments.job_budget,
+                 "Maximum amount that compaction writes per second, before "
+                 "compression. 0 means no limit")
       ->capture_default_str();
-  app.add_option("--fsck", arguments.fsck_tenant, "Check this tenant's data in the object store and exit")->needs(store);
+  app.add_option("--fsck", arguments.fsck_tenant, "Check this tenant's data in the object store and exit")
+      ->needs(store);
   app.add_option("--credentials", arguments.credentials, auth::kCredentialsHelp);
-  app.add_option("--cluster-id", arguments.cluster.id, "Id of the cluster. Connections from processes of other "
-                                                      "clusters are refused");
-  app.add_option("--cluster-folder", arguments.cluster.dir, "Directory of the cluster. It is only used in error messages");
+  app.add_option("--cluster-id", arguments.cluster.id,
+                 "Id of the cluster. Connections from processes of other "
+                 "clusters are refused");
+  app.add_option("--cluster-folder", arguments.cluster.dir,
+                 "Directory of the cluster. It is only used in error messages");
   CLI11_PARSE(app, argc, argv);
   set_own_cluster(arguments.cluster);
-  if (const Status adopted = auth::load_credentials(arguments.credentials); !adopted) return print_error(adopted.error());
+  if (const Status adopted = auth::load_credentials(arguments.credentials); !adopted)
+    return print_error(adopted.error());
   const auto exit_code = arguments.fsck_tenant.empty() ? run(arguments) : run_fsck(arguments);
   return exit_code ? *exit_code : print_error(exit_code.error());
 }

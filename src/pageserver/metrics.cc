@@ -18,9 +18,8 @@ namespace {
 constexpr size_t kRequestKinds = static_cast<size_t>(Metrics::Request::kCount);
 constexpr const char* kRequestNames[kRequestKinds] = {"rel_info", "list_rels", "get_pages", "list_slru", "bootstrap"};
 
-const prometheus::Histogram::BucketBoundaries kLatencyBuckets = {0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025,
-                                                          0.005,   0.01,   0.025,   0.05,   0.1,   0.25,
-                                                          1,       5,      30};
+const prometheus::Histogram::BucketBoundaries kLatencyBuckets = {
+    0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5, 30};
 
 class ScrapedRegistry : public prometheus::Registry {
  public:
@@ -57,15 +56,13 @@ struct Metrics::Impl {
                                             .Help("Time that page service requests waited for WAL")
                                             .Register(*registry)
                                             .Add({}, kLatencyBuckets);
-  prometheus::Counter& pages = prometheus::BuildCounter()
-                                   .Name("pageserver_get_pages_total")
-                                   .Help("Pages requested")
-                                   .Register(*registry)
-                                   .Add({});
-  prometheus::Family<prometheus::Counter>& failed_pages = prometheus::BuildCounter()
-                                                         .Name("pageserver_get_pages_refused_total")
-                                                         .Help("Requested pages that could not be served, by reason")
-                                                         .Register(*registry);
+  prometheus::Counter& pages =
+      prometheus::BuildCounter().Name("pageserver_get_pages_total").Help("Pages requested").Register(*registry).Add({});
+  prometheus::Family<prometheus::Counter>& failed_pages =
+      prometheus::BuildCounter()
+          .Name("pageserver_get_pages_refused_total")
+          .Help("Requested pages that could not be served, by reason")
+          .Register(*registry);
   prometheus::Counter& failed_by_redo = failed_pages.Add({{"reason", "redo"}});
   prometheus::Counter& failed_otherwise = failed_pages.Add({{"reason", "other"}});
   prometheus::Counter& redo_checked = prometheus::BuildCounter()

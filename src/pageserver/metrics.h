@@ -15,11 +15,10 @@
 #include <string_view>
 #include <vector>
 
-
 namespace prometheus {
 class Registry;
 struct MetricFamily;
-}
+}  // namespace prometheus
 
 namespace helium::pageserver {
 

@@ -24,7 +24,8 @@ PasswordThrottle::Attempt key_of(const PasswordThrottle::Attempt& attempt) {
 }  // namespace
 
 bool is_loopback(const wire::IpAddress& address) {
-  return is_v4(address) ? address[12] == 127 : address == wire::IpAddress{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1};
+  return is_v4(address) ? address[12] == 127
+                        : address == wire::IpAddress{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1};
 }
 
 PendingAuthLimiter::Slot::Slot(PendingAuthLimiter& limiter, const wire::IpAddress& address, std::function<void()> evict)
@@ -52,7 +53,8 @@ void PendingAuthLimiter::remove(wire::IpAddress network, uint64_t id) {
   if (connections_[network].empty()) connections_.erase(network);
 }
 
-RoleLookupLimiter::Slot::Slot(RoleLookupLimiter& limiter, std::string endpoint) : limiter_(limiter), endpoint_(std::move(endpoint)) {
+RoleLookupLimiter::Slot::Slot(RoleLookupLimiter& limiter, std::string endpoint)
+    : limiter_(limiter), endpoint_(std::move(endpoint)) {
   const MutexLock lock(limiter_.mutex_);
   exceeds_limit_ = ++limiter_.counts_[endpoint_] > limiter_.per_endpoint_;
 }

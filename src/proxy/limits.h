@@ -19,8 +19,8 @@ struct Limits {
   uint32_t max_unauthenticated = 2000;  // connections that are not authenticated yet
   uint32_t sessions_per_endpoint = 10'000;
   uint32_t guesses_per_minute = 10;
-  uint32_t login_seconds = 15;  // timeout for the startup packet, and again for the password exchange
-  uint32_t wait_seconds = 30;   // how long a client waits for an endpoint to start or to have a free connection
+  uint32_t login_seconds = 15;     // timeout for the startup packet, and again for the password exchange
+  uint32_t wait_seconds = 30;      // how long a client waits for an endpoint to start or to have a free connection
   bool allows_superusers = false;  // roles that are superusers, or members of one, may log in
 };
 
@@ -84,8 +84,8 @@ class RoleLookupLimiter {
 // Counts wrong passwords, and decides when the next password may be checked. All counts are reset once a minute.
 //
 // A role is refused at an address that has sent `per_minute` wrong passwords for it. This never locks out other roles.
-// An address that tries many roles or endpoints is throttled instead. Its checks must then be kCheckInterval apart, except for
-// roles that it has authenticated as before. Memory is bounded by kEntriesMax.
+// An address that tries many roles or endpoints is throttled instead. Its checks must then be kCheckInterval apart,
+// except for roles that it has authenticated as before. Memory is bounded by kEntriesMax.
 class PasswordThrottle {
  public:
   using Time = std::chrono::steady_clock::time_point;
@@ -105,8 +105,8 @@ class PasswordThrottle {
   // Returns true if this address has reached the limit of wrong passwords for this role.
   bool is_locked_out(Time now, const Attempt& attempt);
   // Returns `now` if the password may be checked. Otherwise the caller must retry at the returned time. `since` is the
-  // time of the caller's first attempt. Each check is reserved for half of kCheckInterval for the caller that has waited
-  // longest.
+  // time of the caller's first attempt. Each check is reserved for half of kCheckInterval for the caller that has
+  // waited longest.
   Time reserve_check(Time now, const Attempt& attempt, Time since);
   void record_failure(Time now, const Attempt& attempt);
   void record_success(Time now, const Attempt& attempt);

@@ -44,7 +44,8 @@ TEST(PasswordThrottle, CountByAddressEndpointAndRoleForAMinute) {
 // Returns how many different role names one address gets checked in 59 seconds if it tries every 10 ms.
 uint64_t guesses_checked_in_a_minute(PasswordThrottle& throttle, bool varies_endpoint) {
   uint64_t checked = 0;
-  for (PasswordThrottle::Time now; now < PasswordThrottle::Time() + std::chrono::seconds(59); now += std::chrono::milliseconds(10)) {
+  for (PasswordThrottle::Time now; now < PasswordThrottle::Time() + std::chrono::seconds(59);
+       now += std::chrono::milliseconds(10)) {
     const std::string name = std::to_string(checked);
     const PasswordThrottle::Attempt attempt{ip("1::1"), varies_endpoint ? "ep-" + name : "ep-a", name};
     if (throttle.reserve_check(now, attempt, now) != now) continue;
@@ -63,7 +64,8 @@ TEST(PasswordThrottle, SprayingOverRolesOrEndpointsIsSlow) {
 TEST(PasswordThrottle, SprayingDelaysOnlyRolesThatTheAddressHasNotProved) {
   PasswordThrottle throttle(1);
   const PasswordThrottle::Time now;
-  const PasswordThrottle::Attempt ann{ip("1::1"), "ep-a", "ann"}, bob{ip("1::1"), "ep-a", "bob"}, eve{ip("1::1"), "ep-a", "eve"};
+  const PasswordThrottle::Attempt ann{ip("1::1"), "ep-a", "ann"}, bob{ip("1::1"), "ep-a", "bob"},
+      eve{ip("1::1"), "ep-a", "eve"};
   throttle.record_success(now, ann);
   for (const char* role : {"a", "b", "c"}) throttle.record_failure(now, {ip("1::1"), "ep-a", role});
   EXPECT_EQ(throttle.reserve_check(now, eve, now), now);
@@ -77,7 +79,8 @@ TEST(PasswordThrottle, SprayingDelaysOnlyRolesThatTheAddressHasNotProved) {
 
 TEST(PasswordThrottle, TheLongestWaiterIsCheckedNextUnlessItDisconnected) {
   PasswordThrottle throttle(1);
-  const PasswordThrottle::Time start, later = start + std::chrono::milliseconds(1), turn = start + PasswordThrottle::kCheckInterval;
+  const PasswordThrottle::Time start, later = start + std::chrono::milliseconds(1),
+                                      turn = start + PasswordThrottle::kCheckInterval;
   const PasswordThrottle::Attempt bob{ip("1::1"), "ep-a", "bob"}, eve{ip("1::1"), "ep-a", "eve"};
   for (const char* role : {"a", "b", "c"}) throttle.record_failure(start, {ip("1::1"), "ep-a", role});
   EXPECT_EQ(throttle.reserve_check(start, eve, start), start);
@@ -104,7 +107,8 @@ TEST(PasswordThrottle, MemoryIsBounded) {
 
 TEST(Limits, OnlyLoopbackIsLoopback) {
   for (const char* address : {"127.0.0.1", "127.9.9.9", "::1"}) EXPECT_TRUE(is_loopback(ip(address))) << address;
-  for (const char* address : {"10.0.0.127", "::", "1::ffff:127.0.0.1", "1::1"}) EXPECT_FALSE(is_loopback(ip(address))) << address;
+  for (const char* address : {"10.0.0.127", "::", "1::ffff:127.0.0.1", "1::1"})
+    EXPECT_FALSE(is_loopback(ip(address))) << address;
 }
 
 }  // namespace

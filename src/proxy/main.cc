@@ -38,11 +38,14 @@ int main(int argc, char** argv) {
   app.add_option("--listen-http", listen_http, "HOST:PORT on which to serve /metrics and /v1/status")->required();
   app.add_option("--cluster-id", cluster.id, "Cluster id. Processes of other clusters are refused");
   app.add_option("--cluster-folder", cluster.dir, "Cluster directory to report to other processes");
-  app.add_flag("--take-over", options.takes_over, "Take over the port of the running proxy, which exits when its sessions have ended");
-  app.add_flag("--allow-superusers", options.limits.allows_superusers, "Allow superusers and members of superuser roles to log in");
+  app.add_flag("--take-over", options.takes_over,
+               "Take over the port of the running proxy, which exits when its sessions have ended");
+  app.add_flag("--allow-superusers", options.limits.allows_superusers,
+               "Allow superusers and members of superuser roles to log in");
   app.add_option("--domain", options.domain, "Domain of the endpoints' host names (ID.DOMAIN)")->capture_default_str();
   CLI::Option* key = app.add_option("--tls-key", options.key, "Private key of the TLS certificate (PEM file)");
-  key->needs(app.add_option("--tls-cert", options.certificate, "TLS certificate for *.DOMAIN (PEM file). By default, the proxy's own CA issues one")
+  key->needs(app.add_option("--tls-cert", options.certificate,
+                            "TLS certificate for *.DOMAIN (PEM file). By default, the proxy's own CA issues one")
                  ->needs(key));
   const auto add_number_option = [&app](const std::string& name, uint32_t& value, const char* help) {
     std::string variable = "HELIUM_PROXY_" + name;
@@ -51,11 +54,16 @@ int main(int argc, char** argv) {
   };
   add_number_option("threads", options.threads, "Number of threads that serve clients");
   add_number_option("strangers", options.limits.max_unauthenticated, "Maximum number of unauthenticated connections");
-  add_number_option("sessions-per-endpoint", options.limits.sessions_per_endpoint, "Maximum number of sessions per endpoint, including clients that wait for it to start");
-  add_number_option("guesses-per-minute", options.limits.guesses_per_minute, "Maximum number of wrong passwords per minute from one address for one role");
-  add_number_option("login-seconds", options.limits.login_seconds, "Timeout for a client's startup packet, and again for its password exchange");
-  add_number_option("wait-seconds", options.limits.wait_seconds, "How long a client waits for its endpoint to start or to have a free connection slot");
-  add_number_option("drain-seconds", options.drain_seconds, "How long sessions may continue after a new proxy has taken over");
+  add_number_option("sessions-per-endpoint", options.limits.sessions_per_endpoint,
+                    "Maximum number of sessions per endpoint, including clients that wait for it to start");
+  add_number_option("guesses-per-minute", options.limits.guesses_per_minute,
+                    "Maximum number of wrong passwords per minute from one address for one role");
+  add_number_option("login-seconds", options.limits.login_seconds,
+                    "Timeout for a client's startup packet, and again for its password exchange");
+  add_number_option("wait-seconds", options.limits.wait_seconds,
+                    "How long a client waits for its endpoint to start or to have a free connection slot");
+  add_number_option("drain-seconds", options.drain_seconds,
+                    "How long sessions may continue after a new proxy has taken over");
   CLI11_PARSE(app, argc, argv);
   set_own_cluster(cluster);
   options.cluster = dir;

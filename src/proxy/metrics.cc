@@ -17,15 +17,19 @@ using prometheus::BuildCounter, prometheus::BuildGauge, prometheus::BuildHistogr
 
 Metrics::Metrics()
     : connections(family(BuildGauge(), *registry, "connections", "Open client connections").Add({})),
-      evictions(family(BuildCounter(), *registry, "evictions_total", "Unauthenticated connections closed because their limit was reached").Add({})),
-      wake_seconds(family(BuildHistogram(), *registry, "wake_seconds", "Time that the control plane took to wake an endpoint")
-                       .Add({}, std::vector<double>{0.025, 0.05, 0.1, 0.15, 0.25, 0.5, 1, 2.5, 10, 30})),
+      evictions(family(BuildCounter(), *registry, "evictions_total",
+                       "Unauthenticated connections closed because their limit was reached")
+                    .Add({})),
+      wake_seconds(
+          family(BuildHistogram(), *registry, "wake_seconds", "Time that the control plane took to wake an endpoint")
+              .Add({}, std::vector<double>{0.025, 0.05, 0.1, 0.15, 0.25, 0.5, 1, 2.5, 10, 30})),
       sessions_(family(BuildGauge(), *registry, "sessions", "Open sessions of authenticated clients")),
       logins_(family(BuildCounter(), *registry, "logins_total", "Logins that PostgreSQL accepted")),
       ingress_(family(BuildCounter(), *registry, "ingress_bytes_total", "Bytes received from clients after login")),
       egress_(family(BuildCounter(), *registry, "egress_bytes_total", "Bytes sent to clients after login")),
       refusals_(family(BuildCounter(), *registry, "refusals_total", "Connections refused with an error, by SQLSTATE")) {
-  for (const char* sqlstate : {kProtocolViolation, kNotAuthorized, kWrongPassword, kTooManyConnections, kCannotConnectNow, "other"})
+  for (const char* sqlstate :
+       {kProtocolViolation, kNotAuthorized, kWrongPassword, kTooManyConnections, kCannotConnectNow, "other"})
     refusals_.Add({{"sqlstate", sqlstate}});
 }
 
@@ -35,7 +39,8 @@ std::shared_ptr<Usage> Metrics::usage(const std::string& id, const wire::Route& 
   if (!usage) {
     const std::map<std::string, std::string> labels{
         {"project", route.project}, {"branch", route.branch}, {"endpoint", id}};
-    usage = std::make_shared<Usage>(Usage{sessions_.Add(labels), logins_.Add(labels), ingress_.Add(labels), egress_.Add(labels)});
+    usage = std::make_shared<Usage>(
+        Usage{sessions_.Add(labels), logins_.Add(labels), ingress_.Add(labels), egress_.Add(labels)});
   }
   return usage;
 }

@@ -43,7 +43,8 @@ Result<Bytes> load_or_create_secret(const std::filesystem::path& path) {
 // instead of replacing it, so that the predecessor stays reachable if the successor fails.
 Result<Listeners> open_listeners(const ProxyOptions& options, const Fd& dir) {
   Listeners listeners;
-  if (Result<Fd> predecessor = options.takes_over ? connect_in(dir, kHandoverSocket) : Fd(); predecessor && *predecessor) {
+  if (Result<Fd> predecessor = options.takes_over ? connect_in(dir, kHandoverSocket) : Fd();
+      predecessor && *predecessor) {
     listeners.predecessor = std::move(*predecessor);
     HELIUM_ASSIGN(listeners.clients, receive_listener(listeners.predecessor));
     HELIUM_ASSIGN(listeners.successors, receive_listener(listeners.predecessor));
@@ -69,7 +70,7 @@ Fd open_stop_signal_fd() {
 // Truncates the log when it is too large. The log cannot be rotated after root privileges are dropped, and
 // unauthenticated clients can make it grow, because each refusal is logged.
 void truncate_log_if_full() {
-  struct stat status {};
+  struct stat status{};
   if (std::getenv(kLogFileVariable) == nullptr || ::fstat(STDERR_FILENO, &status) != 0) return;
   if (static_cast<uint64_t>(status.st_size) < kLogFiles * kLogFileBytes || ::ftruncate(STDERR_FILENO, 0) != 0) return;
   log::info("truncated the log because it reached its size limit");
@@ -85,12 +86,14 @@ void run_on_detached_thread(asio::io_context& io) {
 // The main thread, which accepts clients and handles signals and the handover.
 class Proxy {
  public:
-  Proxy(const ProxyOptions& options, Shared& shared, Listeners& listeners) : options_(options), shared_(shared), listeners_(listeners) {}
+  Proxy(const ProxyOptions& options, Shared& shared, Listeners& listeners)
+      : options_(options), shared_(shared), listeners_(listeners) {}
 
   Status serve_http() {
     http_.emplace(shared_.metrics.registry);
     http_->set_status([this] {
-      return fmt::format(R"({{"status":"running","pid":{},"connections":{}}})", ::getpid(), shared_.metrics.connections.Value());
+      return fmt::format(R"({{"status":"running","pid":{},"connections":{}}})", ::getpid(),
+                         shared_.metrics.connections.Value());
     });
     return http_->start(options_.http_address);
   }
@@ -102,12 +105,15 @@ class Proxy {
     while (workers_.size() < options_.threads) run_on_detached_thread(workers_.emplace_back(shared_, hashing_).io);
     send_handover_message(listeners_.predecessor, kTakenMessage);
     notify_ready();
-    log::info("proxy started", {{"listen", to_string(options_.address)}, {"domain", options_.domain}, {"pid", ::getpid()}});
+    log::info("proxy started",
+              {{"listen", to_string(options_.address)}, {"domain", options_.domain}, {"pid", ::getpid()}});
     while (stop_reason_.empty()) {
       handle_events();
       truncate_log_if_full();
-      if (struct stat status {}; ::fstat(dir.get(), &status) == 0 && status.st_nlink == 0) stop_reason_ = "its directory was deleted";
-      if (!listeners_.clients && !has_predecessor_ && shared_.metrics.connections.Value() == 0) stop_reason_ = "all sessions have ended";
+      if (struct stat status{}; ::fstat(dir.get(), &status) == 0 && status.st_nlink == 0)
+        stop_reason_ = "its directory was deleted";
+      if (!listeners_.clients && !has_predecessor_ && shared_.metrics.connections.Value() == 0)
+        stop_reason_ = "all sessions have ended";
       if (Clock::now() > drain_deadline_) stop_reason_ = "the drain timeout expired";
       if (Clock::now() - swept_at_ < std::chrono::minutes(10)) continue;
       swept_at_ = Clock::now();
@@ -147,7 +153,8 @@ class Proxy {
     successor_ = accept_nonblocking(listeners_.successors);
     if (!successor_) return backoff_.failed("handover", fail_errno("accept", errno).error());
     http_.reset();
-    if (!send_listener(successor_, listeners_.clients) || !send_listener(successor_, listeners_.successors)) shutdown_socket(successor_);
+    if (!send_listener(successor_, listeners_.clients) || !send_listener(successor_, listeners_.successors))
+      shutdown_socket(successor_);
   }
 
   void handle_successor_message() {
@@ -156,7 +163,8 @@ class Proxy {
       successor_.reset();
       if (!listeners_.clients) return;
       log::info("the new proxy did not start, so this proxy keeps serving");
-      if (Status started = serve_http(); !started) log::error("could not restart the HTTP server for status and metrics", {{"error", started.error()}});
+      if (Status started = serve_http(); !started)
+        log::error("could not restart the HTTP server for status and metrics", {{"error", started.error()}});
     } else if (message == kTakenMessage) {
       listeners_.clients.reset();
       listeners_.successors.reset();
@@ -194,8 +202,8 @@ Status run_proxy(const ProxyOptions& options) {
   HELIUM_TRY(make_dirs(proxy_dir));
   HELIUM_ASSIGN(const Fd dir, open_file(proxy_dir, O_RDONLY | O_DIRECTORY));
   if (::fchmod(dir.get(), 0700) != 0) return fail_errno("restrict the permissions of " + proxy_dir.string(), errno);
-  HELIUM_ASSIGN(
-      Tls tls, options.certificate.empty() ? tls_from_own_ca(proxy_dir, options.domain) : tls_from_files(options.certificate, options.key));
+  HELIUM_ASSIGN(Tls tls, options.certificate.empty() ? tls_from_own_ca(proxy_dir, options.domain)
+                                                     : tls_from_files(options.certificate, options.key));
   HELIUM_ASSIGN(Bytes secret, load_or_create_secret(proxy_dir / "secret"));
   HELIUM_ASSIGN(Directory directory, Directory::open(options.cluster));
   HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());

@@ -177,11 +177,13 @@ TEST(Cluster, SecondProposerTakesOverAndTheFirstIsFencedAtOnce) {
 // Gets one safekeeper's vote for `term` and then disconnects, like a compute that dies during its election.
 Status take_one_vote(const Cluster& cluster, int n, uint64_t term) {
   const Timeout timeout = 5s;
-  HELIUM_ASSIGN(walclient::PgSocket socket, walclient::connect_wal_service(cluster.pg(n), cluster.id(), timeout, "test"));
+  HELIUM_ASSIGN(walclient::PgSocket socket,
+                walclient::connect_wal_service(cluster.pg(n), cluster.id(), timeout, "test"));
   HELIUM_TRY(walclient::start_copy(socket, "START_WAL_PUSH", timeout));
   const auto proposer = random_id<ProposerId>();
   const wire::ProposerMessage messages[] = {
-      wire::Greeting{.proposer = proposer, .timeline = cluster.id(), .pg_version = test::kPgVersion, .system_id = test::kSystemId},
+      wire::Greeting{
+          .proposer = proposer, .timeline = cluster.id(), .pg_version = test::kPgVersion, .system_id = test::kSystemId},
       wire::VoteRequest{.generation = 1, .term = term, .proposer = proposer}};
   for (const wire::ProposerMessage& message : messages) {
     HELIUM_TRY(socket.send_copy_data({wire::encode(message)}));
@@ -209,7 +211,9 @@ TEST(Cluster, VoteForAComputeThatDiesFencesNoProposer) {
   ASSERT_TRUE(commits());
   const Status voted = take_one_vote(cluster, 3, 9);
   ASSERT_TRUE(voted) << voted.error().message;
-  const auto is_left = [&] { return first.safekeepers().at(2).error.find("promised term 9, which no compute won") != std::string::npos; };
+  const auto is_left = [&] {
+    return first.safekeepers().at(2).error.find("promised term 9, which no compute won") != std::string::npos;
+  };
   EXPECT_TRUE(eventually(is_left)) << first.safekeepers().at(2).error;
   EXPECT_TRUE(commits());
   EXPECT_EQ(fenced_by, 0u);
@@ -222,7 +226,8 @@ TEST(Cluster, VoteForAComputeThatDiesFencesNoProposer) {
   EXPECT_EQ(elected->term, 10u);
   EXPECT_EQ(elected->start_lsn, maker.end());
   EXPECT_TRUE(eventually([&] { return fenced_by == 10; }));
-  EXPECT_TRUE(eventually([&] { return std::ranges::all_of(second.safekeepers(), [](const auto& each) { return each.connected; }); }));
+  EXPECT_TRUE(eventually(
+      [&] { return std::ranges::all_of(second.safekeepers(), [](const auto& each) { return each.connected; }); }));
 }
 
 TEST(Cluster, WalOnAMinorityIsCutOffByTheNextTerm) {
@@ -386,11 +391,13 @@ TEST(Cluster, WithoutAComputeMembersCatchUpFromPeersAndFindTheCommitThemselves) 
   const std::string body =
       fmt::format(R"({{"peer":"{}","log_term":1,"term_history":[{{"term":1,"lsn":"{}"}}],"upto_lsn":"{}"}})",
                   to_string(cluster.pg(1)), to_string(kStart), to_string(maker.end()));
-  const auto response = http::expect_ok(http::request(cluster.http(3), "POST", cluster.timeline_path() + "/catch_up", body));
+  const auto response =
+      http::expect_ok(http::request(cluster.http(3), "POST", cluster.timeline_path() + "/catch_up", body));
   ASSERT_TRUE(response.has_value()) << response.error().message;
   EXPECT_EQ(cluster.field(3, "flush_lsn"), to_string(maker.end()));
   // Safekeeper 3 can learn what is committed only from its peers' positions, received through the broker.
-  EXPECT_TRUE(eventually([&] { return cluster.field(3, "commit_lsn") == to_string(maker.end()); })) << cluster.status(3);
+  EXPECT_TRUE(eventually([&] { return cluster.field(3, "commit_lsn") == to_string(maker.end()); }))
+      << cluster.status(3);
 }
 
 // Returns true if all threads of the process are stopped. The signal takes a moment to reach the last one.
@@ -448,7 +455,8 @@ TEST(Cluster, LastWalOfADeadComputeBecomesCommitted) {
   cluster.kill(1, SIGCONT);
   cluster.kill(2, SIGCONT);
   for (int n : {1, 2}) {
-    EXPECT_TRUE(eventually([&] { return cluster.field(n, "commit_lsn") == to_string(maker.end()); })) << cluster.status(n);
+    EXPECT_TRUE(eventually([&] { return cluster.field(n, "commit_lsn") == to_string(maker.end()); }))
+        << cluster.status(n);
   }
 }
 

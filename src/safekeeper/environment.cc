@@ -20,7 +20,8 @@ Result<TermHistory> Environment::read_history_over_network(const HostPort& peer,
 }
 
 Status Environment::read_wal_over_network(const PeerWalRequest& request, const WalConsumer& consume) {
-  return walclient::read_wal(request.peer, request.id, request.term, request.start, request.end, kPeerStallTimeout, consume);
+  return walclient::read_wal(request.peer, request.id, request.term, request.start, request.end, kPeerStallTimeout,
+                             consume);
 }
 
 }  // namespace helium::safekeeper

@@ -1,6 +1,6 @@
 // Environment bundles a timeline's external dependencies: disk, clock, object store and peers. Production uses the
-// operating system and the network. The simulation (src/safekeeper/sim) uses a disk that loses unsynced data, a clock that jumps,
-// and a lossy network.
+// operating system and the network. The simulation (src/safekeeper/sim) uses a disk that loses unsynced data, a clock
+// that jumps, and a lossy network.
 
 #pragma once
 
@@ -34,7 +34,8 @@ struct Environment {
     Lsn start, end;
   };
   using WalConsumer = std::function<Status(Lsn start, ByteView bytes)>;
-  std::function<Status(const PeerWalRequest& request, const WalConsumer& consume)> read_peer_wal = read_wal_over_network;
+  std::function<Status(const PeerWalRequest& request, const WalConsumer& consume)> read_peer_wal =
+      read_wal_over_network;
 
   // Fetches the committed part of a peer's term history. May block for seconds.
   std::function<Result<TermHistory>(const HostPort& peer, const TenantTimelineId& id, Lsn at)> read_peer_history =

@@ -41,20 +41,28 @@ Result<Arguments> parse_arguments(int argc, char** argv, int& help_exit_code) {
   app.add_option("--id", arguments.id, "Id of this safekeeper, 1 or higher. An id must never be reused")->required();
   app.add_option("--datadir", arguments.datadir, "Data directory. It is created if it is missing")->required();
   app.add_option("--listen-pg", pg, "HOST:PORT to listen on for the PostgreSQL protocol")->capture_default_str();
-  app.add_option("--listen-http", http, "HOST:PORT to listen on for the management API and metrics")->capture_default_str();
-  app.add_option("--advertise-pg", advertised_pg, "HOST:PORT that other processes connect to, if it differs from --listen-pg");
-  app.add_option("--advertise-http", advertised_http, "HOST:PORT that other processes connect to, if it differs from --listen-http");
-  app.add_option("--broker", broker, "HOST:PORT of the storage broker. Without it, safekeepers do not exchange their WAL positions");
-  app.add_option("--object-store", arguments.object_store.text,
-                 "Directory or s3://BUCKET/PREFIX to upload finished WAL segments to. Without it, all WAL stays in --datadir forever");
+  app.add_option("--listen-http", http, "HOST:PORT to listen on for the management API and metrics")
+      ->capture_default_str();
+  app.add_option("--advertise-pg", advertised_pg,
+                 "HOST:PORT that other processes connect to, if it differs from --listen-pg");
+  app.add_option("--advertise-http", advertised_http,
+                 "HOST:PORT that other processes connect to, if it differs from --listen-http");
+  app.add_option("--broker", broker,
+                 "HOST:PORT of the storage broker. Without it, safekeepers do not exchange their WAL positions");
+  app.add_option(
+      "--object-store", arguments.object_store.text,
+      "Directory or s3://BUCKET/PREFIX to upload finished WAL segments to. Without it, all WAL stays in --datadir forever");
   add_s3_options(app, arguments.object_store.s3);
   app.add_option("--keep-wal-mb", arguments.keep_wal_mb,
-                 "Maximum megabytes of uploaded WAL to keep in --datadir for lagging readers")->capture_default_str();
-  app.add_option("--evict-idle-after", arguments.evict_idle_after,
-                 "Seconds after which an idle timeline is unloaded from memory. With --object-store, its local WAL is removed too")
+                 "Maximum megabytes of uploaded WAL to keep in --datadir for lagging readers")
+      ->capture_default_str();
+  app.add_option(
+         "--evict-idle-after", arguments.evict_idle_after,
+         "Seconds after which an idle timeline is unloaded from memory. With --object-store, its local WAL is removed too")
       ->capture_default_str();
   app.add_option("--credentials", arguments.credentials, auth::kCredentialsHelp);
-  app.add_option("--cluster-id", arguments.cluster.id, "Id of the cluster. Connections from processes of other clusters are refused");
+  app.add_option("--cluster-id", arguments.cluster.id,
+                 "Id of the cluster. Connections from processes of other clusters are refused");
   app.add_option("--cluster-folder", arguments.cluster.dir, "Directory of the cluster, used only in error messages");
   help_exit_code = -1;
   try {
@@ -89,7 +97,9 @@ Status run(const Arguments& arguments) {
   Environment environment;
   if (auth::is_enabled()) environment.term_step = wire::kTermMax;
   if (!arguments.object_store.text.empty()) {
-    const auto on_unavailable = [](const Error& error) { log::warn("the object store is unavailable, keeping WAL on the local disk", {{"error", error}}); };
+    const auto on_unavailable = [](const Error& error) {
+      log::warn("the object store is unavailable, keeping WAL on the local disk", {{"error", error}});
+    };
     HELIUM_ASSIGN(environment.store, open_store(arguments.object_store, on_unavailable));
   }
   std::error_code error;

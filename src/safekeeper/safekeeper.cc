@@ -111,8 +111,7 @@ Status Safekeeper::recover_tenant(const std::filesystem::path& dir, TenantId ten
       remove_files(id);
       continue;
     }
-    Result<std::shared_ptr<Timeline>> opened =
-        Timeline::load(options_.environment, dir / name, options_.id, metrics_);
+    Result<std::shared_ptr<Timeline>> opened = Timeline::load(options_.environment, dir / name, options_.id, metrics_);
     const MutexLock lock(mutex_);
     if (opened) {
       register_timeline(*opened);
@@ -142,8 +141,10 @@ Status Safekeeper::clean_up_creations(const std::filesystem::path& dir, TenantId
     if (!timeline_id) continue;
     const TenantTimelineId id{tenant, *timeline_id};
     const Result<Bytes> control = disk.read_all(timeline_dir(id) / kControlFileName);
-    if (!control && control.error().code == ErrorCode::kNotFound) HELIUM_TRY(undo_creation(id));
-    else HELIUM_TRY(remove_creation_marker(id));
+    if (!control && control.error().code == ErrorCode::kNotFound)
+      HELIUM_TRY(undo_creation(id));
+    else
+      HELIUM_TRY(remove_creation_marker(id));
   }
   return {};
 }
@@ -200,12 +201,12 @@ std::filesystem::path Safekeeper::creation_marker_path(const TenantTimelineId& i
 
 void Safekeeper::register_timeline(const std::shared_ptr<Timeline>& timeline) {
   timeline->listeners().set_hooks({.on_housekeeping_needed =
-                           [this] {
-                             const MutexLock lock(work_mutex_);
-                             housekeeping_requested_ = true;
-                             work_cv_.notify_all();
-                           },
-                       .on_progress = [this, id = timeline->id()] { schedule_publish(id); }});
+                                       [this] {
+                                         const MutexLock lock(work_mutex_);
+                                         housekeeping_requested_ = true;
+                                         work_cv_.notify_all();
+                                       },
+                                   .on_progress = [this, id = timeline->id()] { schedule_publish(id); }});
   timelines_[timeline->id()] = {.timeline = timeline, .load_error = {}};
 }
 
@@ -214,8 +215,9 @@ Status Safekeeper::create_timeline(const ControlFile& initial) {
   {
     MutexLock lock(mutex_);
     if (options_.environment.disk->exists(tombstone_path(id))) {
-      return fail(ErrorCode::kExists, fmt::format("timeline {} was deleted on this safekeeper, and its id cannot be reused",
-                                                  to_string(id)));
+      return fail(
+          ErrorCode::kExists,
+          fmt::format("timeline {} was deleted on this safekeeper, and its id cannot be reused", to_string(id)));
     }
     if (const auto found = timelines_.find(id); found != timelines_.end()) {
       if (!found->second.timeline) return fail(found->second.load_error);
@@ -223,8 +225,10 @@ Status Safekeeper::create_timeline(const ControlFile& initial) {
         // A killed process may have created it without a sync.
         return options_.environment.disk->sync_dir(timeline_dir(id));
       }
-      return fail(ErrorCode::kExists, fmt::format("timeline {} already exists with a different start_lsn, PostgreSQL version or system identifier",
-                                                  to_string(id)));
+      return fail(
+          ErrorCode::kExists,
+          fmt::format("timeline {} already exists with a different start_lsn, PostgreSQL version or system identifier",
+                      to_string(id)));
     }
     if (!being_created_.insert(id).second) {
       return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is being created", to_string(id)),
@@ -291,7 +295,8 @@ Result<std::shared_ptr<Timeline>> Safekeeper::timeline(const TenantTimelineId& i
     const MutexLock lock(mutex_);
     const auto found = timelines_.find(id);
     if (found == timelines_.end()) {
-      return fail(ErrorCode::kNotFound, fmt::format("timeline {} does not exist on safekeeper {}", to_string(id), options_.id));
+      return fail(ErrorCode::kNotFound,
+                  fmt::format("timeline {} does not exist on safekeeper {}", to_string(id), options_.id));
     }
     if (!found->second.timeline) return fail(found->second.load_error);
     timeline = found->second.timeline;
@@ -334,11 +339,11 @@ void Safekeeper::start(const HostPort& wal_address, const HostPort& http_address
       if (!listing.timeline || !listing.timeline->recovered()) continue;
       const TimelineView view = listing.timeline->view();
       positions.push_back({.id = listing.id,
-                     .term = view.term,
-                     .flush_lsn = view.flush_lsn,
-                     .commit_lsn = view.commit_lsn,
-                     .backup_lsn = view.backup_lsn,
-                     .local_start_lsn = view.local_start_lsn});
+                           .term = view.term,
+                           .flush_lsn = view.flush_lsn,
+                           .commit_lsn = view.commit_lsn,
+                           .backup_lsn = view.backup_lsn,
+                           .local_start_lsn = view.local_start_lsn});
     }
     return positions;
   });
@@ -361,12 +366,12 @@ void Safekeeper::on_broker_message(const broker::TimelineProgress& progress) {
   const std::shared_ptr<Timeline> timeline = find(progress.id);
   if (!timeline || !timeline->recovered()) return;
   timeline->on_peer_progress({.safekeeper_id = progress.safekeeper_id,
-                     .generation = progress.generation,
-                     .filling = progress.filling,
-                     .term = progress.term,
-                     .log_term = progress.log_term,
-                     .flush_lsn = progress.flush_lsn,
-                     .commit_lsn = progress.commit_lsn});
+                              .generation = progress.generation,
+                              .filling = progress.filling,
+                              .term = progress.term,
+                              .log_term = progress.log_term,
+                              .flush_lsn = progress.flush_lsn,
+                              .commit_lsn = progress.commit_lsn});
   timeline->advance_backup_lsn(progress.backup_lsn);
   timeline->advance_remote_consistent_lsn(progress.remote_consistent_lsn);
 }
@@ -375,7 +380,8 @@ Offloader::PeerSilence Safekeeper::peer_silence() const {
   const auto now = options_.environment.time->now();
   Offloader::PeerSilence ages;
   const MutexLock lock(peer_contacts_mutex_);
-  for (const auto& [id, contact] : peer_contacts_) ages[id] = std::chrono::duration_cast<Age>(now - contact.received_at);
+  for (const auto& [id, contact] : peer_contacts_)
+    ages[id] = std::chrono::duration_cast<Age>(now - contact.received_at);
   return ages;
 }
 
@@ -419,8 +425,9 @@ void Safekeeper::publish_loop() {
   PublishThrottle throttle;
   MutexLock lock(work_mutex_);
   while (!stopping_) {
-    publish_cv_.wait_until(lock, last_full_round + kPublishAllInterval,
-                     [&]() REQUIRES(work_mutex_) { return stopping_ || !unpublished_.empty() || !throttle.is_idle(); });
+    publish_cv_.wait_until(lock, last_full_round + kPublishAllInterval, [&]() REQUIRES(work_mutex_) {
+      return stopping_ || !unpublished_.empty() || !throttle.is_idle();
+    });
     const std::set<TenantTimelineId> changed = throttle.next_round(std::exchange(unpublished_, {}));
     lock.unlock();
     const auto now = std::chrono::steady_clock::now();
@@ -430,12 +437,14 @@ void Safekeeper::publish_loop() {
       closed_batch = (closed_batch + 1) % kClosedTimelineBatches;
     }
     size_t index = 0;
-    for (const TimelineListing& listing : is_full_round || !changed.empty() ? timelines() : std::vector<TimelineListing>()) {
+    for (const TimelineListing& listing :
+         is_full_round || !changed.empty() ? timelines() : std::vector<TimelineListing>()) {
       ++index;
       if (!listing.timeline || !listing.timeline->recovered()) continue;
       // Closed timelines do not change, so they are published less often. The broker client resends them by itself
       // after a reconnect.
-      const bool due = is_full_round && (listing.timeline->wal().is_open() || index % kClosedTimelineBatches == closed_batch || index == 1);
+      const bool due = is_full_round && (listing.timeline->wal().is_open() ||
+                                         index % kClosedTimelineBatches == closed_batch || index == 1);
       if (due || changed.contains(listing.id)) publish(listing.id, *listing.timeline);
     }
     lock.lock();
@@ -463,7 +472,8 @@ void Safekeeper::publish(const TenantTimelineId& id, const Timeline& timeline) {
 void Safekeeper::housekeeping_loop() {
   MutexLock lock(work_mutex_);
   while (!stopping_) {
-    work_cv_.wait_for(lock, kHousekeepingInterval, [&]() REQUIRES(work_mutex_) { return stopping_ || housekeeping_requested_; });
+    work_cv_.wait_for(lock, kHousekeepingInterval,
+                      [&]() REQUIRES(work_mutex_) { return stopping_ || housekeeping_requested_; });
     housekeeping_requested_ = false;
     lock.unlock();
     Metrics::ResidencyStats residencies;
@@ -488,17 +498,16 @@ void Safekeeper::recovery_loop() {
     }
     if (!listing.timeline || listing.timeline->recovered()) continue;
     if (const auto recovered = timeline(listing.id); !recovered && recovered.error().code != ErrorCode::kCorrupt) {
-      log::warn("could not recover a timeline, will retry on first use", {{"timeline", to_string(listing.id)},
-                                                                       {"error", recovered.error()}});
+      log::warn("could not recover a timeline, will retry on first use",
+                {{"timeline", to_string(listing.id)}, {"error", recovered.error()}});
     }
   }
 }
 
 void Safekeeper::offload_loop() {
-  Offloader offloader({.safekeeper_id = options_.id,
-                       .keep_bytes = options_.keep_wal_bytes,
-                       .idle_after = options_.evict_idle_after},
-                      *options_.environment.time, metrics_);
+  Offloader offloader(
+      {.safekeeper_id = options_.id, .keep_bytes = options_.keep_wal_bytes, .idle_after = options_.evict_idle_after},
+      *options_.environment.time, metrics_);
   std::set<TenantTimelineId> previous_ids;
   bool has_more_work = false;
   MutexLock lock(work_mutex_);

@@ -40,8 +40,8 @@ class Safekeeper {
   struct Options {
     uint64_t id = 0;
     std::filesystem::path datadir;
-    std::optional<HostPort> broker;  // Without a broker, commit_lsn comes only from proposers.
-    Environment environment = {};  // If it has an object store, WAL is offloaded and trimmed.
+    std::optional<HostPort> broker;                   // Without a broker, commit_lsn comes only from proposers.
+    Environment environment = {};                     // If it has an object store, WAL is offloaded and trimmed.
     uint64_t keep_wal_bytes = 1024ull * 1024 * 1024;  // Maximum uploaded WAL that stays local for lagging readers.
     Age evict_idle_after{15 * 60 * 1000};
   };
@@ -66,7 +66,7 @@ class Safekeeper {
   struct TimelineListing {
     TenantTimelineId id;
     std::shared_ptr<Timeline> timeline;  // Null if the timeline is broken. It may not be recovered yet.
-    std::string error_text;                  // The reason if it is broken.
+    std::string error_text;              // The reason if it is broken.
   };
   std::vector<TimelineListing> timelines() const;
 
@@ -126,7 +126,8 @@ class Safekeeper {
     TimeSource::TimePoint received_at;
     std::string wal_address;
   };
-  std::map<uint64_t, PeerContact> peer_contacts_ GUARDED_BY(peer_contacts_mutex_);  // The last broker message from each other safekeeper.
+  std::map<uint64_t, PeerContact> peer_contacts_
+      GUARDED_BY(peer_contacts_mutex_);  // The last broker message from each other safekeeper.
 };
 
 }  // namespace helium::safekeeper

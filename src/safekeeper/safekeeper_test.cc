@@ -106,7 +106,8 @@ TEST_F(Starting, MissingControlFileIsReportedAndWalIsNotRemoved) {
     const auto found = safekeeper->timeline(control_.id);
     ASSERT_FALSE(found);
     EXPECT_NE(found.error().message.find(control.string()), std::string::npos) << found.error().message;
-    EXPECT_FALSE(safekeeper->create_timeline(control_)) << "the control file must never be recreated, because this member may have voted";
+    EXPECT_FALSE(safekeeper->create_timeline(control_))
+        << "the control file must never be recreated, because this member may have voted";
     EXPECT_EQ(all_files(), before);
     ControlFile other = control_;
     other.id.timeline = random_id<TimelineId>();

@@ -24,9 +24,15 @@ class Process {
  public:
   Process(const fs::path& dir, const std::vector<std::string>& more) : http_{"127.0.0.1", test::free_port()} {
     const auto begin = Clock::now();
-    std::vector<std::string> arguments{build_path("bin/safekeeper"), "--id", "1", "--datadir", (dir / "sk1").string(),
-                                       "--listen-pg", fmt::format("127.0.0.1:{}", test::free_port()),
-                                       "--listen-http", to_string(http_)};
+    std::vector<std::string> arguments{build_path("bin/safekeeper"),
+                                       "--id",
+                                       "1",
+                                       "--datadir",
+                                       (dir / "sk1").string(),
+                                       "--listen-pg",
+                                       fmt::format("127.0.0.1:{}", test::free_port()),
+                                       "--listen-http",
+                                       to_string(http_)};
     arguments.insert(arguments.end(), more.begin(), more.end());
     std::vector<char*> argv;
     for (std::string& argument : arguments) argv.push_back(argument.data());
@@ -77,7 +83,8 @@ ControlFile new_timeline(size_t history) {
   control.pg_version = test::kPgVersion;
   control.system_id = test::kSystemId;
   control.acceptor.membership.generation = 1;
-  control.acceptor.membership.members = {{1, "127.0.0.1", 5454, 7676}, {2, "127.0.0.1", 5455, 7677}, {3, "127.0.0.1", 5456, 7678}};
+  control.acceptor.membership.members = {
+      {1, "127.0.0.1", 5454, 7676}, {2, "127.0.0.1", 5455, 7677}, {3, "127.0.0.1", 5456, 7678}};
   for (uint64_t term = 1; term <= history; ++term) control.acceptor.history.push_back({term, test::kStart});
   control.acceptor.term = history;
   control.acceptor.start_lsn = control.acceptor.commit_lsn = test::kStart;
@@ -106,10 +113,12 @@ TEST(Scale, AThousandIdleTimelinesCostLittleMemoryAndNoReading) {
     const ProposerId proposer = random_id<ProposerId>();
     TermHistory history = control.acceptor.history;
     history.push_back({21, test::kStart});
-    ASSERT_TRUE((*timeline)->acceptor().on_elected({.generation = 1, .term = 21, .proposer = proposer, .history = history}));
+    ASSERT_TRUE(
+        (*timeline)->acceptor().on_elected({.generation = 1, .term = 21, .proposer = proposer, .history = history}));
     test::WalGenerator maker(test::kStart);
     const Bytes wal = maker.records(500'000, 5000);
-    ASSERT_TRUE((*timeline)->acceptor().append({.generation = 1, .term = 21, .start_lsn = test::kStart, .commit_lsn = maker.end(), .wal = wal}));
+    ASSERT_TRUE((*timeline)->acceptor().append(
+        {.generation = 1, .term = 21, .start_lsn = test::kStart, .commit_lsn = maker.end(), .wal = wal}));
     (*timeline)->acceptor().flush();
     if (i % 2 == 0) {
       ASSERT_TRUE((*timeline)->evictor().evict());
@@ -123,9 +132,10 @@ TEST(Scale, AThousandIdleTimelinesCostLittleMemoryAndNoReading) {
     EXPECT_EQ(process.metric("safekeeper_timelines"), kTimelines);
     EXPECT_EQ(process.metric("safekeeper_recoveries_total"), 0) << "WAL was read";
     EXPECT_FALSE(process.get("/v1/timeline").empty());
-    EXPECT_TRUE(test::eventually([&] {
-      return process.metric("safekeeper_timelines_by_residency{residency=\"evicted\"}") == kTimelines;
-    }, std::chrono::seconds(60))) << "those that were only closed follow";
+    EXPECT_TRUE(test::eventually(
+        [&] { return process.metric("safekeeper_timelines_by_residency{residency=\"evicted\"}") == kTimelines; },
+        std::chrono::seconds(60)))
+        << "those that were only closed follow";
     EXPECT_EQ(process.metric("safekeeper_recoveries_total"), 0) << "also for that";
     const size_t megabytes = process.resident_megabytes();
     std::printf("started in %.2f s, %zu MB\n", process.started_in, megabytes);

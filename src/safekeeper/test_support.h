@@ -137,10 +137,14 @@ class Cluster {
   void start(int n) {
     Node& node = nodes_.at(n - 1);
     std::vector<std::string> arguments{build_path("bin/safekeeper"),
-                                       "--id", std::to_string(n),
-                                       "--datadir", datadir(n).string(),
-                                       "--listen-pg", to_string(pg(n)),
-                                       "--listen-http", to_string(http(n))};
+                                       "--id",
+                                       std::to_string(n),
+                                       "--datadir",
+                                       datadir(n).string(),
+                                       "--listen-pg",
+                                       to_string(pg(n)),
+                                       "--listen-http",
+                                       to_string(http(n))};
     if (!broker_.empty()) arguments.insert(arguments.end(), {"--broker", broker_});
     std::vector<char*> argv;
     for (std::string& argument : arguments) argv.push_back(argument.data());

@@ -47,17 +47,19 @@ Status enable_auth(bool pgpass) {
                 "Tokens are sent only to this machine. Remove the advertised address first.");
   const Status stopped = stop_cluster(node::StopMode::kFast);
   if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
-  if (!stopped) print_progress("warning: {}", stopped.error().full_text());  // The cluster did stop, although not cleanly.
+  if (!stopped)
+    print_progress("warning: {}", stopped.error().full_text());  // The cluster did stop, although not cleanly.
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
-    if (!probe_authentication(cluster).empty()) return fail(ErrorCode::kExists,
-                        "the cluster was started while authentication was being enabled",
-                        "Run the command again.");
+    if (!probe_authentication(cluster).empty())
+      return fail(ErrorCode::kExists, "the cluster was started while authentication was being enabled",
+                  "Run the command again.");
     HELIUM_TRY(control::reclaim_registrations(cluster));
     config.auth = true;
     config.pgpass = pgpass;
     return state::create_keys(cluster);
   }));
-  print_line("Roles without a password can no longer log in. Plain PostgreSQL standbys need a token from 'helium auth token "
+  print_line(
+      "Roles without a password can no longer log in. Plain PostgreSQL standbys need a token from 'helium auth token "
       "--replica NAME'.");
   return was_running ? start_cluster(true) : Status();
 }
@@ -85,8 +87,10 @@ Status show_auth(bool as_json) {
     for (const auth::PublicKey& key : keys.state().trust.keys) key_ids.push_back(key.id());
     for (const auto& [name, digest] : keys.state().trust.replicas) replicas.push_back(name);
   }
-  nlohmann::json out{
-      {"auth", cluster.config.auth}, {"keys", key_ids}, {"replicas", replicas}, {"processes", nlohmann::json::object()}};
+  nlohmann::json out{{"auth", cluster.config.auth},
+                     {"keys", key_ids},
+                     {"replicas", replicas},
+                     {"processes", nlohmann::json::object()}};
   std::vector<std::vector<std::string>> rows;
   for (const AuthProbe& probe : probe_authentication(cluster)) {
     out["processes"][probe.name] = probe.describe();
@@ -95,11 +99,13 @@ Status show_auth(bool as_json) {
   if (as_json) {
     print_line("{}", out.dump(2));
   } else if (!cluster.config.auth) {
-    print_line("Authentication is off, so every user of this machine has full access. Run 'helium auth enable' to turn it "
+    print_line(
+        "Authentication is off, so every user of this machine has full access. Run 'helium auth enable' to turn it "
         "on.");
   } else {
     print_line("Authentication is on\nKey: {}{}\nReplicas: {}", state::join_names(key_ids),
-        key_ids.size() > 1 ? " (a key rotation was interrupted; run 'helium auth rotate' to finish it)" : "", state::join_names(replicas));
+               key_ids.size() > 1 ? " (a key rotation was interrupted; run 'helium auth rotate' to finish it)" : "",
+               state::join_names(replicas));
     if (!rows.empty()) fmt::print("{}", format_table({"PROCESS", "TO STRANGERS"}, rows));
   }
   return {};
@@ -124,7 +130,8 @@ Status make_replica_token(const std::string& name, const std::string& tenant_id,
   HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, branch_name));
   HELIUM_ASSIGN(auth::Keyring keys, state::open_keys(cluster));
   HELIUM_ASSIGN(const std::string token, keys.add_replica(name, {tenant->id, branch->id}));
-  print_progress("Use this password to read the WAL of branch '{}' from its safekeepers. It is shown only once:", branch_name);
+  print_progress("Use this password to read the WAL of branch '{}' from its safekeepers. It is shown only once:",
+                 branch_name);
   print_line("{}", token);
   return {};
 }
@@ -141,27 +148,36 @@ Status revoke_replica(const std::string& name) {
 void add_auth_commands(CommandLine& line) {
   static bool no_pgpass = false, as_json = false;
   static std::string replica, tenant_id, branch = "main";
-  CLI::App& group = *add_group(line.app, "auth", "Manage authentication: signing keys, tokens, and the password of "
-                                            "cloud_admin.");
+  CLI::App& group = *add_group(line.app, "auth",
+                               "Manage authentication: signing keys, tokens, and the password of "
+                               "cloud_admin.");
   add_action(line, group, "enable", "Turn on authentication. A running cluster is restarted.", [] {
     return enable_auth(!no_pgpass);
   })->add_flag("--no-pgpass", no_pgpass, "Do not write the password of cloud_admin to ~/.pgpass.");
-  add_action(line, group, "rotate", "Replace the signing key and the tokens of all processes, without a restart.", rotate_keys);
-  add_action(line, group, "status", "Show the signing keys, the replica tokens, and whether each process rejects "
-                                    "unauthenticated requests.", [] {
-    return show_auth(as_json);
-  })->add_flag("--json", as_json, "Print the output as JSON.");
+  add_action(line, group, "rotate", "Replace the signing key and the tokens of all processes, without a restart.",
+             rotate_keys);
+  add_action(line, group, "status",
+             "Show the signing keys, the replica tokens, and whether each process rejects "
+             "unauthenticated requests.",
+             [] { return show_auth(as_json); })
+      ->add_flag("--json", as_json, "Print the output as JSON.");
   add_action(line, group, "password", "Print the password of the superuser cloud_admin.", show_password);
-  CLI::App* token =
-      add_action(line, group, "token", "Print the token for the daemons' HTTP APIs (Authorization: Bearer), or "
-                                       "create a token for an external replica.",
-                 [] { return replica.empty() ? show_control_token() : make_replica_token(replica, tenant_id, branch); });
-  CLI::Option* replica_option = not_empty(token->add_option("--replica", replica, "Create a token with this name, with which a plain PostgreSQL standby "
-                                            "or pg_receivewal can read WAL."));
-  token->add_option("--branch-name", branch, "Name of the branch whose WAL the replica may read.")->capture_default_str()->needs(replica_option);
+  CLI::App* token = add_action(
+      line, group, "token",
+      "Print the token for the daemons' HTTP APIs (Authorization: Bearer), or "
+      "create a token for an external replica.",
+      [] { return replica.empty() ? show_control_token() : make_replica_token(replica, tenant_id, branch); });
+  CLI::Option* replica_option =
+      not_empty(token->add_option("--replica", replica,
+                                  "Create a token with this name, with which a plain PostgreSQL standby "
+                                  "or pg_receivewal can read WAL."));
+  token->add_option("--branch-name", branch, "Name of the branch whose WAL the replica may read.")
+      ->capture_default_str()
+      ->needs(replica_option);
   add_tenant_id_option(token, tenant_id);
   token->get_option("--tenant-id")->needs(replica_option);
-  add_action(line, group, "revoke", "Revoke a replica's token and close its connections.", [] { return revoke_replica(replica); })
+  add_action(line, group, "revoke", "Revoke a replica's token and close its connections.",
+             [] { return revoke_replica(replica); })
       ->add_option("replica", replica, "Name of the replica, as given to 'helium auth token --replica'.")
       ->required();
 }

@@ -30,19 +30,20 @@ constexpr Timeout kImmediateStopTimeout = std::chrono::seconds(10);
 // init.
 Status check_init_directory(const state::Cluster& cluster) {
   if (cluster.exists()) {
-    return fail(ErrorCode::kExists,
-                fmt::format("a cluster already exists in '{}'", cluster.display_path()),
+    return fail(ErrorCode::kExists, fmt::format("a cluster already exists in '{}'", cluster.display_path()),
                 "Nothing was changed. Run 'helium start' to start it, or remove the directory to create a new "
                 "cluster.");
   }
   std::error_code error;
   for (fs::directory_iterator entry(cluster.dir(), error), end; !error && entry != end; entry.increment(error)) {
     const std::string name = entry->path().filename();
-    const bool is_init_leftover = name == "safekeepers" || name == "object_store" || name == "endpoints" || name == "lock" || name == "config.json.tmp" ||
-                         name == "keys" || name.starts_with("pageserver_") || name.starts_with("control.db");
+    const bool is_init_leftover = name == "safekeepers" || name == "object_store" || name == "endpoints" ||
+                                  name == "lock" || name == "config.json.tmp" || name == "keys" ||
+                                  name.starts_with("pageserver_") || name.starts_with("control.db");
     if (!is_init_leftover) {
       return fail(ErrorCode::kExists,
-                  fmt::format("directory '{}' is not empty (it contains '{}') and is not a cluster", cluster.display_path(), name),
+                  fmt::format("directory '{}' is not empty (it contains '{}') and is not a cluster",
+                              cluster.display_path(), name),
                   "Set HELIUM_REPO_DIR to another directory.");
     }
   }
@@ -55,7 +56,8 @@ Status prepare_object_store(state::ClusterConfig& config) {
   for (std::string* file : {&config.s3.keys_file, &config.s3.ca_file, &config.proxy.tls_cert, &config.proxy.tls_key}) {
     if (!file->empty()) *file = fs::absolute(*file).lexically_normal();
   }
-  if (const StoreLocation location{config.object_store, config.s3}; !location.is_directory() || config.s3 != S3Access()) {
+  if (const StoreLocation location{config.object_store, config.s3};
+      !location.is_directory() || config.s3 != S3Access()) {
     HELIUM_TRY(open_store(location));
     return {};
   }
@@ -80,8 +82,10 @@ void warn_of_taken_ports(const state::Cluster& cluster) {
   for (const node::Daemon& daemon : node::storage_daemons(cluster)) {
     for (const auto& [address, purpose] : daemon.ports) {
       if (process::is_port_free(address)) continue;
-      print_progress("note: port {} for {} is taken by {}, so this cluster cannot start. Stop that program, or remove '{}' and "
-           "choose other ports (see 'helium init --help').", address.port, purpose, process::describe(process::find_port_user(address.port)), cluster.display_path());
+      print_progress(
+          "note: port {} for {} is taken by {}, so this cluster cannot start. Stop that program, or remove '{}' and "
+          "choose other ports (see 'helium init --help').",
+          address.port, purpose, process::describe(process::find_port_user(address.port)), cluster.display_path());
       return;
     }
   }
@@ -98,12 +102,16 @@ Status move_taken_broker_ports(state::Cluster& cluster) {
   }
   const auto move = [&](uint16_t& port, uint16_t default_port, const char* what) -> Status {
     if (port != default_port) return {};
-    const Status port_status = process::wait_for_port({config.host, port}, what, node::broker_daemon(cluster).port_conflict_hint);
+    const Status port_status =
+        process::wait_for_port({config.host, port}, what, node::broker_daemon(cluster).port_conflict_hint);
     if (port_status) return {};
     // Another cluster uses the port.
-    if (const std::optional<process::PortUser> user = process::find_port_user(port); user && !user->dir.empty()) return port_status;
+    if (const std::optional<process::PortUser> user = process::find_port_user(port); user && !user->dir.empty())
+      return port_status;
     uint16_t candidate = port;
-    while (candidate < UINT16_MAX && (state::port_owner(config, candidate) || !process::is_port_free({config.host, candidate}))) ++candidate;
+    while (candidate < UINT16_MAX &&
+           (state::port_owner(config, candidate) || !process::is_port_free({config.host, candidate})))
+      ++candidate;
     print_line("{}; using port {} instead", port_status.error().message, candidate);
     port = candidate;
     return cluster.store();
@@ -120,41 +128,38 @@ Status init_cluster(InitOptions options) {
 
   state::ClusterConfig& config = options.config;
   if (options.safekeeper_count == 0 || options.safekeeper_count > 9) {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("invalid value {} for --num-safekeepers", options.safekeeper_count),
+    return fail(ErrorCode::kInvalid, fmt::format("invalid value {} for --num-safekeepers", options.safekeeper_count),
                 "Choose a number from 1 to 9. An odd number is best.");
   }
   const uint32_t last = options.safekeeper_count - 1;
   if (options.safekeeper_port + last > UINT16_MAX || options.safekeeper_http_port + last > UINT16_MAX) {
-    return fail(ErrorCode::kInvalid,
-                "the ports of the safekeepers would exceed 65535",
-                "Choose lower ports.");
+    return fail(ErrorCode::kInvalid, "the ports of the safekeepers would exceed 65535", "Choose lower ports.");
   }
   config.pageservers.clear();
   config.last_pageserver_id = 0;
   for (uint64_t i = 0; i < options.pageserver_count; ++i) {
     state::PageserverConfig pageserver = options.pageserver;
     if (std::max(pageserver.port, pageserver.http_port) + i > UINT16_MAX)
-      return fail(ErrorCode::kInvalid,
-                  "the ports of the pageservers would exceed 65535",
-                  "Choose lower ports.");
+      return fail(ErrorCode::kInvalid, "the ports of the pageservers would exceed 65535", "Choose lower ports.");
     pageserver.port += i;
     pageserver.http_port += i;
     HELIUM_TRY(config.add_pageserver(std::move(pageserver)));
   }
-  config.safekeepers = state::make_safekeepers(options.safekeeper_count, options.safekeeper_port, options.safekeeper_http_port);
+  config.safekeepers =
+      state::make_safekeepers(options.safekeeper_count, options.safekeeper_port, options.safekeeper_http_port);
   HELIUM_TRY(state::check_ports_differ(config));
   if (!config.pg_distrib_dir.empty()) config.pg_distrib_dir = fs::absolute(config.pg_distrib_dir).lexically_normal();
   HELIUM_TRY(prepare_object_store(config));
   if (installed_pg_versions(config.pg_distrib_dir).empty()) {
-    HELIUM_ASSIGN([[maybe_unused]] const fs::path bin, find_pg_bin_dir(config.pg_distrib_dir, state::kDefaultPgVersion));
+    HELIUM_ASSIGN([[maybe_unused]] const fs::path bin,
+                  find_pg_bin_dir(config.pg_distrib_dir, state::kDefaultPgVersion));
   }
 
   config.cluster_id = state::new_cluster_id();
   cluster.config = std::move(config);
   for (const state::PageserverConfig& pageserver : cluster.config.pageservers) {
-    print_line("Initializing pageserver node {} at '{}' in \"{}\".", pageserver.id, to_string(HostPort{cluster.config.host, pageserver.port}),
-        cluster.display_path());
+    print_line("Initializing pageserver node {} at '{}' in \"{}\".", pageserver.id,
+               to_string(HostPort{cluster.config.host, pageserver.port}), cluster.display_path());
     HELIUM_TRY(make_dirs(cluster.pageserver_files(pageserver.id).dir));
   }
   for (const state::SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
@@ -188,16 +193,19 @@ Status start_cluster(bool with_endpoints) {
   keep_first_error(first_error, control::finish_migrations(cluster));
   keep_first_error(first_error, clients::finish_all_creations(cluster));
   for (const auto& [id, problem] : clients::find_tenant_problems(cluster.config)) {
-    if (problem.state != "detached") print_progress("tenant {} is {}: {}", to_string(id), problem.state, problem.reason);
+    if (problem.state != "detached")
+      print_progress("tenant {} is {}: {}", to_string(id), problem.state, problem.reason);
   }
   clean_up_abandoned_imports(cluster);
-  for (const std::string& message : clients::find_unmatched_timelines(cluster.config)) print_progress("warning: {}", message);
+  for (const std::string& message : clients::find_unmatched_timelines(cluster.config))
+    print_progress("warning: {}", message);
   if (!with_endpoints) return first_error;
   keep_first_error(first_error, start_front(cluster));
   std::vector<std::string> autostart_names;
   for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
     // Skip endpoints that may not start, and auto-suspending ones, which the next client wakes.
-    if (endpoint.api_settings.effective_suspend_timeout_seconds() > 0 || !control::check_may_start(cluster, endpoint)) continue;
+    if (endpoint.api_settings.effective_suspend_timeout_seconds() > 0 || !control::check_may_start(cluster, endpoint))
+      continue;
     if (endpoint.autostart && !control::find_compute(cluster, endpoint)) autostart_names.push_back(endpoint.name);
   }
   keep_first_error(first_error, control::start_endpoints(cluster, autostart_names));
@@ -217,7 +225,8 @@ Status stop_cluster(node::StopMode mode) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   const std::vector<control::Endpoint> endpoints = control::load_endpoints(cluster);
   const std::vector<control::Endpoint> running = control::running_among(cluster, endpoints);
-  Status computes = control::stop_computes(cluster, endpoints, mode, mode == node::StopMode::kFast ? kFastStopTimeout : kImmediateStopTimeout);
+  Status computes = control::stop_computes(cluster, endpoints, mode,
+                                           mode == node::StopMode::kFast ? kFastStopTimeout : kImmediateStopTimeout);
   if (!computes && mode == node::StopMode::kFast) {
     // Without a majority of safekeepers, a compute cannot write its final WAL record. It is safe to stop without it.
     print_line("{}", computes.error().full_text());

@@ -17,7 +17,8 @@
 namespace helium::cli {
 
 struct InitOptions {
-  state::ClusterConfig config;  // Ports and PostgreSQL distribution. The fields below define pageservers and safekeepers.
+  state::ClusterConfig
+      config;  // Ports and PostgreSQL distribution. The fields below define pageservers and safekeepers.
   uint64_t pageserver_count = 1;
   state::PageserverConfig pageserver;  // The first pageserver. The others use the following ports.
   uint64_t safekeeper_count = 3;
@@ -62,8 +63,8 @@ struct BranchOptions {
 Status branch_timeline(state::Cluster& cluster, const BranchOptions& options);
 // Records a branch with its ancestor's roles in control.db, then creates it in storage. The caller must hold the
 // cluster lock.
-Status add_branch(state::Cluster& cluster, const TenantTimelineId& id, const std::string& name, const clients::BranchPoint& point,
-                  std::optional<TimelineId> replaced = std::nullopt);
+Status add_branch(state::Cluster& cluster, const TenantTimelineId& id, const std::string& name,
+                  const clients::BranchPoint& point, std::optional<TimelineId> replaced = std::nullopt);
 Status list_timelines(const std::string& tenant_id, bool as_json);
 Status rebuild_timeline(const std::string& branch_name, const std::string& tenant_id);
 
@@ -108,7 +109,7 @@ struct EndpointCreateOptions {
   std::optional<int> pg_version;  // If unset, the version of the branch.
   std::optional<uint16_t> pg_port;
   std::optional<uint16_t> http_port;
-  std::vector<std::string> settings;  // "name=value"
+  std::vector<std::string> settings;      // "name=value"
   std::vector<std::string> backpressure;  // "received=64MB:512MB"
   std::string cache_size;                 // "1GB", "auto"
   std::string temp_limit{};               // Same format as cache_size.

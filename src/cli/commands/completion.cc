@@ -59,20 +59,24 @@ void print_completions(const CLI::App& app, const std::string& typed) {
     if (command == &app) group = word;
     command = named.front();
   }
-  if (last.ends_with("-branch-name") || (group == "branch" && last == "--from")) return print_name_completions(NameKind::kBranches);
+  if (last.ends_with("-branch-name") || (group == "branch" && last == "--from"))
+    return print_name_completions(NameKind::kBranches);
   if (last == "--tenant-id") return print_name_completions(NameKind::kTenants);
   if (const CLI::Option* option = command->get_option_no_throw(last);
       last.starts_with('-') && option && option->get_expected_min() > 0)
     return;
-  for (const CLI::App* each : command->get_subcommands([](const CLI::App*) { return true; })) print_line("{}", each->get_name());
+  for (const CLI::App* each : command->get_subcommands([](const CLI::App*) { return true; }))
+    print_line("{}", each->get_name());
   bool takes_name = group == "psql";
-  for (const CLI::Option* option : command->get_options([](const CLI::Option* each) { return !each->get_group().empty(); })) {
+  for (const CLI::Option* option :
+       command->get_options([](const CLI::Option* each) { return !each->get_group().empty(); })) {
     takes_name |= option->get_positional() && command->get_name() != "create";
     for (const std::string& name : option->get_lnames()) print_line("--{}", name);
   }
   if (!takes_name) return;
   if (group == "endpoint" || group == "logs" || group == "verify") print_name_completions(NameKind::kEndpoints);
-  if (group == "timeline" || group == "psql" || group == "connection-string") print_name_completions(NameKind::kBranches);
+  if (group == "timeline" || group == "psql" || group == "connection-string")
+    print_name_completions(NameKind::kBranches);
   if (group == "tenant") print_name_completions(NameKind::kTenants);
 }
 
@@ -80,13 +84,18 @@ void print_completions(const CLI::App& app, const std::string& typed) {
 
 void add_completion_command(CommandLine& line) {
   static std::string shell, typed;
-  CLI::App* command = add_action(line, line.app, "completion",
-                                 "Print a shell completion script. For example, run 'source <(helium completion bash)'.", [&line] {
-                                   if (typed.empty()) print_line("{}", kCompletionScripts.at(shell));
-                                   else print_completions(line.app, typed);
-                                   return Status();
-                                 });
-  command->add_option("shell", shell, "Shell to print the script for.")->required()->check(CLI::IsMember({"bash", "zsh", "fish"}));
+  CLI::App* command =
+      add_action(line, line.app, "completion",
+                 "Print a shell completion script. For example, run 'source <(helium completion bash)'.", [&line] {
+                   if (typed.empty())
+                     print_line("{}", kCompletionScripts.at(shell));
+                   else
+                     print_completions(line.app, typed);
+                   return Status();
+                 });
+  command->add_option("shell", shell, "Shell to print the script for.")
+      ->required()
+      ->check(CLI::IsMember({"bash", "zsh", "fish"}));
   command->add_option("--after", typed)->group("");
 }
 

@@ -30,20 +30,22 @@ Result<control::Endpoint> endpoint_for(state::Cluster& cluster, const ConnectTar
   if ((!tenant || !(*tenant)->find_branch(target.name)) && target.tenant_id.empty()) {
     if (Result<control::Endpoint> named = control::load_endpoint(cluster, target.name)) return named;
     const auto& all = cluster.config.tenants;
-    const auto other = std::ranges::find_if(all, [&](const state::TenantConfig& each) { return each.find_branch(target.name) != nullptr; });
+    const auto other = std::ranges::find_if(
+        all, [&](const state::TenantConfig& each) { return each.find_branch(target.name) != nullptr; });
     if (tenant && other != all.end())
-      return fail(ErrorCode::kNotFound,
-                  fmt::format("branch '{}' does not belong to the default tenant", target.name),
+      return fail(ErrorCode::kNotFound, fmt::format("branch '{}' does not belong to the default tenant", target.name),
                   fmt::format("Add --tenant-id {}.", to_string(other->id)));
   }
   if (!tenant) return fail(tenant.error());
   const bool uses_default_branch = target.name.empty() && !(*tenant)->timelines.empty();
   HELIUM_ASSIGN(const state::TimelineConfig* branch,
-                clients::find_branch(**tenant, uses_default_branch ? control::default_branch(**tenant).branch_name : target.name));
+                clients::find_branch(
+                    **tenant, uses_default_branch ? control::default_branch(**tenant).branch_name : target.name));
   const std::vector<control::Endpoint> endpoints = control::endpoints_on(cluster, {(*tenant)->id, branch->id});
   if (const control::Endpoint* primary = control::primary_among(endpoints, branch->id)) return *primary;
   EndpointCreateOptions options;
-  const bool name_is_free = state::check_name("endpoint", branch->branch_name) && !control::load_endpoint(cluster, branch->branch_name);
+  const bool name_is_free =
+      state::check_name("endpoint", branch->branch_name) && !control::load_endpoint(cluster, branch->branch_name);
   options.name = name_is_free ? branch->branch_name : branch->branch.id;
   options.branch_name = branch->branch_name;
   options.tenant_id = to_string((*tenant)->id);
@@ -66,7 +68,8 @@ Result<control::Endpoint> running_endpoint_for(state::Cluster& cluster, const Co
 // Returns the port that the running compute listens on. `endpoint set` may have changed the stored port since the
 // start.
 uint16_t listening_port(const state::Cluster& cluster, const control::Endpoint& endpoint) {
-  const auto status = nlohmann::json::parse(control::fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
+  const auto status =
+      nlohmann::json::parse(control::fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
   return status.is_object() ? status.value("pg_port", endpoint.pg_port) : endpoint.pg_port;
 }
 
@@ -89,11 +92,12 @@ Status exec_psql(ConnectTarget target, std::vector<std::string> arguments) {
                 open_file(cluster.endpoint_files(endpoint.name).dir / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
   ::fcntl(sockets.get(), F_SETFD, 0);
   arguments.insert(arguments.begin(), {"psql", "-h", fmt::format("/proc/self/fd/{}", sockets.get()), "-p",
-                               std::to_string(listening_port(cluster, endpoint)), "-U", "cloud_admin"});
+                                       std::to_string(listening_port(cluster, endpoint)), "-U", "cloud_admin"});
   ::setenv("PGDATABASE", "postgres", 0);
   for (const char* variable : {"PGHOSTADDR", "PGSERVICE"}) ::unsetenv(variable);
   const char* user_options = std::getenv("PGOPTIONS");  // the operator's come last, and so take precedence
-  const std::string options = psql_session_options(arguments, endpoint.pg_version) + " " + (user_options ? user_options : "");
+  const std::string options =
+      psql_session_options(arguments, endpoint.pg_version) + " " + (user_options ? user_options : "");
   ::setenv("PGOPTIONS", options.c_str(), 1);
   std::signal(SIGPIPE, SIG_DFL);
   std::vector<char*> argv;
@@ -113,7 +117,8 @@ Status print_connection_string(const ConnectTarget& target, const std::string& d
     HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
     user += ":" + uri_part(keys.state().admin_password);
   }
-  print_line("postgresql://{}@{}:{}/{}", user, cluster.config.host, listening_port(cluster, endpoint), uri_part(database));
+  print_line("postgresql://{}@{}:{}/{}", user, cluster.config.host, listening_port(cluster, endpoint),
+             uri_part(database));
   return {};
 }
 
@@ -122,10 +127,10 @@ Status print_connection_string(const ConnectTarget& target, const std::string& d
 void add_connect_commands(CommandLine& line) {
   static ConnectTarget target;
   static std::string database = "postgres";
-  CLI::App* command =
-      add_action(line, line.app, "psql", "Run psql as cloud_admin on a branch. Creates and starts the branch's "
-                                         "endpoint if necessary.",
-                 [&line] { return exec_psql(target, line.app.get_subcommand("psql")->remaining()); });
+  CLI::App* command = add_action(line, line.app, "psql",
+                                 "Run psql as cloud_admin on a branch. Creates and starts the branch's "
+                                 "endpoint if necessary.",
+                                 [&line] { return exec_psql(target, line.app.get_subcommand("psql")->remaining()); });
   command->prefix_command()->footer("Full syntax: helium psql [--tenant-id ID] [BRANCH or ENDPOINT] [psql options]");
   add_tenant_id_option(command, target.tenant_id);
 
@@ -133,7 +138,8 @@ void add_connect_commands(CommandLine& line) {
                        "Print the connection URI of a branch, with the password of cloud_admin. Creates and starts "
                        "the branch's endpoint if necessary.",
                        [] { return print_connection_string(target, database); });
-  not_empty(command->add_option("branch", target.name, "Name of a branch or an endpoint. Default: the default branch."));
+  not_empty(
+      command->add_option("branch", target.name, "Name of a branch or an endpoint. Default: the default branch."));
   command->add_option("-d,--database", database, "Name of the database.")->capture_default_str();
   add_tenant_id_option(command, target.tenant_id);
 }

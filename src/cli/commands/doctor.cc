@@ -47,8 +47,8 @@ struct Findings {
 
 void diagnose_machine(const state::Cluster& cluster, Findings& findings) {
   constexpr uint64_t kLowFreeBytes = 1 << 30, kMinOpenFiles = 4096;
-  for (const char* program : {"storage_broker", "pageserver", "safekeeper", "compute_ctl", "libhelium_vfs.so", "helium_transfer",
-                              "helium_control", "helium_proxy"})
+  for (const char* program : {"storage_broker", "pageserver", "safekeeper", "compute_ctl", "libhelium_vfs.so",
+                              "helium_transfer", "helium_control", "helium_proxy"})
     findings.check(state::sibling_program(program));
   std::set<int> versions;
   for (const int version : installed_pg_versions(cluster.config.pg_distrib_dir)) versions.insert(version);
@@ -65,27 +65,35 @@ void diagnose_machine(const state::Cluster& cluster, Findings& findings) {
     findings.warning(fmt::format("the limit on open files is only {}. Raise it with 'ulimit -Hn'.", files.rlim_max));
   std::error_code error;
   const uint64_t free_bytes = fs::space(cluster.exists() ? cluster.dir() : ".", error).available;
-  if (const uint64_t reserve = cluster.exists() ? node::disk_reserve_at(cluster, cluster.dir()) : 0; free_bytes < reserve)
+  if (const uint64_t reserve = cluster.exists() ? node::disk_reserve_at(cluster, cluster.dir()) : 0;
+      free_bytes < reserve)
     findings.warning(fmt::format("only {} of disk space is free, which is less than the disk reserve of {}, so "
-                              "temporary files and caches cannot grow. Free some space, or lower disk_reserve_bytes "
-                              "in config.json.",
-                              format_size(free_bytes), format_size(reserve)));
+                                 "temporary files and caches cannot grow. Free some space, or lower disk_reserve_bytes "
+                                 "in config.json.",
+                                 format_size(free_bytes), format_size(reserve)));
   else if (free_bytes < kLowFreeBytes)
-    findings.warning(fmt::format("only {} of disk space is free. Commits wait when the disk is full.", format_size(free_bytes)));
-  else if (!error) findings.ok(fmt::format("{} of disk space is free", format_size(free_bytes)));
+    findings.warning(
+        fmt::format("only {} of disk space is free. Commits wait when the disk is full.", format_size(free_bytes)));
+  else if (!error)
+    findings.ok(fmt::format("{} of disk space is free", format_size(free_bytes)));
 }
 
 void diagnose_auth(const state::Cluster& cluster, Findings& findings) {
   if (!cluster.config.auth)
     return findings.warning("authentication is off, so every user of this machine has full access. Run 'helium auth "
-                         "enable'.");
+                            "enable'.");
   if (const Result<auth::Keyring> keys = state::open_keys(cluster); findings.check(keys)) {
-    if (keys->state().trust.keys.size() > 1) findings.warning("a key rotation was interrupted. Run 'helium auth rotate' to finish it.");
-    else findings.ok("authentication is on");
+    if (keys->state().trust.keys.size() > 1)
+      findings.warning("a key rotation was interrupted. Run 'helium auth rotate' to finish it.");
+    else
+      findings.ok("authentication is on");
   }
-  for (const fs::path& path : {cluster.dir(), state::keys_dir(cluster), cluster.config.pgpass ? state::pgpass_file() : ""}) {
+  for (const fs::path& path :
+       {cluster.dir(), state::keys_dir(cluster), cluster.config.pgpass ? state::pgpass_file() : ""}) {
     std::error_code stat_error;
-    if ((fs::status(path, stat_error).permissions() & (fs::perms::group_all | fs::perms::others_all)) != fs::perms::none && !stat_error)
+    if ((fs::status(path, stat_error).permissions() & (fs::perms::group_all | fs::perms::others_all)) !=
+            fs::perms::none &&
+        !stat_error)
       findings.problem(fmt::format("other users can access '{0}'. Run: chmod go-rwx '{0}'", path.string()));
   }
   for (const AuthProbe& probe : probe_authentication(cluster)) {
@@ -96,18 +104,21 @@ void diagnose_auth(const state::Cluster& cluster, Findings& findings) {
 void diagnose_daemon(const node::Daemon& daemon, Findings& findings) {
   if (const std::optional<pid_t> pid = node::find_daemon(daemon)) {
     if (!http::expect_ok(http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(5))))
-      return findings.problem(fmt::format("{} is running but does not respond. Check its log '{}'.", daemon.name, daemon.files.log_file.string()));
+      return findings.problem(fmt::format("{} is running but does not respond. Check its log '{}'.", daemon.name,
+                                          daemon.files.log_file.string()));
     std::error_code ignored;
     if (fs::read_symlink(fmt::format("/proc/{}/exe", *pid), ignored).string().ends_with(" (deleted)"))
       return findings.warning(daemon.name + " is running a program file that has since been replaced. Restart it.");
     return findings.ok(daemon.name + " is responding");
   }
-  if (node::has_crashed(daemon)) findings.problem(daemon.name + " exited unexpectedly. Check 'helium logs', then run 'helium start'.");
-  else findings.warning(daemon.name + " is stopped. Run 'helium start'.");
+  if (node::has_crashed(daemon))
+    findings.problem(daemon.name + " exited unexpectedly. Check 'helium logs', then run 'helium start'.");
+  else
+    findings.warning(daemon.name + " is stopped. Run 'helium start'.");
   for (const auto& [address, purpose] : daemon.ports) {
     if (process::is_port_free(address)) continue;
-    findings.problem(fmt::format("port {} for {} is taken by {}. {}", address.port, purpose, process::describe(process::find_port_user(address.port)),
-                              daemon.port_conflict_hint));
+    findings.problem(fmt::format("port {} for {} is taken by {}. {}", address.port, purpose,
+                                 process::describe(process::find_port_user(address.port)), daemon.port_conflict_hint));
   }
 }
 
@@ -115,7 +126,8 @@ void diagnose_storage(const state::Cluster& cluster, Findings& findings) {
   if (const auto store = cluster.object_store(); store && !store->is_directory() && findings.check(open_store(*store)))
     findings.ok("the object store is responding");
   for (const auto& [id, problem] : clients::find_tenant_problems(cluster.config)) {
-    if (problem.state != "detached") findings.problem(fmt::format("tenant {} is {}: {}", to_string(id), problem.state, problem.reason));
+    if (problem.state != "detached")
+      findings.problem(fmt::format("tenant {} is {}: {}", to_string(id), problem.state, problem.reason));
   }
   for (const state::TenantConfig& tenant : cluster.config.tenants) {
     for (const auto& [id, reason] : clients::find_inactive_timelines(cluster.config, tenant.id).broken)
@@ -134,8 +146,10 @@ void diagnose_branches(const state::Cluster& cluster, Findings& findings) {
       is_healthy = false;
       const std::string text = fmt::format("branch '{}' of project {}: {}", branch.branch_name,
                                            clients::project_label(config, branch.id.tenant), finding.text);
-      if (finding.is_problem) findings.problem(text);
-      else findings.warning(text);
+      if (finding.is_problem)
+        findings.problem(text);
+      else
+        findings.warning(text);
     }
   }
   if (is_healthy && !storage.branches.empty()) findings.ok("all copies of the WAL are available, and ingest keeps up");
@@ -145,22 +159,26 @@ void diagnose_branches(const state::Cluster& cluster, Findings& findings) {
 void diagnose_histories(const state::Cluster& cluster, Findings& findings) {
   std::vector<std::string> unmatched = clients::find_unmatched_timelines(cluster.config);
   if (!unmatched.empty()) {  // a branch may have been created or deleted since control.db was read
-    if (const Result<state::Cluster> reloaded = state::Cluster::open()) unmatched = clients::find_unmatched_timelines(reloaded->config);
+    if (const Result<state::Cluster> reloaded = state::Cluster::open())
+      unmatched = clients::find_unmatched_timelines(reloaded->config);
   }
   for (const std::string& message : unmatched) findings.problem(message);
   for (const state::TenantConfig& tenant : cluster.config.tenants) {
     const auto check_deletion = [&](const TimelineId& timeline, const std::string& what) {
       if (!control::was_used_after_deletion(cluster, tenant, timeline)) return;
       findings.problem(fmt::format("control.db lists {} as deleted, but an endpoint was created on it later, so it is "
-                                "not purged. Recover it through the API, or destroy its endpoints. See "
-                                "docs/concepts/restored-state.md", what));
+                                   "not purged. Recover it through the API, or destroy its endpoints. See "
+                                   "docs/concepts/restored-state.md",
+                                   what));
     };
     check_deletion(TimelineId(), "project " + to_string(tenant.id));
-    for (const state::TimelineConfig& timeline : tenant.timelines) check_deletion(timeline.id, "branch " + timeline.branch.id);
+    for (const state::TimelineConfig& timeline : tenant.timelines)
+      check_deletion(timeline.id, "branch " + timeline.branch.id);
     for (const state::TimelineConfig& timeline : tenant.timelines) {
       if (!state::has_outdated_expiry(cluster, timeline.branch)) continue;
       findings.problem(fmt::format("control.db has an expiry for branch {} that was changed later, so it is ignored. "
-                                "Set 'expires_at' again through the API. See docs/concepts/restored-state.md", timeline.branch.id));
+                                   "Set 'expires_at' again through the API. See docs/concepts/restored-state.md",
+                                   timeline.branch.id));
     }
     if (!clients::check_pageserver(cluster.config, tenant.id)) continue;
     for (const state::TimelineConfig& timeline : tenant.timelines) {
@@ -171,7 +189,8 @@ void diagnose_histories(const state::Cluster& cluster, Findings& findings) {
         findings.problem(conflict);
       } else if (std::ranges::count(tenant.timelines, timeline.id, &state::TimelineConfig::ancestor_id) > 0) {
         findings.warning(fmt::format("{}. If '{}' is only the backup that a restore created, promote the restored "
-                                  "branch and delete the backup instead", conflict, timeline.branch_name));
+                                     "branch and delete the backup instead",
+                                     conflict, timeline.branch_name));
       } else {
         findings.warning(conflict);
       }
@@ -182,19 +201,25 @@ void diagnose_histories(const state::Cluster& cluster, Findings& findings) {
 void diagnose_endpoint(const state::Cluster& cluster, const control::Endpoint& endpoint, Findings& findings) {
   if (cluster.config.find_timeline({endpoint.tenant, endpoint.timeline}) == nullptr)
     return findings.problem(fmt::format("the branch of endpoint {0} no longer exists. Run 'helium endpoint stop {0} "
-                                     "--destroy'.", endpoint.name));
+                                        "--destroy'.",
+                                        endpoint.name));
   const control::ComputeState state = control::compute_state(cluster, endpoint);
-  const std::string text = fmt::format("endpoint {} is {}", endpoint.name, control::describe_state(cluster, endpoint, state));
+  const std::string text =
+      fmt::format("endpoint {} is {}", endpoint.name, control::describe_state(cluster, endpoint, state));
   if (state == control::ComputeState::kStopped || state == control::ComputeState::kFenced) {
-    if (endpoint.autostart && endpoint.api_settings.effective_suspend_timeout_seconds() == 0) findings.warning(text + ". Run 'helium start'.");
+    if (endpoint.autostart && endpoint.api_settings.effective_suspend_timeout_seconds() == 0)
+      findings.warning(text + ". Run 'helium start'.");
     return;
   }
   if (state == control::ComputeState::kFailed || state == control::ComputeState::kUnresponsive)
     return findings.problem(fmt::format("{}. Check 'helium logs {}'.", text, endpoint.name));
-  const auto status = nlohmann::json::parse(control::fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
+  const auto status =
+      nlohmann::json::parse(control::fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
   const std::string waits_for = status.is_object() ? status.value("waiting_for", "") : "";
-  if (waits_for.empty()) findings.ok(text);
-  else findings.warning(text + ", and is currently waiting for " + waits_for);
+  if (waits_for.empty())
+    findings.ok(text);
+  else
+    findings.warning(text + ", and is currently waiting for " + waits_for);
   for (const std::string& notice : control::compute_notices(cluster, endpoint))
     findings.warning(fmt::format("endpoint {}: {}", endpoint.name, notice));
 }
@@ -202,7 +227,9 @@ void diagnose_endpoint(const state::Cluster& cluster, const control::Endpoint& e
 Status run_doctor() {
   Findings findings;
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::locate());
-  if (!cluster.exists()) findings.warning(fmt::format("there is no cluster in '{}'. Run 'helium init' to create one.", cluster.display_path()));
+  if (!cluster.exists())
+    findings.warning(
+        fmt::format("there is no cluster in '{}'. Run 'helium init' to create one.", cluster.display_path()));
   const bool is_loaded = cluster.exists() && findings.check(cluster.load());
   diagnose_machine(cluster, findings);
   if (is_loaded) {
@@ -211,17 +238,21 @@ Status run_doctor() {
     diagnose_storage(cluster, findings);
     diagnose_branches(cluster, findings);
     diagnose_histories(cluster, findings);
-    for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) diagnose_endpoint(cluster, endpoint, findings);
+    for (const control::Endpoint& endpoint : control::load_endpoints(cluster))
+      diagnose_endpoint(cluster, endpoint, findings);
   }
   if (findings.problems == 0) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("found {} problem{}", findings.problems, findings.problems == 1 ? "" : "s"));
+  return fail(ErrorCode::kInvalid,
+              fmt::format("found {} problem{}", findings.problems, findings.problems == 1 ? "" : "s"));
 }
 
 }  // namespace
 
 void add_doctor_command(CommandLine& line) {
-  add_action(line, line.app, "doctor", "Check the machine and the cluster for problems, and print how to fix them. "
-                                       "Exits with status 1 if it finds a problem.", run_doctor);
+  add_action(line, line.app, "doctor",
+             "Check the machine and the cluster for problems, and print how to fix them. "
+             "Exits with status 1 if it finds a problem.",
+             run_doctor);
 }
 
 }  // namespace helium::cli

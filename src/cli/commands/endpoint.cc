@@ -25,7 +25,9 @@ using nlohmann::json;
 
 Status print_restart_note_if_running(const state::Cluster& cluster, const control::Endpoint& endpoint) {
   if (!control::find_compute(cluster, endpoint)) return {};
-  print_line("endpoint {} is still running with its previous settings. Run 'helium endpoint restart {}' to apply the change.", endpoint.name, endpoint.name);
+  print_line(
+      "endpoint {} is still running with its previous settings. Run 'helium endpoint restart {}' to apply the change.",
+      endpoint.name, endpoint.name);
   return {};
 }
 
@@ -51,33 +53,33 @@ Status set_disk_size(std::string_view option, const std::string& text, uint64_t&
   if (text.empty()) return {};
   const Result<uint64_t> bytes = text == "auto" ? 0 : parse_size(text);
   if (text != "auto" && (!bytes || *bytes < kMinBytes || *bytes > INT64_MAX))
-    return fail(ErrorCode::kInvalid,
-                fmt::format("invalid value '{}' for {}", text, option),
+    return fail(ErrorCode::kInvalid, fmt::format("invalid value '{}' for {}", text, option),
                 "Specify a size of 4MB or more, such as 1GB, or 'auto'.");
   stored_bytes = *bytes;
   return {};
 }
 
-// Adds backpressure limits to the endpoint. The agent validates their names and values later, in check_endpoint_settings().
+// Adds backpressure limits to the endpoint. The agent validates their names and values later, in
+// check_endpoint_settings().
 Status add_lag_limits(control::Endpoint& endpoint, const std::vector<std::string>& texts) {
-  if (!texts.empty() && !endpoint.is_primary()) return fail(ErrorCode::kInvalid,
-                        "--backpressure does not apply to a read-only endpoint",
-                        "Omit --backpressure.");
+  if (!texts.empty() && !endpoint.is_primary())
+    return fail(ErrorCode::kInvalid, "--backpressure does not apply to a read-only endpoint", "Omit --backpressure.");
   for (const std::string& text : texts) {
     const size_t equals = text.find('=');
     if (equals == text.npos)
-      return fail(ErrorCode::kInvalid,
-                  fmt::format("invalid value '{}' for --backpressure", text),
+      return fail(ErrorCode::kInvalid, fmt::format("invalid value '{}' for --backpressure", text),
                   "Specify the lag and its limits, for example received=64MB:512MB.");
     endpoint.backpressure[text.substr(0, equals)] = text.substr(equals + 1);
   }
   return {};
 }
 
-Status choose_mode(state::Cluster& cluster, const EndpointCreateOptions& options, const state::TimelineConfig& branch, control::Endpoint& endpoint) {
+Status choose_mode(state::Cluster& cluster, const EndpointCreateOptions& options, const state::TimelineConfig& branch,
+                   control::Endpoint& endpoint) {
   if (options.hot_standby) endpoint.mode = EndpointMode::kStandby;
   if (options.moment.lsn.empty() && options.moment.time.empty()) return {};
-  HELIUM_ASSIGN(const clients::LeasedPoint point, clients::lease_point_in_time(cluster.config, endpoint.tenant, branch, options.moment));
+  HELIUM_ASSIGN(const clients::LeasedPoint point,
+                clients::lease_point_in_time(cluster.config, endpoint.tenant, branch, options.moment));
   endpoint.mode = EndpointMode::kStatic;
   endpoint.lsn = point.renewal_lsn;
   return {};
@@ -90,7 +92,8 @@ json listed_lsn(const state::Cluster& cluster, const control::Endpoint& endpoint
     json status = json::parse(control::fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
     return status.is_object() ? status["lsn"] : json();
   }
-  const Result<clients::PageserverTimeline> timeline = clients::pageserver_timeline(cluster.config, {endpoint.tenant, endpoint.timeline});
+  const Result<clients::PageserverTimeline> timeline =
+      clients::pageserver_timeline(cluster.config, {endpoint.tenant, endpoint.timeline});
   return timeline ? json(to_string(timeline->last_record_lsn)) : json();
 }
 
@@ -102,16 +105,17 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
   HELIUM_TRY(cluster.load());
   const fs::path dir = cluster.endpoints_dir() / options.name;
   if (fs::exists(dir / "endpoint.json")) {
-    return fail(ErrorCode::kExists,
-                fmt::format("endpoint '{}' already exists", options.name),
+    return fail(ErrorCode::kExists, fmt::format("endpoint '{}' already exists", options.name),
                 fmt::format("Start it with 'helium endpoint start {0}', change it with 'helium endpoint set {0}', or "
-                            "remove it with 'helium endpoint stop {0} --destroy'.", options.name));
+                            "remove it with 'helium endpoint stop {0} --destroy'.",
+                            options.name));
   }
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
   HELIUM_ASSIGN(const state::TimelineConfig* timeline, clients::find_branch(*tenant, options.branch_name));
   if (options.pg_version && *options.pg_version != timeline->pg_version) {
     return fail(ErrorCode::kInvalid,
-                fmt::format("branch '{}' uses PostgreSQL {}, not {}", options.branch_name, timeline->pg_version, *options.pg_version),
+                fmt::format("branch '{}' uses PostgreSQL {}, not {}", options.branch_name, timeline->pg_version,
+                            *options.pg_version),
                 "Omit --pg-version.");
   }
   control::Endpoint endpoint;
@@ -136,9 +140,11 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
   HELIUM_TRY(control::check_ports_unused(cluster, endpoint));
   HELIUM_TRY(check_chosen_port(cluster, options.pg_port));
   HELIUM_TRY(check_chosen_port(cluster, options.http_port));
-  if (!endpoint.settings.empty() || !options.backpressure.empty()) HELIUM_TRY(control::check_endpoint_settings(cluster, endpoint));
+  if (!endpoint.settings.empty() || !options.backpressure.empty())
+    HELIUM_TRY(control::check_endpoint_settings(cluster, endpoint));
   if (endpoint.name != endpoint.branch_name && tenant->find_branch(endpoint.name) != nullptr)
-    print_progress("endpoint '{0}' is on branch '{1}', not on '{0}'. Use --branch-name to choose the branch.", endpoint.name, endpoint.branch_name);
+    print_progress("endpoint '{0}' is on branch '{1}', not on '{0}'. Use --branch-name to choose the branch.",
+                   endpoint.name, endpoint.branch_name);
   return control::store_endpoint(cluster, endpoint);
 }
 
@@ -150,8 +156,7 @@ Status set_endpoint(const EndpointSetOptions& options) {
   control::Endpoint endpoint = before;
   if (options.settings.empty() && options.unset.empty() && options.backpressure.empty() && options.cache_size.empty() &&
       options.temp_limit.empty() && !options.pg_port && !options.http_port) {
-    return fail(ErrorCode::kInvalid,
-                "nothing to change",
+    return fail(ErrorCode::kInvalid, "nothing to change",
                 "Pass -c name=value, --unset name, --cache-size, --temp-limit, --backpressure, --pg-port or "
                 "--http-port.");
   }
@@ -159,7 +164,8 @@ Status set_endpoint(const EndpointSetOptions& options) {
     if (endpoint.settings.erase(name) == 0) {
       std::vector<std::string> names;
       for (const auto& [each, value] : endpoint.settings) names.push_back(each);
-      return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' has no setting '{}' (its settings: {})", endpoint.name, name, state::join_names(names)));
+      return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' has no setting '{}' (its settings: {})",
+                                                    endpoint.name, name, state::join_names(names)));
     }
   }
   HELIUM_TRY(add_settings(endpoint, options.settings));
@@ -180,7 +186,8 @@ Status set_endpoint(const EndpointSetOptions& options) {
     }
     HELIUM_TRY(check_chosen_port(cluster, endpoint.http_port));
   }
-  if (!endpoint.settings.empty() || !options.backpressure.empty()) HELIUM_TRY(control::check_endpoint_settings(cluster, endpoint));
+  if (!endpoint.settings.empty() || !options.backpressure.empty())
+    HELIUM_TRY(control::check_endpoint_settings(cluster, endpoint));
   HELIUM_TRY(control::store_endpoint(cluster, endpoint));
   return print_restart_note_if_running(cluster, before);
 }
@@ -189,12 +196,13 @@ Status start_endpoint(const std::string& name, bool take_over, control::CacheSta
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
   if (take_over && !endpoint.is_primary()) {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("endpoint '{}' is read-only and cannot take over its branch", name),
+    return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' is read-only and cannot take over its branch", name),
                 fmt::format("Create a read-write endpoint with 'helium endpoint create NAME --branch-name {}', and "
-                            "start it with --take-over.", endpoint.branch_name));
+                            "start it with --take-over.",
+                            endpoint.branch_name));
   }
-  return control::start_one_endpoint(cluster, name, take_over ? control::IfBranchInUse::kTakeOver : control::IfBranchInUse::kRefuse, cache_options);
+  return control::start_one_endpoint(
+      cluster, name, take_over ? control::IfBranchInUse::kTakeOver : control::IfBranchInUse::kRefuse, cache_options);
 }
 
 Status start_all_endpoints() {
@@ -213,13 +221,13 @@ Status start_all_endpoints() {
     }
   }
   if (chosen.empty() && names.empty())
-    return fail(ErrorCode::kNotFound,
-                "there are no endpoints",
-                "Create one with 'helium endpoint create NAME'.");
+    return fail(ErrorCode::kNotFound, "there are no endpoints", "Create one with 'helium endpoint create NAME'.");
   for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
     if (!endpoint.is_primary()) continue;
     const std::string& other = chosen.at(endpoint.timeline);
-    if (other != endpoint.name) print_line("endpoint {} is not started, because {} serves branch '{}'", endpoint.name, other, endpoint.branch_name);
+    if (other != endpoint.name)
+      print_line("endpoint {} is not started, because {} serves branch '{}'", endpoint.name, other,
+                 endpoint.branch_name);
   }
   for (const auto& [timeline, name] : chosen) names.push_back(name);
   std::ranges::sort(names);
@@ -229,7 +237,8 @@ Status start_all_endpoints() {
 Status stop_endpoint(const std::string& name, node::StopMode mode, bool destroy) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   // Save the roles now, because a restore of the stopped branch needs passwords that were changed in SQL.
-  if (const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name); endpoint && (mode == node::StopMode::kFast || destroy))
+  if (const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name);
+      endpoint && (mode == node::StopMode::kFast || destroy))
     (void)control::save_observed_catalog(cluster, *endpoint);
   const Status stopped = control::stop_compute(cluster, name, mode);
   if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
@@ -266,7 +275,8 @@ Status list_endpoints(const std::string& tenant_id, bool as_json) {
     const json lsn = listed_lsn(cluster, endpoint, found);
     const std::string address = to_string(HostPort{cluster.config.host, endpoint.pg_port});
     const std::string state = control::describe_state(cluster, endpoint, found);
-    rows.push_back({endpoint.name, address, to_string(endpoint.timeline), endpoint.branch_name, lsn.is_string() ? lsn.get<std::string>() : "-",
+    rows.push_back({endpoint.name, address, to_string(endpoint.timeline), endpoint.branch_name,
+                    lsn.is_string() ? lsn.get<std::string>() : "-",
                     endpoint.is_primary() ? state : fmt::format("{} ({})", state, mode_name(endpoint.mode))});
     list.push_back({{"name", endpoint.name},
                     {"address", address},

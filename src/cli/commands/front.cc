@@ -24,7 +24,9 @@ void log_key_command(const state::Cluster& cluster, std::string_view event, cons
   const std::vector<node::Daemon> daemons = node::front_daemons(cluster);
   const Result<Fd> log = open_file(std::ranges::find(daemons, "control", &node::Daemon::name)->files.log_file,
                                    O_CREAT | O_WRONLY | O_APPEND);
-  if (!log) return print_progress("warning: could not write this action to the control plane's log: {}", log.error().full_text());
+  if (!log)
+    return print_progress("warning: could not write this action to the control plane's log: {}",
+                          log.error().full_text());
   const Fd terminal(::dup(STDERR_FILENO));
   ::dup2(log->get(), STDERR_FILENO);
   control::log_key_event(event, key, fmt::format("user {}", ::getuid()), "the command line");
@@ -69,15 +71,22 @@ Status list_keys_command(bool as_json) {
   nlohmann::json list = nlohmann::json::array();
   std::vector<std::vector<std::string>> rows;
   for (const control::ApiKey& key : keys) {
-    rows.push_back({std::to_string(key.id), key.name, key.is_read_only ? "read" : "all", key.project.empty() ? "all" : key.project,
-                    format_time(key.created_at), format_time(key.used_at),
+    rows.push_back({std::to_string(key.id), key.name, key.is_read_only ? "read" : "all",
+                    key.project.empty() ? "all" : key.project, format_time(key.created_at), format_time(key.used_at),
                     key.has_expired(state::unix_millis()) ? "expired" : format_time(key.expires_at)});
-    list.push_back({{"id", key.id}, {"name", key.name}, {"read_only", key.is_read_only}, {"project", key.project},
-                    {"created_at", format_time(key.created_at)}, {"last_used_at", format_time(key.used_at)},
-                    {"expires_at", format_time(key.expires_at)}, {"expired", key.has_expired(state::unix_millis())}});
+    list.push_back({{"id", key.id},
+                    {"name", key.name},
+                    {"read_only", key.is_read_only},
+                    {"project", key.project},
+                    {"created_at", format_time(key.created_at)},
+                    {"last_used_at", format_time(key.used_at)},
+                    {"expires_at", format_time(key.expires_at)},
+                    {"expired", key.has_expired(state::unix_millis())}});
   }
-  if (as_json) print_line("{}", list.dump(2));
-  else fmt::print("{}", format_table({"ID", "NAME", "MAY", "PROJECT", "CREATED", "USED", "EXPIRES"}, rows));
+  if (as_json)
+    print_line("{}", list.dump(2));
+  else
+    fmt::print("{}", format_table({"ID", "NAME", "MAY", "PROJECT", "CREATED", "USED", "EXPIRES"}, rows));
   return {};
 }
 
@@ -95,20 +104,27 @@ void add_key_commands(CommandLine& line) {
   static bool as_json = false;
   static std::string id;
   CLI::App& group = *add_group(line.app, "api-key", "Manage keys for the HTTP API. See docs/guides/api.md.");
-  CLI::App* command = add_action(line, group, "create", "Create an API key and print it. The key cannot be shown again.",
-                                 [] { return create_key_command(key, expiry); });
+  CLI::App* command =
+      add_action(line, group, "create", "Create an API key and print it. The key cannot be shown again.",
+                 [] { return create_key_command(key, expiry); });
   command->add_option("name", key.name, "Name of the key, for example its owner or purpose.")->required();
   command->add_flag("--read-only", key.is_read_only, "Create a key that cannot change anything or read passwords.");
-  not_empty(command->add_option("--project,--tenant-id", key.project, "Restrict the key to this project, given by ID or name. Default: all "
-                                            "projects."));
-  CLI::Option* duration =
-      command->add_option("--expires-in", expiry.duration, "Duration after which the key expires, for example 30d. Default: the "
-                                            "key never expires.");
-  CLI::Option* time = command->add_option("--expires-at", expiry.time, "Time at which the key expires, for example 2027-01-31T00:00:00Z.");
+  not_empty(command->add_option("--project,--tenant-id", key.project,
+                                "Restrict the key to this project, given by ID or name. Default: all "
+                                "projects."));
+  CLI::Option* duration = command->add_option("--expires-in", expiry.duration,
+                                              "Duration after which the key expires, for example 30d. Default: the "
+                                              "key never expires.");
+  CLI::Option* time = command->add_option("--expires-at", expiry.time,
+                                          "Time at which the key expires, for example 2027-01-31T00:00:00Z.");
   not_empty(duration);
   not_empty(time->excludes(duration));
-  add_action(line, group, "list", "List all API keys.", [] { return list_keys_command(as_json); })->add_flag("--json", as_json, "Print the output as JSON.");
-  add_action(line, group, "revoke", "Revoke an API key.", [] { return revoke_key_command(id); })->add_option("id", id, "ID of the key, as shown by 'helium api-key list'.")->required();
+  add_action(line, group, "list", "List all API keys.", [] {
+    return list_keys_command(as_json);
+  })->add_flag("--json", as_json, "Print the output as JSON.");
+  add_action(line, group, "revoke", "Revoke an API key.", [] { return revoke_key_command(id); })
+      ->add_option("id", id, "ID of the key, as shown by 'helium api-key list'.")
+      ->required();
 }
 
 Status branch_and_start(BranchOptions options, bool should_start) {
@@ -138,25 +154,27 @@ void add_branch_command(CommandLine& line) {
   CLI::App* command = add_action(line, line.app, "branch", "Create a branch, and optionally start an endpoint on it.",
                                  [] { return branch_and_start(options, should_start); });
   command->add_option("name", options.branch_name, "Name of the new branch and of its endpoint.")->required();
-  not_empty(command->add_option("--from", options.ancestor_branch_name, "Name of the parent branch. Default: the default branch."));
-  command->add_flag("--start", should_start, "Also create and start an endpoint, and wait until it accepts connections.");
+  not_empty(command->add_option("--from", options.ancestor_branch_name,
+                                "Name of the parent branch. Default: the default branch."));
+  command->add_flag("--start", should_start,
+                    "Also create and start an endpoint, and wait until it accepts connections.");
   add_point_in_time_options(command, "--lsn", options.moment);
   add_tenant_id_option(command, options.tenant_id);
 }
 
 Status back_up_state(const std::filesystem::path& file) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  if (cluster.has_legacy_format()) return fail(ErrorCode::kInvalid,
-                        "this cluster has an earlier format, which stores all of its state in config.json",
-                        "Copy config.json instead.");
+  if (cluster.has_legacy_format())
+    return fail(ErrorCode::kInvalid, "this cluster has an earlier format, which stores all of its state in config.json",
+                "Copy config.json instead.");
   if (std::error_code ignored; std::filesystem::exists(file, ignored))
-    return fail(ErrorCode::kExists,
-                fmt::format("file '{}' already exists", file.string()),
+    return fail(ErrorCode::kExists, fmt::format("file '{}' already exists", file.string()),
                 "Choose another file name.");
   HELIUM_ASSIGN(const Bytes image, cluster.state().image());
   if (const Status written = write_durable(std::filesystem::absolute(file), image); !written)
     return fail(written.error().code, written.error().message, "Choose a file in a directory that you can write to.");
-  print_line("Copied the state to '{}'. Store it together with config.json and keys/ from '{}'.", file.string(), cluster.display_path());
+  print_line("Copied the state to '{}'. Store it together with config.json and keys/ from '{}'.", file.string(),
+             cluster.display_path());
   return {};
 }
 
@@ -164,29 +182,37 @@ void add_front_daemon_commands(CommandLine& line, const std::string& name, const
   static node::StopMode mode = node::StopMode::kFast;
   CLI::App& group = *add_group(line.app, name, description);
   const std::string title = name == "control" ? "the control plane" : "the proxy";
-  const auto add = [&](const char* word, const std::string& help, Status (*action)(state::Cluster&, const node::Daemon&)) {
+  const auto add = [&](const char* word, const std::string& help,
+                       Status (*action)(state::Cluster&, const node::Daemon&)) {
     return add_action(line, group, word, help, [name, action]() -> Status {
       HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
       const std::vector<node::Daemon> daemons = node::front_daemons(cluster);
       return action(cluster, *std::ranges::find(daemons, name, &node::Daemon::name));
     });
   };
-  add("start", "Start " + title + ".", [](state::Cluster& cluster, const node::Daemon& daemon) { return start_front(cluster, daemon.name); });
-  add_stop_mode_option(add("stop", "Stop " + title + ". Endpoints keep running.", [](state::Cluster&, const node::Daemon& daemon) { return node::stop_daemons({daemon}, mode); }),
-           mode);
-  add("status", "Show whether " + title + " is running and responding.", [](state::Cluster&, const node::Daemon& daemon) { return node::print_daemon_status(daemon); });
+  add("start", "Start " + title + ".",
+      [](state::Cluster& cluster, const node::Daemon& daemon) { return start_front(cluster, daemon.name); });
+  add_stop_mode_option(
+      add("stop", "Stop " + title + ". Endpoints keep running.",
+          [](state::Cluster&, const node::Daemon& daemon) { return node::stop_daemons({daemon}, mode); }),
+      mode);
+  add("status", "Show whether " + title + " is running and responding.",
+      [](state::Cluster&, const node::Daemon& daemon) { return node::print_daemon_status(daemon); });
   if (name == "control") {
     static std::string file;
-    CLI::App* backup = add_action(line, group, "backup", "Write a consistent copy of control.db to a file. The cluster may be "
-                                            "running.", [] { return back_up_state(file); });
+    CLI::App* backup = add_action(line, group, "backup",
+                                  "Write a consistent copy of control.db to a file. The cluster may be "
+                                  "running.",
+                                  [] { return back_up_state(file); });
     not_empty(backup->add_option("file", file, "Path of the backup file. It must not exist yet.")->required());
     return;
   }
-  add("restart", "Restart the proxy without closing any client session.", [](state::Cluster& cluster, const node::Daemon& daemon) -> Status {
-    if (!node::find_daemon(daemon)) return start_front(cluster, daemon.name);
-    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-    return node::replace_daemon(daemon);
-  });
+  add("restart", "Restart the proxy without closing any client session.",
+      [](state::Cluster& cluster, const node::Daemon& daemon) -> Status {
+        if (!node::find_daemon(daemon)) return start_front(cluster, daemon.name);
+        HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+        return node::replace_daemon(daemon);
+      });
 }
 
 }  // namespace
@@ -211,30 +237,38 @@ Status start_front(state::Cluster& cluster, std::string_view only) {
 
 void add_front_options(CLI::App* init, state::ClusterConfig& config) {
   const auto add = [&](const std::string& prefix, state::FrontPorts& front, const std::string& what) {
-    init->add_option(prefix + "-host", front.host, "Address on which " + what + " listens. Use 0.0.0.0 to accept connections from other machines.")
+    init->add_option(prefix + "-host", front.host,
+                     "Address on which " + what + " listens. Use 0.0.0.0 to accept connections from other machines.")
         ->capture_default_str();
     init->add_option_function<uint16_t>(
-            prefix + "-port", [&front](uint16_t port) { front = {port, static_cast<uint16_t>(port + 1), front.host, true}; },
+            prefix + "-port",
+            [&front](uint16_t port) { front = {port, static_cast<uint16_t>(port + 1), front.host, true}; },
             "Port of " + what + ". The next port serves its status and metrics.")
         ->check(CLI::Range(1, 65534).description("PORT"))
         ->default_str(std::to_string(front.port));
   };
   add("--api", config.control.listen, "the API");
   add("--proxy", config.proxy.listen, "the proxy");
-  not_empty(init->add_option("--domain", config.proxy.domain, "DNS domain of the endpoints. The host name of an endpoint is "
-                                            "ID.DOMAIN."))->capture_default_str();
-  CLI::Option* cert =
-      init->add_option("--tls-cert", config.proxy.tls_cert, "Path of the proxy's TLS certificate for *.DOMAIN. Default: a "
-                                            "certificate that the proxy generates.");
+  not_empty(init->add_option("--domain", config.proxy.domain,
+                             "DNS domain of the endpoints. The host name of an endpoint is "
+                             "ID.DOMAIN."))
+      ->capture_default_str();
+  CLI::Option* cert = init->add_option("--tls-cert", config.proxy.tls_cert,
+                                       "Path of the proxy's TLS certificate for *.DOMAIN. Default: a "
+                                       "certificate that the proxy generates.");
   cert->check(CLI::ExistingFile)
-      ->needs(init->add_option("--tls-key", config.proxy.tls_key, "Path of the private key for --tls-cert.")->check(CLI::ExistingFile)->needs(cert));
+      ->needs(init->add_option("--tls-key", config.proxy.tls_key, "Path of the private key for --tls-cert.")
+                  ->check(CLI::ExistingFile)
+                  ->needs(cert));
 }
 
 void add_front_commands(CommandLine& line) {
   static bool as_json = false;
-  add_action(line, line.app, "status", "Show an overview of the cluster: addresses, disk space, daemons, projects, "
-                                       "endpoints and problems.",
-             [] { return cluster_status(as_json); })->add_flag("--json", as_json, "Print the output as JSON.");
+  add_action(line, line.app, "status",
+             "Show an overview of the cluster: addresses, disk space, daemons, projects, "
+             "endpoints and problems.",
+             [] { return cluster_status(as_json); })
+      ->add_flag("--json", as_json, "Print the output as JSON.");
   add_branch_command(line);
   add_key_commands(line);
   add_front_daemon_commands(line, "control", "Manage the control plane, which serves the API and wakes endpoints.");

@@ -16,7 +16,8 @@ using nlohmann::json;
 
 // Calls `action` for the named branch or, without a name, for all fully created branches, ancestors first.
 Status for_each_branch(const BranchSelector& selector,
-                    const std::function<Status(const state::ClusterConfig&, const TenantTimelineId&, const state::TimelineConfig&)>& action) {
+                       const std::function<Status(const state::ClusterConfig&, const TenantTimelineId&,
+                                                  const state::TimelineConfig&)>& action) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, selector.tenant_id));
   if (!selector.name.empty()) HELIUM_TRY(clients::find_branch(*tenant, selector.name));
@@ -30,39 +31,51 @@ Status for_each_branch(const BranchSelector& selector,
 }
 
 // Flushes all acknowledged WAL of the branch into layer files. Returns the resulting disk_consistent_lsn.
-Result<Lsn> flush_branch(const state::ClusterConfig& config, const TenantTimelineId& id, const state::TimelineConfig& timeline) {
+Result<Lsn> flush_branch(const state::ClusterConfig& config, const TenantTimelineId& id,
+                         const state::TimelineConfig& timeline) {
   HELIUM_TRY(clients::wait_until_current(config, id.tenant, timeline));
-  const state::WaitNotice notice(fmt::format("the pageserver to write the layers of branch '{}'", timeline.branch_name));
-  HELIUM_ASSIGN(const json flushed, clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/checkpoint"));
+  const state::WaitNotice notice(
+      fmt::format("the pageserver to write the layers of branch '{}'", timeline.branch_name));
+  HELIUM_ASSIGN(const json flushed,
+                clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/checkpoint"));
   return clients::lsn_field(flushed, "disk_consistent_lsn");
 }
 
 Result<json> stored_wal(const state::ClusterConfig& config, const TenantTimelineId& id) {
-  return clients::call_pageserver(config, "GET", clients::timeline_path(id) + "/wal", nullptr, std::chrono::seconds(20));
+  return clients::call_pageserver(config, "GET", clients::timeline_path(id) + "/wal", nullptr,
+                                  std::chrono::seconds(20));
 }
 
-Status run_branch_maintenance(const state::ClusterConfig& config, const TenantTimelineId& id, const state::TimelineConfig& timeline, MaintenanceKind kind) {
+Status run_branch_maintenance(const state::ClusterConfig& config, const TenantTimelineId& id,
+                              const state::TimelineConfig& timeline, MaintenanceKind kind) {
   HELIUM_ASSIGN(const Lsn flushed, flush_branch(config, id, timeline));
   HELIUM_ASSIGN(const json before, clients::call_pageserver(config, "GET", clients::timeline_path(id) + "/size"));
   const json wal_before = kind == MaintenanceKind::kGc ? stored_wal(config, id).value_or(json()) : json();
-  HELIUM_ASSIGN(const json gc_result, kind == MaintenanceKind::kGc ? clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/gc") : before);
+  HELIUM_ASSIGN(const json gc_result, kind == MaintenanceKind::kGc
+                                          ? clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/gc")
+                                          : before);
   HELIUM_ASSIGN(const Lsn oldest, clients::lsn_field(gc_result, "oldest_lsn"));
   const std::string query =
-      kind == MaintenanceKind::kGc ? "" : (kind == MaintenanceKind::kImages ? "?images_upto_lsn=" : "?upto_lsn=") + to_string(flushed);
+      kind == MaintenanceKind::kGc
+          ? ""
+          : (kind == MaintenanceKind::kImages ? "?images_upto_lsn=" : "?upto_lsn=") + to_string(flushed);
   while (true) {
-    HELIUM_ASSIGN(const json response, clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/compact" + query, nullptr, clients::kBulkTimeout));
+    HELIUM_ASSIGN(const json response,
+                  clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/compact" + query, nullptr,
+                                           clients::kBulkTimeout));
     const std::string size = format_size(clients::number_field(response, "physical_bytes"));
     if (response.contains("done") && response["done"] == false) {
       print_progress("branch '{}': {} of layers ...", timeline.branch_name, size);
       continue;
     }
     print_line("branch '{}': {} of layers (previously {}); its history begins at {}", timeline.branch_name, size,
-        format_size(clients::number_field(before, "physical_bytes")), to_string(oldest));
+               format_size(clients::number_field(before, "physical_bytes")), to_string(oldest));
     break;
   }
   if (const uint64_t wal_bytes_before = clients::number_field(wal_before, "wal_bytes"); wal_bytes_before > 0) {
     HELIUM_ASSIGN(const json wal, stored_wal(config, id));
-    print_line("branch '{}': {} of WAL (previously {})", timeline.branch_name, format_size(clients::number_field(wal, "wal_bytes")), format_size(wal_bytes_before));
+    print_line("branch '{}': {} of WAL (previously {})", timeline.branch_name,
+               format_size(clients::number_field(wal, "wal_bytes")), format_size(wal_bytes_before));
   }
   return {};
 }
@@ -81,27 +94,32 @@ Status configure_tenant(const TenantConfigOptions& options) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
   const std::string path = clients::tenant_path(tenant->id) + "/config";
   HELIUM_ASSIGN(const json response, changes.empty() ? clients::call_pageserver(cluster.config, "GET", path)
-                                                : clients::call_pageserver(cluster.config, "PUT", path, changes));
+                                                     : clients::call_pageserver(cluster.config, "PUT", path, changes));
   const uint64_t max_bytes = clients::number_field(response, "pitr_max_bytes");
-  if (options.as_json) print_line("{}", response.dump(2));
+  if (options.as_json)
+    print_line("{}", response.dump(2));
   else
-    print_line("pitr-interval  {}\npitr-max-size  {}", format_duration(clients::number_field(response, "pitr_interval_seconds")),
-        max_bytes == 0 ? "no limit" : format_size(max_bytes));
+    print_line("pitr-interval  {}\npitr-max-size  {}",
+               format_duration(clients::number_field(response, "pitr_interval_seconds")),
+               max_bytes == 0 ? "no limit" : format_size(max_bytes));
   return {};
 }
 
 Status run_tenant_maintenance(const BranchSelector& selector, MaintenanceKind kind) {
-  return for_each_branch(
-      selector, [&](const auto& config, const auto& id, const auto& timeline) { return run_branch_maintenance(config, id, timeline, kind); });
+  return for_each_branch(selector, [&](const auto& config, const auto& id, const auto& timeline) {
+    return run_branch_maintenance(config, id, timeline, kind);
+  });
 }
 
 Status show_lsn_at(const BranchSelector& selector, const std::string& time) {
   return for_each_branch(selector,
-                      [&](const state::ClusterConfig& config, const TenantTimelineId& id, const state::TimelineConfig& timeline) -> Status {
-                        HELIUM_ASSIGN(const clients::BranchPoint point, clients::choose_branch_point(config, id.tenant, timeline, {.time = time}));
-                        print_line("{}", to_string(point.lsn));
-                        return {};
-                      });
+                         [&](const state::ClusterConfig& config, const TenantTimelineId& id,
+                             const state::TimelineConfig& timeline) -> Status {
+                           HELIUM_ASSIGN(const clients::BranchPoint point,
+                                         clients::choose_branch_point(config, id.tenant, timeline, {.time = time}));
+                           print_line("{}", to_string(point.lsn));
+                           return {};
+                         });
 }
 
 Status show_sizes(const BranchSelector& selector, bool as_json) {
@@ -109,8 +127,10 @@ Status show_sizes(const BranchSelector& selector, bool as_json) {
   std::vector<std::vector<std::string>> rows;
   // After one failure, stop requesting WAL sizes, so an unreachable object store times out only once.
   Result<json> wal = json::object();
-  Status done =
-      for_each_branch(selector, [&](const state::ClusterConfig& config, const TenantTimelineId& id, const state::TimelineConfig& timeline) -> Status {
+  Status done = for_each_branch(
+      selector,
+      [&](const state::ClusterConfig& config, const TenantTimelineId& id,
+          const state::TimelineConfig& timeline) -> Status {
         HELIUM_ASSIGN(json size, clients::call_pageserver(config, "GET", clients::timeline_path(id) + "/size"));
         HELIUM_ASSIGN(const Lsn oldest, clients::lsn_field(size, "oldest_lsn"));
         std::vector<std::string>& row = rows.emplace_back(1, timeline.branch_name);
@@ -129,18 +149,27 @@ Status show_sizes(const BranchSelector& selector, bool as_json) {
       });
   if (!done && rows.empty()) return done;
   if (!wal) print_progress("could not determine how much WAL is retained: {}", wal.error().full_text());
-  if (as_json) print_line("{}", list.dump(2));
-  else fmt::print("{}", format_table({"BRANCH", "LOGICAL", "PHYSICAL", "HISTORY", "ON DISK", "OLDEST LSN", "WAL", "HELD BY"}, rows));
+  if (as_json)
+    print_line("{}", list.dump(2));
+  else
+    fmt::print(
+        "{}",
+        format_table({"BRANCH", "LOGICAL", "PHYSICAL", "HISTORY", "ON DISK", "OLDEST LSN", "WAL", "HELD BY"}, rows));
   return done;
 }
 
 Status evict_timeline(const BranchSelector& selector) {
   return for_each_branch(
-      selector, [&](const state::ClusterConfig& config, const TenantTimelineId& id, const state::TimelineConfig& timeline) -> Status {
+      selector,
+      [&](const state::ClusterConfig& config, const TenantTimelineId& id,
+          const state::TimelineConfig& timeline) -> Status {
         const state::WaitNotice notice("all layers to be uploaded to the object store");
-        HELIUM_TRY(clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/evict", nullptr, clients::kBulkTimeout));
-        print_line("evicted the layers of branch '{}' from the pageserver's disk; they are downloaded again when they are "
-            "read", timeline.branch_name);
+        HELIUM_TRY(clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/evict", nullptr,
+                                            clients::kBulkTimeout));
+        print_line(
+            "evicted the layers of branch '{}' from the pageserver's disk; they are downloaded again when they are "
+            "read",
+            timeline.branch_name);
         return {};
       });
 }
@@ -150,8 +179,7 @@ Status fsck_tenant(const std::string& tenant_id) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
   const auto store = cluster.object_store();
   if (!store)
-    return fail(ErrorCode::kInvalid,
-                "this cluster has no object store",
+    return fail(ErrorCode::kInvalid, "this cluster has no object store",
                 "Run 'helium layer dump FILE...' to check the files on the pageserver's disk.");
   std::vector<std::string> arguments{"--datadir", cluster.pageserver_files(tenant->pageserver).dir.string(), "--fsck",
                                      to_string(tenant->id)};

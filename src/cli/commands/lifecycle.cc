@@ -20,7 +20,8 @@ namespace {
 
 // Returns the endpoints of a branch, or of the whole tenant. Returns kInvalid if any of them is running.
 Result<std::vector<control::Endpoint>> stopped_endpoints(const state::Cluster& cluster, const TenantId& tenant,
-                                                const state::TimelineConfig* branch = nullptr, bool include_static = true) {
+                                                         const state::TimelineConfig* branch = nullptr,
+                                                         bool include_static = true) {
   std::vector<control::Endpoint> endpoints = control::load_endpoints(cluster);
   std::erase_if(endpoints, [&](const control::Endpoint& each) {
     if (!include_static && each.mode == EndpointMode::kStatic) return true;
@@ -35,21 +36,23 @@ Result<std::vector<control::Endpoint>> stopped_endpoints(const state::Cluster& c
   return endpoints;
 }
 
-Status check_may_remove(const state::Cluster& cluster, const state::TenantConfig& tenant, const state::TimelineConfig& branch) {
+Status check_may_remove(const state::Cluster& cluster, const state::TenantConfig& tenant,
+                        const state::TimelineConfig& branch) {
   HELIUM_TRY(control::check_unprotected(branch));
   return control::check_not_busy(cluster, tenant.id, &branch);
 }
 
 Status check_not_moving(const state::TenantConfig& tenant) {
   if (!tenant.moving_to) return {};
-  return fail(ErrorCode::kInvalid,
-              fmt::format("tenant {} is moving to another pageserver", to_string(tenant.id)),
-              fmt::format("Finish the migration with 'helium tenant migrate {} --to {}'.", to_string(tenant.id), *tenant.moving_to));
+  return fail(ErrorCode::kInvalid, fmt::format("tenant {} is moving to another pageserver", to_string(tenant.id)),
+              fmt::format("Finish the migration with 'helium tenant migrate {} --to {}'.", to_string(tenant.id),
+                          *tenant.moving_to));
 }
 
 // Deletes `path` at the pageserver, then destroys the endpoints. The pageserver comes first because it may reject the
 // request. kNotFound from the pageserver counts as success.
-Status delete_with_endpoints(const state::Cluster& cluster, const std::string& path, const std::vector<control::Endpoint>& endpoints) {
+Status delete_with_endpoints(const state::Cluster& cluster, const std::string& path,
+                             const std::vector<control::Endpoint>& endpoints) {
   const state::WaitNotice notice("the pageserver to remove layers and WAL");
   const auto deleted = clients::call_pageserver(cluster.config, "DELETE", path, nullptr, clients::kBulkTimeout);
   if (!deleted && deleted.error().code != ErrorCode::kNotFound) return fail(deleted.error());
@@ -68,7 +71,8 @@ Result<std::set<std::string>> request_promotion(state::Cluster& cluster, const B
   HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, selector.name));
   HELIUM_TRY(clients::wait_until_current(cluster.config, tenant->id, *branch));
   const auto response = put_and_wait(cluster, clients::timeline_path({tenant->id, branch->id}) + "/promote");
-  if (!response) return fail(clients::add_hint(response.error(), "The promotion may have started. Run the command again."));
+  if (!response)
+    return fail(clients::add_hint(response.error(), "The promotion may have started. Run the command again."));
   return response->value("branches", std::set<std::string>());
 }
 
@@ -92,7 +96,7 @@ Status delete_timeline_command(const BranchSelector& selector) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(state::TenantConfig* tenant, clients::find_tenant(cluster.config, selector.tenant_id));
+  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, selector.tenant_id));
   HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, selector.name));
   const TenantTimelineId id{tenant->id, branch->id};
   HELIUM_TRY(check_may_remove(cluster, *tenant, *branch));
@@ -102,17 +106,19 @@ Status delete_timeline_command(const BranchSelector& selector) {
   }
   if (!children.empty())
     return fail(ErrorCode::kInvalid,
-                fmt::format("cannot delete branch '{}', because it has child branches: {}", selector.name, state::join_names(children)),
+                fmt::format("cannot delete branch '{}', because it has child branches: {}", selector.name,
+                            state::join_names(children)),
                 "Delete them first, or make them independent with 'helium timeline promote NAME'.");
-  const auto is_other = [&](const state::TimelineConfig& each) { return each.id != id.timeline && each.branch.is_listed(); };
+  const auto is_other = [&](const state::TimelineConfig& each) {
+    return each.id != id.timeline && each.branch.is_listed();
+  };
   if (std::ranges::none_of(tenant->timelines, is_other)) {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("cannot delete '{}', because it is the tenant's last branch", selector.name),
-                fmt::format("Run 'helium tenant delete {}' to delete the tenant and the branch.", to_string(id.tenant)));
+    return fail(
+        ErrorCode::kInvalid, fmt::format("cannot delete '{}', because it is the tenant's last branch", selector.name),
+        fmt::format("Run 'helium tenant delete {}' to delete the tenant and the branch.", to_string(id.tenant)));
   }
   if (branch->branch.id == tenant->project.default_branch)
-    return fail(ErrorCode::kInvalid,
-                fmt::format("cannot delete '{}', because it is the default branch", selector.name),
+    return fail(ErrorCode::kInvalid, fmt::format("cannot delete '{}', because it is the default branch", selector.name),
                 "First make another branch the default through the API.");
   HELIUM_ASSIGN(const std::vector<control::Endpoint> endpoints, stopped_endpoints(cluster, id.tenant, branch));
   HELIUM_TRY(delete_with_endpoints(cluster, clients::timeline_path(id), endpoints));
@@ -125,7 +131,8 @@ Status delete_timeline_command(const BranchSelector& selector) {
 
 Status promote_timeline(const BranchSelector& selector) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(clients::finish_all_creations(cluster));  // Unfinished creations refer to ancestors that the promotion will change.
+  HELIUM_TRY(clients::finish_all_creations(
+      cluster));  // Unfinished creations refer to ancestors that the promotion will change.
   // The first request may be slow, so it is sent without the lock. The second one is fast.
   HELIUM_TRY(request_promotion(cluster, selector));
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
@@ -133,7 +140,8 @@ Status promote_timeline(const BranchSelector& selector) {
   HELIUM_ASSIGN(const std::set<std::string> child_ids, request_promotion(cluster, selector));
   state::TenantConfig* tenant = *clients::find_tenant(cluster.config, selector.tenant_id);
   const state::TimelineConfig* branch = tenant->find_branch(selector.name);
-  const char* outcome_text = branch->ancestor_id ? "now independent, and includes the history that it inherited" : "already independent";
+  const char* outcome_text =
+      branch->ancestor_id ? "now independent, and includes the history that it inherited" : "already independent";
   std::vector<std::string> moved;
   for (state::TimelineConfig& each : tenant->timelines) {
     if (&each != branch && (each.ancestor_id == branch->id || !child_ids.contains(to_string(each.id)))) continue;
@@ -143,7 +151,8 @@ Status promote_timeline(const BranchSelector& selector) {
   }
   HELIUM_TRY(cluster.store());
   print_line("Branch '{}' is {}", selector.name, outcome_text);
-  if (!moved.empty()) print_line("These branches were created from that history, and are now its children: {}", state::join_names(moved));
+  if (!moved.empty())
+    print_line("These branches were created from that history, and are now its children: {}", state::join_names(moved));
   return {};
 }
 
@@ -156,10 +165,11 @@ Status set_timeline_archived(const BranchSelector& selector, bool archived) {
     // Otherwise, ingesting the remaining WAL would unarchive the branch.
     HELIUM_TRY(clients::wait_until_current(cluster.config, tenant->id, *branch));
   }
-  HELIUM_TRY(put_and_wait(cluster, clients::timeline_path({tenant->id, branch->id}) + (archived ? "/archive" : "/unarchive")));
+  HELIUM_TRY(
+      put_and_wait(cluster, clients::timeline_path({tenant->id, branch->id}) + (archived ? "/archive" : "/unarchive")));
   print_line("Branch '{}' {}", selector.name,
-      archived ? "is archived in the object store. Its history is retained until it is started or unarchived"
-               : "is unarchived, and is on the pageserver's disk again");
+             archived ? "is archived in the object store. Its history is retained until it is started or unarchived"
+                      : "is unarchived, and is on the pageserver's disk again");
   return {};
 }
 
@@ -169,17 +179,19 @@ Status delete_tenant_command(const std::string& tenant_id) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
+  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, tenant_id));
   HELIUM_TRY(control::check_not_busy(cluster, id));
   for (const state::TimelineConfig& timeline : tenant->timelines) HELIUM_TRY(control::check_unprotected(timeline));
   // A partly deleted tenant can never finish its migration. So if the source no longer serves the tenant, send the
   // deletion to the target, which rejects it if another pageserver still owns the tenant.
-  if (tenant->moving_to && !clients::call_pageserver(cluster.config, "GET", clients::tenant_path(id) + "/timeline")) tenant->finish_move();
+  if (tenant->moving_to && !clients::call_pageserver(cluster.config, "GET", clients::tenant_path(id) + "/timeline"))
+    tenant->finish_move();
   if (tenant->moving_to != tenant->pageserver) HELIUM_TRY(check_not_moving(*tenant));
   HELIUM_ASSIGN(const std::vector<control::Endpoint> endpoints, stopped_endpoints(cluster, id));
   HELIUM_TRY(delete_with_endpoints(cluster, clients::tenant_path(id), endpoints));
   for (const uint64_t other : tenant->left_at) {  // A pageserver that misses this request finds out at its next start.
-    if (clients::check_pageserver(cluster.config, other)) (void)clients::call_pageserver(cluster.config, other, "DELETE", clients::tenant_path(id));
+    if (clients::check_pageserver(cluster.config, other))
+      (void)clients::call_pageserver(cluster.config, other, "DELETE", clients::tenant_path(id));
   }
   for (const state::TimelineConfig& timeline : tenant->timelines) {
     if (!timeline.members.empty()) cluster.config.deletions.push_back({id, timeline.id});
@@ -200,12 +212,14 @@ Status set_tenant_attached(const std::string& tenant_id, bool attached) {
   HELIUM_TRY(check_not_moving(*tenant));
   if (!attached) HELIUM_TRY(stopped_endpoints(cluster, tenant->id));
   const state::WaitNotice notice("the pageserver and the object store");
-  const auto done = clients::call_pageserver(cluster.config, "POST", clients::tenant_path(tenant->id) + (attached ? "/attach" : "/detach"), nullptr,
-                                    clients::kBulkTimeout);
+  const auto done = clients::call_pageserver(cluster.config, "POST",
+                                             clients::tenant_path(tenant->id) + (attached ? "/attach" : "/detach"),
+                                             nullptr, clients::kBulkTimeout);
   if (!done && (attached || done.error().code != ErrorCode::kNotFound)) return fail(done.error());
   print_line("tenant {} is {}", to_string(tenant->id),
-      attached ? "attached" : "detached, and is stored only in the object store. Run 'helium tenant attach' to "
-                              "attach it again");
+             attached ? "attached"
+                      : "detached, and is stored only in the object store. Run 'helium tenant attach' to "
+                        "attach it again");
   return {};
 }
 
@@ -215,26 +229,27 @@ Status restore_timeline(const RestoreOptions& options) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   const std::string& name = options.branch.name;
-  HELIUM_ASSIGN(state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.branch.tenant_id));
+  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, options.branch.tenant_id));
   HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, name));
   HELIUM_TRY(check_may_remove(cluster, *tenant, *branch));
   const std::string parent = parent_name_of(*tenant, *branch), backup = unused_branch_name(*tenant, name, "old");
   if (options.to_parent && parent == name) {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("branch '{}' has no parent", name),
+    return fail(ErrorCode::kInvalid, fmt::format("branch '{}' has no parent", name),
                 fmt::format("To restore an earlier state, run 'helium timeline restore {} --at TIME'.", name));
   }
   if (options.to_parent && tenant->find_branch(parent) == nullptr) {
-    return fail(ErrorCode::kNotFound,
-                fmt::format("branch '{}' was created from '{}', which no longer exists", name, parent),
-                fmt::format("To restore it from another branch, run 'helium timeline restore {} --from BRANCH'.", name));
+    return fail(
+        ErrorCode::kNotFound, fmt::format("branch '{}' was created from '{}', which no longer exists", name, parent),
+        fmt::format("To restore it from another branch, run 'helium timeline restore {} --from BRANCH'.", name));
   }
   const std::string from_name = options.to_parent ? parent : options.from.empty() ? name : options.from;
   HELIUM_ASSIGN(const state::TimelineConfig* from, clients::find_branch(*tenant, from_name));
   // Static endpoints stay on the old timeline and may keep running.
-  HELIUM_ASSIGN(const std::vector<control::Endpoint> endpoints, stopped_endpoints(cluster, tenant->id, branch, /*include_static=*/false));
+  HELIUM_ASSIGN(const std::vector<control::Endpoint> endpoints,
+                stopped_endpoints(cluster, tenant->id, branch, /*include_static=*/false));
   const TimelineId old_id = branch->id, new_id = random_id<TimelineId>();
-  HELIUM_ASSIGN(const clients::BranchPoint point, clients::choose_branch_point(cluster.config, tenant->id, *from, options.moment));
+  HELIUM_ASSIGN(const clients::BranchPoint point,
+                clients::choose_branch_point(cluster.config, tenant->id, *from, options.moment));
   HELIUM_TRY(add_branch(cluster, {tenant->id, new_id}, unused_branch_name(*tenant, name, "new"), point, old_id));
 
   for (state::TimelineConfig& each : tenant->timelines) {
@@ -247,8 +262,8 @@ Status restore_timeline(const RestoreOptions& options) {
   restored.branch_name = name;
   restored.parent_name = parent;
   HELIUM_TRY(cluster.store());
-  print_line("Branch '{}' now has the state of '{}' at Lsn {}. Its previous state is kept as '{}'", name, from_name, to_string(restored.start_lsn),
-      backup);
+  print_line("Branch '{}' now has the state of '{}' at Lsn {}. Its previous state is kept as '{}'", name, from_name,
+             to_string(restored.start_lsn), backup);
   return {};
 }
 

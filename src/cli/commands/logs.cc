@@ -21,7 +21,8 @@ struct LogsOptions {
 };
 
 // Returns the log files by name, such as "safekeeper/1" or "main/postgres".
-std::map<std::string, std::filesystem::path> logs_of(const state::Cluster& cluster, const std::vector<control::Endpoint>& endpoints) {
+std::map<std::string, std::filesystem::path> logs_of(const state::Cluster& cluster,
+                                                     const std::vector<control::Endpoint>& endpoints) {
   std::map<std::string, std::filesystem::path> logs;
   for (node::Daemon& daemon : node::all_daemons(cluster)) {
     std::ranges::replace(daemon.name, ' ', '/');
@@ -35,7 +36,8 @@ std::map<std::string, std::filesystem::path> logs_of(const state::Cluster& clust
   return logs;
 }
 
-Result<std::map<std::string, LogReader>> choose_logs(const state::Cluster& cluster, const std::vector<std::string>& names) {
+Result<std::map<std::string, LogReader>> choose_logs(const state::Cluster& cluster,
+                                                     const std::vector<std::string>& names) {
   const std::vector<control::Endpoint> endpoints = control::load_endpoints(cluster);
   const auto logs = logs_of(cluster, endpoints);
   std::map<std::string, LogReader> chosen;
@@ -57,7 +59,8 @@ Result<std::map<std::string, LogReader>> choose_logs(const state::Cluster& clust
     const auto known = std::views::keys(logs);
     return fail(ErrorCode::kNotFound,
                 fmt::format("there is no log named '{}', and no endpoint on a branch of that name", requested),
-                fmt::format("The available logs are {}.", state::join_names(std::vector<std::string>(known.begin(), known.end()))));
+                fmt::format("The available logs are {}.",
+                            state::join_names(std::vector<std::string>(known.begin(), known.end()))));
   }
   return chosen;
 }
@@ -101,7 +104,8 @@ Status show_logs(const LogsOptions& options) {
 void add_logs_command(CommandLine& line) {
   static LogsOptions options;
   CLI::App* command =
-      add_action(line, line.app, "logs", "Print the logs of daemons and endpoints, merged in time order.", [] { return show_logs(options); });
+      add_action(line, line.app, "logs", "Print the logs of daemons and endpoints, merged in time order.",
+                 [] { return show_logs(options); });
   command->add_option("name", options.names,
                       "Logs to print: a daemon (pageserver, safekeeper, safekeeper/2), an endpoint (main, "
                       "main/postgres) or a branch. Default: all logs.");

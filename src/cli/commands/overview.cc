@@ -20,19 +20,24 @@ using nlohmann::json;
 
 json daemon_overview(const node::Daemon& daemon) {
   const std::optional<pid_t> pid = node::find_daemon(daemon);
-  const bool is_responding = pid && http::expect_ok(http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(2)));
+  const bool is_responding =
+      pid && http::expect_ok(http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(2)));
   return {{"name", daemon.name},
           {"address", to_string(daemon.ports.front().first)},
           {"http_address", to_string(daemon.status)},
           {"pid", pid ? json(*pid) : json()},
-          {"status", is_responding ? "running" : pid ? "not answering" : "stopped"}};
+          {"status", is_responding ? "running"
+                     : pid         ? "not answering"
+                                   : "stopped"}};
 }
 
 // Returns the status of one endpoint. For a primary, the lag is the WAL that the pageserver has not received. For a
 // standby, it is the WAL that the standby has not replayed.
 json endpoint_overview(const state::Cluster& cluster, const control::Endpoint& endpoint) {
   const control::ComputeState state = control::compute_state(cluster, endpoint);
-  const json agent_status = json::parse(state == control::ComputeState::kRunning ? control::fetch_agent_status(cluster, endpoint).value_or("") : "", nullptr, false);
+  const json agent_status = json::parse(
+      state == control::ComputeState::kRunning ? control::fetch_agent_status(cluster, endpoint).value_or("") : "",
+      nullptr, false);
   const json::json_pointer lag(endpoint.is_primary() ? "/backpressure/received/lag_bytes" : "/standby/lag_bytes");
   return {{"name", endpoint.name},
           {"project", clients::project_label(cluster.config, endpoint.tenant)},
@@ -64,12 +69,14 @@ json branch_findings(const state::Cluster& cluster) {
                           {"wal_copies", branch.has_wal ? json(branch.health.wal_copies) : json()},
                           {"message", message}});
     };
-    for (const clients::HealthFinding& each : branch.health.findings) add(each.is_problem, clients::to_string(each.kind), each.text);
+    for (const clients::HealthFinding& each : branch.health.findings)
+      add(each.is_problem, clients::to_string(each.kind), each.text);
     // The comparison needs more requests, which would each wait for a daemon that does not respond.
     const bool can_compare = !branch.health.has(clients::HealthFinding::Kind::kNoQuorum) &&
                              !branch.health.has(clients::HealthFinding::Kind::kPageserverDown);
     if (!can_compare || !has_endpoints.contains(branch.id.timeline)) continue;
-    const std::string conflict = clients::describe_history_conflict(config, branch.id.tenant, *config.find_timeline(branch.id));
+    const std::string conflict =
+        clients::describe_history_conflict(config, branch.id.tenant, *config.find_timeline(branch.id));
     if (!conflict.empty()) add(true, "history conflict", conflict);
   }
   return findings;
@@ -97,14 +104,17 @@ Result<json> overview(const state::Cluster& cluster) {
   for (const std::vector<node::Daemon>& daemons : {node::storage_daemons(cluster), node::front_daemons(cluster)}) {
     for (const node::Daemon& daemon : daemons) page["daemons"].push_back(daemon_overview(daemon));
   }
-  for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
+  for (const control::Endpoint& endpoint : control::load_endpoints(cluster))
+    page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
   auto tenant_problems = clients::find_tenant_problems(config);
   page["findings"] = branch_findings(cluster);
   for (const state::TenantConfig& tenant : config.tenants) {
-    if (tenant_problems[tenant.id].state.empty()) tenant_problems[tenant.id].state = summarize_findings(page["findings"], tenant.id);
+    if (tenant_problems[tenant.id].state.empty())
+      tenant_problems[tenant.id].state = summarize_findings(page["findings"], tenant.id);
     page["projects"].push_back({{"id", to_string(tenant.id)},
                                 {"name", tenant.project.name},
-                                {"branches", std::ranges::count_if(tenant.timelines, &state::Branch::is_listed, &state::TimelineConfig::branch)},
+                                {"branches", std::ranges::count_if(tenant.timelines, &state::Branch::is_listed,
+                                                                   &state::TimelineConfig::branch)},
                                 {"trouble", tenant.project.deleted ? "deleted" : tenant_problems[tenant.id].state}});
     HELIUM_ASSIGN(const std::vector<control::Operation> open, control::open_operations(cluster, tenant.id));
     for (const control::Operation& each : open)
@@ -115,14 +125,17 @@ Result<json> overview(const state::Cluster& cluster) {
   return page;
 }
 
-void print_overview_table(const json& list, const std::vector<std::string>& header, const std::vector<std::string>& fields) {
+void print_overview_table(const json& list, const std::vector<std::string>& header,
+                          const std::vector<std::string>& fields) {
   std::vector<std::vector<std::string>> rows;
   for (const json& item : list) {
     std::vector<std::string>& row = rows.emplace_back();
     for (const std::string& field : fields) {
       const json& value = item.at(field);
-      if (value.is_number()) row.push_back(field.ends_with("_bytes") ? format_size(value.get<uint64_t>()) : value.dump());
-      else row.push_back(value.is_string() && value != "" ? value.get<std::string>() : "-");
+      if (value.is_number())
+        row.push_back(field.ends_with("_bytes") ? format_size(value.get<uint64_t>()) : value.dump());
+      else
+        row.push_back(value.is_string() && value != "" ? value.get<std::string>() : "-");
     }
   }
   if (!rows.empty()) fmt::print("\n{}", format_table(header, rows));
@@ -137,11 +150,13 @@ Status cluster_status(bool as_json) {
     print_line("{}", page.dump(2, ' ', false, json::error_handler_t::replace));
     return {};
   }
-  print_line("cluster  {}\napi      {}\nproxy    {}, for *.{}\ndisk     {} free of {}", cluster.dir().string(), page.value("api", ""),
-      page.value("proxy", ""), page.value("domain", ""), format_size(clients::number_field(page["disk"], "free_bytes")),
-      format_size(clients::number_field(page["disk"], "total_bytes")));
+  print_line("cluster  {}\napi      {}\nproxy    {}, for *.{}\ndisk     {} free of {}", cluster.dir().string(),
+             page.value("api", ""), page.value("proxy", ""), page.value("domain", ""),
+             format_size(clients::number_field(page["disk"], "free_bytes")),
+             format_size(clients::number_field(page["disk"], "total_bytes")));
   print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
-  print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "TROUBLE"}, {"id", "name", "branches", "trouble"});
+  print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "TROUBLE"},
+                       {"id", "name", "branches", "trouble"});
   print_overview_table(page["endpoints"], {"ENDPOINT", "ID", "PROJECT", "BRANCH", "MODE", "ADDRESS", "LAG", "STATUS"},
                        {"name", "id", "project", "branch_name", "mode", "address", "lag_bytes", "status"});
   print_overview_table(page["operations"], {"UNFINISHED OPERATION", "STEP", "WAITS BECAUSE"}, {"id", "step", "error"});

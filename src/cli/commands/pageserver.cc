@@ -25,35 +25,38 @@ Result<std::vector<node::Daemon>> pageserver_daemons(const state::Cluster& clust
 
 // Returns `requested` if that port is free. If `requested` is 0, returns the first free port above `last` other than
 // `excluded_port`, which is about to be used.
-Result<uint16_t> choose_pageserver_port(const state::Cluster& cluster, uint16_t requested, uint16_t last, uint16_t excluded_port) {
+Result<uint16_t> choose_pageserver_port(const state::Cluster& cluster, uint16_t requested, uint16_t last,
+                                        uint16_t excluded_port) {
   const std::vector<control::Endpoint> endpoints = control::load_endpoints(cluster);
   const auto user_of = [&](uint16_t port) -> std::optional<std::string> {
     for (const control::Endpoint& endpoint : endpoints) {
       if (port == endpoint.pg_port || port == endpoint.http_port) return "endpoint " + endpoint.name;
     }
     if (auto owner = state::port_owner(cluster.config, port)) return owner;
-    return process::is_port_free({cluster.config.host, port}) ? std::nullopt : std::optional(process::describe(process::find_port_user(port)));
+    return process::is_port_free({cluster.config.host, port})
+               ? std::nullopt
+               : std::optional(process::describe(process::find_port_user(port)));
   };
   if (requested != 0) {
     const std::optional<std::string> user = user_of(requested);
-    if (user) return fail(ErrorCode::kExists,
-                        fmt::format("port {} is taken by {}", requested, *user),
-                        "Choose another port.");
+    if (user)
+      return fail(ErrorCode::kExists, fmt::format("port {} is taken by {}", requested, *user), "Choose another port.");
     return requested;
   }
   for (uint16_t port = last + 1; port != 0; ++port) {
     if (port != excluded_port && port != cluster.config.endpoint_port && !user_of(port)) return port;
   }
-  return fail(ErrorCode::kNotFound,
-              fmt::format("there is no free port above {}", last),
+  return fail(ErrorCode::kNotFound, fmt::format("there is no free port above {}", last),
               "Pass --port and --http-port.");
 }
 
 // Migrates a tenant off the pageserver `drained`. Without `to`, an interrupted migration continues to its original
 // target if that pageserver responds.
-Status migrate_off_pageserver(state::Cluster& cluster, const state::TenantConfig& tenant, uint64_t drained, std::optional<uint64_t> to) {
+Status migrate_off_pageserver(state::Cluster& cluster, const state::TenantConfig& tenant, uint64_t drained,
+                              std::optional<uint64_t> to) {
   const uint64_t pending_target = tenant.moving_to.value_or(drained) != drained ? *tenant.moving_to : tenant.pageserver;
-  if (!to && pending_target != drained && clients::check_pageserver(cluster.config, pending_target)) to = pending_target;
+  if (!to && pending_target != drained && clients::check_pageserver(cluster.config, pending_target))
+    to = pending_target;
   HELIUM_ASSIGN(const uint64_t target, to ? *to : clients::choose_pageserver(cluster.config, drained));
   return control::migrate_tenant(cluster, tenant.id, target);
 }
@@ -92,11 +95,13 @@ Status list_pageservers(bool as_json) {
     const node::Daemon daemon = node::pageserver_daemon(cluster, pageserver);
     const std::optional<pid_t> pid = node::find_daemon(daemon);
     const std::string address = to_string(daemon.ports.front().first), http = to_string(daemon.status);
-    const char* status = clients::check_pageserver(cluster.config, pageserver.id) ? "running" : pid ? "silent" : "stopped";
+    const char* status = clients::check_pageserver(cluster.config, pageserver.id) ? "running"
+                         : pid                                                    ? "silent"
+                                                                                  : "stopped";
     std::vector<std::string> tenants;
     for (const TenantId& tenant : cluster.config.tenants_at(pageserver.id)) tenants.push_back(to_string(tenant));
-    rows.push_back(
-        {std::to_string(pageserver.id), address, http, pid ? std::to_string(*pid) : "-", std::to_string(tenants.size()), status});
+    rows.push_back({std::to_string(pageserver.id), address, http, pid ? std::to_string(*pid) : "-",
+                    std::to_string(tenants.size()), status});
     list.push_back({{"id", pageserver.id},
                     {"address", address},
                     {"http_address", http},
@@ -104,8 +109,10 @@ Status list_pageservers(bool as_json) {
                     {"tenants", tenants},
                     {"status", status}});
   }
-  if (as_json) print_line("{}", list.dump(2));
-  else fmt::print("{}", format_table({"ID", "ADDRESS", "HTTP", "PID", "TENANTS", "STATUS"}, rows));
+  if (as_json)
+    print_line("{}", list.dump(2));
+  else
+    fmt::print("{}", format_table({"ID", "ADDRESS", "HTTP", "PID", "TENANTS", "STATUS"}, rows));
   return {};
 }
 
@@ -115,7 +122,8 @@ Status add_pageserver(state::PageserverConfig requested) {
   HELIUM_TRY(cluster.load());
   const state::PageserverConfig last = cluster.config.pageservers.back();
   HELIUM_ASSIGN(requested.port, choose_pageserver_port(cluster, requested.port, last.port, requested.http_port));
-  HELIUM_ASSIGN(requested.http_port, choose_pageserver_port(cluster, requested.http_port, last.http_port, requested.port));
+  HELIUM_ASSIGN(requested.http_port,
+                choose_pageserver_port(cluster, requested.http_port, last.http_port, requested.port));
   if (requested.disk_budget.empty()) requested.disk_budget = last.disk_budget;
   if (requested.memory_budget.empty()) requested.memory_budget = last.memory_budget;
   if (requested.job_budget.empty()) requested.job_budget = last.job_budget;
@@ -131,13 +139,11 @@ Status remove_pageserver(uint64_t id) {
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const state::PageserverConfig pageserver, cluster.config.find_pageserver(id));
   if (cluster.config.pageservers.size() == 1)
-    return fail(ErrorCode::kInvalid,
-                "cannot remove the cluster's only pageserver",
+    return fail(ErrorCode::kInvalid, "cannot remove the cluster's only pageserver",
                 "Add another one first with 'helium pageserver add'.");
   for (state::TenantConfig& tenant : cluster.config.tenants) {
     if (tenant.needs_pageserver(id)) {
-      return fail(ErrorCode::kInvalid,
-                  fmt::format("pageserver {} still has tenant {}", id, to_string(tenant.id)),
+      return fail(ErrorCode::kInvalid, fmt::format("pageserver {} still has tenant {}", id, to_string(tenant.id)),
                   fmt::format("Run 'helium pageserver drain {}' to move its tenants.", id));
     }
     tenant.left_at.erase(id);
@@ -146,23 +152,27 @@ Status remove_pageserver(uint64_t id) {
   HELIUM_TRY(node::stop_daemons({daemon}, node::StopMode::kImmediate));
   std::erase(cluster.config.pageservers, pageserver);
   HELIUM_TRY(cluster.store());
-  print_line("pageserver {} was removed from the cluster; its directory '{}' can be deleted", id, daemon.files.dir.string());
+  print_line("pageserver {} was removed from the cluster; its directory '{}' can be deleted", id,
+             daemon.files.dir.string());
   return {};
 }
 
 Status drain_pageserver(uint64_t id, std::optional<uint64_t> to) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_TRY(cluster.config.find_pageserver(id));
-  if (to == id) return fail(ErrorCode::kInvalid,
-                        fmt::format("cannot drain pageserver {} to itself", id),
-                        "Pass another pageserver to --to.");
-  if (to) HELIUM_TRY(clients::check_pageserver(cluster.config, *to));
-  else HELIUM_TRY(clients::choose_pageserver(cluster.config, id));
+  if (to == id)
+    return fail(ErrorCode::kInvalid, fmt::format("cannot drain pageserver {} to itself", id),
+                "Pass another pageserver to --to.");
+  if (to)
+    HELIUM_TRY(clients::check_pageserver(cluster.config, *to));
+  else
+    HELIUM_TRY(clients::choose_pageserver(cluster.config, id));
   Status first_error;
   for (const state::TenantConfig& tenant : std::vector(cluster.config.tenants)) {
     if (tenant.needs_pageserver(id)) keep_first_error(first_error, migrate_off_pageserver(cluster, tenant, id, to));
   }
-  if (first_error) print_line("pageserver {0} has no tenants. Run 'helium pageserver remove {0}' to remove it from the cluster.", id);
+  if (first_error)
+    print_line("pageserver {0} has no tenants. Run 'helium pageserver remove {0}' to remove it from the cluster.", id);
   return first_error;
 }
 

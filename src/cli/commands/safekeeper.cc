@@ -72,9 +72,10 @@ SafekeeperState query_safekeeper(const state::Cluster& cluster, uint64_t id) {
 Rows timeline_rows(const state::ClusterConfig& config, const json& timelines) {
   Rows rows;
   for (const json& t : timelines) {
-    rows.push_back({field_text(t, "timeline_id"), branch_name(config, t), field_text(t, "state"), field_text(t, "generation"),
-                    field_text(t, "term"), field_text(t, "log_term"), field_text(t, "flush_lsn"), field_text(t, "commit_lsn"),
-                    field_text(t, "backup_lsn"), field_text(t, "local_start_lsn")});
+    rows.push_back({field_text(t, "timeline_id"), branch_name(config, t), field_text(t, "state"),
+                    field_text(t, "generation"), field_text(t, "term"), field_text(t, "log_term"),
+                    field_text(t, "flush_lsn"), field_text(t, "commit_lsn"), field_text(t, "backup_lsn"),
+                    field_text(t, "local_start_lsn")});
   }
   return rows;
 }
@@ -95,7 +96,8 @@ void print_timelines(const state::ClusterConfig& config, const json& timelines) 
     }
     for (const json& reader : t.value("readers", json::array())) {
       readers.push_back({id, field_text(reader, "name"), field_text(reader, "kind"), field_text(reader, "sent_lsn"),
-                         field_text(reader, "received_lsn"), field_text(reader, "flush_lsn"), field_text(reader, "apply_lsn")});
+                         field_text(reader, "received_lsn"), field_text(reader, "flush_lsn"),
+                         field_text(reader, "apply_lsn")});
     }
   }
   fmt::print("{}", format_table({"TIMELINE", "BRANCH", "STATE", "GENERATION", "TERM", "LOG TERM", "FLUSH LSN",
@@ -126,8 +128,7 @@ json to_json(const state::Cluster& cluster, const state::SafekeeperConfig& safek
 Status inspect_files(const char* command, const SafekeeperOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN([[maybe_unused]] const node::Daemon daemon, node::safekeeper_daemon(cluster, options.id));
-  std::vector<std::string> arguments{command, "--datadir",
-                                     cluster.safekeeper_files(options.id).dir.string()};
+  std::vector<std::string> arguments{command, "--datadir", cluster.safekeeper_files(options.id).dir.string()};
   if (!options.timeline.empty()) {
     HELIUM_ASSIGN(const TimelineId timeline, parse_timeline(cluster.config, options.tenant_id, options.timeline));
     arguments.insert(arguments.end(), {"--timeline", to_string(timeline)});
@@ -161,8 +162,8 @@ Status list_safekeepers(bool as_json) {
   for (const state::SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
     const SafekeeperState state = query_safekeeper(cluster, safekeeper.id);
     list.push_back(to_json(cluster, safekeeper, state));
-    rows.push_back({std::to_string(safekeeper.id), field_text(list.back(), "role"), field_text(list.back(), "address"), field_text(list.back(), "http_address"),
-                    state.pid ? std::to_string(*state.pid) : "-",
+    rows.push_back({std::to_string(safekeeper.id), field_text(list.back(), "role"), field_text(list.back(), "address"),
+                    field_text(list.back(), "http_address"), state.pid ? std::to_string(*state.pid) : "-",
                     state.status == "running" ? std::to_string(state.timelines.size()) : "-", state.status});
   }
   if (as_json) {

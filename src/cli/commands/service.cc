@@ -38,7 +38,9 @@ Status run_service() {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   const DirWatch dir(cluster.dir());
   Status last = start_cluster(true);
-  const auto is_running_or_optional = [](const node::Daemon& daemon) { return daemon.is_optional || node::find_daemon(daemon); };
+  const auto is_running_or_optional = [](const node::Daemon& daemon) {
+    return daemon.is_optional || node::find_daemon(daemon);
+  };
   // Fail only if a required storage daemon is down. A failed endpoint does not fail the service.
   if (!last && !std::ranges::all_of(node::storage_daemons(cluster), is_running_or_optional)) return last;
   print_line("Helium runs");
@@ -94,17 +96,15 @@ Result<fs::path> default_unit_dir() {
   if (::geteuid() == 0) return "/etc/systemd/system";
   if (const char* config = std::getenv("XDG_CONFIG_HOME"); config && *config) return fs::path(config) / "systemd/user";
   if (const char* home = std::getenv("HOME")) return fs::path(home) / ".config/systemd/user";
-  return fail(ErrorCode::kInvalid,
-              "could not choose a directory for the unit file, because HOME is not set",
+  return fail(ErrorCode::kInvalid, "could not choose a directory for the unit file, because HOME is not set",
               "Specify the directory with --dir.");
 }
 
 Status install_service(const std::string& name, const std::string& chosen_dir) {
   HELIUM_TRY(state::check_name("service", name));
   HELIUM_ASSIGN(const state::Cluster unopened_cluster, state::Cluster::locate());
-  if (struct stat status {}; ::stat(unopened_cluster.dir().c_str(), &status) == 0 && status.st_uid != ::geteuid())
-    return fail(ErrorCode::kInvalid,
-                fmt::format("'{}' belongs to another user", unopened_cluster.display_path()),
+  if (struct stat status{}; ::stat(unopened_cluster.dir().c_str(), &status) == 0 && status.st_uid != ::geteuid())
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' belongs to another user", unopened_cluster.display_path()),
                 "Run this command as that user.");
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const std::string unit, make_unit(cluster));
@@ -118,7 +118,8 @@ Status install_service(const std::string& name, const std::string& chosen_dir) {
   HELIUM_TRY(make_dirs(dir));
   HELIUM_TRY(write_durable(file, as_bytes(unit)));
   const bool is_root = ::geteuid() == 0;
-  print_line("Wrote '{0}'. To run the cluster as this service, now and after each boot:\n  helium stop && {1} daemon-reload "
+  print_line(
+      "Wrote '{0}'. To run the cluster as this service, now and after each boot:\n  helium stop && {1} daemon-reload "
       "&& {1} enable --now {2}{3}",
       file.string(), is_root ? "systemctl" : "systemctl --user", name, is_root ? "" : " && loginctl enable-linger");
   return {};
@@ -129,14 +130,18 @@ Status install_service(const std::string& name, const std::string& chosen_dir) {
 void add_service_commands(CommandLine& line) {
   static std::string name = "helium", dir;
   CLI::App& group = *add_group(line.app, "service", "Run the cluster under systemd or in a container.");
-  CLI::App* install = add_action(line, group, "install", "Write a systemd unit file for the cluster: a system unit if run as "
-                                            "root, and a user unit otherwise.",
+  CLI::App* install = add_action(line, group, "install",
+                                 "Write a systemd unit file for the cluster: a system unit if run as "
+                                 "root, and a user unit otherwise.",
                                  [] { return install_service(name, dir); });
   install->add_option("--name", name, "Name of the unit, without '.service'.")->capture_default_str();
-  install->add_option("--dir", dir, "Directory for the unit file. Default: /etc/systemd/system for root, and "
-                                       "~/.config/systemd/user for other users.");
-  add_action(line, group, "run", "Run the cluster in the foreground: start it, restart daemons that crash, and stop "
-                                 "it on SIGTERM.", run_service);
+  install->add_option("--dir", dir,
+                      "Directory for the unit file. Default: /etc/systemd/system for root, and "
+                      "~/.config/systemd/user for other users.");
+  add_action(line, group, "run",
+             "Run the cluster in the foreground: start it, restart daemons that crash, and stop "
+             "it on SIGTERM.",
+             run_service);
 }
 
 }  // namespace helium::cli

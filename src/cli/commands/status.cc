@@ -17,8 +17,10 @@ using nlohmann::json;
 json status_of(const state::Cluster& cluster, const control::Endpoint& endpoint) {
   const state::ClusterConfig& config = cluster.config;
   const control::ComputeState state = control::compute_state(cluster, endpoint);
-  const bool may_respond = state != control::ComputeState::kStopped && state != control::ComputeState::kFenced && state != control::ComputeState::kUnresponsive;
-  json status = json::parse(may_respond ? control::fetch_agent_status(cluster, endpoint).value_or("") : "", nullptr, false);
+  const bool may_respond = state != control::ComputeState::kStopped && state != control::ComputeState::kFenced &&
+                           state != control::ComputeState::kUnresponsive;
+  json status =
+      json::parse(may_respond ? control::fetch_agent_status(cluster, endpoint).value_or("") : "", nullptr, false);
   if (!status.is_object()) status = json::object();
   status.update({{"endpoint", endpoint.name},
                  {"status", control::describe_state(cluster, endpoint, state)},
@@ -27,21 +29,25 @@ json status_of(const state::Cluster& cluster, const control::Endpoint& endpoint)
                  {"tenant_id", to_string(endpoint.tenant)},
                  {"timeline_id", to_string(endpoint.timeline)}});
   json& used = status["pageserver"];
-  if (!used.is_object()) used = {{"address", to_string(config.advertised_address(config.pageserver_of(endpoint.tenant)))}};
+  if (!used.is_object())
+    used = {{"address", to_string(config.advertised_address(config.pageserver_of(endpoint.tenant)))}};
   for (const state::PageserverConfig& pageserver : config.pageservers) {
     if (used["address"] == to_string(config.advertised_address(pageserver))) used["id"] = pageserver.id;
   }
   return status;
 }
 
-std::string display_value(const json& value) { return value.is_string() ? value.get<std::string>() : value.is_null() ? "-" : value.dump(); }
+std::string display_value(const json& value) {
+  return value.is_string() ? value.get<std::string>() : value.is_null() ? "-" : value.dump();
+}
 std::string display_size(const json& bytes) { return bytes.is_number() ? format_size(bytes.get<uint64_t>()) : "-"; }
 double seconds_of(const json& value) { return value.is_number() ? value.get<double>() : 0; }
 
 void print_cache(json& cache) {
   const bool is_over = cache["size_bytes"] > cache["budget_bytes"];
-  print_line("cache        {} of blocks, using {} of disk space, {} its budget of {}", display_size(cache["present_bytes"]),
-      display_size(cache["size_bytes"]), is_over ? "beyond" : "within", display_size(cache["budget_bytes"]));
+  print_line("cache        {} of blocks, using {} of disk space, {} its budget of {}",
+             display_size(cache["present_bytes"]), display_size(cache["size_bytes"]), is_over ? "beyond" : "within",
+             display_size(cache["budget_bytes"]));
   const auto print_pinned = [](const json& bytes, const std::string& reason) {
     if (bytes > 0) print_line("pinned       {} {}", display_size(bytes), reason);
   };
@@ -49,78 +55,92 @@ void print_cache(json& cache) {
   print_pinned(pinned["unlogged"], "of unlogged relations");
   print_pinned(pinned["maps"], "of free space maps, visibility maps and SLRUs");
   print_pinned(pinned["kept"], "that WAL does not describe (index builds, sequences)");
-  print_pinned(pinned["held"], "until transactions end; the oldest has virtualxid " + display_value(cache["oldest_virtualxid"]));
-  if (cache["stalled"] == true) print_pinned(cache["unstored_bytes"], "until the pageserver confirms that it has them, which is overdue");
+  print_pinned(pinned["held"],
+               "until transactions end; the oldest has virtualxid " + display_value(cache["oldest_virtualxid"]));
+  if (cache["stalled"] == true)
+    print_pinned(cache["unstored_bytes"], "until the pageserver confirms that it has them, which is overdue");
   const double hits = cache.value("hits", 0.0), reads = hits + cache.value("misses", 0.0);
   if (reads > 0) print_line("hit ratio    {:.1f} % of {:.0f} blocks read since the start", 100 * hits / reads, reads);
   if (cache["fetches"] == 0) return;
-  print_line("fetches      {} waited for: half within {:.2f} ms, 99 % within {:.2f} ms, the longest {:.2f} ms", display_value(cache["fetches"]),
-      1000 * seconds_of(cache["fetch_p50_seconds"]), 1000 * seconds_of(cache["fetch_p99_seconds"]),
-      1000 * seconds_of(cache["fetch_max_seconds"]));
+  print_line("fetches      {} waited for: half within {:.2f} ms, 99 % within {:.2f} ms, the longest {:.2f} ms",
+             display_value(cache["fetches"]), 1000 * seconds_of(cache["fetch_p50_seconds"]),
+             1000 * seconds_of(cache["fetch_p99_seconds"]), 1000 * seconds_of(cache["fetch_max_seconds"]));
 }
 
 void print_waits(json& waits) {
   constexpr size_t kMaxWaitsShown = 10;
   for (size_t i = 0; i < std::min(waits.size(), kMaxWaitsShown); ++i)
-    print_line("process      {} has waited {:.1f} s for {}", display_value(waits[i]["pid"]), seconds_of(waits[i]["seconds"]),
-        display_value(waits[i]["for"]));
-  if (waits.size() > kMaxWaitsShown) print_line("             and {} more; --json shows all", waits.size() - kMaxWaitsShown);
+    print_line("process      {} has waited {:.1f} s for {}", display_value(waits[i]["pid"]),
+               seconds_of(waits[i]["seconds"]), display_value(waits[i]["for"]));
+  if (waits.size() > kMaxWaitsShown)
+    print_line("             and {} more; --json shows all", waits.size() - kMaxWaitsShown);
 }
 
 void print_backpressure(json& pressure) {
   if (const std::string cause = display_value(pressure["slowed_by"]); pressure.contains(cause)) {
     print_line("writers      slowed by {:.1f} ms for each MB of WAL: the pageserver has not {} {} of it",
-        1000 * seconds_of(pressure["delay_seconds_per_mb"]), cause, display_size(pressure[cause]["lag_bytes"]));
+               1000 * seconds_of(pressure["delay_seconds_per_mb"]), cause, display_size(pressure[cause]["lag_bytes"]));
   } else {
-    print_line("writers      not slowed{}", pressure["received"]["lsn"].is_null() ? ": the pageserver has not reported its position" : "");
+    print_line("writers      not slowed{}",
+               pressure["received"]["lsn"].is_null() ? ": the pageserver has not reported its position" : "");
   }
   print_line("throttled    {:.1f} s since the start", seconds_of(pressure["waited_seconds"]));
   std::vector<std::vector<std::string>> rows;
   for (const char* name : {"received", "flushed", "uploaded"}) {
     json& lag = pressure[name];
-    rows.push_back({name, display_value(lag["lsn"]), display_size(lag["lag_bytes"]), display_size(lag["soft_bytes"]), display_size(lag["hard_bytes"])});
+    rows.push_back({name, display_value(lag["lsn"]), display_size(lag["lag_bytes"]), display_size(lag["soft_bytes"]),
+                    display_size(lag["hard_bytes"])});
   }
   fmt::print("\n{}", format_table({"PAGESERVER", "LSN", "LAG", "SOFT LIMIT", "HARD LIMIT"}, rows));
 }
 
 void print_position(json& status) {
   if (status["mode"] == "primary") {
-    return print_line("WAL          sent up to {}, committed up to {}, in term {}", display_value(status["shipped_lsn"]), display_value(status["lsn"]),
-               display_value(status["term"]));
+    return print_line("WAL          sent up to {}, committed up to {}, in term {}",
+                      display_value(status["shipped_lsn"]), display_value(status["lsn"]),
+                      display_value(status["term"]));
   }
   if (json& standby = status["standby"]; standby.is_object()) {
-    print_line("WAL          replayed up to {}, received up to {}, committed up to {}", display_value(status["lsn"]), display_value(standby["received_lsn"]),
-        display_value(standby["commit_lsn"]));
+    print_line("WAL          replayed up to {}, received up to {}, committed up to {}", display_value(status["lsn"]),
+               display_value(standby["received_lsn"]), display_value(standby["commit_lsn"]));
     print_line("lag          {:.1f} s, {}{}", seconds_of(standby["lag_seconds"]), display_size(standby["lag_bytes"]),
-        standby["safekeeper"].is_null() ? " or more, not connected to a safekeeper" : ", following safekeeper " + display_value(standby["safekeeper"]));
+               standby["safekeeper"].is_null() ? " or more, not connected to a safekeeper"
+                                               : ", following safekeeper " + display_value(standby["safekeeper"]));
     print_line("feedback     {}", display_value(standby["feedback"]));
   } else {
     print_line("reads at     {}", display_value(status["lsn"]));
   }
-  if (status["lease_valid_until"] != "") print_line("lease        until {}", display_value(status["lease_valid_until"]));
+  if (status["lease_valid_until"] != "")
+    print_line("lease        until {}", display_value(status["lease_valid_until"]));
 }
 
 void print_cache_start(json& start, json& prewarm) {
-  if (start["warm"] == true) print_line("start        warm, with {} of blocks", display_size(start["adopted_bytes"]));
-  else print_line("start        cold: {}", display_value(start["why_cold"]));
+  if (start["warm"] == true)
+    print_line("start        warm, with {} of blocks", display_size(start["adopted_bytes"]));
+  else
+    print_line("start        cold: {}", display_value(start["why_cold"]));
   if (prewarm["state"] == "none") return;
-  print_line("prewarm      {}: {} of {} blocks", prewarm["state"] == "full" ? "stopped at the cache's limit" : display_value(prewarm["state"]),
-      display_value(prewarm["done_blocks"]), display_value(prewarm["listed_blocks"]));
+  print_line("prewarm      {}: {} of {} blocks",
+             prewarm["state"] == "full" ? "stopped at the cache's limit" : display_value(prewarm["state"]),
+             display_value(prewarm["done_blocks"]), display_value(prewarm["listed_blocks"]));
 }
 
 void print_endpoint_status(json status) {
   const auto connection_suffix = [](json& peer) { return peer["connected"] == false ? ", not connected" : ""; };
   json& pageserver = status["pageserver"];
-  print_line("endpoint     {}, on branch '{}'", display_value(status["endpoint"]), display_value(status["branch_name"]));
+  print_line("endpoint     {}, on branch '{}'", display_value(status["endpoint"]),
+             display_value(status["branch_name"]));
   print_line("mode         {}", display_value(status["mode"]));
   print_line("state        {}", display_value(status["status"]));
-  print_line("pageserver   {} at {}{}", display_value(pageserver["id"]), display_value(pageserver["address"]), connection_suffix(pageserver));
+  print_line("pageserver   {} at {}{}", display_value(pageserver["id"]), display_value(pageserver["address"]),
+             connection_suffix(pageserver));
   if (!status.contains("lsn")) return;
   if (status["start"].is_object()) print_cache_start(status["start"], status["prewarm"]);
   print_position(status);
   for (json& each : status["safekeepers"]) {
     const std::string lag = each["lag_bytes"] > 0 ? fmt::format(", {} behind", display_size(each["lag_bytes"])) : "";
-    print_line("safekeeper   {} has {}{}{}", display_value(each["id"]), display_value(each["flush_lsn"]), lag, connection_suffix(each));
+    print_line("safekeeper   {} has {}{}{}", display_value(each["id"]), display_value(each["flush_lsn"]), lag,
+               connection_suffix(each));
   }
   if (status["cache"].is_object()) print_cache(status["cache"]);
   if (status["waiting_for"] != "") print_line("waiting for  {}", display_value(status["waiting_for"]));
@@ -135,8 +155,10 @@ Status endpoint_status(const std::string& name, bool as_json) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
   const json status = status_of(cluster, endpoint);
-  if (as_json) print_line("{}", status.dump(2));
-  else print_endpoint_status(status);
+  if (as_json)
+    print_line("{}", status.dump(2));
+  else
+    print_endpoint_status(status);
   return {};
 }
 

@@ -25,12 +25,14 @@ namespace {
 using nlohmann::json;
 
 // Returns the record of a root timeline that is yet to be created in storage. The caller must hold the cluster lock.
-state::TimelineConfig new_root_timeline(const TimelineId& id, const std::string& branch_name, const state::InitdbOptions& requested) {
+state::TimelineConfig new_root_timeline(const TimelineId& id, const std::string& branch_name,
+                                        const state::InitdbOptions& requested) {
   state::TimelineConfig timeline;
   timeline.id = id;
   timeline.branch_name = branch_name;
   timeline.pg_version = requested.pg_version;
-  timeline.creation = state::PendingCreation{.data_checksums = requested.data_checksums, .ancestor_lsn = Lsn(), .exact = false};
+  timeline.creation =
+      state::PendingCreation{.data_checksums = requested.data_checksums, .ancestor_lsn = Lsn(), .exact = false};
   return timeline;
 }
 
@@ -45,8 +47,10 @@ state::TenantConfig* find_unfinished_tenant(state::ClusterConfig& config, const 
     if (!tenant.project.name.empty()) continue;  // Skip tenants that the API created.
     if (tenant.timelines.size() != 1 || !matches_pending_creation(tenant.timelines.front(), options.cluster)) continue;
     const bool tenant_id_matches = options.tenant_id.empty() || options.tenant_id == to_string(tenant.id);
-    const bool timeline_id_matches = options.timeline_id.empty() || options.timeline_id == to_string(tenant.timelines.front().id);
-    if (tenant_id_matches && timeline_id_matches && options.pageserver.value_or(tenant.pageserver) == tenant.pageserver) return &tenant;
+    const bool timeline_id_matches =
+        options.timeline_id.empty() || options.timeline_id == to_string(tenant.timelines.front().id);
+    if (tenant_id_matches && timeline_id_matches && options.pageserver.value_or(tenant.pageserver) == tenant.pageserver)
+      return &tenant;
   }
   return nullptr;
 }
@@ -58,8 +62,7 @@ Result<state::TenantConfig*> add_tenant(state::ClusterConfig& config, const Tena
     HELIUM_ASSIGN(tenant.id, parse_tenant_id(options.tenant_id));
   }
   if (config.find_tenant(tenant.id) != nullptr) {
-    return fail(ErrorCode::kExists,
-                fmt::format("tenant {} already exists", to_string(tenant.id)),
+    return fail(ErrorCode::kExists, fmt::format("tenant {} already exists", to_string(tenant.id)),
                 "Omit --tenant-id to generate a new ID.");
   }
   HELIUM_ASSIGN(const TimelineId timeline_id, clients::choose_timeline_id(config, options.timeline_id));
@@ -107,8 +110,10 @@ Status create_tenant_command(const TenantCreateOptions& options) {
     return done;
   }
   const state::TimelineConfig* timeline = cluster.config.find_tenant(id)->find_timeline(main);
-  print_line("tenant {} successfully created on {}", to_string(id), cluster.config.pageserver_name(cluster.config.pageserver_of(id).id));
-  print_line("Created an initial timeline '{}' at Lsn {} for tenant: {}", to_string(main), to_string(timeline->start_lsn), to_string(id));
+  print_line("tenant {} successfully created on {}", to_string(id),
+             cluster.config.pageserver_name(cluster.config.pageserver_of(id).id));
+  print_line("Created an initial timeline '{}' at Lsn {} for tenant: {}", to_string(main),
+             to_string(timeline->start_lsn), to_string(id));
   if (options.set_default) print_line("Setting tenant {} as a default one", to_string(id));
   return {};
 }
@@ -119,24 +124,28 @@ Status list_tenants(bool as_json) {
   std::vector<std::vector<std::string>> rows;
   auto tenant_problems = clients::find_tenant_problems(cluster.config);
   for (const state::TenantConfig& tenant : cluster.config.tenants) {
-    if (tenant.project.deleted) tenant_problems[tenant.id] = {"deleted", "it can be recovered through the API until it is purged"};
+    if (tenant.project.deleted)
+      tenant_problems[tenant.id] = {"deleted", "it can be recovered through the API until it is purged"};
     const bool is_default = cluster.config.default_tenant == tenant.id;
     std::set<int> versions;
     for (const state::TimelineConfig& timeline : tenant.timelines) versions.insert(timeline.pg_version);
-    rows.push_back({to_string(tenant.id), std::to_string(tenant.timelines.size()), fmt::format("{}", fmt::join(versions, ", ")),
-                    std::to_string(tenant.pageserver), is_default ? "yes" : ""});
+    rows.push_back({to_string(tenant.id), std::to_string(tenant.timelines.size()),
+                    fmt::format("{}", fmt::join(versions, ", ")), std::to_string(tenant.pageserver),
+                    is_default ? "yes" : ""});
     list.push_back({{"tenant_id", to_string(tenant.id)},
                     {"timelines", tenant.timelines.size()},
                     {"pg_versions", versions},
                     {"pageserver", tenant.pageserver},
                     {"is_default", is_default}});
-    if (const auto found = tenant_problems.find(tenant.id); found != tenant_problems.end()) list.back()[found->second.state] = found->second.reason;
+    if (const auto found = tenant_problems.find(tenant.id); found != tenant_problems.end())
+      list.back()[found->second.state] = found->second.reason;
   }
   if (as_json) {
     print_line("{}", list.dump(2));
   } else {
     fmt::print("{}", format_table({"TENANT", "TIMELINES", "POSTGRESQL", "PAGESERVER", "DEFAULT"}, rows));
-    for (const auto& [id, problem] : tenant_problems) print_line("tenant {} is {}: {}", to_string(id), problem.state, problem.reason);
+    for (const auto& [id, problem] : tenant_problems)
+      print_line("tenant {} is {}: {}", to_string(id), problem.state, problem.reason);
   }
   return {};
 }
@@ -155,7 +164,7 @@ Status create_timeline_command(const TimelineCreateOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
+  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, options.tenant_id));
   TenantTimelineId id{tenant->id, TimelineId()};
   const state::TimelineConfig* unfinished = tenant->find_branch(options.branch_name);
   if (unfinished != nullptr && matches_pending_creation(*unfinished, options.cluster)) {
@@ -170,7 +179,8 @@ Status create_timeline_command(const TimelineCreateOptions& options) {
   }
   HELIUM_TRY(clients::finish_creation(cluster, id.tenant, id.timeline));
   const state::TimelineConfig* timeline = cluster.config.find_tenant(id.tenant)->find_timeline(id.timeline);
-  print_line("Created timeline '{}' at Lsn {} for tenant: {}", to_string(id.timeline), to_string(timeline->start_lsn), to_string(id.tenant));
+  print_line("Created timeline '{}' at Lsn {} for tenant: {}", to_string(id.timeline), to_string(timeline->start_lsn),
+             to_string(id.tenant));
   return {};
 }
 
@@ -178,32 +188,33 @@ namespace {
 
 // Finishes an interrupted 'timeline branch' with the same name. Returns kExists if that command chose a different
 // ancestor or LSN than is requested now.
-Status finish_interrupted_branch(state::Cluster& cluster, const TenantId& tenant_id, const TimelineId& id, const TimelineId& ancestor_id,
-                                 const Lsn& requested) {
+Status finish_interrupted_branch(state::Cluster& cluster, const TenantId& tenant_id, const TimelineId& id,
+                                 const TimelineId& ancestor_id, const Lsn& requested) {
   HELIUM_TRY(clients::finish_creation(cluster, tenant_id, id));
   const state::TimelineConfig* timeline = cluster.config.find_tenant(tenant_id)->find_timeline(id);
   if (timeline->ancestor_id == ancestor_id && timeline->start_lsn == requested) return {};
   return fail(ErrorCode::kExists,
               fmt::format("branch '{}' already exists: an interrupted command began to create it at {}, and it is "
-                          "now finished", timeline->branch_name, to_string(timeline->start_lsn)),
+                          "now finished",
+                          timeline->branch_name, to_string(timeline->start_lsn)),
               fmt::format("To create a branch at {}, choose another --branch-name.", to_string(requested)));
 }
 
 }  // namespace
 
-Status add_branch(state::Cluster& cluster, const TenantTimelineId& id, const std::string& name, const clients::BranchPoint& point,
-                  std::optional<TimelineId> replaced) {
+Status add_branch(state::Cluster& cluster, const TenantTimelineId& id, const std::string& name,
+                  const clients::BranchPoint& point, std::optional<TimelineId> replaced) {
   state::TenantConfig& tenant = *cluster.config.find_tenant(id.tenant);
-  if (tenant.project.deleted) return fail(control::kNotAllowed,
-                        "the tenant is deleted",
-                        "Recover it through the API first.");
+  if (tenant.project.deleted)
+    return fail(control::kNotAllowed, "the tenant is deleted", "Recover it through the API first.");
   const state::TimelineConfig& ancestor = *tenant.find_timeline(point.ancestor_id);
   if (replaced != ancestor.id) HELIUM_TRY(control::check_may_have_children(ancestor));
   HELIUM_ASSIGN(control::Catalog catalog, control::load_catalog(cluster, ancestor.id));
   if (!catalog.roles.empty()) {  // If the API knows no roles, the branch keeps the roles that PostgreSQL has.
     HELIUM_ASSIGN(catalog, control::observe_catalog(cluster, {tenant.id, ancestor.id}));
   }
-  state::TimelineConfig& timeline = tenant.timelines.emplace_back(ancestor.new_child(id.timeline, {std::nullopt, point.lsn, point.exact}));
+  state::TimelineConfig& timeline =
+      tenant.timelines.emplace_back(ancestor.new_child(id.timeline, {std::nullopt, point.lsn, point.exact}));
   timeline.branch_name = name;
   HELIUM_TRY(control::inherit_catalog(cluster, tenant, timeline, catalog, replaced));
   HELIUM_TRY(cluster.store());
@@ -213,7 +224,7 @@ Status add_branch(state::Cluster& cluster, const TenantTimelineId& id, const std
 Status branch_timeline(state::Cluster& cluster, const BranchOptions& options) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
+  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, options.tenant_id));
   const TenantId tenant_id = tenant->id;
   const state::TimelineConfig* unfinished = tenant->find_branch(options.branch_name);
   if (unfinished != nullptr && !unfinished->creation) unfinished = nullptr;
@@ -229,7 +240,8 @@ Status branch_timeline(state::Cluster& cluster, const BranchOptions& options) {
   HELIUM_TRY(clients::finish_creation(cluster, tenant_id, ancestor_id));
   tenant = cluster.config.find_tenant(tenant_id);
   ancestor = tenant->find_timeline(ancestor_id);
-  HELIUM_ASSIGN(const clients::BranchPoint point, clients::choose_branch_point(cluster.config, tenant_id, *ancestor, options.moment));
+  HELIUM_ASSIGN(const clients::BranchPoint point,
+                clients::choose_branch_point(cluster.config, tenant_id, *ancestor, options.moment));
   if (unfinished != nullptr) {
     HELIUM_TRY(finish_interrupted_branch(cluster, tenant_id, id, ancestor_id, point.lsn));
   } else {
@@ -237,7 +249,8 @@ Status branch_timeline(state::Cluster& cluster, const BranchOptions& options) {
   }
   tenant = cluster.config.find_tenant(tenant_id);
   print_line("Created timeline '{}' at Lsn {} for tenant: {}. Ancestor timeline: '{}'", to_string(id),
-      to_string(tenant->find_timeline(id)->start_lsn), to_string(tenant_id), tenant->find_timeline(ancestor_id)->branch_name);
+             to_string(tenant->find_timeline(id)->start_lsn), to_string(tenant_id),
+             tenant->find_timeline(ancestor_id)->branch_name);
   return {};
 }
 
@@ -249,15 +262,17 @@ Status list_timelines(const std::string& tenant_id, bool as_json) {
   json list = json::array();
   for (const state::TimelineConfig& timeline : tenant->timelines) {
     entries.push_back({timeline.branch_name, timeline.id, timeline.ancestor_id,
-                       timeline.creation ? timeline.creation->ancestor_lsn : timeline.start_lsn, timeline.creation.has_value(),
-                       archived.contains(to_string(timeline.id))});
+                       timeline.creation ? timeline.creation->ancestor_lsn : timeline.start_lsn,
+                       timeline.creation.has_value(), archived.contains(to_string(timeline.id))});
     json item{{"tenant_id", to_string(tenant->id)},
               {"timeline_id", to_string(timeline.id)},
               {"branch_name", timeline.branch_name},
               {"pg_version", timeline.pg_version},
               {"start_lsn", to_string(timeline.start_lsn)},
               {"ancestor_timeline_id", nullptr},
-              {"state", timeline.creation ? "unfinished" : entries.back().is_archived ? "archived" : "active"}};
+              {"state", timeline.creation            ? "unfinished"
+                        : entries.back().is_archived ? "archived"
+                                                     : "active"}};
     item["branch_id"] = timeline.branch.id;
     if (!timeline.branch.is_listed()) {
       const char* state = timeline.branch.deleted ? "deleted" : "snapshot";

@@ -30,7 +30,8 @@ Status start_endpoint_with_timing(const std::string& name, bool take_over, contr
       steps.emplace(*time, fmt::format("{:9}{}", source, line.text.substr(line.time.size())));
     }
   }
-  for (const auto& [time, step] : steps) print_line("{:5} ms  {}", floor<milliseconds>(time - start_time).count(), step);
+  for (const auto& [time, step] : steps)
+    print_line("{:5} ms  {}", floor<milliseconds>(time - start_time).count(), step);
   return started;
 }
 

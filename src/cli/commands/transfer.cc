@@ -40,7 +40,9 @@ struct ImportDir {
   Fd lock;
 };
 
-fs::path imports_at(const state::Cluster& cluster, uint64_t pageserver) { return cluster.pageserver_files(pageserver).dir / "imports"; }
+fs::path imports_at(const state::Cluster& cluster, uint64_t pageserver) {
+  return cluster.pageserver_files(pageserver).dir / "imports";
+}
 std::string import_path(const TenantTimelineId& id) { return clients::timeline_path(id) + "/import"; }
 
 // Locks an import directory. Fails if the command that owns it is still running. The caller must hold the cluster lock.
@@ -50,7 +52,8 @@ Result<ImportDir> lock_import(const fs::path& path) {
   HELIUM_ASSIGN(dir.id.tenant, parse_tenant_id(name.substr(0, name.find('-'))));
   HELIUM_ASSIGN(dir.id.timeline, parse_timeline_id(name.substr(name.find('-') + 1)));
   HELIUM_ASSIGN(dir.lock, open_file(path, O_RDONLY | O_DIRECTORY));
-  if (::flock(dir.lock.get(), LOCK_EX | LOCK_NB) != 0) return fail_errno(fmt::format("lock '{}'", path.string()), errno);
+  if (::flock(dir.lock.get(), LOCK_EX | LOCK_NB) != 0)
+    return fail_errno(fmt::format("lock '{}'", path.string()), errno);
   return dir;
 }
 
@@ -61,7 +64,8 @@ Result<ImportDir> begin_import(state::Cluster& cluster, const ImportOptions& opt
   HELIUM_TRY(clients::check_new_branch_name(*tenant, options.branch_name));
   // Check that the tenant is attached.
   HELIUM_TRY(clients::call_pageserver(cluster.config, "GET", clients::tenant_path(tenant->id) + "/config"));
-  const fs::path path = imports_at(cluster, tenant->pageserver) / (to_string(tenant->id) + "-" + to_string(random_id<TimelineId>()));
+  const fs::path path =
+      imports_at(cluster, tenant->pageserver) / (to_string(tenant->id) + "-" + to_string(random_id<TimelineId>()));
   HELIUM_TRY(make_dirs(path / "pgdata"));
   return lock_import(path);
 }
@@ -74,14 +78,15 @@ Status sleep_unless_interrupted() {
 
 // Copies the source and prepares the copy for the pageserver. Returns one line with its roles and databases, followed
 // by the report for the user.
-Result<std::string> stage_import(const state::ClusterConfig& config, const ImportDir& dir, const ImportOptions& options) {
+Result<std::string> stage_import(const state::ClusterConfig& config, const ImportDir& dir,
+                                 const ImportOptions& options) {
   HELIUM_ASSIGN(const fs::path program, state::sibling_program(kTransferProgram));
   HELIUM_ASSIGN(const Fd report, open_file(dir.path / "report", O_CREAT | O_WRONLY));
   const std::string source = options.from + options.from_server, pgdata = (dir.path / "pgdata").string();
-  const process::SpawnOptions command{
-      .argv = {program.string(), "stage", options.from.empty() ? "server" : "path", source, pgdata, config.pg_distrib_dir},
-      .stdout_fd = report.get(),
-      .die_with_parent = true};
+  const process::SpawnOptions command{.argv = {program.string(), "stage", options.from.empty() ? "server" : "path",
+                                               source, pgdata, config.pg_distrib_dir},
+                                      .stdout_fd = report.get(),
+                                      .die_with_parent = true};
   HELIUM_ASSIGN(const pid_t child, process::spawn(command));
   int status = -1;
   while (::waitpid(child, &status, WNOHANG) == 0)
@@ -89,7 +94,8 @@ Result<std::string> stage_import(const state::ClusterConfig& config, const Impor
   HELIUM_TRY(sleep_unless_interrupted());
   HELIUM_ASSIGN(std::string text, read_text_file(dir.path / "report"));
   if (status == 0) return text;
-  return fail(ErrorCode::kInvalid, text.empty() ? fmt::format("{} was killed or ran out of disk space", kTransferProgram) : text);
+  return fail(ErrorCode::kInvalid,
+              text.empty() ? fmt::format("{} was killed or ran out of disk space", kTransferProgram) : text);
 }
 
 // Makes root the owner of the staged directories, and checks that they hold only regular files with one link that root
@@ -97,18 +103,20 @@ Result<std::string> stage_import(const state::ClusterConfig& config, const Impor
 // trick the pageserver into reading root's files. Each directory changes owner before it is listed, so its entries
 // cannot change after the check.
 Status secure_staged_copy(const fs::path& path) {
-  struct stat status {};
+  struct stat status{};
   if (::lstat(path.c_str(), &status) != 0) return fail_errno(fmt::format("stat '{}'", path.string()), errno);
   if (S_ISREG(status.st_mode) && status.st_uid != 0 && status.st_nlink == 1) return {};
   if (!S_ISDIR(status.st_mode)) {
     return fail(ErrorCode::kInvalid,
-                fmt::format("the imported copy contains '{}', which is not a regular file owned only by PostgreSQL", path.string()),
+                fmt::format("the imported copy contains '{}', which is not a regular file owned only by PostgreSQL",
+                            path.string()),
                 "Do not trust this source.");
   }
   if (::chown(path.c_str(), 0, 0) != 0 || ::chmod(path.c_str(), 0700) != 0)
     return fail_errno(fmt::format("change the owner of '{}'", path.string()), errno);
   std::error_code error;
-  for (fs::directory_iterator it(path, error), end; !error && it != end; it.increment(error)) HELIUM_TRY(secure_staged_copy(it->path()));
+  for (fs::directory_iterator it(path, error), end; !error && it != end; it.increment(error))
+    HELIUM_TRY(secure_staged_copy(it->path()));
   if (error) return fail_errno(fmt::format("list '{}'", path.string()), error.value());
   return {};
 }
@@ -123,18 +131,20 @@ Status store_import(const state::ClusterConfig& config, const TenantTimelineId& 
     if (state->contains("error")) return fail(ErrorCode::kInvalid, state->value("error", ""));
     if (polls % kImportPollsPerLine != 0) continue;
     const uint64_t done = clients::number_field(*state, "done_bytes"), all = clients::number_field(*state, "all_bytes");
-    if (done < all || all == 0) print_progress("Writing layers: {} of {} ...", format_size(done), format_size(all));
-    else print_progress("Finishing and uploading the layers of {} ...", format_size(all));
+    if (done < all || all == 0)
+      print_progress("Writing layers: {} of {} ...", format_size(done), format_size(all));
+    else
+      print_progress("Finishing and uploading the layers of {} ...", format_size(all));
   }
 }
 
 // Commits the import by recording it as a branch in control.db. As with any branch, the safekeepers create the timeline
 // when its first endpoint starts.
-Result<state::TimelineConfig> register_import(state::Cluster& cluster, const TenantTimelineId& id, const std::string& name,
-                                   const control::Catalog& catalog) {
+Result<state::TimelineConfig> register_import(state::Cluster& cluster, const TenantTimelineId& id,
+                                              const std::string& name, const control::Catalog& catalog) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id.tenant)));
+  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, to_string(id.tenant)));
   HELIUM_ASSIGN(const json timeline_info, clients::call_pageserver(cluster.config, "GET", clients::timeline_path(id)));
   state::TimelineConfig timeline;
   timeline.id = id.timeline;
@@ -152,16 +162,17 @@ Result<state::TimelineConfig> register_import(state::Cluster& cluster, const Ten
 Status run_import(state::Cluster& cluster, const ImportDir& dir, const ImportOptions& options) {
   HELIUM_ASSIGN(const std::string staged, stage_import(cluster.config, dir, options));
   const size_t line_end = staged.find('\n');
-  HELIUM_ASSIGN(const control::Catalog catalog, control::merge_catalog({}, staged.substr(0, line_end), state::unix_millis()));
+  HELIUM_ASSIGN(const control::Catalog catalog,
+                control::merge_catalog({}, staged.substr(0, line_end), state::unix_millis()));
   const std::string notes = "Check the following before you use the branch:\n" + staged.substr(line_end + 1);
   if (::geteuid() == 0) HELIUM_TRY(secure_staged_copy(dir.path / "pgdata"));
   HELIUM_TRY(store_import(cluster.config, dir.id));
   HELIUM_ASSIGN(const state::TimelineConfig timeline, register_import(cluster, dir.id, options.branch_name, catalog));
-  print_line("Imported timeline '{}' (PostgreSQL {}) at Lsn {} for tenant: {}, as branch '{}'", to_string(timeline.id), timeline.pg_version,
-      to_string(timeline.start_lsn), to_string(dir.id.tenant), timeline.branch_name);
+  print_line("Imported timeline '{}' (PostgreSQL {}) at Lsn {} for tenant: {}, as branch '{}'", to_string(timeline.id),
+             timeline.pg_version, to_string(timeline.start_lsn), to_string(dir.id.tenant), timeline.branch_name);
   print_line("{1}Settings were not imported. Pass them as -c name=value to 'helium endpoint create {0} --branch-name "
-      "{0}{2}'.", timeline.branch_name,
-      notes, options.tenant_id.empty() ? "" : " --tenant-id " + options.tenant_id);
+             "{0}{2}'.",
+             timeline.branch_name, notes, options.tenant_id.empty() ? "" : " --tenant-id " + options.tenant_id);
   return {};
 }
 
@@ -181,7 +192,8 @@ Status end_import_at_pageserver(state::Cluster& cluster, const TenantTimelineId&
   // Check that the tenant is attached, so that kNotFound below refers to the timeline.
   HELIUM_TRY(clients::call_pageserver(cluster.config, "GET", clients::tenant_path(id.tenant) + "/config"));
   const Result<json> timeline_info = clients::call_pageserver(cluster.config, "GET", clients::timeline_path(id));
-  if (timeline_info || timeline_info.error().code != ErrorCode::kNotFound) HELIUM_TRY(clients::call_pageserver(cluster.config, "DELETE", clients::timeline_path(id)));
+  if (timeline_info || timeline_info.error().code != ErrorCode::kNotFound)
+    HELIUM_TRY(clients::call_pageserver(cluster.config, "DELETE", clients::timeline_path(id)));
   return {};
 }
 
@@ -191,8 +203,8 @@ void clean_up_import(state::Cluster& cluster, const ImportDir& dir) {
   std::error_code error;
   fs::remove_all(ended ? dir.path : dir.path / "pgdata", error);
   if (ended && !error) return;
-  print_progress("Could not clean up import {} ({}). The next import or 'helium start' will retry ...", to_string(dir.id.timeline),
-       ended ? error.message() : ended.error().full_text());
+  print_progress("Could not clean up import {} ({}). The next import or 'helium start' will retry ...",
+                 to_string(dir.id.timeline), ended ? error.message() : ended.error().full_text());
 }
 
 }  // namespace
@@ -201,7 +213,8 @@ void clean_up_abandoned_imports(state::Cluster& cluster) {
   std::vector<ImportDir> abandoned;
   for (const state::PageserverConfig& pageserver : cluster.config.pageservers) {
     std::error_code error;
-    for (fs::directory_iterator it(imports_at(cluster, pageserver.id), error), end; !error && it != end; it.increment(error)) {
+    for (fs::directory_iterator it(imports_at(cluster, pageserver.id), error), end; !error && it != end;
+         it.increment(error)) {
       const Result<state::ClusterLock> lock = cluster.take_lock();
       if (!lock) return;
       if (Result<ImportDir> dir = lock_import(it->path())) abandoned.push_back(std::move(*dir));
@@ -230,12 +243,15 @@ Status export_timeline(const ExportOptions& options) {
   const state::ClusterConfig& config = cluster.config;
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
   HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, options.branch_name));
-  HELIUM_ASSIGN(const clients::LeasedPoint point, clients::lease_point_in_time(config, tenant->id, *branch, options.moment));
+  HELIUM_ASSIGN(const clients::LeasedPoint point,
+                clients::lease_point_in_time(config, tenant->id, *branch, options.moment));
   const state::PageserverConfig pageserver = config.pageserver_of(tenant->id);
-  return state::exec_sibling_program(kTransferProgram, {"export", options.to, to_string(HostPort{config.host, pageserver.port}),
-                                           to_string(HostPort{config.host, pageserver.http_port}), to_string(tenant->id),
-                                           to_string(branch->id), std::to_string(branch->pg_version), to_string(point.lsn),
-                                           to_string(point.renewal_lsn), state::credentials_file(cluster, auth::kControlCredentialsName).string()});
+  return state::exec_sibling_program(
+      kTransferProgram,
+      {"export", options.to, to_string(HostPort{config.host, pageserver.port}),
+       to_string(HostPort{config.host, pageserver.http_port}), to_string(tenant->id), to_string(branch->id),
+       std::to_string(branch->pg_version), to_string(point.lsn), to_string(point.renewal_lsn),
+       state::credentials_file(cluster, auth::kControlCredentialsName).string()});
 }
 
 }  // namespace helium::cli

@@ -1,4 +1,5 @@
-// The commands `timeline import` and `export` (docs/guides/import-export.md). The program helium_transfer processes the files.
+// The commands `timeline import` and `export` (docs/guides/import-export.md). The program helium_transfer processes the
+// files.
 
 #pragma once
 

@@ -27,7 +27,7 @@ using nlohmann::json;
 using Rows = std::vector<std::vector<std::string>>;
 
 constexpr auto kPoll = std::chrono::milliseconds(100);
-constexpr int kPollsPerLine = 10;                        // Polls between two progress lines.
+constexpr int kPollsPerLine = 10;                            // Polls between two progress lines.
 constexpr Timeout kComputeTimeout = std::chrono::hours(24);  // Every cached page is transferred once.
 constexpr size_t kDifferencesShown = 10;
 
@@ -51,12 +51,16 @@ Result<Target> find_target(state::Cluster& cluster, const VerifyOptions& options
     tenant = cluster.config.find_tenant(endpoint->tenant);
     timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint->timeline);
     if (timeline == nullptr)
-      return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' belongs to timeline {}, which does not exist in this "
-                                            "cluster",
-                                                    endpoint->name, to_string(endpoint->timeline)));
-    if (!endpoint->is_primary()) print_progress("endpoint '{}' is read-only, so only the storage of its branch is verified, and "
-                                  "not its cache", endpoint->name);
-    else if (control::compute_state(cluster, *endpoint) == control::ComputeState::kRunning) target.running = endpoint;
+      return fail(ErrorCode::kNotFound,
+                  fmt::format("endpoint '{}' belongs to timeline {}, which does not exist in this "
+                              "cluster",
+                              endpoint->name, to_string(endpoint->timeline)));
+    if (!endpoint->is_primary())
+      print_progress("endpoint '{}' is read-only, so only the storage of its branch is verified, and "
+                     "not its cache",
+                     endpoint->name);
+    else if (control::compute_state(cluster, *endpoint) == control::ComputeState::kRunning)
+      target.running = endpoint;
   } else {
     HELIUM_ASSIGN(tenant, clients::find_tenant(cluster.config, options.tenant_id));
     auto branch = clients::find_branch(*tenant, options.name);
@@ -77,12 +81,15 @@ Status wait_for_wal_range(const state::ClusterConfig& config, const Target& targ
   const std::string& name = target.branch.branch_name;
   const Result<Lsn> end_lsn = clients::resolve_now(config, target.id.tenant, target.branch);
   if (!end_lsn) {
-    print_progress("could not get the end of branch '{}' from the safekeepers (see 'helium status'). Only the WAL that the "
-         "pageserver has is verified, so later commits may be left out", name);
+    print_progress(
+        "could not get the end of branch '{}' from the safekeepers (see 'helium status'). Only the WAL that the "
+        "pageserver has is verified, so later commits may be left out",
+        name);
     return {};
   }
   Status ingested = clients::wait_for_ingest_with_progress(config, target.id, name, std::min(requested, *end_lsn));
-  if (!ingested && ingested.error().code == ErrorCode::kTimeout) return fail(clients::add_hint(ingested.error(), "Use --to LSN to verify a part of the branch."));
+  if (!ingested && ingested.error().code == ErrorCode::kTimeout)
+    return fail(clients::add_hint(ingested.error(), "Use --to LSN to verify a part of the branch."));
   return ingested;
 }
 
@@ -124,19 +131,24 @@ Result<json> verify_compute(const state::Cluster& cluster, const control::Endpoi
     for (int polls = 1; !ended; ++polls) {
       std::this_thread::sleep_for(kPoll);
       if (ended || polls % kPollsPerLine != 0) continue;
-      const auto response = http::expect_ok(control::call_agent(cluster, endpoint, "GET", "/v1/verify", "", std::chrono::seconds(2)));
+      const auto response =
+          http::expect_ok(control::call_agent(cluster, endpoint, "GET", "/v1/verify", "", std::chrono::seconds(2)));
       const json progress = response ? json::parse(*response, nullptr, false) : json();
       if (!progress.is_object()) continue;
-      fmt::print(stderr, "compute: {} of at most {} blocks compared, round {}\n", progress.value("blocks_done", uint64_t{0}),
-                 progress.value("blocks_all", uint64_t{0}), progress.value("round", uint64_t{0}));
+      fmt::print(stderr, "compute: {} of at most {} blocks compared, round {}\n",
+                 progress.value("blocks_done", uint64_t{0}), progress.value("blocks_all", uint64_t{0}),
+                 progress.value("round", uint64_t{0}));
     }
   });
-  const auto response = http::expect_ok(control::call_agent(cluster, endpoint, "POST", "/v1/verify", "{}", kComputeTimeout));
+  const auto response =
+      http::expect_ok(control::call_agent(cluster, endpoint, "POST", "/v1/verify", "{}", kComputeTimeout));
   ended = true;
   watcher.join();
   if (!response) return fail(Error(response.error()).context(fmt::format("verify endpoint '{}'", endpoint.name)));
   json report = json::parse(*response, nullptr, false);
-  if (!report.is_object()) return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' returned an invalid verification report", endpoint.name));
+  if (!report.is_object())
+    return fail(ErrorCode::kInvalid,
+                fmt::format("endpoint '{}' returned an invalid verification report", endpoint.name));
   return report;
 }
 
@@ -148,13 +160,15 @@ void print_records(const json& state) {
   for (const auto& [type, count] : records["records"].items())
     rows.push_back({type, count_text(count, "compared"), count_text(count, "differences"), count_text(count, "refused"),
                     count_text(count, "unchecked")});
-  rows.push_back({"all", count_text(records, "compared"), count_text(records, "differences"), count_text(records, "refused"),
-                  count_text(records, "unchecked")});
-  print_line("Read {} records of WAL from {} to {}. Replayed pages compared with the page images in the records:", count_text(records, "records_read"),
-      state["from_lsn"].get<std::string>(), state["to_lsn"].get<std::string>());
+  rows.push_back({"all", count_text(records, "compared"), count_text(records, "differences"),
+                  count_text(records, "refused"), count_text(records, "unchecked")});
+  print_line("Read {} records of WAL from {} to {}. Replayed pages compared with the page images in the records:",
+             count_text(records, "records_read"), state["from_lsn"].get<std::string>(),
+             state["to_lsn"].get<std::string>());
   fmt::print("{}", format_table({"RECORD TYPE", "COMPARED", "DIFFER", "REFUSED", "WITHOUT IMAGE"}, rows));
   if (records.value("compared", uint64_t{0}) == 0)
-    print_line("This WAL has no images to compare with. Run the endpoint with -c wal_consistency_checking=all to log them.");
+    print_line(
+        "This WAL has no images to compare with. Run the endpoint with -c wal_consistency_checking=all to log them.");
   print_line("");
 }
 
@@ -163,7 +177,8 @@ void print_pages(const json& state) {
   Rows rows;
   for (const auto& [fork, count] : pages["by_fork"].items()) rows.push_back({fork, count.dump()});
   for (const auto& [dir, count] : pages["slru"].items()) rows.push_back({dir, count.dump()});
-  print_line("Stored pages rebuilt and checked at {}, {} differ:", state["to_lsn"].get<std::string>(), count_text(pages, "differences"));
+  print_line("Stored pages rebuilt and checked at {}, {} differ:", state["to_lsn"].get<std::string>(),
+             count_text(pages, "differences"));
   fmt::print("{}", format_table({"FORK", "PAGES"}, rows));
   print_line("");
 }
@@ -172,8 +187,9 @@ void print_compute(const json& report, const std::string& name) {
   Rows rows;
   for (const auto& [fork, count] : report["by_fork"].items()) rows.push_back({fork, count.dump()});
   rows.push_back({"SLRU", count_text(report, "slru_pages_compared")});
-  print_line("Pages of compute '{}' compared with storage at {}, {} differ; {} sizes compared:", name, report["lsn"].get<std::string>(),
-      count_text(report, "differences"), count_text(report, "fork_sizes_compared"));
+  print_line("Pages of compute '{}' compared with storage at {}, {} differ; {} sizes compared:", name,
+             report["lsn"].get<std::string>(), count_text(report, "differences"),
+             count_text(report, "fork_sizes_compared"));
   fmt::print("{}", format_table({"FORK", "PAGES"}, rows));
   print_line("");
 }
@@ -202,8 +218,8 @@ Status verify_command(const VerifyOptions& options) {
     HELIUM_ASSIGN(compute, verify_compute(cluster, *target.running));
     compute["by_fork"] = compute.value("blocks_by_fork", json::object());
   }
-  const uint64_t differences = storage.value("differences", uint64_t{0}) +
-                               (with_compute ? compute.value("differences", uint64_t{0}) : 0);
+  const uint64_t differences =
+      storage.value("differences", uint64_t{0}) + (with_compute ? compute.value("differences", uint64_t{0}) : 0);
   if (options.as_json) {
     json report{{"branch", target.branch.branch_name}, {"differences", differences}, {"storage", storage}};
     if (with_compute) report["compute"] = compute;
@@ -220,10 +236,11 @@ Status verify_command(const VerifyOptions& options) {
     }
     if (!failed && differences == 0) print_line("{}: no differences", options.name);
   }
-  if (failed) return fail(ErrorCode::kIo, fmt::format("verify branch '{}': {}", target.branch.branch_name, storage.value("error", "")));
+  if (failed)
+    return fail(ErrorCode::kIo,
+                fmt::format("verify branch '{}': {}", target.branch.branch_name, storage.value("error", "")));
   if (differences == 0) return {};
-  return fail(ErrorCode::kCorrupt,
-              fmt::format("verification of '{}' found {} differences", options.name, differences),
+  return fail(ErrorCode::kCorrupt, fmt::format("verification of '{}' found {} differences", options.name, differences),
               "Leave the cluster unchanged, and see docs/operations/verify.md.");
 }
 

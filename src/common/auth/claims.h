@@ -31,9 +31,9 @@ struct Claims {
 };
 
 enum class Action {
-  kManage,       // Make any HTTP call that the next two actions do not cover.
+  kManage,              // Make any HTTP call that the next two actions do not cover.
   kReadTimelineStatus,  // Read a timeline's WAL positions and members from a safekeeper.
-  kLease,        // Take or renew a lease on an LSN.
+  kLease,               // Take or renew a lease on an LSN.
   kReadPages,
   kStreamWal,  // Stream committed WAL.
   kFeedWal,    // Stream committed WAL, and report which WAL is no longer needed.

@@ -47,7 +47,8 @@ Result<NamedLines> decode_lines(std::string_view kind, std::string_view text) {
     lines.insert(split_at(line, ' '));
   }
   if (!lines.contains(kind)) return fail(ErrorCode::kCorrupt, fmt::format("the file is not a {} file", kind));
-  if (value_of(lines, kind) != "1") return fail(ErrorCode::kTooNew, "the file was written by a newer release of Helium", "Use that release.");
+  if (value_of(lines, kind) != "1")
+    return fail(ErrorCode::kTooNew, "the file was written by a newer release of Helium", "Use that release.");
   return lines;
 }
 
@@ -77,7 +78,9 @@ std::optional<Claims> check_token(const Trust& trust, std::string_view token) {
   const std::optional<Claims> claimed = unverified_claims(token);
   if (!claimed || claimed->role != Role::kReplica) return verify_token(token, trust.keys);
   const std::string digest = token_digest(token);
-  return std::ranges::any_of(trust.replicas, [&](const auto& replica) { return replica.second == digest; }) ? claimed : std::nullopt;
+  return std::ranges::any_of(trust.replicas, [&](const auto& replica) { return replica.second == digest; })
+             ? claimed
+             : std::nullopt;
 }
 
 std::string encode_credentials(const Credentials& credentials) {
@@ -95,8 +98,8 @@ Result<Credentials> decode_credentials(std::string_view text) {
 
 std::string encode_keyring(const KeyringState& state) {
   return encode_lines(kKeyringKind, state.trust,
-                      fmt::format("signer {}\npassword {}\nverifier {}\n", key_text(state.signer.bytes), state.admin_password,
-                                  state.admin_verifier));
+                      fmt::format("signer {}\npassword {}\nverifier {}\n", key_text(state.signer.bytes),
+                                  state.admin_password, state.admin_verifier));
 }
 
 Result<KeyringState> decode_keyring(std::string_view text) {

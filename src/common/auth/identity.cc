@@ -47,8 +47,10 @@ class CredentialsFile {
  public:
   Status adopt(Fd file) {
     const MutexLock lock(mutex_);
-    if (file) HELIUM_TRY(read(file));
-    else snapshot_.reset();
+    if (file)
+      HELIUM_TRY(read(file));
+    else
+      snapshot_.reset();
     file_ = std::move(file);
     return {};
   }
@@ -61,7 +63,7 @@ class CredentialsFile {
 
  private:
   Status read(const Fd& file) REQUIRES(mutex_) {
-    struct stat status {};
+    struct stat status{};
     if (::fstat(file.get(), &status) != 0) return fail_errno("could not stat the file", errno);
     std::string text(static_cast<size_t>(status.st_size), '\0');
     HELIUM_TRY(pread_exact(file, std::as_writable_bytes(std::span(text)), 0));
@@ -90,8 +92,10 @@ class TokenWatcher {
     if (is_running_) return;
     Result<std::thread> thread = start_thread([this] { run(); });
     is_running_ = thread.has_value();
-    if (is_running_) thread->detach();
-    else watched_[watch].on_revoked();
+    if (is_running_)
+      thread->detach();
+    else
+      watched_[watch].on_revoked();
   }
   void remove(const TokenWatch* watch) {
     const MutexLock lock(mutex_);
@@ -110,7 +114,8 @@ class TokenWatcher {
       const MutexLock lock(mutex_);
       const std::shared_ptr<CredentialsSnapshot> snapshot = credentials_file().current();
       for (auto& [watch, each] : watched_) {
-        if (snapshot && std::exchange(each.verified_with, snapshot) != snapshot && !snapshot->verify(each.token)) each.on_revoked();
+        if (snapshot && std::exchange(each.verified_with, snapshot) != snapshot && !snapshot->verify(each.token))
+          each.on_revoked();
       }
     }
   }
@@ -173,9 +178,10 @@ Result<Fd> connect_to_daemon(const HostPort& address, const ClientToken& client_
 Status Caller::authorize(Action action, const std::optional<TenantTimelineId>& timeline) const {
   if (!claims || permits(*claims, action, timeline)) return {};
   const bool is_other_timeline = permits(*claims, action, claims->timeline);
-  return fail(ErrorCode::kUnavailable, is_other_timeline
-                                           ? "permission denied: the token is for another timeline"
-                                           : fmt::format("permission denied: a {} token does not allow this request", role_name(claims->role)));
+  return fail(ErrorCode::kUnavailable,
+              is_other_timeline
+                  ? "permission denied: the token is for another timeline"
+                  : fmt::format("permission denied: a {} token does not allow this request", role_name(claims->role)));
 }
 
 Result<Caller> authenticate(std::string_view token) {

@@ -43,9 +43,9 @@ struct ClientToken {
 // Returns this process's token for the cluster's daemons, which must run as the user that owns the keys.
 ClientToken own_client_token();
 
-// Checks that the process at the other end of `socket` runs as a user that `client_token` allows. Call it before sending any
-// secret or trusting any received data. Returns the errors of peer_owner(), or kUnavailable if the server runs as
-// another user.
+// Checks that the process at the other end of `socket` runs as a user that `client_token` allows. Call it before
+// sending any secret or trusting any received data. Returns the errors of peer_owner(), or kUnavailable if the server
+// runs as another user.
 Status check_server(int socket, const ClientToken& client_token, Timeout timeout);
 // Connects with tcp_connect() and then calls check_server().
 Result<Fd> connect_to_daemon(const HostPort& address, const ClientToken& client_token, Timeout timeout);
@@ -64,8 +64,9 @@ Result<Caller> authenticate(std::string_view token);
 // Returns whether a daemon may connect to this "host:port" when a compute supplies it as a safekeeper address.
 bool is_safekeeper_address(const std::string& address);
 
-// While it exists, a TokenWatch calls `on_revoked` within a second after the caller's token becomes invalid. `on_revoked` runs on
-// another thread and may be called more than once. It must return quickly and must not destroy any TokenWatch.
+// While it exists, a TokenWatch calls `on_revoked` within a second after the caller's token becomes invalid.
+// `on_revoked` runs on another thread and may be called more than once. It must return quickly and must not destroy any
+// TokenWatch.
 class TokenWatch {
  public:
   TokenWatch(const Caller& caller, std::function<void()> on_revoked);

@@ -24,13 +24,15 @@ SecretKey new_key() { return {load<decltype(SecretKey::bytes)>(random_bytes(size
 Result<Fd> write_in_place(const fs::path& path, const std::string& text) {
   HELIUM_ASSIGN(Fd file, open_file(path, O_CREAT | O_WRONLY, 0600));
   Status written = pwrite_all(file, as_bytes(text), 0);
-  if (written && ::ftruncate(file.get(), static_cast<off_t>(text.size())) != 0) written = fail_errno("could not truncate the file", errno);
+  if (written && ::ftruncate(file.get(), static_cast<off_t>(text.size())) != 0)
+    written = fail_errno("could not truncate the file", errno);
   if (!written) return fail(std::move(written).error().context(fmt::format("write '{}'", path.string())));
   return file;
 }
 
 Status restrict_permissions(const fs::path& path, mode_t mode) {
-  if (::chmod(path.c_str(), mode) != 0) return fail_errno(fmt::format("could not set the permissions of '{}'", path.string()), errno);
+  if (::chmod(path.c_str(), mode) != 0)
+    return fail_errno(fmt::format("could not set the permissions of '{}'", path.string()), errno);
   return {};
 }
 
@@ -42,8 +44,7 @@ Result<Keyring> Keyring::lock(const fs::path& dir) {
   while (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
     if (errno != EWOULDBLOCK) return fail_errno(fmt::format("could not lock '{}'", dir.string()), errno);
     if (std::chrono::steady_clock::now() > deadline)
-      return fail(ErrorCode::kTimeout,
-                  fmt::format("timed out waiting for the lock on '{}'", dir.string()),
+      return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for the lock on '{}'", dir.string()),
                   "Another helium command holds the lock. Wait for it to finish, or stop it.");
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }
@@ -98,7 +99,8 @@ Status Keyring::reissue_all_credentials() const {
     if (!text && text.error().code != ErrorCode::kNotFound) return fail(text.error());
     // A damaged file is left over from a power failure, so its process is no longer running and it can be skipped.
     const Result<Credentials> present = decode_credentials(text.value_or(""));
-    if (present && process_name != kControlCredentialsName) HELIUM_TRY(issue(process_name, *unverified_claims(present->token)));
+    if (present && process_name != kControlCredentialsName)
+      HELIUM_TRY(issue(process_name, *unverified_claims(present->token)));
   }
   if (error) return fail_errno(fmt::format("could not list directory '{}/holders'", dir_.string()), error.value());
   HELIUM_TRY(issue(kControlCredentialsName, {.role = Role::kControl}));

@@ -35,8 +35,9 @@ class Keyring {
 
   // Writes the credentials file of the named process and returns its path.
   Result<std::filesystem::path> issue(const std::string& process_name, const Claims& claims) const;
-  // Issues a start number that is greater than all earlier ones of this cluster and greater than `highest_known`. `highest_known` is
-  // needed because storage may know of later starts than a keys directory that was restored from a backup.
+  // Issues a start number that is greater than all earlier ones of this cluster and greater than `highest_known`.
+  // `highest_known` is needed because storage may know of later starts than a keys directory that was restored from a
+  // backup.
   Result<uint64_t> next_start_number(uint64_t highest_known) const;
 
   // Stores the safekeepers' addresses (see Trust), and rewrites all credentials files if they have changed.
@@ -47,13 +48,14 @@ class Keyring {
   // Revokes a replica's token. Returns kNotFound if there is no such replica.
   Status remove_replica(const std::string& name);
 
-  // These two functions rotate the signing key. begin_rotation() makes all processes accept a new key in addition to the
-  // old one, and then reissues their tokens with the new key. end_rotation(), called some time later, makes them accept
-  // only the new key.
+  // These two functions rotate the signing key. begin_rotation() makes all processes accept a new key in addition to
+  // the old one, and then reissues their tokens with the new key. end_rotation(), called some time later, makes them
+  // accept only the new key.
   Status begin_rotation();
   Status end_rotation();
 
-  std::function<void()> after_write = [] {};  // A hook for tests, called after writing the keyring or a credentials file.
+  std::function<void()> after_write = [] {
+  };  // A hook for tests, called after writing the keyring or a credentials file.
 
  private:
   Keyring(std::filesystem::path dir, Fd lock) : dir_(std::move(dir)), lock_(std::move(lock)) {}

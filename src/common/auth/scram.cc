@@ -48,7 +48,8 @@ std::optional<ScramKey> parse_scram_key(std::string_view text) {
 }
 
 bool is_nonce_attribute(std::string_view text) {
-  return text.size() > 2 && text.starts_with("r=") && std::ranges::all_of(text, [](char c) { return c > ' ' && c <= '~'; });
+  return text.size() > 2 && text.starts_with("r=") &&
+         std::ranges::all_of(text, [](char c) { return c > ' ' && c <= '~'; });
 }
 
 std::unexpected<Error> malformed_scram(std::string_view reason) {
@@ -58,15 +59,16 @@ std::unexpected<Error> malformed_scram(std::string_view reason) {
 }  // namespace
 
 std::string format_verifier(const ScramVerifier& verifier) {
-  return fmt::format("{}${}:{}${}:{}", kScram, verifier.iterations, to_base64(verifier.salt), to_base64(verifier.stored_key),
-                     to_base64(verifier.server_key));
+  return fmt::format("{}${}:{}${}:{}", kScram, verifier.iterations, to_base64(verifier.salt),
+                     to_base64(verifier.stored_key), to_base64(verifier.server_key));
 }
 
 std::optional<ScramVerifier> parse_verifier(std::string_view text) {
   if (take_until(text, '$') != kScram) return std::nullopt;
   const std::string_view number = take_until(text, ':');
   uint32_t iterations = 0;
-  if (std::from_chars(number.begin(), number.end(), iterations).ptr != number.end() || iterations == 0) return std::nullopt;
+  if (std::from_chars(number.begin(), number.end(), iterations).ptr != number.end() || iterations == 0)
+    return std::nullopt;
   const std::optional<Bytes> salt = from_base64(take_until(text, '$'));
   const std::optional<ScramKey> stored_key = parse_scram_key(take_until(text, ':'));
   const std::optional<ScramKey> server_key = parse_scram_key(text);
@@ -99,8 +101,10 @@ Result<std::string> ScramServer::first(std::string_view mechanism, std::string_v
   const bool binds = mechanism == kScramPlus && !binding_.empty();
   if (!binds && mechanism != kScram) return malformed_scram("the client selected a mechanism that was not offered");
   const std::string_view flag = take_until(client_first, ',');
-  if (flag == "y" && !binding_.empty()) return malformed_scram("the client supports channel binding but thinks that the server does not");
-  if (binds ? flag != "p=tls-server-end-point" : flag != "n" && flag != "y") return malformed_scram("unexpected channel binding");
+  if (flag == "y" && !binding_.empty())
+    return malformed_scram("the client supports channel binding but thinks that the server does not");
+  if (binds ? flag != "p=tls-server-end-point" : flag != "n" && flag != "y")
+    return malformed_scram("unexpected channel binding");
   if (!take_until(client_first, ',').empty()) return malformed_scram("an authorization identity is not supported");
   const std::string_view bare = client_first;
   // The user name is ignored, because the one in the startup packet is used.
@@ -116,9 +120,11 @@ Result<std::string> ScramServer::first(std::string_view mechanism, std::string_v
 }
 
 Result<std::string> ScramServer::last(std::string_view client_final) {
-  if (expected_.empty() || !client_final.starts_with(expected_)) return malformed_scram("the channel binding or the nonce does not match");
+  if (expected_.empty() || !client_final.starts_with(expected_))
+    return malformed_scram("the channel binding or the nonce does not match");
   const size_t at = client_final.rfind(",p=");
-  const std::optional<ScramKey> proof = at == std::string_view::npos ? std::nullopt : parse_scram_key(client_final.substr(at + 3));
+  const std::optional<ScramKey> proof =
+      at == std::string_view::npos ? std::nullopt : parse_scram_key(client_final.substr(at + 3));
   if (!proof) return malformed_scram("the proof is missing or invalid");
   transcript_ += client_final.substr(0, at);
   client_key_ = exclusive_or(*proof, scram_hmac(verifier_.stored_key, transcript_));
@@ -128,14 +134,16 @@ Result<std::string> ScramServer::last(std::string_view client_final) {
 
 Result<std::string> ScramClient::last(std::string_view server_first) {
   const std::string_view nonce = server_first.substr(0, server_first.find(','));
-  if (!is_nonce_attribute(nonce) || !nonce.substr(2).starts_with(nonce_)) return malformed_scram("the nonce does not match");
+  if (!is_nonce_attribute(nonce) || !nonce.substr(2).starts_with(nonce_))
+    return malformed_scram("the nonce does not match");
   const std::string without_proof = fmt::format("c=biws,{}", nonce);
   transcript_ = fmt::format("n=,r={},{},{}", nonce_, server_first, without_proof);
   return without_proof + ",p=" + to_base64(exclusive_or(client_key_, scram_hmac(verifier_.stored_key, transcript_)));
 }
 
 Status ScramClient::verify(std::string_view server_final) const {
-  if (!transcript_.empty() && equal_secrets(as_bytes(server_final), as_bytes(server_final_of(verifier_, transcript_)))) return {};
+  if (!transcript_.empty() && equal_secrets(as_bytes(server_final), as_bytes(server_final_of(verifier_, transcript_))))
+    return {};
   return fail(ErrorCode::kInvalid, "the server's SCRAM signature is wrong");
 }
 

@@ -55,7 +55,8 @@ TEST(Scram, RejectsStrippedChannelBindingAndAnotherCertificate) {
 }
 
 TEST(Scram, AClientKeyMatchesOnlyItsOwnVerifier) {
-  for (const ScramVerifier& stored : {pencil(), *parse_verifier(make_verifier("pencil")), mock_verifier(as_bytes("s"), "x")}) {
+  for (const ScramVerifier& stored :
+       {pencil(), *parse_verifier(make_verifier("pencil")), mock_verifier(as_bytes("s"), "x")}) {
     ScramClient client(pencil(), *check_password(pencil(), "pencil"), "abc");
     ScramServer server(stored, {}, "def");
     const Result<std::string> response = server.last(client.last(server.first(kScram, client.first()).value()).value());

@@ -21,7 +21,8 @@ struct TestKeys {
     open().end_rotation().value();
   }
 
-  const std::filesystem::path dir = std::filesystem::temp_directory_path() / ("helium-keys-" + std::to_string(random_u64()));
+  const std::filesystem::path dir =
+      std::filesystem::temp_directory_path() / ("helium-keys-" + std::to_string(random_u64()));
 };
 
 }  // namespace helium::auth

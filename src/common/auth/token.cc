@@ -39,12 +39,14 @@ std::optional<Bytes> token_bytes(std::string_view token) {
 
 bool is_signed_by(const PublicKey& key, ByteView token) {
   if (std::memcmp(key.bytes.data(), token.data(), kKeyIdSize) != 0) return false;
-  const Evp<EVP_PKEY> verifier(EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, nullptr, key.bytes.data(), key.bytes.size()));
+  const Evp<EVP_PKEY> verifier(
+      EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, nullptr, key.bytes.data(), key.bytes.size()));
   const Evp<EVP_MD_CTX> context(EVP_MD_CTX_new());
   const std::string text = signed_part(token);
   const bool is_valid =
       verifier && context && EVP_DigestVerifyInit(context.get(), nullptr, nullptr, nullptr, verifier.get()) == 1 &&
-      EVP_DigestVerify(context.get(), octets(&token[kSignedSize]), kSignatureSize, octets(text.data()), text.size()) == 1;
+      EVP_DigestVerify(context.get(), octets(&token[kSignedSize]), kSignatureSize, octets(text.data()), text.size()) ==
+          1;
   ERR_clear_error();
   return is_valid;
 }

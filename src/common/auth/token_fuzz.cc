@@ -24,8 +24,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   std::string file = fmt::format("helium-credentials 1\nhelium-keyring 1\ntoken {}\n{}\n", good, text);
   file += fmt::format("crc32c {:08x}\n", crc32c(as_bytes(file)));
   for (const std::string& each : {text, file}) {
-    if (const auto read = decode_credentials(each)) CHECK(decode_credentials(encode_credentials(*read)).value() == *read);
-    if (const auto read = decode_keyring(each)) CHECK(decode_keyring(encode_keyring(*read)).value().trust == read->trust);
+    if (const auto read = decode_credentials(each))
+      CHECK(decode_credentials(encode_credentials(*read)).value() == *read);
+    if (const auto read = decode_keyring(each))
+      CHECK(decode_keyring(encode_keyring(*read)).value().trust == read->trust);
   }
   return 0;
 }

@@ -44,7 +44,8 @@ TEST(Token, ATruncatedOrModifiedTokenIsRejected) {
 
 TEST(Token, ReplicaTokensAreCheckedByTheListAndOthersByTheKey) {
   const SecretKey key{{1}}, later{{2}};
-  const std::string replica = sign_token(key, {Role::kReplica, 1, kOwnTimeline}), compute = sign_token(key, kSeventhStart);
+  const std::string replica = sign_token(key, {Role::kReplica, 1, kOwnTimeline}),
+                    compute = sign_token(key, kSeventhStart);
   EXPECT_FALSE(check_token({.keys = {key.public_key()}}, replica));
   const Trust rotated{{later.public_key()}, {{"a", token_digest(replica)}, {"b", token_digest(compute)}}};
   EXPECT_TRUE(check_token(rotated, replica));
@@ -52,7 +53,8 @@ TEST(Token, ReplicaTokensAreCheckedByTheListAndOthersByTheKey) {
 }
 
 TEST(Claims, AreLimitedToTheirTimelineAndRole) {
-  const std::optional<TenantTimelineId> others[] = {std::nullopt, TenantTimelineId{{{1}}, {{3}}}, TenantTimelineId{{{3}}, {{2}}}};
+  const std::optional<TenantTimelineId> others[] = {std::nullopt, TenantTimelineId{{{1}}, {{3}}},
+                                                    TenantTimelineId{{{3}}, {{2}}}};
   for (uint8_t number = 1; number <= 7; ++number) {
     const Claims claims{static_cast<Role>(number), 1, kOwnTimeline};
     EXPECT_EQ(permits(claims, Action::kManage, kOwnTimeline), claims.role == Role::kControl);

@@ -143,8 +143,9 @@ TEST(Log, ALineIsOneJsonObject) {
   ASSERT_GT(line.size(), 40u);
   EXPECT_TRUE(line.starts_with("{\"ts\":\"20")) << line;
   EXPECT_EQ(line[33], 'Z') << line;
-  EXPECT_EQ(line.substr(35), ",\"level\":\"INFO\",\"msg\":\"it \\\"happened\\\"\\n\\t\\u0001 {}\",\"text\":\"a\\\\b\",\"count\":7,"
-                             "\"good\":true,\"lsn\":\"0/16B3740\"}\n");
+  EXPECT_EQ(line.substr(35),
+            ",\"level\":\"INFO\",\"msg\":\"it \\\"happened\\\"\\n\\t\\u0001 {}\",\"text\":\"a\\\\b\",\"count\":7,"
+            "\"good\":true,\"lsn\":\"0/16B3740\"}\n");
 }
 
 TEST(Log, LinesBelowTheLevelAreNotWritten) {

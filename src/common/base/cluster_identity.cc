@@ -34,17 +34,17 @@ void set_own_cluster(ClusterIdentity identity) {
   if (own_cluster() != identity) identity_of_this_process() = std::move(identity);
 }
 
-Status check_same_cluster(const ClusterIdentity& local, const ClusterIdentity& peer, std::string_view local_description) {
+Status check_same_cluster(const ClusterIdentity& local, const ClusterIdentity& peer,
+                          std::string_view local_description) {
   if (!local.is_known() || !peer.is_known()) return {};
   if (local.id == peer.id && !is_different_dir(local.dir, peer.dir)) return {};
-  return fail(ErrorCode::kInvalid, std::string(local_description) + " belongs to " + describe_cluster(local) + ", not to " +
-                                       describe_cluster(peer),
-              "The two clusters use the same ports. Stop one of them, or change its ports.");
+  return fail(
+      ErrorCode::kInvalid,
+      std::string(local_description) + " belongs to " + describe_cluster(local) + ", not to " + describe_cluster(peer),
+      "The two clusters use the same ports. Stop one of them, or change its ports.");
 }
 
-std::string encode_dir(std::string_view dir) {
-  return percent_encode(dir, R"(!"#$&'()*+,-./:;<=>?@[\]^_`{|}~)");
-}
+std::string encode_dir(std::string_view dir) { return percent_encode(dir, R"(!"#$&'()*+,-./:;<=>?@[\]^_`{|}~)"); }
 
 std::string decode_dir(std::string_view text) { return percent_decode(text).value_or(std::string(text)); }
 

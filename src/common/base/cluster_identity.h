@@ -18,7 +18,7 @@
 namespace helium {
 
 struct ClusterIdentity {
-  std::string id;      // 32 hex digits, or empty if the cluster is unknown.
+  std::string id;  // 32 hex digits, or empty if the cluster is unknown.
   // The cluster's directory. It appears in messages and distinguishes a copied cluster from its original.
   std::string dir;
   bool is_known() const { return !id.empty(); }
@@ -32,10 +32,12 @@ void set_own_cluster(ClusterIdentity identity);
 inline constexpr const char* kClusterIdName = "helium-cluster";
 inline constexpr const char* kClusterDirName = "helium-cluster-folder";
 
-// Returns kInvalid, with a message that names both clusters, if `peer` is a different cluster from `local`. `local_description`
-// describes the local process in that message, for example "this pageserver". Identities with the same id count as
-// different clusters (an original and its copy) if both directories exist and are not the same directory.
-Status check_same_cluster(const ClusterIdentity& local, const ClusterIdentity& peer, std::string_view local_description);
+// Returns kInvalid, with a message that names both clusters, if `peer` is a different cluster from `local`.
+// `local_description` describes the local process in that message, for example "this pageserver". Identities with the
+// same id count as different clusters (an original and its copy) if both directories exist and are not the same
+// directory.
+Status check_same_cluster(const ClusterIdentity& local, const ClusterIdentity& peer,
+                          std::string_view local_description);
 
 // Encodes a directory path for use in a header. Spaces, '%' and all bytes other than printable ASCII become %XX.
 std::string encode_dir(std::string_view dir);

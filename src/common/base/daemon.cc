@@ -47,8 +47,8 @@ DirWatch::~DirWatch() {
 }
 
 bool DirWatch::was_removed() const {
-  struct stat opened {};
-  struct stat current {};
+  struct stat opened{};
+  struct stat current{};
   if (descriptor_ < 0 || ::fstat(descriptor_, &opened) != 0) return false;
   if (opened.st_nlink == 0) return true;
   // Other errors indicate missing permissions or a disk error.

@@ -54,7 +54,9 @@ TEST_F(DirWatchTest, WatchesTheCurrentDirectory) {
   fs::current_path(before);
 }
 
-TEST_F(DirWatchTest, ADirectoryThatCouldNotBeOpenedIsNeverReported) { EXPECT_FALSE(DirWatch(root_ / "none").was_removed()); }
+TEST_F(DirWatchTest, ADirectoryThatCouldNotBeOpenedIsNeverReported) {
+  EXPECT_FALSE(DirWatch(root_ / "none").was_removed());
+}
 
 TEST_F(DirWatchTest, TheDaemonExitsWhenItsDirectoryIsRemoved) {
   const DirWatch watch(root_ / "data");

@@ -58,9 +58,7 @@ struct TenantTimelineId {
   TimelineId timeline;
   friend auto operator<=>(const TenantTimelineId&, const TenantTimelineId&) = default;
 };
-inline std::string to_string(const TenantTimelineId& id) {
-  return to_string(id.tenant) + "/" + to_string(id.timeline);
-}
+inline std::string to_string(const TenantTimelineId& id) { return to_string(id.tenant) + "/" + to_string(id.timeline); }
 inline std::string format_as(const TenantTimelineId& id) { return to_string(id); }
 
 // Returns 16 bytes from the kernel's random source.

@@ -12,12 +12,15 @@
 namespace helium {
 namespace {
 
-std::string rotated_log_path(const std::string& path, int age) { return age == 0 ? path : path + "." + std::to_string(age); }
+std::string rotated_log_path(const std::string& path, int age) {
+  return age == 0 ? path : path + "." + std::to_string(age);
+}
 
 // Deletes the oldest file and renames FILE.1 to FILE.2, and so on. Afterwards the name FILE.1 is unused.
 void shift_rotated_logs(const std::string& path) {
   ::unlink(rotated_log_path(path, kLogFiles - 1).c_str());
-  for (int age = kLogFiles - 2; age >= 1; --age) ::rename(rotated_log_path(path, age).c_str(), rotated_log_path(path, age + 1).c_str());
+  for (int age = kLogFiles - 2; age >= 1; --age)
+    ::rename(rotated_log_path(path, age).c_str(), rotated_log_path(path, age + 1).c_str());
 }
 
 bool same_log_file(const struct stat& a, const struct stat& b) { return a.st_dev == b.st_dev && a.st_ino == b.st_ino; }
@@ -26,7 +29,8 @@ bool same_log_file(const struct stat& a, const struct stat& b) { return a.st_dev
 bool copy_log_range(int in, int out, off_t from, off_t to) {
   std::vector<char> buffer(256 << 10);
   while (from < to) {
-    const ssize_t bytes_read = ::pread(in, buffer.data(), std::min<size_t>(buffer.size(), static_cast<size_t>(to - from)), from);
+    const ssize_t bytes_read =
+        ::pread(in, buffer.data(), std::min<size_t>(buffer.size(), static_cast<size_t>(to - from)), from);
     if (bytes_read <= 0) return false;
     for (ssize_t done = 0; done < bytes_read;) {
       const ssize_t bytes_written = ::write(out, buffer.data() + done, static_cast<size_t>(bytes_read - done));
@@ -41,8 +45,10 @@ bool copy_log_range(int in, int out, off_t from, off_t to) {
 }  // namespace
 
 bool rotate_own_log(const std::string& path, uint64_t bytes_max) {
-  struct stat stderr_stat {}, path_stat {}, stdout_stat {};
-  if (::fstat(STDERR_FILENO, &stderr_stat) != 0 || !S_ISREG(stderr_stat.st_mode) || static_cast<uint64_t>(stderr_stat.st_size) < bytes_max) return false;
+  struct stat stderr_stat{}, path_stat{}, stdout_stat{};
+  if (::fstat(STDERR_FILENO, &stderr_stat) != 0 || !S_ISREG(stderr_stat.st_mode) ||
+      static_cast<uint64_t>(stderr_stat.st_size) < bytes_max)
+    return false;
   // The path no longer refers to our stderr, so another program is rotating the log.
   if (::stat(path.c_str(), &path_stat) != 0 || !same_log_file(stderr_stat, path_stat)) return false;
   const std::string next = path + ".new";
@@ -50,7 +56,8 @@ bool rotate_own_log(const std::string& path, uint64_t bytes_max) {
   const int fd = ::open(next.c_str(), O_CREAT | O_EXCL | O_WRONLY | O_APPEND | O_CLOEXEC, stderr_stat.st_mode & 0777);
   if (fd < 0) return false;
   shift_rotated_logs(path);
-  const bool renamed = ::rename(path.c_str(), rotated_log_path(path, 1).c_str()) == 0 && ::rename(next.c_str(), path.c_str()) == 0;
+  const bool renamed =
+      ::rename(path.c_str(), rotated_log_path(path, 1).c_str()) == 0 && ::rename(next.c_str(), path.c_str()) == 0;
   if (renamed) {
     const bool stdout_too = ::fstat(STDOUT_FILENO, &stdout_stat) == 0 && same_log_file(stderr_stat, stdout_stat);
     ::dup2(fd, STDERR_FILENO);
@@ -62,7 +69,7 @@ bool rotate_own_log(const std::string& path, uint64_t bytes_max) {
 
 bool rotate_shared_log(const std::string& path, uint64_t bytes_max) {
   const int log = ::open(path.c_str(), O_RDWR | O_CLOEXEC);
-  struct stat status {};
+  struct stat status{};
   if (log < 0 || ::fstat(log, &status) != 0 || static_cast<uint64_t>(status.st_size) < bytes_max) {
     if (log >= 0) ::close(log);
     return false;

@@ -6,8 +6,11 @@ namespace helium {
 namespace {
 
 TEST(Lsn, IsPrintedAndReadAsPostgresqlDoes) {
-  for (const auto& [bytes, text] : std::initializer_list<std::pair<uint64_t, const char*>>{
-           {0, "0/0"}, {0x16B3740, "0/16B3740"}, {0x123456789ABCDEF0, "12345678/9ABCDEF0"}, {UINT64_MAX, "FFFFFFFF/FFFFFFFF"}}) {
+  for (const auto& [bytes, text] :
+       std::initializer_list<std::pair<uint64_t, const char*>>{{0, "0/0"},
+                                                               {0x16B3740, "0/16B3740"},
+                                                               {0x123456789ABCDEF0, "12345678/9ABCDEF0"},
+                                                               {UINT64_MAX, "FFFFFFFF/FFFFFFFF"}}) {
     EXPECT_EQ(to_string(Lsn(bytes)), text);
     EXPECT_EQ(parse_lsn(text), Lsn(bytes));
   }
@@ -16,8 +19,8 @@ TEST(Lsn, IsPrintedAndReadAsPostgresqlDoes) {
 }
 
 TEST(Lsn, MalformedTextIsQuotedInTheError) {
-  for (const char* text : {"", "/", "0", "0/", "/0", "0/0/0", "0x1/0", "0/-1", "0/+1", "0/ 1", " 0/1", "0/1 ", "0/123456789",
-                           "123456789/0", "0/g"}) {
+  for (const char* text : {"", "/", "0", "0/", "/0", "0/0/0", "0x1/0", "0/-1", "0/+1", "0/ 1", " 0/1", "0/1 ",
+                           "0/123456789", "123456789/0", "0/g"}) {
     const auto lsn = parse_lsn(text);
     ASSERT_FALSE(lsn) << text;
     EXPECT_EQ(lsn.error().code, ErrorCode::kInvalid);

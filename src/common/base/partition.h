@@ -1,5 +1,6 @@
-// count_while() returns how many of the indices [0, count) satisfy `predicate`. The predicate must be true for a prefix of
-// the indices and false for all others. The function uses binary search and calls `predicate` about log2(count) times.
+// count_while() returns how many of the indices [0, count) satisfy `predicate`. The predicate must be true for a prefix
+// of the indices and false for all others. The function uses binary search and calls `predicate` about log2(count)
+// times.
 
 #pragma once
 

@@ -15,7 +15,7 @@ namespace helium {
 Result<uint64_t> parse_size(std::string_view text);
 // Parses text such as "7d" into seconds. The units are s, min, h and d. Only 0 may omit the unit.
 Result<uint64_t> parse_duration(std::string_view text);
-std::string format_size(uint64_t bytes);                 // Returns rounded text such as "23.4 MB".
-std::string format_duration(uint64_t seconds);           // Returns exact text such as "36h".
+std::string format_size(uint64_t bytes);        // Returns rounded text such as "23.4 MB".
+std::string format_duration(uint64_t seconds);  // Returns exact text such as "36h".
 
 }  // namespace helium

@@ -78,17 +78,16 @@ std::unexpected<Error> fail_errno(std::string_view what, int errno_value);
 }  // namespace helium
 
 // Evaluates `expr` (a Result or Status). If it failed, returns its error from the enclosing function.
-#define HELIUM_TRY(expr)                                                       \
-  do {                                                                         \
-    if (auto helium_try_ = (expr); !helium_try_)                               \
-      return std::unexpected(std::move(helium_try_).error());                  \
+#define HELIUM_TRY(expr)                                                                                 \
+  do {                                                                                                   \
+    if (auto helium_try_ = (expr); !helium_try_) return std::unexpected(std::move(helium_try_).error()); \
   } while (0)
 
 #define HELIUM_CONCAT_(a, b) a##b
 #define HELIUM_CONCAT(a, b) HELIUM_CONCAT_(a, b)
 // HELIUM_ASSIGN(auto x, f()) assigns the value of f() to x, or returns its error from the enclosing function.
 #define HELIUM_ASSIGN(decl, expr) HELIUM_ASSIGN_(HELIUM_CONCAT(helium_res_, __LINE__), decl, expr)
-#define HELIUM_ASSIGN_(tmp, decl, expr)                        \
-  auto tmp = (expr);                                           \
-  if (!tmp) return std::unexpected(std::move(tmp).error());    \
+#define HELIUM_ASSIGN_(tmp, decl, expr)                     \
+  auto tmp = (expr);                                        \
+  if (!tmp) return std::unexpected(std::move(tmp).error()); \
   decl = std::move(*tmp)

@@ -22,11 +22,12 @@ Result<Timestamp> parse_timestamp(std::string_view text) {
   if (unparsed != nullptr) unparsed = ::strptime(unparsed, "%z", &parts);
   const year_month_day date = year(parts.tm_year + 1900) / (parts.tm_mon + 1) / parts.tm_mday;
   if (unparsed != copy.data() + copy.size() || !date.ok()) {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("'{}' is not a timestamp: expected a date, a time and a UTC offset, "
-                            "such as '2026-11-22 06:00:00+00'", text));
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a timestamp: expected a date, a time and a UTC offset, "
+                                                 "such as '2026-11-22 06:00:00+00'",
+                                                 text));
   }
-  return sys_days(date) + hours(parts.tm_hour) + minutes(parts.tm_min) + seconds(parts.tm_sec - parts.tm_gmtoff) + fraction;
+  return sys_days(date) + hours(parts.tm_hour) + minutes(parts.tm_min) + seconds(parts.tm_sec - parts.tm_gmtoff) +
+         fraction;
 }
 
 std::string format_timestamp(Timestamp time) {
@@ -35,7 +36,8 @@ std::string format_timestamp(Timestamp time) {
   std::tm parts{};
   char text[64] = {};
   std::strftime(text, sizeof(text), "%F %T", ::gmtime_r(&seconds, &parts));
-  return time == whole_seconds ? fmt::format("{}+00", text) : fmt::format("{}.{:06}+00", text, (time - whole_seconds).count());
+  return time == whole_seconds ? fmt::format("{}+00", text)
+                               : fmt::format("{}.{:06}+00", text, (time - whole_seconds).count());
 }
 
 }  // namespace helium

@@ -29,8 +29,8 @@ constexpr milliseconds kConnectTimeout{500};  // This also limits how long stop(
 
 using StreamFunction = std::function<grpc::Status(v1::Broker::Stub&, grpc::ClientContext&)>;
 
-// Opens a connection and runs `run_stream` on it. The socket is connected here and not by gRPC, so that the server's user can
-// be checked before the token is sent.
+// Opens a connection and runs `run_stream` on it. The socket is connected here and not by gRPC, so that the server's
+// user can be checked before the token is sent.
 grpc::Status with_connection(const HostPort& broker, grpc::ClientContext& context, const StreamFunction& run_stream) {
   const auth::ClientToken pass = auth::own_client_token();
   Result<Fd> socket = auth::connect_to_daemon(broker, pass, kConnectTimeout);
@@ -74,8 +74,8 @@ struct BrokerClient::Impl {
   void subscribe(std::optional<TenantTimelineId> id, std::function<void(const TimelineProgress&)> on_progress);
   void stop();
 
-  // Calls `run_stream` with a new connection and a context registered in `open_contexts`, repeatedly until stop(). `run_stream` returns the
-  // final status of its stream.
+  // Calls `run_stream` with a new connection and a context registered in `open_contexts`, repeatedly until stop().
+  // `run_stream` returns the final status of its stream.
   void keep_connected(const char* purpose, const StreamFunction& run_stream);
   grpc::Status publish_stream(v1::Broker::Stub& stub, grpc::ClientContext& context);
 };
@@ -121,9 +121,7 @@ void BrokerClient::Impl::publish(const TimelineProgress& progress) {
     unsent.insert(key);
     if (!publisher_started) {
       publisher_started = true;
-      threads.emplace_back([this] {
-        keep_connected("publish", std::bind_front(&Impl::publish_stream, this));
-      });
+      threads.emplace_back([this] { keep_connected("publish", std::bind_front(&Impl::publish_stream, this)); });
     }
   }
   changed.notify_all();

@@ -38,7 +38,7 @@ struct TimelineProgress {
   Lsn timeline_start_lsn;
   Lsn backup_lsn;             // WAL up to here is in the object store. Zero means none or unknown.
   Lsn remote_consistent_lsn;  // The last known position up to which a pageserver has stored WAL durably.
-  bool filling = false;      // True for a new member that does not count toward the quorum yet.
+  bool filling = false;       // True for a new member that does not count toward the quorum yet.
   friend bool operator==(const TimelineProgress&, const TimelineProgress&) = default;
 };
 

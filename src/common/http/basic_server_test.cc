@@ -66,11 +66,11 @@ class BasicServerTest : public ::testing::Test {
 
 TEST_F(BasicServerTest, PipelinedAndChunkedRequestsShareAConnection) {
   start();
-  const std::string responses = receive(send(
-      "POST /a HTTP/1.1\r\nContent-Length: 3\r\n\r\none"
-      "PUT /b HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nt\r\n2\r\nwo\r\n0\r\n\r\n"
-      "HEAD /c HTTP/1.1\r\n\r\n" +
-      std::string(kLastRequest)));
+  const std::string responses =
+      receive(send("POST /a HTTP/1.1\r\nContent-Length: 3\r\n\r\none"
+                   "PUT /b HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nt\r\n2\r\nwo\r\n0\r\n\r\n"
+                   "HEAD /c HTTP/1.1\r\n\r\n" +
+                   std::string(kLastRequest)));
   EXPECT_THAT(responses, HasSubstr("POST a 127.0.0.1 oneHTTP/1.1 200"));
   EXPECT_THAT(responses, HasSubstr("PUT b 127.0.0.1 twoHTTP/1.1 200"));
   EXPECT_THAT(responses, Not(HasSubstr("HEAD c")));

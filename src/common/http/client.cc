@@ -20,15 +20,16 @@ constexpr uint64_t kMaxTrustedBodyBytes = 1 << 30;
 // PostgreSQL's user can impersonate an agent, and any user can listen on a free port.
 constexpr uint64_t kMaxUntrustedBodyBytes = 16 << 20;
 
-std::string format_headers(const auth::ClientToken& pass, std::string_view method, const std::string& path, size_t body_bytes) {
+std::string format_headers(const auth::ClientToken& pass, std::string_view method, const std::string& path,
+                           size_t body_bytes) {
   // A server accepts only its own host names (see browser_guard.h), and may not know the name under which it is
   // advertised.
   std::string headers = fmt::format("{} {} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n", method,
                                     percent_encode(path, "-._~/?&=:%"));
   if (!pass.token.empty()) headers += fmt::format("Authorization: Bearer {}\r\n", pass.token);
   if (const ClusterIdentity& cluster = own_cluster(); cluster.is_known()) {
-    headers += fmt::format("{}: {}\r\n{}: {}\r\n", kClusterIdName, cluster.id, kClusterDirName,
-                           encode_dir(cluster.dir));
+    headers +=
+        fmt::format("{}: {}\r\n{}: {}\r\n", kClusterIdName, cluster.id, kClusterDirName, encode_dir(cluster.dir));
   }
   if (body_bytes > 0) headers += "Content-Type: application/json\r\n";
   // Servers of earlier releases wait for the body of a POST or PUT that has no Content-Length.
@@ -114,7 +115,8 @@ std::optional<Error> decode_error(const Response& response) {
 
 Result<Response> request(const HostPort& server, std::string_view method, const std::string& path,
                          const std::string& json_body, Timeout timeout) {
-  if (path == "/v1/status" || path == "/metrics") return request(auth::ClientToken(), server, method, path, json_body, timeout);
+  if (path == "/v1/status" || path == "/metrics")
+    return request(auth::ClientToken(), server, method, path, json_body, timeout);
   while (true) {
     const auth::ClientToken pass = auth::own_client_token();
     Result<Response> response = request(pass, server, method, path, json_body, timeout);
@@ -123,8 +125,8 @@ Result<Response> request(const HostPort& server, std::string_view method, const 
   }
 }
 
-Result<Response> request(const auth::ClientToken& pass, const HostPort& server, std::string_view method, const std::string& path,
-                         const std::string& json_body, Timeout timeout) {
+Result<Response> request(const auth::ClientToken& pass, const HostPort& server, std::string_view method,
+                         const std::string& path, const std::string& json_body, Timeout timeout) {
   Result<Response> response = send_and_receive(pass, server, method, path, json_body, timeout);
   if (response) return response;
   return fail(std::move(response).error().context(fmt::format("{} http://{}{}", method, to_string(server), path)));

@@ -24,8 +24,8 @@ namespace helium::http {
 Result<Response> request(const HostPort& server, std::string_view method, const std::string& path,
                          const std::string& json_body = "", Timeout timeout = std::chrono::seconds(30));
 // Sends a request with the token in `pass`, after checking that the server runs as the user that `pass` names.
-Result<Response> request(const auth::ClientToken& pass, const HostPort& server, std::string_view method, const std::string& path,
-                         const std::string& json_body, Timeout timeout);
+Result<Response> request(const auth::ClientToken& pass, const HostPort& server, std::string_view method,
+                         const std::string& path, const std::string& json_body, Timeout timeout);
 
 // Returns the body of a 2xx response. Other statuses become errors: 404 is kNotFound, 409 is kExists, 400 and 421 are
 // kInvalid, 406 is kLsnTooOld, 503 is kUnavailable, and all others are kInternal. The error has the server's message

@@ -46,8 +46,9 @@ class Http : public ::testing::Test {
                                (request.query.contains("at") ? request.query.at("at") : "-")};
     });
     server_->route("POST", "/v1/echo", [](const Request& request) { return Response{201, request.body}; });
-    server_->route("PUT", "/v1/missing",
-                   [](const Request&) { return error_response(Error{ErrorCode::kNotFound, "timeline \"x\" is not here"}); });
+    server_->route("PUT", "/v1/missing", [](const Request&) {
+      return error_response(Error{ErrorCode::kNotFound, "timeline \"x\" is not here"});
+    });
     const auto started = server_->start({"127.0.0.1", 0});
     ASSERT_TRUE(started) << started.error().message;
     address_ = {"127.0.0.1", server_->port()};
@@ -67,7 +68,8 @@ TEST_F(Http, ParametersQueriesAndBodiesArrive) {
 }
 
 TEST_F(Http, ARouteMatchesOnlyItsMethodAndItsWholePath) {
-  for (const char* path : {"/v1/echo", "/v1/tenant/a/timeline", "/v1/tenant//timeline/b", "/v1/tenant/a/timeline/b/c"}) {
+  for (const char* path :
+       {"/v1/echo", "/v1/tenant/a/timeline", "/v1/tenant//timeline/b", "/v1/tenant/a/timeline/b/c"}) {
     const auto response = request(address_, "GET", path);
     ASSERT_TRUE(response);
     EXPECT_EQ(response->status, 404) << path;
@@ -92,9 +94,11 @@ TEST_F(Http, ErrorsKeepTheirCodeAndText) {
   const auto unknown_path = expect_ok(request(address_, "GET", "/v1/nowhere"));
   ASSERT_FALSE(unknown_path);
   EXPECT_EQ(unknown_path.error().code, ErrorCode::kNotFound);
-  for (const auto& [code, status] : std::initializer_list<std::pair<ErrorCode, int>>{
-           {ErrorCode::kInvalid, 400}, {ErrorCode::kExists, 409}, {ErrorCode::kUnavailable, 503},
-           {ErrorCode::kTimeout, 503}, {ErrorCode::kInternal, 500}}) {
+  for (const auto& [code, status] : std::initializer_list<std::pair<ErrorCode, int>>{{ErrorCode::kInvalid, 400},
+                                                                                     {ErrorCode::kExists, 409},
+                                                                                     {ErrorCode::kUnavailable, 503},
+                                                                                     {ErrorCode::kTimeout, 503},
+                                                                                     {ErrorCode::kInternal, 500}}) {
     EXPECT_EQ(error_response(Error{code, "x"}).status, status);
   }
   EXPECT_EQ(error_response(Error{ErrorCode::kInvalid, "'\xff' is not an id"}).status, 400);
@@ -116,7 +120,9 @@ TEST_F(Http, ARequestFromAnotherClusterIsRejectedWithBothNames) {
   EXPECT_EQ(response->status, 200);
   EXPECT_EQ(response->cluster, (ClusterIdentity{"1111", "/one"}));
   EXPECT_EQ(other_cluster_response->status, 421);
-  EXPECT_NE(other_cluster_response->body.find("cluster 1111 in '/one', not to cluster 2222 in '/t wo'"), std::string::npos) << other_cluster_response->body;
+  EXPECT_NE(other_cluster_response->body.find("cluster 1111 in '/one', not to cluster 2222 in '/t wo'"),
+            std::string::npos)
+      << other_cluster_response->body;
   EXPECT_TRUE(server_without_cluster);
   EXPECT_TRUE(client_without_cluster);
 }
@@ -175,13 +181,15 @@ TEST_F(Http, RequestsFromWebPagesAreRejected) {
   const std::string server_address = to_string(address_);
   EXPECT_TRUE(get("Host: " + server_address + "\r\n").starts_with("HTTP/1.1 200"));
   EXPECT_TRUE(get("Host: localhost:1\r\n").starts_with("HTTP/1.1 200"));
-  EXPECT_TRUE(get("Host: " + server_address + "\r\nOrigin: http://" + server_address + "\r\n").starts_with("HTTP/1.1 200"));
+  EXPECT_TRUE(
+      get("Host: " + server_address + "\r\nOrigin: http://" + server_address + "\r\n").starts_with("HTTP/1.1 200"));
   EXPECT_TRUE(get("Host: evil.example\r\n").starts_with("HTTP/1.1 403")) << "a name that was bound to our address";
   EXPECT_TRUE(get("Host: " + server_address + "\r\nOrigin: http://evil.example\r\n").starts_with("HTTP/1.1 403"));
   EXPECT_TRUE(get("Host: " + server_address + "\r\nOrigin: null\r\n").starts_with("HTTP/1.1 403"));
   const std::string inner = "POST /v1/echo HTTP/1.1\r\nHost: " + server_address + "\r\nContent-Length: 3\r\n\r\nabc";
-  const std::string smuggled = send_raw_request(address_, "POST /v1/echo HTTP/1.1\r\nHost: " + server_address + "\r\nOrigin: http://evil.example\r\n" +
-                                                       "Content-Length: " + std::to_string(inner.size()) + "\r\n\r\n" + inner);
+  const std::string smuggled = send_raw_request(
+      address_, "POST /v1/echo HTTP/1.1\r\nHost: " + server_address + "\r\nOrigin: http://evil.example\r\n" +
+                    "Content-Length: " + std::to_string(inner.size()) + "\r\n\r\n" + inner);
   EXPECT_TRUE(smuggled.empty() || smuggled.starts_with("HTTP/1.1 403")) << smuggled;
   EXPECT_EQ(smuggled.find("201"), std::string::npos) << "the body of a refused request is no request";
 }

@@ -5,12 +5,12 @@
 // of the form {"msg": "what failed", "hint": "What to do."}, where the hint is optional. /v1/status and /metrics are
 // always available.
 //
-// Every response names the cluster that this process belonged to at start() (see common/base/cluster_identity.h). A request
-// that names another cluster is rejected with 421.
+// Every response names the cluster that this process belonged to at start() (see common/base/cluster_identity.h). A
+// request that names another cluster is rejected with 421.
 //
-// If authentication is on (see common/auth/identity.h), requests need "Authorization: Bearer TOKEN", except for /v1/status and
-// for /metrics from the local machine. A missing or invalid token gets 401, and a token that does not permit the call
-// gets 403.
+// If authentication is on (see common/auth/identity.h), requests need "Authorization: Bearer TOKEN", except for
+// /v1/status and for /metrics from the local machine. A missing or invalid token gets 401, and a token that does not
+// permit the call gets 403.
 
 #pragma once
 
@@ -45,7 +45,8 @@ class Server {
   // Adds a route. `method` is "GET", "PUT", "POST" or "DELETE". `pattern` is a path such as
   // "/v1/tenant/:tenant_id/timeline". The caller's token must permit `action` on the timeline given by :tenant_id and
   // :timeline_id.
-  void route(std::string_view method, std::string pattern, Handler handler, auth::Action action = auth::Action::kManage);
+  void route(std::string_view method, std::string pattern, Handler handler,
+             auth::Action action = auth::Action::kManage);
   // Sets the function that produces the JSON object served at /v1/status. The default is "{}".
   void set_status(std::function<std::string()> status);
 

@@ -33,7 +33,8 @@ Result<Target> parse_target(std::string_view text) {
   Target target;
   for (std::string_view path = take_until(text, '?').substr(1); !path.empty();) {
     HELIUM_ASSIGN(std::string segment, decode_component(take_until(path, '/')));
-    if (segment == "." || segment == "..") return fail(ErrorCode::kInvalid, "the URL path must not contain '.' or '..'");
+    if (segment == "." || segment == "..")
+      return fail(ErrorCode::kInvalid, "the URL path must not contain '.' or '..'");
     target.path.push_back(std::move(segment));
   }
   while (!text.empty()) {

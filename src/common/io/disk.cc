@@ -76,7 +76,8 @@ class RealDisk : public Disk {
     return std::unique_ptr<WritableFile>(std::make_unique<RealFile>(std::move(fd), path));
   }
   Status rename(const fs::path& from, const fs::path& to) override {
-    if (::rename(from.c_str(), to.c_str()) != 0) return fail_errno(fmt::format("could not rename '{}'", from.string()), errno);
+    if (::rename(from.c_str(), to.c_str()) != 0)
+      return fail_errno(fmt::format("could not rename '{}'", from.string()), errno);
     return {};
   }
   Status remove_file(const fs::path& path) override {
@@ -93,10 +94,12 @@ class RealDisk : public Disk {
   bool read_if_cached(const fs::path& path, uint64_t offset, MutableByteView to) override {
     const Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
     const iovec all{to.data(), to.size()};
-    return file && ::preadv2(file.get(), &all, 1, static_cast<off_t>(offset), RWF_NOWAIT) == static_cast<ssize_t>(to.size());
+    return file &&
+           ::preadv2(file.get(), &all, 1, static_cast<off_t>(offset), RWF_NOWAIT) == static_cast<ssize_t>(to.size());
   }
   void drop_from_page_cache(const fs::path& path) override {
-    if (const Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC)); file) ::posix_fadvise(file.get(), 0, 0, POSIX_FADV_DONTNEED);
+    if (const Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC)); file)
+      ::posix_fadvise(file.get(), 0, 0, POSIX_FADV_DONTNEED);
   }
 };
 
@@ -109,7 +112,8 @@ Result<fs::directory_iterator> entries_of(const fs::path& path) {
 
 }  // namespace
 
-Status Disk::create_filled(const fs::path& path, std::span<const Piece> pieces, uint64_t size, uint64_t allocated_bytes) {
+Status Disk::create_filled(const fs::path& path, std::span<const Piece> pieces, uint64_t size,
+                           uint64_t allocated_bytes) {
   static const Bytes zeros(kZeroChunk);
   const auto fill = [&]() -> Status {
     HELIUM_ASSIGN(const Fd file, helium::open_file(path, O_CREAT | O_TRUNC | O_WRONLY));
@@ -117,7 +121,8 @@ Status Disk::create_filled(const fs::path& path, std::span<const Piece> pieces, 
     const auto zeros_up_to = [&](uint64_t end) -> Status {
       CHECK(at <= end);
       while (at < std::min(end, allocated_bytes)) {
-        const ByteView part = ByteView(zeros).first(std::min<uint64_t>(kZeroChunk, std::min(end, allocated_bytes) - at));
+        const ByteView part =
+            ByteView(zeros).first(std::min<uint64_t>(kZeroChunk, std::min(end, allocated_bytes) - at));
         HELIUM_TRY(pwrite_all(file, part, at));
         at += part.size();
       }
@@ -192,7 +197,7 @@ Result<std::vector<Disk::Entry>> Disk::list_dir(const fs::path& path) {
   std::error_code error;
   std::vector<Entry> found;
   for (; entries != fs::directory_iterator(); entries.increment(error)) {
-    struct stat status {};
+    struct stat status{};
     if (::stat(entries->path().c_str(), &status) != 0 || !S_ISREG(status.st_mode)) continue;
     found.push_back({entries->path().filename().string(), static_cast<uint64_t>(status.st_size)});
   }

@@ -62,8 +62,8 @@ class Disk {
 
   // create_filled() creates a file of `size` bytes that contains the given pieces and zeros elsewhere. The pieces must
   // be in ascending order and must not overlap. On return the content is durable, but the directory entry is not. Disk
-  // space is allocated for the first `allocated_bytes` bytes. Zeros after that are holes, which use no space until they are
-  // written. On error the file is removed.
+  // space is allocated for the first `allocated_bytes` bytes. Zeros after that are holes, which use no space until they
+  // are written. On error the file is removed.
   struct Piece {
     uint64_t offset;
     ByteView bytes;
@@ -75,7 +75,7 @@ class Disk {
   // Creates a hard link to an immutable file, or a synced copy if the file system does not support links. The new
   // directory entry is not synced.
   virtual Status link(const std::filesystem::path& from, const std::filesystem::path& to);
-  virtual Status remove_tree(const std::filesystem::path& path);   // Succeeds if the path does not exist.
+  virtual Status remove_tree(const std::filesystem::path& path);  // Succeeds if the path does not exist.
   // Durably creates a directory and its parents. Succeeds if they exist.
   virtual Status make_dirs(const std::filesystem::path& path);
   // Locks a file until the returned object is destroyed. Returns kExists if another process holds the lock.

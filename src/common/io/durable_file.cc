@@ -32,7 +32,8 @@ Result<Fd> open_file(const std::filesystem::path& path, int flags, int mode) {
 Status pread_exact(const Fd& file, MutableByteView bytes, uint64_t offset) {
   size_t bytes_read = 0;
   while (bytes_read < bytes.size()) {
-    const ssize_t n = ::pread(file.get(), bytes.data() + bytes_read, bytes.size() - bytes_read, static_cast<off_t>(offset + bytes_read));
+    const ssize_t n = ::pread(file.get(), bytes.data() + bytes_read, bytes.size() - bytes_read,
+                              static_cast<off_t>(offset + bytes_read));
     if (n < 0) {
       if (errno == EINTR) continue;
       return fail_errno(fmt::format("could not read {} bytes at offset {}", bytes.size(), offset), errno);
@@ -49,7 +50,8 @@ Status pread_exact(const Fd& file, MutableByteView bytes, uint64_t offset) {
 Status pwrite_all(const Fd& file, ByteView bytes, uint64_t offset) {
   size_t bytes_written = 0;
   while (bytes_written < bytes.size()) {
-    const ssize_t n = ::pwrite(file.get(), bytes.data() + bytes_written, bytes.size() - bytes_written, static_cast<off_t>(offset + bytes_written));
+    const ssize_t n = ::pwrite(file.get(), bytes.data() + bytes_written, bytes.size() - bytes_written,
+                               static_cast<off_t>(offset + bytes_written));
     if (n < 0) {
       if (errno == EINTR) continue;
       return fail_errno(fmt::format("could not write {} bytes at offset {}", bytes.size(), offset), errno);

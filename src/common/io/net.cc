@@ -38,7 +38,8 @@ Result<sockaddr_in> resolve(const HostPort& address) {
   hints.ai_socktype = SOCK_STREAM;
   addrinfo* found = nullptr;
   if (const int error = getaddrinfo(address.host.c_str(), nullptr, &hints, &found); error != 0) {
-    return fail(ErrorCode::kUnavailable, fmt::format("could not resolve host '{}': {}", address.host, gai_strerror(error)));
+    return fail(ErrorCode::kUnavailable,
+                fmt::format("could not resolve host '{}': {}", address.host, gai_strerror(error)));
   }
   sockaddr_in result;
   std::memcpy(&result, found->ai_addr, sizeof(result));
@@ -87,7 +88,8 @@ Result<Fd> tcp_listen(const HostPort& address) {
   const int one = 1;
   setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
   const std::string what = fmt::format("could not listen on {}", to_string(address));
-  if (bind(fd.get(), reinterpret_cast<const sockaddr*>(&socket_address), sizeof(socket_address)) != 0) return fail_errno(what, errno);
+  if (bind(fd.get(), reinterpret_cast<const sockaddr*>(&socket_address), sizeof(socket_address)) != 0)
+    return fail_errno(what, errno);
   if (listen(fd.get(), 512) != 0) return fail_errno(what, errno);
   return fd;
 }

@@ -43,9 +43,10 @@ std::optional<TcpSocketInfo> query_sock_diag(const sockaddr_in& local, const soc
 }
 
 std::optional<TcpSocketInfo> read_proc_table(const sockaddr_in& local, const sockaddr_in& remote) {
-  for (const auto& [table, mapped] : {std::pair("/proc/net/tcp", ""), std::pair("/proc/net/tcp6", "0000000000000000FFFF0000")}) {
+  for (const auto& [table, mapped] :
+       {std::pair("/proc/net/tcp", ""), std::pair("/proc/net/tcp6", "0000000000000000FFFF0000")}) {
     const std::string addresses = fmt::format(": {0}{1:08X}:{2:04X} {0}{3:08X}:{4:04X} ", mapped, local.sin_addr.s_addr,
-                                         ntohs(local.sin_port), remote.sin_addr.s_addr, ntohs(remote.sin_port));
+                                              ntohs(local.sin_port), remote.sin_addr.s_addr, ntohs(remote.sin_port));
     std::ifstream file(table);
     for (std::string line; std::getline(file, line);) {
       const size_t at = line.find(addresses);
@@ -53,7 +54,9 @@ std::optional<TcpSocketInfo> read_proc_table(const sockaddr_in& local, const soc
       std::istringstream fields(line.substr(at + addresses.size()));
       TcpSocketInfo info;
       std::string skipped;
-      if (fields >> std::hex >> info.state >> std::dec >> skipped >> skipped >> skipped >> info.owner >> skipped >> info.inode) return info;
+      if (fields >> std::hex >> info.state >> std::dec >> skipped >> skipped >> skipped >> info.owner >> skipped >>
+          info.inode)
+        return info;
     }
   }
   return std::nullopt;
@@ -63,7 +66,9 @@ std::optional<TcpSocketInfo> read_proc_table(const sockaddr_in& local, const soc
 
 Result<uid_t> peer_owner(int socket, Timeout timeout, SocketTable table) {
   constexpr Backoff<long> kBackoffNs{30'000, 20'000'000, 150};
-  const auto closed_error = [] { return fail(ErrorCode::kUnavailable, "the server closed the connection immediately"); };
+  const auto closed_error = [] {
+    return fail(ErrorCode::kUnavailable, "the server closed the connection immediately");
+  };
   sockaddr_in local{}, remote{};
   socklen_t size = sizeof local;
   if (::getsockname(socket, reinterpret_cast<sockaddr*>(&local), &size) != 0 || local.sin_family != AF_INET)

@@ -28,8 +28,8 @@ std::optional<fs::path> bin_dir_in(const fs::path& dir, int pg_version) {
 
 Status check_pg_version(int pg_version) {
   if (is_supported_pg_version(pg_version)) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL {} is not supported (supported versions: {} to {})", pg_version,
-                                               kOldestPgVersion, kNewestPgVersion));
+  return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL {} is not supported (supported versions: {} to {})",
+                                               pg_version, kOldestPgVersion, kNewestPgVersion));
 }
 
 std::vector<int> installed_pg_versions(const fs::path& distrib_dir) {
@@ -48,15 +48,16 @@ Result<fs::path> find_pg_bin_dir(const fs::path& distrib_dir, int pg_version) {
   for (const int version : installed_pg_versions(distrib_dir)) {
     installed += fmt::format("{}{}", installed.empty() ? "" : ", ", version);
   }
-  return fail(ErrorCode::kNotFound,
-              fmt::format("there is no PostgreSQL {} in '{}' (found: {})", pg_version, dir.string(),
-                          installed.empty() ? "none" : installed),
-              distrib_dir.empty()
-                  ? fmt::format("Install postgresql-{0}, or pass a directory that contains v{0}/bin/postgres to "
-                                "'helium init --pg-distrib-dir'. For an existing cluster, set pg_distrib_dir in its "
-                                "config.json.",
-                                pg_version)
-                  : fmt::format("The directory must contain v{0}/bin/postgres. v{0} may be a symbolic link.", pg_version));
+  return fail(
+      ErrorCode::kNotFound,
+      fmt::format("there is no PostgreSQL {} in '{}' (found: {})", pg_version, dir.string(),
+                  installed.empty() ? "none" : installed),
+      distrib_dir.empty()
+          ? fmt::format("Install postgresql-{0}, or pass a directory that contains v{0}/bin/postgres to "
+                        "'helium init --pg-distrib-dir'. For an existing cluster, set pg_distrib_dir in its "
+                        "config.json.",
+                        pg_version)
+          : fmt::format("The directory must contain v{0}/bin/postgres. v{0} may be a symbolic link.", pg_version));
 }
 
 }  // namespace helium

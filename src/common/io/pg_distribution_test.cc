@@ -53,7 +53,8 @@ TEST_F(PgDistribution, TheErrorForAMissingVersionListsTheInstalledOnes) {
   install("v14");
   install("v18");
   const std::string message = refusal(17);
-  EXPECT_NE(message.find("there is no PostgreSQL 17 in '" + dir_.string() + "' (found: 14, 18)"), std::string::npos) << message;
+  EXPECT_NE(message.find("there is no PostgreSQL 17 in '" + dir_.string() + "' (found: 14, 18)"), std::string::npos)
+      << message;
   EXPECT_EQ(find_pg_bin_dir(dir_, 17).error().code, ErrorCode::kNotFound);
   fs::remove_all(dir_ / "v14");
   fs::remove_all(dir_ / "v18");

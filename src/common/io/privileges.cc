@@ -29,7 +29,7 @@ std::optional<RunAs> find_user(const char* name) {
 
 // A hard link could lead to any of root's files. The name is checked too, because it may be gone since it was opened.
 bool has_single_link(const fs::path& path, const struct stat& opened) {
-  struct stat path_stat {};
+  struct stat path_stat{};
   return opened.st_nlink == 1 && ::lstat(path.c_str(), &path_stat) == 0 && path_stat.st_nlink == 1 &&
          path_stat.st_dev == opened.st_dev && path_stat.st_ino == opened.st_ino;
 }
@@ -61,12 +61,13 @@ Status chown_tree(const std::string& dir, const RunAs& user, std::string_view ex
   for (fs::directory_iterator it(dir, error), end; !error && it != end; it.increment(error)) {
     const std::string name = it->path().filename();
     const Fd entry(::open(it->path().c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
-    struct stat status {};
+    struct stat status{};
     // An entry that the user already owns, such as pgdata or the cache, was created by that user, along with everything
     // in it.
     if (name == excluded_name || ::fstat(entry.get(), &status) != 0 || status.st_uid == user.uid) continue;
     if (!S_ISDIR(status.st_mode) && !has_single_link(it->path(), status)) continue;
-    if (S_ISDIR(status.st_mode)) HELIUM_TRY(chown_tree(fmt::format("/proc/self/fd/{}", entry.get()), user));
+    if (S_ISDIR(status.st_mode))
+      HELIUM_TRY(chown_tree(fmt::format("/proc/self/fd/{}", entry.get()), user));
     else if (::fchownat(entry.get(), "", user.uid, user.gid, AT_EMPTY_PATH) != 0)
       return fail_errno(fmt::format("could not change the owner of '{}' to '{}'", name, user.name), errno);
   }
@@ -77,7 +78,8 @@ Status chown_tree(const std::string& dir, const RunAs& user, std::string_view ex
 }
 
 Status drop_privileges(const RunAs& user) {
-  if (::initgroups(user.name.c_str(), user.gid) != 0) return fail_errno("could not set the groups of PostgreSQL's user", errno);
+  if (::initgroups(user.name.c_str(), user.gid) != 0)
+    return fail_errno("could not set the groups of PostgreSQL's user", errno);
   if (::setgid(user.gid) != 0) return fail_errno("could not set the group of PostgreSQL's user", errno);
   if (::setuid(user.uid) != 0) return fail_errno(fmt::format("could not switch to user '{}'", user.name), errno);
   // After setuid() the process cannot read its own /proc/self, which it needs to refer to inherited descriptors by

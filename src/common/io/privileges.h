@@ -26,8 +26,8 @@ struct RunAs {
 
 // Returns the user to switch to, or nullopt if the process is not running as root.
 Result<std::optional<RunAs>> choose_postgres_user();
-// Makes `user` the owner of the directory and its contents, without following symbolic links. `excluded_name` names one file in
-// the directory that keeps its current owner.
+// Makes `user` the owner of the directory and its contents, without following symbolic links. `excluded_name` names one
+// file in the directory that keeps its current owner.
 Status chown_tree(const std::string& dir, const RunAs& user, std::string_view excluded_name = "");
 // Irreversibly changes the supplementary groups, the group and the user of all threads.
 Status drop_privileges(const RunAs& user);

@@ -17,7 +17,8 @@ Result<Fd> socket_at(const std::string& path, std::string_view name, int (*attac
   if (path.copy(address.sun_path, sizeof(address.sun_path) - 1) < path.size()) return fail_errno(what, ENAMETOOLONG);
   Fd socket(::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
   if (socket && attach(socket.get(), reinterpret_cast<const sockaddr*>(&address), sizeof(address)) == 0) return socket;
-  if (errno == ENOENT || errno == ECONNREFUSED || errno == EAGAIN) return fail(ErrorCode::kUnavailable, what + ": no process accepts connections");
+  if (errno == ENOENT || errno == ECONNREFUSED || errno == EAGAIN)
+    return fail(ErrorCode::kUnavailable, what + ": no process accepts connections");
   return fail_errno(what, errno);
 }
 
@@ -26,7 +27,8 @@ Result<Fd> socket_at(const std::string& path, std::string_view name, int (*attac
 Result<Fd> listen_in(const Fd& dir, std::string_view name) {
   ::unlinkat(dir.get(), std::string(name).c_str(), 0);
   HELIUM_ASSIGN(Fd socket, socket_at(fmt::format("/proc/self/fd/{}/{}", dir.get(), name), name, ::bind));
-  if (::listen(socket.get(), SOMAXCONN) != 0) return fail_errno(fmt::format("could not listen on socket '{}'", name), errno);
+  if (::listen(socket.get(), SOMAXCONN) != 0)
+    return fail_errno(fmt::format("could not listen on socket '{}'", name), errno);
   return socket;
 }
 
@@ -34,10 +36,13 @@ Result<Fd> listen_in(const Fd& dir, std::string_view name) {
 Result<Fd> connect_in(const Fd& dir, std::string_view name) {
   const Fd entry(::openat(dir.get(), std::string(name).c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
   if (entry) return socket_at(fmt::format("/proc/self/fd/{}", entry.get()), name, ::connect);
-  if (errno == ENOENT) return fail(ErrorCode::kUnavailable, fmt::format("socket '{}': no process accepts connections", name));
+  if (errno == ENOENT)
+    return fail(ErrorCode::kUnavailable, fmt::format("socket '{}': no process accepts connections", name));
   return fail_errno(fmt::format("socket '{}'", name), errno);
 }
 
-Fd accept_nonblocking(const Fd& listener) { return Fd(::accept4(listener.get(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC)); }
+Fd accept_nonblocking(const Fd& listener) {
+  return Fd(::accept4(listener.get(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC));
+}
 
 }  // namespace helium

@@ -15,7 +15,7 @@ namespace {
 
 // Returns 0 or an errno. EAGAIN means that the name now refers to another file.
 int check_untrusted(int directory, const char* path, int file) {
-  struct stat opened {}, path_stat {};
+  struct stat opened{}, path_stat{};
   if (::fstat(file, &opened) != 0) return errno;
   if (!S_ISREG(opened.st_mode)) return ENXIO;
   if (::geteuid() != 0) return 0;
@@ -48,12 +48,13 @@ Result<Fd> open_untrusted_file(const std::filesystem::path& path, int flags, int
   const int error = errno;
   const std::string what = fmt::format("could not open '{}'", path.string());
   if (error == ENXIO) return fail(ErrorCode::kIo, what + ": it is not a regular file", "Remove it.");
-  if (error == EMLINK) return fail(ErrorCode::kIo, what + ": it is a hard link", "Remove it, or replace it with a copy.");
+  if (error == EMLINK)
+    return fail(ErrorCode::kIo, what + ": it is a hard link", "Remove it, or replace it with a copy.");
   return fail_errno(what, error);
 }
 
 Result<std::string> read_untrusted_file(const Fd& file, size_t bytes_max) {
-  struct stat status {};
+  struct stat status{};
   if (::fstat(file.get(), &status) != 0) return fail_errno("could not get the file size", errno);
   if (static_cast<uint64_t>(status.st_size) > bytes_max)
     return fail(ErrorCode::kInvalid, fmt::format("the file is larger than {} bytes", bytes_max));
@@ -70,7 +71,7 @@ Result<std::string> read_untrusted_file(const std::filesystem::path& path, size_
 }
 
 std::string read_file_tail(const Fd& file, size_t bytes_max, uint64_t from) {
-  struct stat status {};
+  struct stat status{};
   if (::fstat(file.get(), &status) != 0 || static_cast<uint64_t>(status.st_size) <= from) return "";
   std::string text(std::min<uint64_t>(status.st_size - from, bytes_max), '\0');
   text.resize(std::max<ssize_t>(0, ::pread(file.get(), text.data(), text.size(), status.st_size - text.size())));

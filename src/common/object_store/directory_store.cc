@@ -21,7 +21,7 @@ namespace {
 
 constexpr size_t kUploadNameSize = 32;
 constexpr uint64_t kCopyBytes = 1 << 20;
-constexpr int kPublishAttempts = 100;        // The put fails after this many attempts.
+constexpr int kPublishAttempts = 100;     // The put fails after this many attempts.
 constexpr size_t kDurableDirsMax = 4096;  // At this size the cache is cleared, and directories are synced again.
 
 // Returns "a/b" for "a/b/c", and "" for "a".
@@ -36,7 +36,7 @@ std::string_view dir_of(std::string_view key) {
 int64_t dir_creation_stamp(const fs::path& dir) {
   using namespace std::chrono;
   const auto now = system_clock::now().time_since_epoch();
-  struct statx status {};
+  struct statx status{};
   if (::statx(AT_FDCWD, dir.c_str(), 0, STATX_BTIME | STATX_CTIME, &status) != 0) return 0;
   const statx_timestamp time = (status.stx_mask & STATX_BTIME) != 0 ? status.stx_btime : status.stx_ctime;
   const nanoseconds stamp = seconds(time.tv_sec) + nanoseconds(time.tv_nsec);
@@ -66,7 +66,9 @@ Result<Upload> create_upload(const fs::path& uploads) {
       return fail_errno("lock the temporary file", error);
     }
   }
-  return fail(ErrorCode::kIo, fmt::format("could not create a temporary file in '{}': another process keeps removing it", uploads.string()));
+  return fail(
+      ErrorCode::kIo,
+      fmt::format("could not create a temporary file in '{}': another process keeps removing it", uploads.string()));
 }
 
 // Removes the temporary files of crashed writers. A running writer holds a lock on its file.
@@ -80,14 +82,14 @@ void remove_abandoned_uploads(const fs::path& uploads) {
 }
 
 Status list_dir(const fs::path& dir, const std::string& key_prefix, std::string_view key_filter,
-                   std::vector<ObjectInfo>& found) {
+                std::vector<ObjectInfo>& found) {
   std::error_code error;
   for (fs::directory_iterator entry(dir, error), end; !error && entry != end; entry.increment(error)) {
     const std::string name = entry->path().filename().string();
     if (name.front() == '.') continue;
     const std::string key = key_prefix + name;
     if (!key.starts_with(key_filter)) continue;
-    struct stat status {};
+    struct stat status{};
     if (::stat(entry->path().c_str(), &status) != 0) {
       if (errno == ENOENT) continue;  // The entry was removed concurrently.
       return fail_errno(fmt::format("list '{}'", entry->path().string()), errno);
@@ -136,7 +138,7 @@ Result<fs::path> DirectoryStore::path_of(std::string_view key) const {
 // Checks that the store still exists. A store that has disappeared, for example with an unmounted disk, is not
 // recreated.
 Status DirectoryStore::check_store_exists() const {
-  struct stat status {};
+  struct stat status{};
   const int error = ::stat(uploads().c_str(), &status) == 0 ? (S_ISDIR(status.st_mode) ? 0 : ENOTDIR) : errno;
   if (error == 0) return {};
   return fail(ErrorCode::kUnavailable,
@@ -157,7 +159,7 @@ Status DirectoryStore::sync_dir(const fs::path& dir) const {
 }
 
 Status DirectoryStore::make_dirs(const fs::path& dir) const {
-  struct stat status {};
+  struct stat status{};
   if (dir.empty() || dir == dir.root_path() || (::stat(dir.c_str(), &status) == 0 && S_ISDIR(status.st_mode))) {
     return {};
   }
@@ -221,7 +223,8 @@ Status DirectoryStore::copy(std::string_view from, std::string_view to) {
   HELIUM_ASSIGN(const fs::path source, path_of(from));
   HELIUM_ASSIGN(const fs::path target, path_of(to));
   HELIUM_TRY(size(from));
-  if (make_dirs(target.parent_path()) && ::link(source.c_str(), target.c_str()) == 0) return make_object_durable(target);
+  if (make_dirs(target.parent_path()) && ::link(source.c_str(), target.c_str()) == 0)
+    return make_object_durable(target);
   // The link fails if, for example, the name exists or the file has too many links.
   return ObjectStore::copy(from, to);
 }
@@ -236,7 +239,7 @@ Status DirectoryStore::put_file(std::string_view key, PutMode mode, const std::f
     return fail(ErrorCode::kExists, fmt::format("object '{}' already exists", key));
   };
   HELIUM_TRY(check_store_exists());
-  struct stat status {};
+  struct stat status{};
   if (mode == PutMode::kIfAbsent && ::stat(path.c_str(), &status) == 0 && S_ISREG(status.st_mode)) return exists();
   Result<Upload> upload = create_upload(uploads());
   if (!upload) return failed(std::move(upload).error());
@@ -294,9 +297,11 @@ Status DirectoryStore::get_range(std::string_view key, uint64_t offset, MutableB
 
 Result<uint64_t> DirectoryStore::size(std::string_view key) {
   HELIUM_ASSIGN(const fs::path path, path_of(key));
-  struct stat status {};
-  if (::stat(path.c_str(), &status) != 0) return translate_not_found(fail_errno(fmt::format("object '{}'", key), errno).error());
-  if (!S_ISREG(status.st_mode)) return fail(ErrorCode::kNotFound, fmt::format("object '{}' is not a regular file", key));
+  struct stat status{};
+  if (::stat(path.c_str(), &status) != 0)
+    return translate_not_found(fail_errno(fmt::format("object '{}'", key), errno).error());
+  if (!S_ISREG(status.st_mode))
+    return fail(ErrorCode::kNotFound, fmt::format("object '{}' is not a regular file", key));
   HELIUM_TRY(make_object_durable(path));  // The writer's sync may have failed or not happened yet.
   return static_cast<uint64_t>(status.st_size);
 }

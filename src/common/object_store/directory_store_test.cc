@@ -65,8 +65,8 @@ TEST_F(Directory, AKilledWriterLeavesWholeObjectsOnly) {
       auto store = DirectoryStore::open(dir_);
       for (int i = 0;; ++i) {
         const Bytes content(kSize, static_cast<std::byte>('a' + i % 20));
-        [[maybe_unused]] const Status put = (*store)->put(
-            "k/" + std::to_string(i % 7), content, i % 2 == 0 ? PutMode::kReplace : PutMode::kIfAbsent);
+        [[maybe_unused]] const Status put =
+            (*store)->put("k/" + std::to_string(i % 7), content, i % 2 == 0 ? PutMode::kReplace : PutMode::kIfAbsent);
       }
     }
     usleep(static_cast<useconds_t>(2000 + 3100 * round));
@@ -88,8 +88,12 @@ TEST_F(Directory, AKilledWriterLeavesWholeObjectsOnly) {
 TEST_F(Directory, OpeningLeavesTheUploadsOfOthersAlone) {
   const auto store = open();
   const std::string abandoned(32, 'a');
-  { std::ofstream(dir_ / ".uploads" / abandoned) << "half"; }
-  { std::ofstream(dir_ / ".uploads" / "README") << "not ours"; }
+  {
+    std::ofstream(dir_ / ".uploads" / abandoned) << "half";
+  }
+  {
+    std::ofstream(dir_ / ".uploads" / "README") << "not ours";
+  }
   const auto running = open_file(dir_ / ".uploads" / "running", O_CREAT | O_WRONLY);
   ASSERT_TRUE(running);
   ASSERT_EQ(flock(running->get(), LOCK_EX | LOCK_NB), 0);
@@ -223,7 +227,9 @@ TEST_F(Directory, TheEntryOfARecreatedDirectoryIsSyncedAgain) {
   for (int life = 0; life < 2; ++life) {
     fs::remove_all(dir_ / "a");
     fs::create_directory(dir_ / "a");  // Simulates a writer that crashed before syncing.
-    { std::ofstream(dir_ / "a/1") << "x"; }
+    {
+      std::ofstream(dir_ / "a/1") << "x";
+    }
     usleep(60'000);
     EXPECT_GE(syncs_for_size(), 2);
   }
@@ -233,7 +239,9 @@ TEST_F(Directory, AStoreThatBecameAFileFailsEachCall) {
   const auto store = open();
   ASSERT_TRUE(store->put("a/b", as_bytes("x"), PutMode::kReplace));
   fs::remove_all(dir_);
-  { std::ofstream(dir_) << "not a directory"; }
+  {
+    std::ofstream(dir_) << "not a directory";
+  }
   EXPECT_EQ(store->put("a/b", as_bytes("y"), PutMode::kReplace).error().code, ErrorCode::kUnavailable);
   EXPECT_EQ(store->put("a/b", as_bytes("y"), PutMode::kIfAbsent).error().code, ErrorCode::kUnavailable);
   EXPECT_FALSE(store->get("a/b"));

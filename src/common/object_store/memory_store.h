@@ -69,7 +69,9 @@ class MemoryStore : public ObjectStore {
   std::string describe() const override { return "memory"; }
 
  private:
-  Status run_hook(Operation operation, std::string_view key) const { return before ? before(operation, key) : Status(); }
+  Status run_hook(Operation operation, std::string_view key) const {
+    return before ? before(operation, key) : Status();
+  }
   Result<const Bytes*> find(std::string_view key) const REQUIRES(mutex_) {
     const auto found = objects_.find(key);
     if (found == objects_.end()) return fail(ErrorCode::kNotFound, std::string(key));

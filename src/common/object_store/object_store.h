@@ -36,7 +36,7 @@
 namespace helium {
 
 enum class PutMode {
-  kReplace,   // Overwrites any existing object.
+  kReplace,  // Overwrites any existing object.
   // Returns kExists and leaves the object unchanged if it exists. Of several concurrent writers, exactly one succeeds.
   kIfAbsent,
 };

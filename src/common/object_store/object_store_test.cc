@@ -30,8 +30,10 @@ class EveryStore : public ::testing::TestWithParam<const char*> {
     if (std::string_view(GetParam()) == "s3") {
       const char* endpoint = std::getenv("HELIUM_TEST_S3_ENDPOINT");
       const char* bucket = std::getenv("HELIUM_TEST_S3_BUCKET");
-      const StoreLocation location = endpoint && bucket ? new_s3_location(endpoint, bucket) : TestS3Server::shared().fresh();
-      auto created = S3Store::create(location, {.multipart_from_bytes = 5 << 20, .part_bytes = 5 << 20, .keys_per_request = 3});
+      const StoreLocation location =
+          endpoint && bucket ? new_s3_location(endpoint, bucket) : TestS3Server::shared().fresh();
+      auto created =
+          S3Store::create(location, {.multipart_from_bytes = 5 << 20, .part_bytes = 5 << 20, .keys_per_request = 3});
       ASSERT_EQ(error_text(created), "");
       ASSERT_EQ(error_text((*created)->check(std::chrono::seconds(60))), "");
       store_ = std::move(*created);
@@ -181,7 +183,8 @@ TEST_P(EveryStore, AReaderThatFailsChangesNothing) {
 TEST_P(EveryStore, RemovesManyAtOnce) {
   for (const char* key : {"a/1", "a/2", "a/3", "b/c/1", "d"}) ASSERT_TRUE(store_->put(key, {}, PutMode::kReplace));
   EXPECT_TRUE(store_->remove_many({}));
-  ASSERT_EQ(error_text(store_->remove_many(std::vector<std::string>{"a/1", "d", "never/there", "b/c/1", "a/3", "a/1"})), "");
+  ASSERT_EQ(error_text(store_->remove_many(std::vector<std::string>{"a/1", "d", "never/there", "b/c/1", "a/3", "a/1"})),
+            "");
   EXPECT_EQ(store_->list("").value(), (std::vector<ObjectInfo>{{"a/2", 0}}));
 }
 

@@ -8,7 +8,8 @@ namespace helium {
 Result<std::shared_ptr<ObjectStore>> open_store(const StoreLocation& location,
                                                 const std::function<void(const Error&)>& on_unavailable) {
   if (location.is_directory()) {
-    if (location.s3 != S3Access()) return fail(ErrorCode::kInvalid, "the --s3 options require --object-store s3://BUCKET/PREFIX");
+    if (location.s3 != S3Access())
+      return fail(ErrorCode::kInvalid, "the --s3 options require --object-store s3://BUCKET/PREFIX");
     auto opened = DirectoryStore::open(location.text);
     if (opened) return std::move(*opened);
     if (!on_unavailable) return fail(std::move(opened).error());

@@ -16,8 +16,8 @@ namespace helium {
 // kInvalid indicates a permanent problem, such as a malformed location, missing keys or an unsuitable server. Any other
 // error means that the store is unreachable or rejects requests.
 //
-// A daemon passes `on_unavailable` to tolerate those other errors. The function then calls `on_unavailable` with the error,
-// within about two seconds, and returns a store whose calls fail until it is available again.
+// A daemon passes `on_unavailable` to tolerate those other errors. The function then calls `on_unavailable` with the
+// error, within about two seconds, and returns a store whose calls fail until it is available again.
 Result<std::shared_ptr<ObjectStore>> open_store(const StoreLocation& location,
                                                 const std::function<void(const Error&)>& on_unavailable = nullptr);
 

@@ -22,24 +22,29 @@ uint64_t number_in_name(std::string_view text, int base) {
 
 Lsn WalHorizon::retained_from_lsn() const { return pg::wal_segment_start(pg::wal_segment_number(lsn)); }
 
-std::string horizon_name(const WalHorizon& horizon) { return fmt::format("{:016X}_{}", horizon.lsn.bytes(), horizon.term); }
+std::string horizon_name(const WalHorizon& horizon) {
+  return fmt::format("{:016X}_{}", horizon.lsn.bytes(), horizon.term);
+}
 
 std::optional<WalHorizon> parse_horizon_name(std::string_view name) {
   if (name.size() < 18) return std::nullopt;
   const WalHorizon horizon{Lsn(number_in_name(name.substr(0, 16), 16)), number_in_name(name.substr(17), 10)};
-  if (horizon_name(horizon) != name || !horizon.lsn.is_valid() || horizon.lsn.bytes() % 8 != 0 || horizon.term == 0) return std::nullopt;
+  if (horizon_name(horizon) != name || !horizon.lsn.is_valid() || horizon.lsn.bytes() % 8 != 0 || horizon.term == 0)
+    return std::nullopt;
   return horizon;
 }
 
 std::optional<uint64_t> parse_segment_name(std::string_view name) {
   if (name.size() != 24) return std::nullopt;
-  const uint64_t segno =
-      number_in_name(name.substr(8, 8), 16) * (0x100000000ull / pg::kWalSegmentSize) + number_in_name(name.substr(16), 16);
+  const uint64_t segno = number_in_name(name.substr(8, 8), 16) * (0x100000000ull / pg::kWalSegmentSize) +
+                         number_in_name(name.substr(16), 16);
   if (pg::wal_segment_name(kStoredPgTimeline, segno) != name) return std::nullopt;
   return segno;
 }
 
-std::string WalDir::segment_key(uint64_t segno) const { return prefix_ + pg::wal_segment_name(kStoredPgTimeline, segno); }
+std::string WalDir::segment_key(uint64_t segno) const {
+  return prefix_ + pg::wal_segment_name(kStoredPgTimeline, segno);
+}
 
 Result<WalDir::Content> WalDir::list() const {
   HELIUM_ASSIGN(const auto objects, store_.list(prefix_));
@@ -56,8 +61,9 @@ Result<WalHorizon> WalDir::horizon() const {
   HELIUM_ASSIGN(const auto objects, store_.list(horizon_prefix()));
   if (objects.empty()) return WalHorizon();
   if (const auto highest = parse_horizon_name(objects.back().key.substr(horizon_prefix().size()))) return *highest;
-  return fail(ErrorCode::kCorrupt, fmt::format("object '{}' in {} is not a WAL horizon that this release understands",
-                                               objects.back().key, store_.describe()),
+  return fail(ErrorCode::kCorrupt,
+              fmt::format("object '{}' in {} is not a WAL horizon that this release understands", objects.back().key,
+                          store_.describe()),
               "Upgrade Helium, or move the object out of the object store.");
 }
 

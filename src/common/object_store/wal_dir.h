@@ -5,8 +5,9 @@
 //   wal/TENANT/TIMELINE/horizon/LSN_TERM   An empty object that records a horizon. Only the highest one is in effect.
 //                                          Segments before the one that contains LSN were deleted on purpose.
 //
-// docs/formats/object_store.md describes the format, and docs/internals/wal-expiry.md explains why expiry loses no data. The
-// methods block and are thread safe. They return the store's errors, or kCorrupt for a malformed horizon name.
+// docs/formats/object_store.md describes the format, and docs/internals/wal-expiry.md explains why expiry loses no
+// data. The methods block and are thread safe. They return the store's errors, or kCorrupt for a malformed horizon
+// name.
 
 #pragma once
 

@@ -5,10 +5,11 @@
 namespace helium::pg {
 
 const char* rmgr_name(uint8_t rmgr) {
-  static constexpr const char* kNames[] = {
-      "xlog",  "transaction", "storage", "clog", "database", "tablespace", "multixact", "relmap",
-      "standby", "heap2",     "heap",    "btree", "hash",    "gin",        "gist",      "sequence",
-      "spgist", "brin",       "committs", "replicationorigin", "generic",  "logicalmessage"};
+  static constexpr const char* kNames[] = {"xlog",       "transaction",   "storage", "clog",     "database",
+                                           "tablespace", "multixact",     "relmap",  "standby",  "heap2",
+                                           "heap",       "btree",         "hash",    "gin",      "gist",
+                                           "sequence",   "spgist",        "brin",    "committs", "replicationorigin",
+                                           "generic",    "logicalmessage"};
   static_assert(std::size(kNames) == kLastBuiltinRmgr + 1);
   if (rmgr <= kLastBuiltinRmgr) return kNames[rmgr];
   return rmgr >= kFirstCustomRmgr ? "custom" : "unknown";

@@ -10,20 +10,39 @@
 
 namespace helium::pg {
 
-inline constexpr uint32_t kBlockSize = 8192;                      // BLCKSZ
-inline constexpr uint32_t kRelSegBlocks = 131072;                 // RELSEG_SIZE: blocks in a 1 GiB segment file
-inline constexpr uint32_t kSlruSegPages = 32;                     // SLRU_PAGES_PER_SEGMENT
-inline constexpr uint32_t kWalPageSize = 8192;                    // XLOG_BLCKSZ
-inline constexpr uint32_t kWalSegmentSize = 16 * 1024 * 1024;     // wal_segment_size
-inline constexpr uint32_t kWalShortPageHeader = 24;               // SizeOfXLogShortPHD
-inline constexpr uint32_t kWalLongPageHeader = 40;                // SizeOfXLogLongPHD
-inline constexpr uint32_t kWalRecordHeader = 24;                  // SizeOfXLogRecord
+inline constexpr uint32_t kBlockSize = 8192;                   // BLCKSZ
+inline constexpr uint32_t kRelSegBlocks = 131072;              // RELSEG_SIZE: blocks in a 1 GiB segment file
+inline constexpr uint32_t kSlruSegPages = 32;                  // SLRU_PAGES_PER_SEGMENT
+inline constexpr uint32_t kWalPageSize = 8192;                 // XLOG_BLCKSZ
+inline constexpr uint32_t kWalSegmentSize = 16 * 1024 * 1024;  // wal_segment_size
+inline constexpr uint32_t kWalShortPageHeader = 24;            // SizeOfXLogShortPHD
+inline constexpr uint32_t kWalLongPageHeader = 40;             // SizeOfXLogLongPHD
+inline constexpr uint32_t kWalRecordHeader = 24;               // SizeOfXLogRecord
 
 // Resource manager ids (RmgrId). The numbers are stored in the WAL and have not changed since version 10.
 enum class Rmgr : uint8_t {
-  kXlog = 0, kXact = 1, kSmgr = 2, kClog = 3, kDbase = 4, kTblspc = 5, kMultixact = 6, kRelmap = 7,
-  kStandby = 8, kHeap2 = 9, kHeap = 10, kBtree = 11, kHash = 12, kGin = 13, kGist = 14, kSeq = 15,
-  kSpgist = 16, kBrin = 17, kCommitTs = 18, kReplOrigin = 19, kGeneric = 20, kLogicalMsg = 21,
+  kXlog = 0,
+  kXact = 1,
+  kSmgr = 2,
+  kClog = 3,
+  kDbase = 4,
+  kTblspc = 5,
+  kMultixact = 6,
+  kRelmap = 7,
+  kStandby = 8,
+  kHeap2 = 9,
+  kHeap = 10,
+  kBtree = 11,
+  kHash = 12,
+  kGin = 13,
+  kGist = 14,
+  kSeq = 15,
+  kSpgist = 16,
+  kBrin = 17,
+  kCommitTs = 18,
+  kReplOrigin = 19,
+  kGeneric = 20,
+  kLogicalMsg = 21,
 };
 inline constexpr uint8_t kLastBuiltinRmgr = 21;
 inline constexpr uint8_t kFirstCustomRmgr = 128;  // RM_MIN_CUSTOM_ID, since version 15

@@ -12,7 +12,7 @@ namespace {
 
 constexpr std::string_view kForkSuffixes[kForkCount] = {"", "_fsm", "_vm", "_init"};
 constexpr const char* kSlruDirs[kSlruKindCount] = {"pg_xact", "pg_multixact/members", "pg_multixact/offsets",
-                                                      "pg_commit_ts"};
+                                                   "pg_commit_ts"};
 
 // Removes and returns the part before the first slash, or the whole text if there is no slash.
 std::string_view take_path_component(std::string_view& path) {

@@ -16,7 +16,7 @@ enum class Fork : uint8_t { kMain = 0, kFsm = 1, kVm = 2, kInit = 3 };
 inline constexpr int kForkCount = 4;
 
 inline constexpr uint32_t kDefaultTablespace = 1663;
-inline constexpr uint32_t kGlobalTablespace = 1664;  // Relations in it have database 0.
+inline constexpr uint32_t kGlobalTablespace = 1664;      // Relations in it have database 0.
 inline constexpr uint32_t kFirstNormalObjectId = 16384;  // Objects with lower OIDs were created by initdb (transam.h).
 
 // Identifies one fork of one relation.

@@ -23,13 +23,43 @@ TEST(Rel, PathsOfRelationFiles) {
 }
 
 TEST(Rel, OtherPathsAreNotRelationFiles) {
-  for (const char* path :
-       {"", "/", "base", "base/", "base/5", "base/5/", "base/5/PG_VERSION", "base/5/pg_filenode.map", "base/5/t3_16384",
-        "base/5/16384_", "base/5/16384_vmx", "base/5/16384.", "base/5/16384.0", "base/5/16384.1.2", "base/5/016384",
-        "base/5/4294967296", "base/5/0", "base/5/16384/1", "base/x/16384", "base/0/16384", "base/pgsql_tmp/1", "global",
-        "global/pg_control", "global/pg_filenode.map", "global/1262/1", "global/0", "pg_tblspc/16400",
-        "pg_tblspc/16400/5/16401", "pg_tblspc/x/PG_15_202209061/5/16401", "pg_wal/000000010000000000000001",
-        "pg_xact/0000", "/base/5/16384", "base//5/16384", "base/5/-1", "base/5/+1", "base/5/1 ", "base/5/16384_vm_vm"}) {
+  for (const char* path : {"",
+                           "/",
+                           "base",
+                           "base/",
+                           "base/5",
+                           "base/5/",
+                           "base/5/PG_VERSION",
+                           "base/5/pg_filenode.map",
+                           "base/5/t3_16384",
+                           "base/5/16384_",
+                           "base/5/16384_vmx",
+                           "base/5/16384.",
+                           "base/5/16384.0",
+                           "base/5/16384.1.2",
+                           "base/5/016384",
+                           "base/5/4294967296",
+                           "base/5/0",
+                           "base/5/16384/1",
+                           "base/x/16384",
+                           "base/0/16384",
+                           "base/pgsql_tmp/1",
+                           "global",
+                           "global/pg_control",
+                           "global/pg_filenode.map",
+                           "global/1262/1",
+                           "global/0",
+                           "pg_tblspc/16400",
+                           "pg_tblspc/16400/5/16401",
+                           "pg_tblspc/x/PG_15_202209061/5/16401",
+                           "pg_wal/000000010000000000000001",
+                           "pg_xact/0000",
+                           "/base/5/16384",
+                           "base//5/16384",
+                           "base/5/-1",
+                           "base/5/+1",
+                           "base/5/1 ",
+                           "base/5/16384_vm_vm"}) {
     EXPECT_FALSE(parse_rel_path(path)) << path;
   }
 }

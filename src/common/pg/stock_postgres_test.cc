@@ -39,7 +39,8 @@ class StockPostgres : public ::testing::Test {
     if (geteuid() == 0) {
       ASSERT_EQ(run(fmt::format("chown postgres:postgres {}", root_.string())).status, 0);
     }
-    const Output made = server_tool(fmt::format("initdb -D {} -U postgres -A trust -N --locale=C -E UTF8", data().string()));
+    const Output made =
+        server_tool(fmt::format("initdb -D {} -U postgres -A trust -N --locale=C -E UTF8", data().string()));
     ASSERT_EQ(made.status, 0) << made.text;
     std::ofstream(data() / "postgresql.conf", std::ios::app)
         << "listen_addresses = ''\nunix_socket_directories = '" << root_.string() << "'\nfsync = off\n"
@@ -66,8 +67,8 @@ class StockPostgres : public ::testing::Test {
   // Starts the server. This does not use run(), because the server would keep the pipe open.
   Output start() {
     Output output;
-    output.status = std::system(fmt::format("{}{}/pg_ctl -D {} -l {}/log -w -t 20 start > /dev/null 2>&1", as_user_, kBin,
-                                            data().string(), root_.string())
+    output.status = std::system(fmt::format("{}{}/pg_ctl -D {} -l {}/log -w -t 20 start > /dev/null 2>&1", as_user_,
+                                            kBin, data().string(), root_.string())
                                     .c_str());
     running_ = output.status == 0;
     output.text = run(fmt::format("cat {}/log", root_.string())).text;
@@ -125,7 +126,8 @@ class StockPostgres : public ::testing::Test {
   // Like our_records(), but uses pg_waldump.
   std::vector<std::string> pg_waldump_records(Lsn start) const {
     std::vector<std::string> lines;
-    std::istringstream dump(run(fmt::format("{}/pg_waldump -p {}/pg_wal -s {}", kBin, data().string(), to_string(start))).text);
+    std::istringstream dump(
+        run(fmt::format("{}/pg_waldump -p {}/pg_wal -s {}", kBin, data().string(), to_string(start))).text);
     for (std::string line; std::getline(dump, line);) {
       char rmgr[32];
       unsigned length, lsn_high, lsn_low, prev_high, prev_low;
@@ -165,15 +167,15 @@ class StockPostgres : public ::testing::Test {
 TEST_F(StockPostgres, WeReadItsWalAsPgWaldumpDoes) {
   const Output started = start();
   ASSERT_EQ(started.status, 0) << started.text;
-  const Output done = sql(
-      "create table t(a int primary key, b text); insert into t select g, repeat(md5(g::text), 5) from "
-      "generate_series(1, 2000) g; create index on t using hash (a); create index on t using gin "
-      "(string_to_array(b, 'a')); create index on t using brin (a); create index on t using spgist (b); "
-      "create index on t using gist (point(a, a));");
+  const Output done =
+      sql("create table t(a int primary key, b text); insert into t select g, repeat(md5(g::text), 5) from "
+          "generate_series(1, 2000) g; create index on t using hash (a); create index on t using gin "
+          "(string_to_array(b, 'a')); create index on t using brin (a); create index on t using spgist (b); "
+          "create index on t using gist (point(a, a));");
   ASSERT_EQ(done.status, 0) << done.text;
   for (const char* compression : {"pglz", "lz4", "zstd", "off"}) {
-    const Output updated = sql(fmt::format("set wal_compression = {}; checkpoint; update t set b = b || 'x' where a % 10 = 0",
-                                           compression));
+    const Output updated = sql(
+        fmt::format("set wal_compression = {}; checkpoint; update t set b = b || 'x' where a % 10 = 0", compression));
     ASSERT_EQ(updated.status, 0) << updated.text;
   }
   ASSERT_EQ(sql("select pg_logical_emit_message(true, 'long', repeat('x', 100000)); select pg_switch_wal()").status, 0);
@@ -206,7 +208,8 @@ TEST_F(StockPostgres, StartsFromASyntheticCheckpointAtBoundaryPositions) {
     ASSERT_EQ(started.status, 0) << started.text;
     EXPECT_EQ(started.text.find("not properly shut down"), std::string::npos) << "it went through recovery";
     const Output done = sql(fmt::format("create table t{} as select generate_series(1, 1000) a; checkpoint; "
-                                        "insert into t{} values (5)", round, round));
+                                        "insert into t{} values (5)",
+                                        round, round));
     ASSERT_EQ(done.status, 0) << done.text;
     EXPECT_EQ(sql(fmt::format("select count(*) from t{}", round)).text, "1001\n");
     stop();

@@ -106,7 +106,8 @@ inline std::vector<WrittenRecord> decode_all(WalStreamDecoder& decoder, ByteView
         return found;
       }
       if (!*record) break;
-      found.push_back({(*record)->start_lsn, (*record)->end_lsn, Bytes((*record)->bytes.begin(), (*record)->bytes.end())});
+      found.push_back(
+          {(*record)->start_lsn, (*record)->end_lsn, Bytes((*record)->bytes.begin(), (*record)->bytes.end())});
     }
     if (wal.empty()) break;
   }

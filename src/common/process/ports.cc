@@ -21,8 +21,8 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr std::array<std::string_view, 7> kHeliumPrograms{"helium_control", "helium_proxy", "storage_broker", "pageserver",
-                                                       "safekeeper",     "compute_ctl",  "postgres"};
+constexpr std::array<std::string_view, 7> kHeliumPrograms{
+    "helium_control", "helium_proxy", "storage_broker", "pageserver", "safekeeper", "compute_ctl", "postgres"};
 constexpr auto kOwnProgramTimeout = std::chrono::seconds(3);  // The program may be about to exit.
 constexpr auto kConnectionTimeout = std::chrono::seconds(10);
 constexpr auto kPortMessageDelay = std::chrono::seconds(1);
@@ -116,7 +116,8 @@ std::optional<PortUser> find_port_user(uint16_t port) {
   user.pid = *pids.begin();
   const Result<std::string> command = read_text_file(fmt::format("/proc/{}/comm", user.pid));
   user.command = command ? command->substr(0, command->find('\n')) : "?";
-  if (std::ranges::find(kHeliumPrograms, user.command) != kHeliumPrograms.end()) user.dir = link_target(user.pid, "cwd");
+  if (std::ranges::find(kHeliumPrograms, user.command) != kHeliumPrograms.end())
+    user.dir = link_target(user.pid, "cwd");
   return user;
 }
 
@@ -136,7 +137,8 @@ Status wait_for_port(const HostPort& address, std::string_view purpose, std::str
     const std::optional<PortUser> user = find_port_user(address.port);
     const std::string user_description = describe(user);
     if (waited >= port_wait_timeout(user)) {
-      return fail(ErrorCode::kExists, fmt::format("port {} for {} is taken by {}", address.port, purpose, user_description),
+      return fail(ErrorCode::kExists,
+                  fmt::format("port {} for {} is taken by {}", address.port, purpose, user_description),
                   std::string(hint));
     }
     if (!has_printed && waited >= kPortMessageDelay) {

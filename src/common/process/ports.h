@@ -23,7 +23,7 @@ bool is_port_free(const HostPort& address);
 struct PortUser {
   pid_t pid = 0;
   std::string command;
-  std::string dir;    // For one of Helium's programs, its working directory, which identifies its cluster.
+  std::string dir;       // For one of Helium's programs, its working directory, which identifies its cluster.
   bool listens = false;  // False if the port is the local end of an outgoing connection.
 };
 std::optional<PortUser> find_port_user(uint16_t port);

@@ -125,7 +125,8 @@ std::vector<pid_t> spawned_pids GUARDED_BY(spawned_mutex);
 // programs that drop privileges to that user.
 bool must_hide_variable(std::string_view program, std::string_view variable) {
   const std::string_view name = variable.substr(0, variable.find('='));
-  const bool is_object_store_key = name == "AWS_ACCESS_KEY_ID" || name == "AWS_SECRET_ACCESS_KEY" || name == "AWS_SESSION_TOKEN";
+  const bool is_object_store_key =
+      name == "AWS_ACCESS_KEY_ID" || name == "AWS_SECRET_ACCESS_KEY" || name == "AWS_SESSION_TOKEN";
   return name == "HELIUM_ADMIN_PASSWORD" || name == "PGPASSWORD" || name == "NEON_API_KEY" ||
          (is_object_store_key && (program.ends_with("/compute_ctl") || program.ends_with("/helium_proxy")));
 }
@@ -149,7 +150,7 @@ Status write_small_file(const fs::path& path, std::string_view content) {
 }
 
 struct flock whole_file_lock(short type) {
-  struct flock lock {};
+  struct flock lock{};
   lock.l_type = type;
   lock.l_whence = SEEK_SET;
   return lock;
@@ -183,10 +184,11 @@ bool lock_pid_file(const char* path) {
       return false;
     }
     struct flock lock = whole_file_lock(F_WRLCK);
-    struct stat opened {};
-    struct stat current {};
+    struct stat opened{};
+    struct stat current{};
     if (fcntl(file, F_SETLK, &lock) == 0) {
-      if (fstat(file, &opened) == 0 && stat(path, &current) == 0 && opened.st_ino == current.st_ino) return write_own_pid(file);
+      if (fstat(file, &opened) == 0 && stat(path, &current) == 0 && opened.st_ino == current.st_ino)
+        return write_own_pid(file);
     } else {
       error = errno == EACCES || errno == EAGAIN ? EEXIST : errno;
       lock = whole_file_lock(F_WRLCK);
@@ -215,7 +217,7 @@ std::optional<pid_t> lock_owner_pid(const fs::path& pid_file) {
 // The owner of a directory can write any pid into a pid file there. Returns whether that owner could signal the process
 // without our help.
 bool directory_owner_may_signal(const fs::path& pid_file, pid_t pid) {
-  struct stat directory {};
+  struct stat directory{};
   if (::stat((pid_file.parent_path() / ".").c_str(), &directory) != 0) return false;
   if (directory.st_uid == ::geteuid() || directory.st_uid == 0) return true;
   const Result<std::string> status = read_text_file(fmt::format("/proc/{}/status", pid));
@@ -240,10 +242,11 @@ void remove_pid_file(const fs::path& pid_file) {
   const Result<Fd> file = open_untrusted_file(pid_file, O_RDONLY);
   if (!file) return;
   struct flock lock = whole_file_lock(F_RDLCK);
-  struct stat opened {};
-  struct stat current {};
+  struct stat opened{};
+  struct stat current{};
   if (fcntl(file->get(), F_SETLK, &lock) != 0) return;
-  if (fstat(file->get(), &opened) != 0 || stat(pid_file.c_str(), &current) != 0 || opened.st_ino != current.st_ino) return;
+  if (fstat(file->get(), &opened) != 0 || stat(pid_file.c_str(), &current) != 0 || opened.st_ino != current.st_ino)
+    return;
   ::unlink(identity_file(pid_file).c_str());
   ::unlink(pid_file.c_str());
 }
@@ -300,10 +303,10 @@ Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::str
   if (!stdin_file || !stdout_file) return fail_errno("could not create an in-memory file", errno);
   HELIUM_TRY(pwrite_all(stdin_file, as_bytes(input), 0));
   const SpawnOptions options{.argv = argv,
-                                      .stdin_fd = stdin_file.get(),
-                                      .stdout_fd = stdout_file.get(),
-                                      .stderr_fd = error_out.get(),
-                                      .close_other_fds = true};
+                             .stdin_fd = stdin_file.get(),
+                             .stdout_fd = stdout_file.get(),
+                             .stderr_fd = error_out.get(),
+                             .close_other_fds = true};
   HELIUM_ASSIGN(const pid_t pid, spawn(options));
   error_out.reset();
   ProgramResult result;
@@ -387,7 +390,7 @@ bool wait_until_stopped(const fs::path& pid_file, Timeout timeout, const std::st
 std::string log_tail(const fs::path& log_file, uintmax_t from, size_t lines) {
   constexpr size_t kBytesMax = 64 * 1024;
   const Result<Fd> log = open_untrusted_file(log_file, O_RDONLY);
-  struct stat status {};
+  struct stat status{};
   if (!log || ::fstat(log->get(), &status) != 0) return "";
   if (static_cast<uintmax_t>(status.st_size) < from) from = 0;  // The log was rotated in the meantime.
   std::string text = read_file_tail(*log, kBytesMax, from);

@@ -28,15 +28,15 @@
 namespace helium::process {
 
 struct DaemonFiles {
-  std::filesystem::path dir;    // The daemon's working directory.
+  std::filesystem::path dir;  // The daemon's working directory.
   std::filesystem::path pid_file;
   std::filesystem::path log_file;  // stdout and stderr are appended to this file.
 };
 
 // Starts argv[0] with `argv`, detached from the terminal. The child locks and writes the pid file, then execs. It
 // remains a child of this process (see has_exited()). Its stdin is `input`, or /dev/null by default. `ready` receives
-// the end of a pipe that becomes readable when the daemon is ready or has exited (common/base/readiness.h). Errors: kExists if
-// another process holds the pid file, otherwise kIo.
+// the end of a pipe that becomes readable when the daemon is ready or has exited (common/base/readiness.h). Errors:
+// kExists if another process holds the pid file, otherwise kIo.
 Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFiles& files, const Fd& input = {},
                            Fd* ready = nullptr);
 // Reaps the spawned daemons that have exited. A long-running process calls this to avoid zombies.
@@ -44,8 +44,8 @@ void reap_daemons();
 
 // run_program() runs a short program to completion with `input` on its stdin. It returns kIo if it cannot run it.
 struct ProgramResult {
-  int status = 0;     // The exit status, or 128 plus the signal number if it was killed.
-  std::string error;  // What the program wrote to stderr.
+  int status = 0;      // The exit status, or 128 plus the signal number if it was killed.
+  std::string error;   // What the program wrote to stderr.
   std::string output;  // What the program wrote to stdout.
 };
 Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::string_view input);

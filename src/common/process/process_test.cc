@@ -135,7 +135,8 @@ TEST_F(ProcessTest, OutputGoesToTheLogAndItsTailIsFound) {
   EXPECT_EQ(log_tail(files_.log_file, 0, 2), "  line 3\n  line 4\n");
   EXPECT_THAT(log_tail(files_.log_file, 0, 99), testing::HasSubstr(dir_.string()));
   EXPECT_EQ(log_tail(files_.log_file, fs::file_size(files_.log_file), 5), "");
-  EXPECT_EQ(log_tail(files_.log_file, fs::file_size(files_.log_file) + 1, 2), "  line 3\n  line 4\n") << "the log was rotated in the meantime";
+  EXPECT_EQ(log_tail(files_.log_file, fs::file_size(files_.log_file) + 1, 2), "  line 3\n  line 4\n")
+      << "the log was rotated in the meantime";
   EXPECT_EQ(log_tail(dir_ / "none", 0, 5), "");
 }
 
@@ -156,7 +157,8 @@ TEST_F(ProcessTest, AShortProgramIsRunWithItsInput) {
 TEST_F(ProcessTest, AZombieCountsAsExited) {
   const Result<pid_t> pid = spawn_daemon({"/bin/true"}, files_);
   ASSERT_TRUE(pid);
-  for (int i = 0; i < 500 && running_pid(files_.pid_file); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  for (int i = 0; i < 500 && running_pid(files_.pid_file); ++i)
+    std::this_thread::sleep_for(std::chrono::milliseconds(10));
   EXPECT_EQ(running_pid(files_.pid_file), std::nullopt);
 }
 

@@ -49,8 +49,13 @@ std::vector<char*> c_strings(const std::vector<std::string>& strings) {
     ::_exit(kExecFailedStatus);
   }
   const char* reason = ::strerrordesc_np(failure.error);
-  const char* const parts[] = {plan.options.failure_prefix->c_str(), "could not run '", plan.argv[0], "': ", step,
-                               reason != nullptr ? reason : "unknown error", "\n"};
+  const char* const parts[] = {plan.options.failure_prefix->c_str(),
+                               "could not run '",
+                               plan.argv[0],
+                               "': ",
+                               step,
+                               reason != nullptr ? reason : "unknown error",
+                               "\n"};
   for (const char* part : parts) {
     if (::write(STDERR_FILENO, part, std::strlen(part)) < 0) break;
   }

@@ -93,8 +93,9 @@ TEST(Spawn, TheChildDiesWithTheCallingThreadEvenAsAnotherUser) {
 
 TEST(Spawn, ChangesTheUserAndTheGroups) {
   if (::geteuid() != 0) GTEST_SKIP() << "only root can change the user";
-  EXPECT_EQ(output_of({.argv = {"/bin/sh", "-c", "id -u; id -G"}, .working_dir = "/", .user = UserIds{123, 456, {789}}}),
-            "123\n456 789\n");
+  EXPECT_EQ(
+      output_of({.argv = {"/bin/sh", "-c", "id -u; id -G"}, .working_dir = "/", .user = UserIds{123, 456, {789}}}),
+      "123\n456 789\n");
   EXPECT_THAT(user_ids_with_groups({"no such user", 123, 456}).supplementary_groups, testing::ElementsAre(456));
 }
 

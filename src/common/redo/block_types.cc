@@ -85,19 +85,20 @@ const RecordType kTypes[] = {
     {"GENERIC/Generic", kOnlyBlockZero},
 };
 
-const RecordType kPrune14[] = {{"HEAP2/PRUNE", kOnlyBlockZero}, {"HEAP2/VACUUM", kOnlyBlockZero}, {"HEAP2/FREEZE_PAGE", kOnlyBlockZero}};
+const RecordType kPrune14[] = {
+    {"HEAP2/PRUNE", kOnlyBlockZero}, {"HEAP2/VACUUM", kOnlyBlockZero}, {"HEAP2/FREEZE_PAGE", kOnlyBlockZero}};
 // Types of PostgreSQL 17 and later. Visibility map pages are registered as blocks since 17.11 and 18.6.
 const RecordType kPrune17[] = {{"HEAP2/PRUNE_ON_ACCESS", kOnlyBlockZero},
-                         {"HEAP2/PRUNE_VACUUM_SCAN", kOnlyBlockZero},
-                         {"HEAP2/PRUNE_VACUUM_CLEANUP", kOnlyBlockZero},
-                         {"HEAP/INSERT", {1}},
-                         {"HEAP/DELETE", {1}},
-                         {"HEAP/UPDATE", {2, 3}},
-                         {"HEAP/UPDATE+INIT", {3}},
-                         {"HEAP/HOT_UPDATE", {3}},
-                         {"HEAP/LOCK", {1}},
-                         {"HEAP2/MULTI_INSERT", {1}},
-                         {"HEAP2/LOCK_UPDATED", {1}}};
+                               {"HEAP2/PRUNE_VACUUM_SCAN", kOnlyBlockZero},
+                               {"HEAP2/PRUNE_VACUUM_CLEANUP", kOnlyBlockZero},
+                               {"HEAP/INSERT", {1}},
+                               {"HEAP/DELETE", {1}},
+                               {"HEAP/UPDATE", {2, 3}},
+                               {"HEAP/UPDATE+INIT", {3}},
+                               {"HEAP/HOT_UPDATE", {3}},
+                               {"HEAP/LOCK", {1}},
+                               {"HEAP2/MULTI_INSERT", {1}},
+                               {"HEAP2/LOCK_UPDATED", {1}}};
 
 template <size_t N>
 void add(const RecordType (&types)[N], std::vector<std::string>& names) {

@@ -24,7 +24,8 @@ Bytes all_ones_page(bool is_visibility_map) {
 
 // Returns whether the image's hole covers all of a map's content, as it does when a map is logged as a standard page.
 bool lacks_content(const pg::BlockImage& image, uint32_t special_size) {
-  return image.hole_offset == pg::kPageHeaderSize && image.hole_length == pg::kBlockSize - pg::kPageHeaderSize - special_size;
+  return image.hole_offset == pg::kPageHeaderSize &&
+         image.hole_length == pg::kBlockSize - pg::kPageHeaderSize - special_size;
 }
 
 bool is_revmap_without_content(const pg::BlockImage& image) {
@@ -38,11 +39,13 @@ bool is_revmap_without_content(const pg::BlockImage& image) {
 Bytes& CopiedMaps::find_or_add(const MapPage& page, const PredatesWal& predates_wal) {
   auto known = shadow_pages_.find(page);
   if (known == shadow_pages_.end())
-    known = shadow_pages_.emplace(page, predates_wal(page) ? all_ones_page(page.rel.forknum == pg::Fork::kVm) : Bytes()).first;
+    known = shadow_pages_.emplace(page, predates_wal(page) ? all_ones_page(page.rel.forknum == pg::Fork::kVm) : Bytes())
+                .first;
   return known->second;
 }
 
-void CopiedMaps::track_record(const pg::DecodedRecord& record, int pg_version, Lsn record_end_lsn, const PredatesWal& predates_wal) {
+void CopiedMaps::track_record(const pg::DecodedRecord& record, int pg_version, Lsn record_end_lsn,
+                              const PredatesWal& predates_wal) {
   if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kDbase)) track_database_record(record, pg_version);
   if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kSmgr)) track_truncation(record);
   RedoContext context;
@@ -57,14 +60,16 @@ void CopiedMaps::track_record(const pg::DecodedRecord& record, int pg_version, L
     } else if (ref.rel.forknum == pg::Fork::kVm || is_brin_revmap_block(record, ref)) {
       context.rel = ref.rel;
       context.blkno = ref.blkno;
-      if (Bytes& shadow = find_or_add(page, predates_wal); !shadow.empty()) (void)redo_block(record, ref, context, shadow);
+      if (Bytes& shadow = find_or_add(page, predates_wal); !shadow.empty())
+        (void)redo_block(record, ref, context, shadow);
     }
   }
   for_each_vm_effect(record, pg_version, [&](const VmPage& vm) {
     if (vm.rel.dbnode < pg::kFirstNormalObjectId) return;
     context.rel = vm.rel;
     context.blkno = vm.blkno;
-    if (Bytes& shadow = find_or_add({vm.rel, vm.blkno}, predates_wal); !shadow.empty()) (void)redo_vm_side_effect(record, context, shadow);
+    if (Bytes& shadow = find_or_add({vm.rel, vm.blkno}, predates_wal); !shadow.empty())
+      (void)redo_vm_side_effect(record, context, shadow);
   });
 }
 
@@ -86,7 +91,8 @@ void CopiedMaps::track_database_record(const pg::DecodedRecord& record, int pg_v
   if (dbase->op == DbaseOp::kDrop) {
     std::erase_if(shadow_pages_, [&](const auto& entry) {
       const pg::RelTag& rel = entry.first.rel;
-      return rel.dbnode == dbase->dbnode && std::ranges::find(dbase->drop_spcnodes, rel.spcnode) != dbase->drop_spcnodes.end();
+      return rel.dbnode == dbase->dbnode &&
+             std::ranges::find(dbase->drop_spcnodes, rel.spcnode) != dbase->drop_spcnodes.end();
     });
   } else if (dbase->op == DbaseOp::kCreateFileCopy) {
     std::map<MapPage, Bytes> copies;
@@ -108,7 +114,8 @@ void CopiedMaps::track_truncation(const pg::DecodedRecord& record) {
   pg::RelTag map = truncate->rel;
   map.forknum = pg::Fork::kVm;
   const MapPage first_truncated{map, vm_truncation(truncate->nblocks).nblocks};
-  for (auto at = shadow_pages_.lower_bound(first_truncated); at != shadow_pages_.end() && at->first.rel == map; ++at) at->second.clear();
+  for (auto at = shadow_pages_.lower_bound(first_truncated); at != shadow_pages_.end() && at->first.rel == map; ++at)
+    at->second.clear();
 }
 
 void CopiedMaps::copy_unknown_bits(const MapPage& page, ByteView redo_page, MutableByteView postgres_page) const {

@@ -33,15 +33,16 @@ struct MapPage {
 
 class CopiedMaps {
  public:
-  // Returns whether the page predates the first record passed to track_record(). Such a page may come from a database copy, so
-  // its whole content starts as unknown. Called once per page.
+  // Returns whether the page predates the first record passed to track_record(). Such a page may come from a database
+  // copy, so its whole content starts as unknown. Called once per page.
   using PredatesWal = std::function<bool(const MapPage&)>;
 
   // Must be called for each record, in order, before the record's pages are compared.
-  void track_record(const pg::DecodedRecord& record, int pg_version, Lsn record_end_lsn, const PredatesWal& predates_wal);
+  void track_record(const pg::DecodedRecord& record, int pg_version, Lsn record_end_lsn,
+                    const PredatesWal& predates_wal);
 
-  // Copies the unknown bits from `redo_page` (the result of redo) to `postgres_page` (PostgreSQL's page). Both pages must be as of
-  // the last record passed to track_record().
+  // Copies the unknown bits from `redo_page` (the result of redo) to `postgres_page` (PostgreSQL's page). Both pages
+  // must be as of the last record passed to track_record().
   void copy_unknown_bits(const MapPage& page, ByteView redo_page, MutableByteView postgres_page) const;
 
  private:
@@ -50,7 +51,8 @@ class CopiedMaps {
   void track_truncation(const pg::DecodedRecord& record);
   void track_image(const MapPage& page, const pg::BlockImage& image);
 
-  std::map<MapPage, Bytes> shadow_pages_;  // The second copy of each page. An empty value means that the page is fully known.
+  std::map<MapPage, Bytes>
+      shadow_pages_;  // The second copy of each page. An empty value means that the page is fully known.
 };
 
 }  // namespace helium::redo

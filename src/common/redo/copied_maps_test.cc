@@ -27,7 +27,8 @@ bool always(const MapPage&) { return true; }
 class CopiedMapsTest : public ::testing::Test {
  protected:
   // Passes the record to CopiedMaps and also applies it to our page.
-  void note(TestRecord& test, const CopiedMaps::PredatesWal& predates_wal = never, uint32_t dbnode = kDatabase, int pg_version = 15) {
+  void note(TestRecord& test, const CopiedMaps::PredatesWal& predates_wal = never, uint32_t dbnode = kDatabase,
+            int pg_version = 15) {
     const Lsn end(lsn_ += 8);
     for (pg::BlockRef& ref : test.record.blocks) {
       ref.rel.dbnode = dbnode;
@@ -52,15 +53,18 @@ class CopiedMapsTest : public ::testing::Test {
     return found == ours_.end() ? nullptr : &found->second;
   }
   // Logs a page as CREATE DATABASE does, with everything except the header in the hole.
-  void copy(uint32_t dbnode = kDatabase, uint32_t blkno = 0, uint16_t hole_length = pg::kBlockSize - pg::kPageHeaderSize) {
+  void copy(uint32_t dbnode = kDatabase, uint32_t blkno = 0,
+            uint16_t hole_length = pg::kBlockSize - pg::kPageHeaderSize) {
     TestRecord fpi(pg::Rmgr::kXlog, kXlogFpi, {});
     fpi.block(0, blkno, {}, false, pg::Fork::kVm);
     ours_[page_of(dbnode, blkno)] = {};
     const Bytes bytes(empty_.begin(), empty_.end() - hole_length);
-    fpi.record.blocks[0].image = pg::BlockImage{true, pg::ImageCompression::kNone, pg::kPageHeaderSize, hole_length, bytes};
+    fpi.record.blocks[0].image =
+        pg::BlockImage{true, pg::ImageCompression::kNone, pg::kPageHeaderSize, hole_length, bytes};
     note(fpi, never, dbnode);
   }
-  void set_visible(uint32_t heap_blkno, uint8_t flags, const CopiedMaps::PredatesWal& predates_wal = never, uint32_t dbnode = kDatabase) {
+  void set_visible(uint32_t heap_blkno, uint8_t flags, const CopiedMaps::PredatesWal& predates_wal = never,
+                   uint32_t dbnode = kDatabase) {
     TestRecord visible(pg::Rmgr::kHeap2, 0x40, pack<uint32_t, uint8_t>(700, flags));
     visible.block(0, vm_blkno_of(heap_blkno), {}, false, pg::Fork::kVm).block(1, heap_blkno);
     note(visible, predates_wal, dbnode);
@@ -151,7 +155,8 @@ TEST_F(CopiedMapsTest, ARecordThatReferencesTheMapPageIsTrackedToo) {
 TEST_F(CopiedMapsTest, TruncatedBitsBecomeKnown) {
   copy();
   copy(kDatabase, 1);
-  TestRecord truncate(pg::Rmgr::kSmgr, 0x20, pack<uint32_t, uint32_t, uint32_t, uint32_t, uint32_t>(5, 1663, kDatabase, 1259, 7));
+  TestRecord truncate(pg::Rmgr::kSmgr, 0x20,
+                      pack<uint32_t, uint32_t, uint32_t, uint32_t, uint32_t>(5, 1663, kDatabase, 1259, 7));
   note(truncate);
   EXPECT_EQ(unknown(4), kVmAllBits);
   EXPECT_EQ(unknown(5), 0);
@@ -161,7 +166,8 @@ TEST_F(CopiedMapsTest, TruncatedBitsBecomeKnown) {
 TEST_F(CopiedMapsTest, AFileCopyInheritsUnknownBitsAndADropRemovesThem) {
   copy();
   set_visible(3, kVmAllBits);
-  TestRecord files(pg::Rmgr::kDbase, 0x00, pack<uint32_t, uint32_t, uint32_t, uint32_t>(kDatabase + 1, 1663, kDatabase, 1663));
+  TestRecord files(pg::Rmgr::kDbase, 0x00,
+                   pack<uint32_t, uint32_t, uint32_t, uint32_t>(kDatabase + 1, 1663, kDatabase, 1663));
   note(files);
   ours_[page_of(kDatabase + 1)] = ours_[kPage];
   EXPECT_EQ(unknown(3, kDatabase + 1), 0);

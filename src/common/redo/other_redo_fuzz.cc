@@ -6,7 +6,9 @@
 namespace {
 using helium::pg::Rmgr;
 const helium::redo::testing::RecordedFuzz& fuzz() {
-  static const helium::redo::testing::RecordedFuzz fuzz({Rmgr::kSeq, Rmgr::kXlog, Rmgr::kXact, Rmgr::kClog, Rmgr::kCommitTs, Rmgr::kMultixact, Rmgr::kSmgr}, helium::redo::testing::kWorkloads);
+  static const helium::redo::testing::RecordedFuzz fuzz(
+      {Rmgr::kSeq, Rmgr::kXlog, Rmgr::kXact, Rmgr::kClog, Rmgr::kCommitTs, Rmgr::kMultixact, Rmgr::kSmgr},
+      helium::redo::testing::kWorkloads);
   return fuzz;
 }
 }  // namespace

@@ -90,11 +90,13 @@ Status add_item(MutableByteView page, ByteView item, uint16_t number, AddMode mo
   HELIUM_TRY(check_page_pointers(page));
   const uint32_t count = pg::page_item_count(page);
   const uint32_t limit = count + 1;
-  if (number == 0 || number > limit) return redo_error("invalid offset number {} on a page with {} line pointers", number, count);
+  if (number == 0 || number > limit)
+    return redo_error("invalid offset number {} on a page with {} line pointers", number, count);
   if (item.empty() || item.size() > kBlockSize) return redo_error("invalid tuple size of {} bytes", item.size());
   if (mode != AddMode::kIndex && number < limit) {
     const ItemId old = pg::page_item_id(page, number);
-    if (old.flags != ItemFlags::kUnused || old.has_storage()) return redo_error("line pointer {} is already in use", number);
+    if (old.flags != ItemFlags::kUnused || old.has_storage())
+      return redo_error("line pointer {} is already in use", number);
   }
   if (mode == AddMode::kHeap && number > kMaxHeapTuplesPerPage)
     return redo_error("offset number {} exceeds the maximum for a heap page", number);
@@ -103,7 +105,8 @@ Status add_item(MutableByteView page, ByteView item, uint16_t number, AddMode mo
   const uint32_t size = max_align(static_cast<uint32_t>(item.size()));
   const uint32_t old_upper = pg::page_upper(page);
   if (lower + size > old_upper)
-    return redo_error("not enough free space on the page for {} bytes: lower {}, upper {}", item.size(), pg::page_lower(page), old_upper);
+    return redo_error("not enough free space on the page for {} bytes: lower {}, upper {}", item.size(),
+                      pg::page_lower(page), old_upper);
 
   const uint32_t upper = old_upper - size;
   if (adds_id && number < limit) shift_item_ids_up(page, number, count);
@@ -117,7 +120,8 @@ Status add_item(MutableByteView page, ByteView item, uint16_t number, AddMode mo
 
 Result<std::byte*> special_area(MutableByteView page, uint32_t size) {
   HELIUM_TRY(check_page_pointers(page));
-  if (pg::page_special(page) != kBlockSize - size) return redo_error("special area starts at unexpected offset {}", pg::page_special(page));
+  if (pg::page_special(page) != kBlockSize - size)
+    return redo_error("special area starts at unexpected offset {}", pg::page_special(page));
   return page.data() + pg::page_special(page);
 }
 
@@ -153,7 +157,8 @@ Status repair_fragmentation(MutableByteView page, bool truncate_unused) {
     total += max_align(id.length);
     kept[nkept++] = CompactionItem{number, id};
   }
-  if (pg::page_lower(page) + total > special) return redo_error("corrupted item lengths: a total of {} bytes does not fit on the page", total);
+  if (pg::page_lower(page) + total > special)
+    return redo_error("corrupted item lengths: a total of {} bytes does not fit on the page", total);
   compact(page, std::span(kept).first(nkept));
   if (truncate_unused && last_used != count) {
     const uint32_t truncated_count = count - last_used;
@@ -235,8 +240,11 @@ Status delete_index_items(MutableByteView page, ByteView numbers) {
     kept[nkept] = CompactionItem{static_cast<uint16_t>(nkept + 1), id};
     ++nkept;
   }
-  if (next != ndelete) return redo_error("offset number {} to delete is out of order or exceeds the page's {} line pointers", number_at(next), count);
-  if (pg::page_lower(page) + total > pg::page_special(page)) return redo_error("corrupted item lengths: a total of {} bytes does not fit on the page", total);
+  if (next != ndelete)
+    return redo_error("offset number {} to delete is out of order or exceeds the page's {} line pointers",
+                      number_at(next), count);
+  if (pg::page_lower(page) + total > pg::page_special(page))
+    return redo_error("corrupted item lengths: a total of {} bytes does not fit on the page", total);
   pg::set_page_lower(page, static_cast<uint16_t>(kPageHeaderSize + nkept * kItemIdSize));
   compact(page, std::span(kept).first(nkept));
   return {};

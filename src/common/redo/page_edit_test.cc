@@ -45,7 +45,8 @@ TEST(PageEdit, AddingAnItemToANewOrCorruptPageFails) {
 
 TEST(PageEdit, RepairPacksTuplesInItemOrderAndTruncatesUnusedItems) {
   PageBytes page = empty_page();
-  for (uint16_t i = 1; i <= 6; ++i) ASSERT_TRUE(add_item(page, item_of(static_cast<char>('a' + i - 1), 40u + i), i, AddMode::kHeap));
+  for (uint16_t i = 1; i <= 6; ++i)
+    ASSERT_TRUE(add_item(page, item_of(static_cast<char>('a' + i - 1), 40u + i), i, AddMode::kHeap));
   pg::set_page_item_id(page, 2, pg::ItemId{});
   pg::set_page_item_id(page, 3, pg::ItemId{1, pg::ItemFlags::kRedirect, 0});
   pg::set_page_item_id(page, 6, pg::ItemId{});
@@ -79,7 +80,8 @@ TEST(PageEdit, DeletingOneByOneAndTogetherLeaveTheSameItems) {
     EXPECT_EQ(letters(page), expected);
     for (uint16_t i = 1; i <= pg::page_item_count(page); ++i) {
       const pg::ItemId id = pg::page_item_id(page, i);
-      for (const std::byte byte : pg::page_item(ByteView(page), id)) ASSERT_EQ(static_cast<char>(byte), expected[i - 1]);
+      for (const std::byte byte : pg::page_item(ByteView(page), id))
+        ASSERT_EQ(static_cast<char>(byte), expected[i - 1]);
     }
   }
 }
@@ -95,7 +97,8 @@ TEST(PageEdit, DeletingOutOfOrderIsRefused) {
 TEST(PageEdit, OverwritingShiftsOnlyTuplesAtLowerOffsets) {
   for (const size_t new_size : {8u, 32u, 64u}) {
     PageBytes page = empty_page(16);
-    for (uint16_t i = 1; i <= 3; ++i) ASSERT_TRUE(add_item(page, item_of(static_cast<char>('a' + i - 1), 32), i, AddMode::kIndex));
+    for (uint16_t i = 1; i <= 3; ++i)
+      ASSERT_TRUE(add_item(page, item_of(static_cast<char>('a' + i - 1), 32), i, AddMode::kIndex));
     const uint16_t first_offset = pg::page_item_id(page, 1).offset;
     ASSERT_TRUE(overwrite_index_item(page, 2, item_of('x', new_size)));
     EXPECT_EQ(letters(page), "axc");

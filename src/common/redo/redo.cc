@@ -47,7 +47,8 @@ Status redo_image(const BlockRedo& redo) {
 
 Status redo_native(const BlockRedo& redo) {
   const auto rmgr = static_cast<Rmgr>(redo.record.rmgr);
-  if ((rmgr == Rmgr::kHeap || rmgr == Rmgr::kHeap2) && redo.ref.rel.forknum == pg::Fork::kVm) return redo_vm_block(redo);
+  if ((rmgr == Rmgr::kHeap || rmgr == Rmgr::kHeap2) && redo.ref.rel.forknum == pg::Fork::kVm)
+    return redo_vm_block(redo);
   switch (rmgr) {
     case Rmgr::kHeap: return redo_heap(redo);
     case Rmgr::kHeap2: return redo_heap2(redo);
@@ -71,8 +72,9 @@ Status redo_page(const BlockRedo& redo) {
   }
   if (redo_takes_check_image(redo.record, redo.ref, redo.page)) return redo_image(redo);
   if (!redo_is_native(redo.record.rmgr))
-    return redo_error("record has no page image, which Helium needs for a custom resource manager (the endpoint must list it "
-               "in wal_consistency_checking)");
+    return redo_error(
+        "record has no page image, which Helium needs for a custom resource manager (the endpoint must list it "
+        "in wal_consistency_checking)");
   if (redo.ref.will_init) {
     std::memset(redo.page.data(), 0, redo.page.size());
   } else if (redo.context.record_end_lsn <= pg::page_lsn(redo.page)) {

@@ -28,9 +28,9 @@ namespace helium::redo {
 
 struct RedoContext {
   Lsn record_end_lsn;
-  int pg_version = 15;                            // major version that wrote the record
-  bool data_checksums_or_wal_log_hints = false;   // The setting at that LSN. Only HEAP2/VISIBLE uses it.
-  uint32_t blkno = 0;                             // With `rel`, the location of the page being reconstructed.
+  int pg_version = 15;                           // major version that wrote the record
+  bool data_checksums_or_wal_log_hints = false;  // The setting at that LSN. Only HEAP2/VISIBLE uses it.
+  uint32_t blkno = 0;                            // With `rel`, the location of the page being reconstructed.
   pg::RelTag rel;
 };
 
@@ -114,7 +114,8 @@ struct SlruEffect {
 // past the end of its segment is created from zeros by the first effect on it. ZERO_OFF_PAGE is not a base, because it
 // preserves what an earlier CREATE_ID wrote to the page. Commit timestamp pages are always reported, so the caller must
 // ignore kCommitTs while track_commit_timestamp is off.
-// See common/redo/side_effects.h for the segments that TRUNCATE records remove. Returns kRedo if the record is malformed.
+// See common/redo/side_effects.h for the segments that TRUNCATE records remove. Returns kRedo if the record is
+// malformed.
 Status for_each_slru_effect(const pg::DecodedRecord& record, int pg_version,
                             const std::function<void(const SlruEffect&)>& callback);
 

@@ -19,8 +19,9 @@ using namespace helium::redo;
 namespace {
 
 void parse_everything(const pg::DecodedRecord& record, int version) {
-  for_each_assigned_xid(record, version,
-                        [&](uint32_t xid) { CHECK(!changes_only_blocks(record) || xid == record.xid || xid == record.toplevel_xid); });
+  for_each_assigned_xid(record, version, [&](uint32_t xid) {
+    CHECK(!changes_only_blocks(record) || xid == record.xid || xid == record.toplevel_xid);
+  });
   (void)parse_xact_end(record, version);
   (void)parse_xact_prepare(record, version);
   (void)parse_smgr_create(record);

@@ -26,8 +26,8 @@ TEST(Redo, HeapInsertAddsTheTupleAndSetsThePageLsn) {
   const MutableByteView item = pg::page_item(MutableByteView(page), pg::page_item_id(page, 1));
   EXPECT_EQ(item.size(), 24u + 5u);
   EXPECT_EQ(as_text(item.last(5)), "hello");
-  EXPECT_EQ(load<uint32_t>(item.data()), 700u);                 // xmin
-  EXPECT_EQ(load<uint16_t>(item.data() + 14), 7);               // t_ctid's block
+  EXPECT_EQ(load<uint32_t>(item.data()), 700u);    // xmin
+  EXPECT_EQ(load<uint16_t>(item.data() + 14), 7);  // t_ctid's block
   EXPECT_EQ(HeapTuple(item.data()).ctid_offset(), 1);
 }
 
@@ -39,8 +39,9 @@ TEST(Redo, AFailedRecordLeavesThePageUnchangedAndReportsItsLocation) {
   const Status status = remove.redo(0, page, Lsn(0x1A2B3C4));
   ASSERT_FALSE(status);
   EXPECT_EQ(status.error().code, ErrorCode::kRedo);
-  EXPECT_EQ(status.error().message,
-            "redo: HEAP/DELETE at 1663/5/16385 blk 3, LSN 0/1A2B3C4: invalid offset number 300 on a page with 0 line pointers");
+  EXPECT_EQ(
+      status.error().message,
+      "redo: HEAP/DELETE at 1663/5/16385 blk 3, LSN 0/1A2B3C4: invalid offset number 300 on a page with 0 line pointers");
   EXPECT_EQ(page, before);
 }
 
@@ -192,7 +193,8 @@ struct DamagedReplay {
   void run(const PageBytes& old_page, ByteView bytes) {
     Bytes record(bytes.begin(), bytes.end());
     for (int round = 0; round < 4; ++round) {
-      for (int i = 0; i < 1 + round; ++i) record[24 + random() % (record.size() - 24)] = static_cast<std::byte>(random());
+      for (int i = 0; i < 1 + round; ++i)
+        record[24 + random() % (record.size() - 24)] = static_cast<std::byte>(random());
       const auto decoded = pg::decode_record(record, version);
       if (!decoded) continue;
       for (const pg::BlockRef& ref : decoded->blocks) {
@@ -252,10 +254,12 @@ TEST(Redo, ErrorsOfSideEffectsAndSlruPagesReportTheirLocation) {
   const Status cut = redo_vm_side_effect(truncate.record, {Lsn(0x1A2B3C4), 15, false, 2, map}, page);
   ASSERT_FALSE(cut);
   expect_error_context(cut);
-  EXPECT_TRUE(cut.error().message.starts_with("redo: SMGR/TRUNCATE at 1663/5/16385_vm blk 2, LSN 0/1A2B3C4: ")) << cut.error().message;
+  EXPECT_TRUE(cut.error().message.starts_with("redo: SMGR/TRUNCATE at 1663/5/16385_vm blk 2, LSN 0/1A2B3C4: "))
+      << cut.error().message;
 
   TestRecord create(pg::Rmgr::kMultixact, 0x20, pack<uint32_t>(5));
-  const Status slru = redo_slru_page(create.record, {pg::SlruKind::kMultixactOffsets, 0}, 3, {Lsn(0x1A2B3C4), 15}, page);
+  const Status slru =
+      redo_slru_page(create.record, {pg::SlruKind::kMultixactOffsets, 0}, 3, {Lsn(0x1A2B3C4), 15}, page);
   ASSERT_FALSE(slru);
   expect_error_context(slru);
 }

@@ -27,7 +27,8 @@ struct BlockRedo {
   }
   // Fails unless the record's main data has at least `size` bytes. Call it before reading fields.
   Status check_main_data_size(size_t size) const {
-    if (record.main_data.size() < size) return redo_error("main data is too short: {} bytes, expected at least {}", record.main_data.size(), size);
+    if (record.main_data.size() < size)
+      return redo_error("main data is too short: {} bytes, expected at least {}", record.main_data.size(), size);
     return {};
   }
   // Reads a field at a byte offset of the main data. Does not check bounds.
@@ -37,16 +38,16 @@ struct BlockRedo {
   }
 };
 
-Status redo_heap(const BlockRedo& redo);    // heap_redo.cc
-Status redo_heap2(const BlockRedo& redo);   // heap2_redo.cc
-Status redo_btree(const BlockRedo& redo);   // btree_redo.cc
-Status redo_seq(const BlockRedo& redo);     // seq_redo.cc
-Status redo_generic(const BlockRedo& redo); // generic_redo.cc
-Status redo_brin(const BlockRedo& redo);    // brin_redo.cc
-Status redo_hash(const BlockRedo& redo);    // hash_redo.cc
-Status redo_gin(const BlockRedo& redo);     // gin_redo.cc
-Status redo_gist(const BlockRedo& redo);    // gist_redo.cc
-Status redo_spgist(const BlockRedo& redo);  // spgist_redo.cc
+Status redo_heap(const BlockRedo& redo);     // heap_redo.cc
+Status redo_heap2(const BlockRedo& redo);    // heap2_redo.cc
+Status redo_btree(const BlockRedo& redo);    // btree_redo.cc
+Status redo_seq(const BlockRedo& redo);      // seq_redo.cc
+Status redo_generic(const BlockRedo& redo);  // generic_redo.cc
+Status redo_brin(const BlockRedo& redo);     // brin_redo.cc
+Status redo_hash(const BlockRedo& redo);     // hash_redo.cc
+Status redo_gin(const BlockRedo& redo);      // gin_redo.cc
+Status redo_gist(const BlockRedo& redo);     // gist_redo.cc
+Status redo_spgist(const BlockRedo& redo);   // spgist_redo.cc
 // Applies a record to a visibility map page that it references as a block: HEAP2/VISIBLE, or a heap record of 17 and
 // later. Defined in vm_redo.cc.
 Status redo_vm_block(const BlockRedo& redo);

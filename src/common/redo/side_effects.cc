@@ -18,7 +18,8 @@ Status check_record_type(const pg::DecodedRecord& record, Rmgr rmgr, uint8_t op)
 }
 
 Status check_not_truncated(const ByteReader& reader, const pg::DecodedRecord& record) {
-  if (reader.failed()) return redo_error("{} record is too short: {} bytes", pg::rmgr_name(record.rmgr), record.main_data.size());
+  if (reader.failed())
+    return redo_error("{} record is too short: {} bytes", pg::rmgr_name(record.rmgr), record.main_data.size());
   return {};
 }
 
@@ -114,7 +115,8 @@ Result<DbaseRecord> parse_dbase(const pg::DecodedRecord& record, int pg_version)
   } else if (record.op() == drop_op) {
     dbase.op = DbaseOp::kDrop;
     const auto count = static_cast<int32_t>(reader.u32());
-    if (count < 0 || static_cast<size_t>(count) > reader.remaining() / 4) return redo_error("invalid tablespace count {} in a database drop record", count);
+    if (count < 0 || static_cast<size_t>(count) > reader.remaining() / 4)
+      return redo_error("invalid tablespace count {} in a database drop record", count);
     for (int32_t i = 0; i < count; ++i) dbase.drop_spcnodes.push_back(reader.u32());
   } else if (pg_version >= 15 && record.op() == kDbaseCreateWalLog) {
     dbase.op = DbaseOp::kCreateWalLog;
@@ -127,7 +129,8 @@ Result<DbaseRecord> parse_dbase(const pg::DecodedRecord& record, int pg_version)
 }
 
 Result<TblspcRecord> parse_tblspc(const pg::DecodedRecord& record) {
-  if (record.rmgr != static_cast<uint8_t>(Rmgr::kTblspc) || record.op() > kTblspcDrop) return redo_error("not a tablespace record");
+  if (record.rmgr != static_cast<uint8_t>(Rmgr::kTblspc) || record.op() > kTblspcDrop)
+    return redo_error("not a tablespace record");
   ByteReader reader(record.main_data);
   TblspcRecord tblspc;
   tblspc.create = record.op() == kTblspcCreate;
@@ -205,7 +208,8 @@ Result<MultixactCreate> parse_multixact_create(const pg::DecodedRecord& record) 
   create.mid = reader.u32();
   create.offset = reader.u32();
   const auto count = static_cast<int32_t>(reader.u32());
-  if (count < 0 || static_cast<size_t>(count) > reader.remaining() / 8) return redo_error("invalid member count {} in a multixact record", count);
+  if (count < 0 || static_cast<size_t>(count) > reader.remaining() / 8)
+    return redo_error("invalid member count {} in a multixact record", count);
   create.members.resize(static_cast<size_t>(count));
   for (MultixactMember& member : create.members) {
     member.xid = reader.u32();
@@ -252,7 +256,8 @@ Result<RunningXacts> parse_running_xacts(const pg::DecodedRecord& record) {
   running.oldest_running_xid = reader.u32();
   running.latest_completed_xid = reader.u32();
   const size_t max_xids = reader.remaining() / 4;
-  if (xcnt < 0 || subxcnt < 0 || static_cast<size_t>(xcnt) > max_xids || static_cast<size_t>(subxcnt) > max_xids - static_cast<size_t>(xcnt))
+  if (xcnt < 0 || subxcnt < 0 || static_cast<size_t>(xcnt) > max_xids ||
+      static_cast<size_t>(subxcnt) > max_xids - static_cast<size_t>(xcnt))
     return redo_error("invalid counts in a RUNNING_XACTS record: {} transactions, {} subtransactions", xcnt, subxcnt);
   running.xids.resize(static_cast<size_t>(xcnt) + static_cast<size_t>(subxcnt));
   for (uint32_t& xid : running.xids) xid = reader.u32();
@@ -261,7 +266,8 @@ Result<RunningXacts> parse_running_xacts(const pg::DecodedRecord& record) {
 }
 
 Result<ReplOriginRecord> parse_repl_origin(const pg::DecodedRecord& record) {
-  if (record.rmgr != static_cast<uint8_t>(Rmgr::kReplOrigin) || record.op() > kReplOriginDrop) return redo_error("not a replication origin record");
+  if (record.rmgr != static_cast<uint8_t>(Rmgr::kReplOrigin) || record.op() > kReplOriginDrop)
+    return redo_error("not a replication origin record");
   ByteReader reader(record.main_data);
   ReplOriginRecord origin;
   origin.set = record.op() == kReplOriginSet;

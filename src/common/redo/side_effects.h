@@ -39,13 +39,13 @@ inline constexpr uint8_t kXlogCheckpointRedo = 0xE0;  // 17 and later
 inline constexpr uint8_t kSmgrCreate = 0x10;
 inline constexpr uint8_t kSmgrTruncate = 0x20;
 inline constexpr uint8_t kDbaseCreateFileCopy = 0x00;
-inline constexpr uint8_t kDbaseCreateWalLog = 0x10;   // 15 and later; in 14, 0x10 is DROP
+inline constexpr uint8_t kDbaseCreateWalLog = 0x10;  // 15 and later; in 14, 0x10 is DROP
 inline constexpr uint8_t kDbaseDrop = 0x20;
 inline constexpr uint8_t kTblspcCreate = 0x00;
 inline constexpr uint8_t kTblspcDrop = 0x10;
 inline constexpr uint8_t kRelmapUpdate = 0x00;
-inline constexpr uint8_t kSlruZeroPage = 0x00;        // CLOG and COMMIT_TS
-inline constexpr uint8_t kSlruTruncate = 0x10;        // CLOG and COMMIT_TS
+inline constexpr uint8_t kSlruZeroPage = 0x00;  // CLOG and COMMIT_TS
+inline constexpr uint8_t kSlruTruncate = 0x10;  // CLOG and COMMIT_TS
 inline constexpr uint8_t kMultixactZeroOffPage = 0x00;
 inline constexpr uint8_t kMultixactZeroMemPage = 0x10;
 inline constexpr uint8_t kMultixactCreateId = 0x20;
@@ -78,9 +78,9 @@ Result<ParameterChange> parse_parameter_change(const pg::DecodedRecord& record);
 Result<pg::RelTag> parse_smgr_create(const pg::DecodedRecord& record);
 // SMGR/TRUNCATE. `nblocks` is the new size of the main fork. vm_truncation() gives the size of the visibility map.
 struct SmgrTruncate {
-  pg::RelTag rel;                   // forknum kMain
+  pg::RelTag rel;  // forknum kMain
   uint32_t nblocks = 0;
-  bool main = false;                // SMGR_TRUNCATE_HEAP
+  bool main = false;  // SMGR_TRUNCATE_HEAP
   bool vm = false;
   bool fsm = false;
 };
@@ -91,8 +91,8 @@ enum class DbaseOp : uint8_t { kCreateFileCopy, kCreateWalLog, kDrop };
 struct DbaseRecord {
   DbaseOp op = DbaseOp::kDrop;
   uint32_t dbnode = 0;
-  uint32_t spcnode = 0;             // only for a create
-  uint32_t src_dbnode = 0;          // only for a file copy
+  uint32_t spcnode = 0;     // only for a create
+  uint32_t src_dbnode = 0;  // only for a file copy
   uint32_t src_spcnode = 0;
   std::vector<uint32_t> drop_spcnodes;
 };
@@ -102,15 +102,15 @@ Result<DbaseRecord> parse_dbase(const pg::DecodedRecord& record, int pg_version)
 struct TblspcRecord {
   bool create = false;
   uint32_t spcnode = 0;
-  std::string_view path;            // only for a create
+  std::string_view path;  // only for a create
 };
 Result<TblspcRecord> parse_tblspc(const pg::DecodedRecord& record);
 
 // RELMAP/UPDATE: the new content of pg_filenode.map.
 struct RelmapUpdate {
-  uint32_t dbnode = 0;              // 0: the shared map
+  uint32_t dbnode = 0;  // 0: the shared map
   uint32_t spcnode = 0;
-  ByteView map;                     // 512 bytes (15), 524 (16 and later)
+  ByteView map;  // 512 bytes (15), 524 (16 and later)
 };
 Result<RelmapUpdate> parse_relmap_update(const pg::DecodedRecord& record);
 
@@ -121,7 +121,7 @@ Result<uint64_t> parse_slru_zero_page(const pg::DecodedRecord& record, int pg_ve
 struct SlruTruncate {
   uint64_t cutoff_page = 0;
   uint32_t oldest_xid = 0;
-  uint32_t oldest_xid_db = 0;       // CLOG only
+  uint32_t oldest_xid_db = 0;  // CLOG only
 };
 Result<SlruTruncate> parse_slru_truncate(const pg::DecodedRecord& record, int pg_version);
 // Returns whether the segment lies entirely before `cutoff_page` and can be removed, as SimpleLruTruncate decides it.
@@ -137,8 +137,8 @@ struct MultixactCreate {
   uint32_t mid = 0;
   uint32_t offset = 0;
   std::vector<MultixactMember> members;
-  uint32_t next_mid() const;        // skips 0
-  uint32_t next_offset() const;     // offset + members, 0 becomes 1
+  uint32_t next_mid() const;     // skips 0
+  uint32_t next_offset() const;  // offset + members, 0 becomes 1
 };
 Result<MultixactCreate> parse_multixact_create(const pg::DecodedRecord& record);
 
@@ -147,7 +147,7 @@ struct MultixactTruncate {
   uint32_t oldest_multi_db = 0;
   uint32_t start_off = 0;  // Multixact ids in [start_off, end_off) are removed. end_off is the new oldest multixact.
   uint32_t end_off = 0;
-  uint32_t start_memb = 0;          // member offsets
+  uint32_t start_memb = 0;  // member offsets
   uint32_t end_memb = 0;
 };
 Result<MultixactTruncate> parse_multixact_truncate(const pg::DecodedRecord& record);
@@ -160,16 +160,16 @@ struct RunningXacts {
   uint32_t oldest_running_xid = 0;
   uint32_t latest_completed_xid = 0;
   bool subxid_overflow = false;
-  std::vector<uint32_t> xids;       // top-level, then subtransactions
+  std::vector<uint32_t> xids;  // top-level, then subtransactions
 };
 Result<RunningXacts> parse_running_xacts(const pg::DecodedRecord& record);
 
 // REPLORIGIN.
 struct ReplOriginRecord {
-  bool set = false;                 // True for SET, false for DROP.
+  bool set = false;  // True for SET, false for DROP.
   uint16_t origin_id = 0;
-  Lsn remote_lsn;                   // Only for SET.
-  bool backward = false;            // Only for SET: the origin may also move to an earlier position.
+  Lsn remote_lsn;         // Only for SET.
+  bool backward = false;  // Only for SET: the origin may also move to an earlier position.
 };
 Result<ReplOriginRecord> parse_repl_origin(const pg::DecodedRecord& record);
 

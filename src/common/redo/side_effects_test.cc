@@ -18,23 +18,23 @@ std::vector<uint32_t> assigned(const pg::DecodedRecord& record) {
 
 TEST(SideEffects, ParsesACommitsDroppedRelationsStatisticsOriginAndTime) {
   ByteWriter main;
-  main.u64(1000);                                              // time
+  main.u64(1000);  // time
   main.u32(1u << 0 | 1u << 1 | 1u << 2 | 1u << 3 | 1u << 5 | 1u << 8);
-  main.u32(5);                                                 // database and tablespace
+  main.u32(5);  // database and tablespace
   main.u32(1663);
-  main.u32(1);                                                 // one subtransaction
+  main.u32(1);  // one subtransaction
   main.u32(702);
-  main.u32(1);                                                 // one relation
+  main.u32(1);  // one relation
   main.u32(1663);
   main.u32(5);
   main.u32(16400);
-  main.u32(1);                                                 // one statistics entry
+  main.u32(1);  // one statistics entry
   main.u32(2);
   main.u32(5);
   main.u32(16400);
-  main.u32(1);                                                 // one invalidation message
+  main.u32(1);  // one invalidation message
   main.zeros(16);
-  main.u64(0xABC);                                             // origin: LSN and time
+  main.u64(0xABC);  // origin: LSN and time
   main.u64(2000);
   TestRecord commit(pg::Rmgr::kXact, 0x80, main.take(), 701);
   commit.record.origin_id = 3;
@@ -63,14 +63,14 @@ TEST(SideEffects, APreparedTransactionsFileIsItsRecordAndACrc) {
   ByteWriter main;
   main.u32(0x57F94534);
   main.u32(0);
-  main.u32(750);       // xid
-  main.u32(5);         // database
-  main.u64(4000);      // prepared at
-  main.u32(10);        // owner
-  main.u32(2);         // subtransactions
+  main.u32(750);   // xid
+  main.u32(5);     // database
+  main.u64(4000);  // prepared at
+  main.u32(10);    // owner
+  main.u32(2);     // subtransactions
   main.zeros(22);
-  main.u16(4);         // gid length
-  main.u64(0xDEF);     // origin: LSN and time
+  main.u16(4);      // gid length
+  main.u64(0xDEF);  // origin: LSN and time
   main.u64(1);
   main.raw("gid\0\0\0\0\0", 8);
   main.u32(751);
@@ -96,7 +96,8 @@ TEST(SideEffects, ParsesStorageCreateAndTruncateRecords) {
   EXPECT_EQ(rel->forknum, pg::Fork::kInit);
   TestRecord bad_fork(pg::Rmgr::kSmgr, 0x10, pack<uint32_t, uint32_t, uint32_t, uint32_t>(1663, 5, 16385, 4));
   EXPECT_FALSE(parse_smgr_create(bad_fork.record));
-  TestRecord truncate(pg::Rmgr::kSmgr, 0x20, pack<uint32_t, uint32_t, uint32_t, uint32_t, uint32_t>(12, 1663, 5, 16385, 0x3));
+  TestRecord truncate(pg::Rmgr::kSmgr, 0x20,
+                      pack<uint32_t, uint32_t, uint32_t, uint32_t, uint32_t>(12, 1663, 5, 16385, 0x3));
   const auto cut = parse_smgr_truncate(truncate.record);
   ASSERT_TRUE(cut);
   EXPECT_EQ(cut->nblocks, 12u);
@@ -120,7 +121,8 @@ TEST(SideEffects, DatabaseOperationCodesDifferInVersion14) {
 }
 
 TEST(SideEffects, OriginsAreSetAndDropped) {
-  TestRecord set(pg::Rmgr::kReplOrigin, 0x00, pack<uint64_t, uint16_t, uint8_t, uint8_t, uint32_t>(0xABC, 3, 1, 0, 0), 0);
+  TestRecord set(pg::Rmgr::kReplOrigin, 0x00, pack<uint64_t, uint16_t, uint8_t, uint8_t, uint32_t>(0xABC, 3, 1, 0, 0),
+                 0);
   const auto origin = parse_repl_origin(set.record);
   ASSERT_TRUE(origin);
   EXPECT_TRUE(origin->set && origin->backward);
@@ -139,7 +141,8 @@ TEST(SideEffects, OriginsAreSetAndDropped) {
 
 TEST(SideEffects, RunningXactsAndAssignmentsReportAssignedXids) {
   TestRecord running(pg::Rmgr::kStandby, 0x10,
-                     pack<uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t>(1, 1, 0, 800, 790, 789, 790, 795),
+                     pack<uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t>(
+                         1, 1, 0, 800, 790, 789, 790, 795),
                      0);
   EXPECT_EQ(assigned(running.record), (std::vector<uint32_t>{790, 795, 789, 799}));
   TestRecord assignment(pg::Rmgr::kXact, 0x50, pack<uint32_t, uint32_t, uint32_t>(800, 1, 803), 0);

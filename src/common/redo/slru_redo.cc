@@ -134,7 +134,8 @@ Status redo_xact_end(const pg::DecodedRecord& record, SlruKind kind, uint32_t pa
   return {};
 }
 
-Status apply(const pg::DecodedRecord& record, SlruKind kind, uint32_t page_number, int pg_version, MutableByteView page) {
+Status apply(const pg::DecodedRecord& record, SlruKind kind, uint32_t page_number, int pg_version,
+             MutableByteView page) {
   if (is_xact_end(record)) return redo_xact_end(record, kind, page_number, pg_version, page);
   if (is_multixact_create(record)) {
     HELIUM_ASSIGN(const MultixactCreate create, parse_multixact_create(record));
@@ -149,7 +150,8 @@ Status apply(const pg::DecodedRecord& record, SlruKind kind, uint32_t page_numbe
   const std::optional<SlruKind> zeroed = zero_page_kind(record);
   if (zeroed != kind) return redo_error("record does not modify {}", pg::slru_dir(kind));
   HELIUM_ASSIGN(const uint64_t number, parse_slru_zero_page(record, pg_version));
-  if (number != page_number) return redo_error("record zeroes SLRU page {}, but was applied to page {}", number, page_number);
+  if (number != page_number)
+    return redo_error("record zeroes SLRU page {}, but was applied to page {}", number, page_number);
   if (kind == SlruKind::kMultixactOffsets)
     zero_offsets_page(page_number, page);
   else
@@ -185,9 +187,9 @@ Status redo_slru_page(const pg::DecodedRecord& record, const SlruSegment& segmen
     return redo_error("redo: invalid SLRU page: size {} bytes, number {} in its segment", page.size(), page_in_segment);
   const uint32_t page_number = segment.segno * pg::kSlruSegPages + page_in_segment;
   if (Status status = apply(record, segment.kind, page_number, context.pg_version, page); !status) {
-    return fail(std::move(status).error().context(
-        fmt::format("redo: {} at {} page {}, LSN {}", pg::record_type_name(record.rmgr, record.info, context.pg_version),
-                    pg::to_string(segment), page_in_segment, to_string(context.record_end_lsn))));
+    return fail(std::move(status).error().context(fmt::format(
+        "redo: {} at {} page {}, LSN {}", pg::record_type_name(record.rmgr, record.info, context.pg_version),
+        pg::to_string(segment), page_in_segment, to_string(context.record_end_lsn))));
   }
   return {};
 }

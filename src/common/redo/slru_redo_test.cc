@@ -35,8 +35,8 @@ uint32_t clog_status(const PageBytes& page, uint32_t xid) {
 
 Bytes commit_with_subxacts(std::vector<uint32_t> subxids) {
   ByteWriter main;
-  main.u64(123456);     // time
-  main.u32(1u << 1);    // xinfo: subtransactions
+  main.u64(123456);   // time
+  main.u32(1u << 1);  // xinfo: subtransactions
   main.u32(static_cast<uint32_t>(subxids.size()));
   for (const uint32_t xid : subxids) main.u32(xid);
   return main.take();
@@ -45,10 +45,11 @@ Bytes commit_with_subxacts(std::vector<uint32_t> subxids) {
 TEST(Slru, ACommitWritesClogAndCommitTimestampsOfAllItsTransactions) {
   // xid 32767 is the last of clog page 0; its subtransactions lie on page 1 and on page 0.
   TestRecord commit(pg::Rmgr::kXact, 0x80, commit_with_subxacts({32768, 32770, 5}), 32767);
-  EXPECT_EQ(effects(commit), (std::vector<SlruPageRef>{{SlruKind::kClog, 0, 0, false},
-                                                 {SlruKind::kClog, 0, 1, false},
-                                                 {SlruKind::kCommitTs, 0, 0, false},
-                                                 {SlruKind::kCommitTs, 1, 8, false}}));  // page 40 of 819 entries each
+  EXPECT_EQ(effects(commit),
+            (std::vector<SlruPageRef>{{SlruKind::kClog, 0, 0, false},
+                                      {SlruKind::kClog, 0, 1, false},
+                                      {SlruKind::kCommitTs, 0, 0, false},
+                                      {SlruKind::kCommitTs, 1, 8, false}}));  // page 40 of 819 entries each
   PageBytes page{};
   ASSERT_TRUE(apply(commit, {SlruKind::kClog, 0, 0, false}, page));
   EXPECT_EQ(clog_status(page, 32767), 1u);
@@ -91,9 +92,9 @@ TEST(Slru, AMultixactWritesItsOffsetTheNextOnesAndItsMembers) {
   }
   TestRecord create(pg::Rmgr::kMultixact, 0x20, main.take());
   EXPECT_EQ(effects(create), (std::vector<SlruPageRef>{{SlruKind::kMultixactOffsets, 0, 0, false},
-                                                 {SlruKind::kMultixactOffsets, 0, 1, false},
-                                                 {SlruKind::kMultixactMembers, 0, 0, false},
-                                                 {SlruKind::kMultixactMembers, 0, 1, false}}));
+                                                       {SlruKind::kMultixactOffsets, 0, 1, false},
+                                                       {SlruKind::kMultixactMembers, 0, 0, false},
+                                                       {SlruKind::kMultixactMembers, 0, 1, false}}));
   PageBytes page{};
   ASSERT_TRUE(apply(create, {SlruKind::kMultixactOffsets, 0, 0, false}, page));
   EXPECT_EQ(load<uint32_t>(page.data() + 2047 * 4), 1634u);

@@ -50,12 +50,8 @@ VmClears vm_clears(const pg::DecodedRecord& record) {
   const uint8_t op = record.info & kHeapOpMask;
   if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kHeap)) {
     switch (op) {
-      case kHeapInsert:
-        clears.add(block0, all_if(flags_at(record, kInsertFlagsAt) & kInsertAllVisibleCleared));
-        break;
-      case kHeapDelete:
-        clears.add(block0, all_if(flags_at(record, kDeleteFlagsAt) & kDeleteAllVisibleCleared));
-        break;
+      case kHeapInsert: clears.add(block0, all_if(flags_at(record, kInsertFlagsAt) & kInsertAllVisibleCleared)); break;
+      case kHeapDelete: clears.add(block0, all_if(flags_at(record, kDeleteFlagsAt) & kDeleteAllVisibleCleared)); break;
       case kHeapUpdate:
       case kHeapHotUpdate: {
         const uint8_t flags = flags_at(record, kUpdateFlagsAt);
@@ -64,9 +60,7 @@ VmClears vm_clears(const pg::DecodedRecord& record) {
         clears.add(block0, all_if(flags & kUpdateNewAllVisibleCleared));
         break;
       }
-      case kHeapLock:
-        clears.add(block0, frozen_if(flags_at(record, kLockFlagsAt) & kLockAllFrozenCleared));
-        break;
+      case kHeapLock: clears.add(block0, frozen_if(flags_at(record, kLockFlagsAt) & kLockAllFrozenCleared)); break;
       default: break;
     }
   } else if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kHeap2)) {
@@ -102,7 +96,8 @@ bool clear_on_map_page(const pg::DecodedRecord& record, uint32_t map_blkno, Muta
 Status set_visible(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(kVisibleSize));
   const pg::BlockRef* heap = redo.record.block(1);
-  if (heap == nullptr || vm_blkno_of(heap->blkno) != redo.context.blkno) return redo_error("visibility map page does not cover the record's heap block");
+  if (heap == nullptr || vm_blkno_of(heap->blkno) != redo.context.blkno)
+    return redo_error("visibility map page does not cover the record's heap block");
   if (pg::page_is_new(redo.page)) pg::page_init(redo.page, 0);
   const uint8_t flags = redo.main_field<uint8_t>(kVisibleFlagsAt) & kVmAllBits;  // 16 and later add bits of their own
   if (flags == get_vm_bits(redo.page, heap->blkno)) return {};
@@ -173,10 +168,12 @@ Status redo_vm_side_effect(const pg::DecodedRecord& record, const RedoContext& c
 Status redo_vm_block(const BlockRedo& redo) {
   const bool heap2 = redo.record.rmgr == static_cast<uint8_t>(pg::Rmgr::kHeap2);
   if (heap2 && (redo.record.info & kHeapOpMask) == kHeap2Visible) {
-    if (redo.ref.id != 0) return redo_error("block reference {} unexpectedly points to the visibility map", redo.ref.id);
+    if (redo.ref.id != 0)
+      return redo_error("block reference {} unexpectedly points to the visibility map", redo.ref.id);
     return set_visible(redo);
   }
-  if (vm_clears(redo.record).count == 0) return redo_error("record references a visibility map page, but clears no bits");
+  if (vm_clears(redo.record).count == 0)
+    return redo_error("record references a visibility map page, but clears no bits");
   if (pg::page_is_new(redo.page)) return {};
   if (clear_on_map_page(redo.record, redo.context.blkno, redo.page)) redo.set_lsn();
   return {};

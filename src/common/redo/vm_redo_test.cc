@@ -112,9 +112,9 @@ TEST(VisibilityMap, EachRecordThatClearsBitsMayReferenceItsMapPage) {
     pg::Rmgr rmgr;
     uint8_t info;
     Bytes main;
-    bool other_page;     // The old row version is on a different page, block 7.
+    bool other_page;  // The old row version is on a different page, block 7.
     uint8_t map_ref;
-    uint8_t left_of_7;   // The expected bits of block 7 after redo.
+    uint8_t left_of_7;  // The expected bits of block 7 after redo.
     uint8_t left_of_8;
   } records[] = {
       {pg::Rmgr::kHeap, 0x00, pack<uint16_t, uint8_t>(1, 0x01), false, 1, kVmAllBits, 0},

@@ -115,7 +115,9 @@ Result<XactEnd> parse_xact_end(const pg::DecodedRecord& record, int pg_version) 
     end.origin_time = static_cast<int64_t>(reader.u64());
     end.has_origin = true;
   }
-  if (!valid || reader.failed()) return redo_error("commit or abort record of transaction {} is malformed ({} bytes)", end.xid, record.main_data.size());
+  if (!valid || reader.failed())
+    return redo_error("commit or abort record of transaction {} is malformed ({} bytes)", end.xid,
+                      record.main_data.size());
   return end;
 }
 
@@ -138,8 +140,10 @@ Result<XactPrepare> parse_xact_prepare(const pg::DecodedRecord& record, int pg_v
   const size_t gidlen = load<uint16_t>(data.data() + gidlen_at);
   const size_t gid_aligned_size = pg::max_align(static_cast<uint32_t>(gidlen));
   const size_t left = data.size() - header_size;
-  if (nsubxacts < 0 || gid_aligned_size > left || static_cast<size_t>(nsubxacts) > (left - gid_aligned_size) / sizeof(uint32_t))
-    return redo_error("PREPARE record of transaction {} has {} bytes, too few for {} subtransactions", prepare.xid, data.size(), nsubxacts);
+  if (nsubxacts < 0 || gid_aligned_size > left ||
+      static_cast<size_t>(nsubxacts) > (left - gid_aligned_size) / sizeof(uint32_t))
+    return redo_error("PREPARE record of transaction {} has {} bytes, too few for {} subtransactions", prepare.xid,
+                      data.size(), nsubxacts);
   prepare.gid = as_text(data.subspan(header_size, gidlen));
   prepare.gid = prepare.gid.substr(0, prepare.gid.find('\0'));
   ByteReader reader(data.subspan(header_size + gid_aligned_size));
@@ -167,7 +171,8 @@ Result<XactAssignment> parse_xact_assignment(const pg::DecodedRecord& record) {
   assignment.top_xid = reader.u32();
   const size_t count = read_count(reader, sizeof(uint32_t), valid);
   assignment.subxids = read_xids(reader, count);
-  if (!valid || reader.failed()) return redo_error("ASSIGNMENT record is malformed ({} bytes)", record.main_data.size());
+  if (!valid || reader.failed())
+    return redo_error("ASSIGNMENT record is malformed ({} bytes)", record.main_data.size());
   return assignment;
 }
 

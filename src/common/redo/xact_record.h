@@ -37,17 +37,17 @@ struct DroppedStats {
 // COMMIT, COMMIT_PREPARED, ABORT, ABORT_PREPARED.
 struct XactEnd {
   bool commit = false;
-  bool prepared = false;             // A two-phase transaction ends, so its state file is removed.
-  uint32_t xid = 0;                  // of the transaction that ends; 0 if it had none
+  bool prepared = false;  // A two-phase transaction ends, so its state file is removed.
+  uint32_t xid = 0;       // of the transaction that ends; 0 if it had none
   std::vector<uint32_t> subxids;
   std::vector<pg::RelTag> dropped_rels;  // forknum is kMain, but all forks are dropped.
   std::vector<DroppedStats> dropped_stats;
-  int64_t time = 0;                  // TimestampTz: microseconds since 2000-01-01
+  int64_t time = 0;  // TimestampTz: microseconds since 2000-01-01
   uint32_t xinfo = 0;
-  std::string_view gid;              // of a prepared transaction, when logged
-  bool has_origin = false;           // The transaction was replayed from a replication origin.
-  uint16_t origin_id = 0;            // Taken from the record header.
-  Lsn origin_lsn;                    // The origin's replication progress.
+  std::string_view gid;     // of a prepared transaction, when logged
+  bool has_origin = false;  // The transaction was replayed from a replication origin.
+  uint16_t origin_id = 0;   // Taken from the record header.
+  Lsn origin_lsn;           // The origin's replication progress.
   int64_t origin_time = 0;
   // Returns the time to store as the commit timestamp.
   int64_t commit_ts_time() const { return has_origin ? origin_time : time; }
@@ -65,9 +65,9 @@ struct XactPrepare {
   int64_t prepared_at = 0;
   std::vector<uint32_t> subxids;
   std::string_view gid;
-  uint16_t origin_id = 0;            // 0 if the transaction has no replication origin.
-  Lsn origin_lsn;                    // The origin's replication progress.
-  ByteView state;                    // the record's main data
+  uint16_t origin_id = 0;  // 0 if the transaction has no replication origin.
+  Lsn origin_lsn;          // The origin's replication progress.
+  ByteView state;          // the record's main data
 };
 Result<XactPrepare> parse_xact_prepare(const pg::DecodedRecord& record, int pg_version);
 // Returns the content of pg_twophase/XID for a PREPARE record: `state` followed by its CRC.

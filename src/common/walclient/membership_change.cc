@@ -49,7 +49,8 @@ void MembershipChange::add_contacts(const wire::Membership& membership) {
   }
 }
 
-// -- responses ---------------------------------------------------------------------------------------------------------
+// -- responses
+// ---------------------------------------------------------------------------------------------------------
 
 void MembershipChange::on_reply(uint64_t from, const wire::MembershipReply& reply) {
   if (reply.safekeeper_id != from || !wire::is_valid_membership(reply.membership)) return;
@@ -93,7 +94,8 @@ bool MembershipChange::is_in_force(const wire::Membership& membership) const {
   return is_quorum(membership, replied([&](const auto& reply) { return reply.membership == membership; }));
 }
 
-// -- the target membership ---------------------------------------------------------------------------------------------
+// -- the target membership
+// ---------------------------------------------------------------------------------------------
 
 MembershipChange::Members MembershipChange::target(const wire::Membership& stable) const {
   Members members = stable.members;
@@ -140,7 +142,8 @@ wire::Membership MembershipChange::next(const wire::Membership& current) const {
   return after;
 }
 
-// -- a round ------------------------------------------------------------------------------------------------------------
+// -- a round
+// ------------------------------------------------------------------------------------------------------------
 
 void MembershipChange::advance() {
   if (is_finished()) return;
@@ -224,9 +227,10 @@ void MembershipChange::validate_request(const wire::Membership& current) {
                             wire::to_string(current), list_ids(current.members)));
   }
   if (wire::is_in(current.members, config_.add.id)) {
-    return fail(fmt::format("safekeeper {} is already a member ({}); choose another safekeeper, or create one with 'helium "
-                            "safekeeper add'",
-                            config_.add.id, wire::to_string(current)));
+    return fail(
+        fmt::format("safekeeper {} is already a member ({}); choose another safekeeper, or create one with 'helium "
+                    "safekeeper add'",
+                    config_.add.id, wire::to_string(current)));
   }
 }
 
@@ -239,7 +243,8 @@ void MembershipChange::check_added_members_exist(const wire::Membership& current
   }
 }
 
-// -- filling ------------------------------------------------------------------------------------------------------------
+// -- filling
+// ------------------------------------------------------------------------------------------------------------
 
 // Computes the term and WAL that new members must have before they count. That is the highest term and log reported by
 // a majority of the old members after they accepted the joint membership. Any such majority is valid at any later time,
@@ -274,7 +279,8 @@ bool MembershipChange::meets_threshold(const wire::MembershipReply& reply, const
 bool MembershipChange::is_filled(const wire::Membership& joint) const {
   if (planted(Bug::kNewMemberVotesEmpty)) return true;
   if (!threshold_ || fill_generation_ != joint.generation) return false;
-  const auto ready = replied([&](const auto& reply) { return reply.membership == joint && meets_threshold(reply, *threshold_); });
+  const auto ready =
+      replied([&](const auto& reply) { return reply.membership == joint && meets_threshold(reply, *threshold_); });
   return has_majority(joint.new_members, ready) &&
          std::ranges::all_of(added_members(joint), [&](uint64_t id) { return ready.contains(id); });
 }
@@ -282,11 +288,12 @@ bool MembershipChange::is_filled(const wire::Membership& joint) const {
 // Returns true if a target member has an older generation and cannot accept this one, because it promised another
 // changer a higher one.
 bool MembershipChange::is_blocked_by_promise(const wire::Membership& current) const {
-  return std::ranges::any_of(current.is_joint() ? current.new_members : current.members, [&](const wire::Member& member) {
-    const auto reply = replies_.find(member.id);
-    return reply != replies_.end() && reply->second.membership.generation < current.generation &&
-           reply->second.promised_generation > current.generation;
-  });
+  return std::ranges::any_of(
+      current.is_joint() ? current.new_members : current.members, [&](const wire::Member& member) {
+        const auto reply = replies_.find(member.id);
+        return reply != replies_.end() && reply->second.membership.generation < current.generation &&
+               reply->second.promised_generation > current.generation;
+      });
 }
 
 MembershipChange::Progress MembershipChange::progress() const {
@@ -304,7 +311,8 @@ MembershipChange::Progress MembershipChange::progress() const {
   return progress;
 }
 
-// -- a ballot -----------------------------------------------------------------------------------------------------------
+// -- a ballot
+// -----------------------------------------------------------------------------------------------------------
 
 void MembershipChange::prepare(const wire::Membership& current) {
   uint32_t highest = current.generation;
@@ -331,14 +339,14 @@ void MembershipChange::prepare(const wire::Membership& current) {
 // cannot decide differently.
 bool MembershipChange::is_prepared(const wire::Membership& current) const {
   if (planted(Bug::kChangerSkipsPrepare)) return true;
-  const auto promised = replied([&](const auto& reply) {
-    return reply.promised_generation == ballot_ && reply.changer == config_.id;
-  });
+  const auto promised =
+      replied([&](const auto& reply) { return reply.promised_generation == ballot_ && reply.changer == config_.id; });
   return is_quorum(current, promised) &&
          (current.previous.empty() || is_in_force(current) || has_majority(current.previous, promised));
 }
 
-// -- what to send -------------------------------------------------------------------------------------------------------
+// -- what to send
+// -------------------------------------------------------------------------------------------------------
 
 void MembershipChange::request_from_all(std::vector<Request>& out, const Message& message) const {
   for (const auto& [id, member] : contacts_) {
@@ -349,7 +357,8 @@ void MembershipChange::request_from_all(std::vector<Request>& out, const Message
 void MembershipChange::add_accept_requests(std::vector<Request>& out) const {
   const auto accepted = replied([&](const auto& reply) { return reply.membership == *proposal_; });
   if (must_create()) {
-    for (const uint64_t id : added_members(*proposal_)) out.push_back({contacts_.at(id), Create{{*proposal_, config_.id}}});
+    for (const uint64_t id : added_members(*proposal_))
+      out.push_back({contacts_.at(id), Create{{*proposal_, config_.id}}});
     return;
   }
   for (const auto& [id, member] : contacts_) {
@@ -391,7 +400,8 @@ void MembershipChange::add_fill_requests(std::vector<Request>& out) const {
     const auto reply = replies_.find(id);
     if (requested.contains(id)) continue;
     // Send the membership to members with an older generation, and poll the others.
-    if (wire::is_member(joint, id) && reply != replies_.end() && reply->second.membership.generation < joint.generation) {
+    if (wire::is_member(joint, id) && reply != replies_.end() &&
+        reply->second.membership.generation < joint.generation) {
       out.push_back({member, wire::AcceptRequest{joint, {}}});
     } else {
       out.push_back({member, GetState{}});
@@ -412,12 +422,13 @@ std::vector<MembershipChange::Request> MembershipChange::requests() const {
       // Delete a removed member only when all current members have the new membership. Until then, those that have it
       // could be lost, and only a majority of the previous members could prove that nothing else was decided.
       const auto up_to_date = replied([&](const auto& reply) { return reply.membership == current; });
-      const bool all_up_to_date =
-          std::ranges::all_of(current.members, [&](const wire::Member& member) { return up_to_date.contains(member.id); });
+      const bool all_up_to_date = std::ranges::all_of(
+          current.members, [&](const wire::Member& member) { return up_to_date.contains(member.id); });
       for (const auto& [id, member] : contacts_) {
         if (wire::is_member(current, id)) {
           if (!up_to_date.contains(id)) out.push_back({member, wire::AcceptRequest{current, {}}});
-        } else if (all_up_to_date && wire::is_in(current.previous, id) && replies_.contains(id) && !deleted_.contains(id)) {
+        } else if (all_up_to_date && wire::is_in(current.previous, id) && replies_.contains(id) &&
+                   !deleted_.contains(id)) {
           out.push_back({member, Delete{current.generation}});
         }
       }
@@ -429,7 +440,8 @@ std::vector<MembershipChange::Request> MembershipChange::requests() const {
   return out;
 }
 
-// -- text for users ----------------------------------------------------------------------------------------------------
+// -- text for users
+// ----------------------------------------------------------------------------------------------------
 
 std::string MembershipChange::describe_status() const {
   std::string responding, not_responding, without_timeline;

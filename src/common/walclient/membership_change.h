@@ -34,10 +34,10 @@ class MembershipChange {
  public:
   struct Config {
     ChangerId id;
-    uint64_t remove = 0;               // Id of the member to remove.
-    wire::Member add;                  // The member to add.
-    bool abort = false;                // Revert an unfinished change to the old members.
-    std::vector<wire::Member> known;   // Initial addresses. More are learned from responses.
+    uint64_t remove = 0;              // Id of the member to remove.
+    wire::Member add;                 // The member to add.
+    bool abort = false;               // Revert an unfinished change to the old members.
+    std::vector<wire::Member> known;  // Initial addresses. More are learned from responses.
   };
   explicit MembershipChange(Config config);
 
@@ -61,7 +61,8 @@ class MembershipChange {
   struct Delete {
     uint32_t generation = 0;
   };
-  using Message = std::variant<GetState, wire::PrepareRequest, wire::AcceptRequest, Create, wire::FillRequest, CatchUp, Delete>;
+  using Message =
+      std::variant<GetState, wire::PrepareRequest, wire::AcceptRequest, Create, wire::FillRequest, CatchUp, Delete>;
   struct Request {
     wire::Member to;
     Message message;
@@ -132,15 +133,15 @@ class MembershipChange {
   bool outbid_ = false;
   std::map<uint64_t, wire::Member> contacts_;
   std::map<uint64_t, wire::MembershipReply> replies_;  // The latest reply of each safekeeper.
-  std::set<uint64_t> missing_;  // Safekeepers whose last response was that they lack the timeline.
-  uint32_t ballot_ = 0;                                // The generation being prepared, or 0.
-  std::optional<wire::Membership> proposal_;           // The prepared membership of generation ballot_.
-  bool creates_ = false;                               // proposal_ adds a member, whose timeline must be created first.
+  std::set<uint64_t> missing_;                // Safekeepers whose last response was that they lack the timeline.
+  uint32_t ballot_ = 0;                       // The generation being prepared, or 0.
+  std::optional<wire::Membership> proposal_;  // The prepared membership of generation ballot_.
+  bool creates_ = false;                      // proposal_ adds a member, whose timeline must be created first.
   std::set<uint64_t> deleted_;
   int cleaning_rounds_ = 0;
-  std::optional<Threshold> threshold_;                 // For the joint membership of fill_generation_.
+  std::optional<Threshold> threshold_;  // For the joint membership of fill_generation_.
   uint32_t fill_generation_ = 0;
-  int stalled_rounds_ = 0;                             // Consecutive filling rounds without progress.
+  int stalled_rounds_ = 0;  // Consecutive filling rounds without progress.
   Lsn previous_fill_lsn_;
 };
 

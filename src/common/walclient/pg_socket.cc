@@ -101,8 +101,8 @@ Status PgSocket::send_message(char type, std::initializer_list<ByteView> payload
   const auto header = wire::encode_message_header(type, size);
   CHECK(payload.size() <= 2);
   const ByteView* parts = payload.begin();
-  return send_all(socket_, {header, payload.size() > 0 ? parts[0] : ByteView(),
-                            payload.size() > 1 ? parts[1] : ByteView()});
+  return send_all(socket_,
+                  {header, payload.size() > 0 ? parts[0] : ByteView(), payload.size() > 1 ? parts[1] : ByteView()});
 }
 
 Result<Bytes> PgSocket::send_copy_data_now(ByteView head, ByteView tail) {
@@ -149,8 +149,8 @@ Result<PgSocket> connect_wal_service(const HostPort& address, const TenantTimeli
       {"user", "cloud_admin"},
       {"replication", "true"},
       {"application_name", std::string(application_name)},
-      {"options", fmt::format("-c tenant_id={} -c timeline_id={}", to_string(timeline.tenant),
-                              to_string(timeline.timeline))}};
+      {"options",
+       fmt::format("-c tenant_id={} -c timeline_id={}", to_string(timeline.tenant), to_string(timeline.timeline))}};
   if (const ClusterIdentity& cluster = own_cluster(); cluster.is_known()) {
     parameters[kClusterIdName] = cluster.id;
     parameters[kClusterDirName] = encode_dir(cluster.dir);
@@ -158,7 +158,9 @@ Result<PgSocket> connect_wal_service(const HostPort& address, const TenantTimeli
   HELIUM_TRY(socket.send(wire::encode_startup_packet(parameters)));
   while (true) {
     HELIUM_ASSIGN(const std::optional<PgSocket::Message> message, socket.receive(remaining(deadline)));
-    if (!message) return fail(ErrorCode::kTimeout, fmt::format("connect to {}: timed out waiting for a response", to_string(address)));
+    if (!message)
+      return fail(ErrorCode::kTimeout,
+                  fmt::format("connect to {}: timed out waiting for a response", to_string(address)));
     if (message->type == 'E') return fail(to_error(message->payload));
     if (message->type == 'Z') return socket;
     const bool requests_password = message->type == 'R' && ByteReader(message->payload).u32() != 0;
@@ -186,13 +188,16 @@ Status read_wal(const HostPort& address, const TenantTimelineId& timeline, uint6
   Lsn next = start;
   while (next < end) {
     HELIUM_ASSIGN(const std::optional<PgSocket::Message> message, socket.receive(timeout));
-    if (!message) return fail(ErrorCode::kTimeout, fmt::format("read WAL from {}: timed out waiting for data", to_string(address)));
+    if (!message)
+      return fail(ErrorCode::kTimeout, fmt::format("read WAL from {}: timed out waiting for data", to_string(address)));
     if (message->type == 'E') return fail(to_error(message->payload));
-    if (message->type != 'd') return fail(ErrorCode::kClosed, "the safekeeper ended the stream before it had sent all requested WAL");
+    if (message->type != 'd')
+      return fail(ErrorCode::kClosed, "the safekeeper ended the stream before it had sent all requested WAL");
     HELIUM_ASSIGN(const wire::FeedMessage parsed, wire::parse_feed_message(message->payload));
     const auto* data = std::get_if<wire::WalData>(&parsed);
     if (data == nullptr || data->start != next || data->bytes.size() > end - next) {
-      return fail(ErrorCode::kCorrupt, fmt::format("read WAL from {}: received data outside the requested range", to_string(address)));
+      return fail(ErrorCode::kCorrupt,
+                  fmt::format("read WAL from {}: received data outside the requested range", to_string(address)));
     }
     HELIUM_TRY(consume(next, data->bytes));
     next = next + data->bytes.size();

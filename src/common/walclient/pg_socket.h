@@ -58,7 +58,7 @@ class PgSocket {
 
   Fd socket_;
   uint32_t payload_max_;
-  Bytes buffer_;       // The unconsumed bytes are [begin_, end_).
+  Bytes buffer_;  // The unconsumed bytes are [begin_, end_).
   size_t begin_ = 0;
   size_t end_ = 0;
 };

@@ -17,7 +17,8 @@ bool counts_in(uint32_t sent_in, uint32_t generation) {
 
 }  // namespace
 
-// -- acceptor state ----------------------------------------------------------------------------------------------------
+// -- acceptor state
+// ----------------------------------------------------------------------------------------------------
 
 bool Proposer::on_greeting(uint64_t safekeeper_id, const AcceptorState& state) {
   const bool is_new = on_membership(safekeeper_id, state.term, state.membership);
@@ -47,7 +48,8 @@ void Proposer::on_disconnected(uint64_t safekeeper_id) {
 }
 
 bool Proposer::is_known(uint64_t safekeeper_id) const {
-  return std::ranges::any_of(memberships_, [&](const auto& each) { return wire::is_member(each.second, safekeeper_id); });
+  return std::ranges::any_of(memberships_,
+                             [&](const auto& each) { return wire::is_member(each.second, safekeeper_id); });
 }
 
 bool Proposer::has_greeted(uint64_t safekeeper_id) const {
@@ -69,7 +71,8 @@ void Proposer::observe_term(uint64_t safekeeper_id, uint64_t term) {
 }
 
 void Proposer::observe_log_term(uint64_t safekeeper_id, uint64_t log_term) {
-  if (was_ever_elected() && log_term > won_ && is_known(safekeeper_id)) fenced_by_ = std::max(fenced_by_.value_or(0), log_term);
+  if (was_ever_elected() && log_term > won_ && is_known(safekeeper_id))
+    fenced_by_ = std::max(fenced_by_.value_or(0), log_term);
 }
 
 bool Proposer::promised_later_term(uint64_t safekeeper_id) const {
@@ -116,7 +119,8 @@ EarlierTerms Proposer::terms() const {
   // A candidate that competed during our election has had its chance. One that appeared while we were committing may
   // not have.
   const uint64_t settled = commit_lsn_.is_valid() ? term_ : highest;
-  return {.highest = highest, .settled = settled, .won = won_, .was_elected = was_ever_elected(), .owned = earlier_.owned};
+  return {
+      .highest = highest, .settled = settled, .won = won_, .was_elected = was_ever_elected(), .owned = earlier_.owned};
 }
 
 uint32_t Proposer::generation_of(uint64_t safekeeper_id) const {
@@ -124,7 +128,8 @@ uint32_t Proposer::generation_of(uint64_t safekeeper_id) const {
   return found == acceptors_.end() ? 0 : found->second.generation;
 }
 
-// -- election -----------------------------------------------------------------------------------------------------------
+// -- election
+// -----------------------------------------------------------------------------------------------------------
 
 std::set<uint64_t> Proposer::available_in(uint32_t generation) const {
   std::set<uint64_t> ids;
@@ -218,13 +223,16 @@ void Proposer::update_state() {
 }
 
 void Proposer::check_later_starts() {
-  if (newest() == nullptr || std::ranges::none_of(acceptors_, [&](const auto& each) { return follows_later_start(each.first); }))
+  if (newest() == nullptr ||
+      std::ranges::none_of(acceptors_, [&](const auto& each) { return follows_later_start(each.first); }))
     return;
   std::set<uint64_t> remaining;
   uint64_t latest = fenced_by_.value_or(0);
   for (const wire::Member& member : wire::all_members(*newest())) {
-    if (follows_later_start(member.id)) latest = std::max(latest, acceptors_.at(member.id).term);
-    else remaining.insert(member.id);
+    if (follows_later_start(member.id))
+      latest = std::max(latest, acceptors_.at(member.id).term);
+    else
+      remaining.insert(member.id);
   }
   if (!is_quorum(*newest(), remaining)) fenced_by_ = latest;
 }
@@ -279,7 +287,8 @@ wire::Elected Proposer::elected_message(uint64_t safekeeper_id) const {
   return {.generation = generation_of(safekeeper_id), .term = term_, .proposer = id_, .history = history_};
 }
 
-// -- commit -------------------------------------------------------------------------------------------------------------
+// -- commit
+// -------------------------------------------------------------------------------------------------------------
 
 bool Proposer::on_ack(uint64_t safekeeper_id, const wire::AppendReply& ack) {
   observe_term(safekeeper_id, ack.term);

@@ -33,9 +33,9 @@ namespace helium::walclient {
 // The terms used by earlier proposers of the same compute. Acceptors still hold the votes that those proposers
 // requested.
 struct EarlierTerms {
-  uint64_t highest = 0;      // The highest term requested or seen. The next term is higher.
+  uint64_t highest = 0;  // The highest term requested or seen. The next term is higher.
   uint64_t settled = 0;  // Terms up to here are its own or were never won, so it does not wait for their candidates.
-  uint64_t won = 0;          // The last term that it won. WAL of a later term is another compute's.
+  uint64_t won = 0;      // The last term that it won. WAL of a later term is another compute's.
   bool was_elected = false;  // It was elected before, so it yields to any compute that has written since.
   // The terms that its token allows. It requests no others, so it never outbids a later start.
   wire::TermRange owned{};
@@ -46,7 +46,8 @@ class Proposer {
  public:
   explicit Proposer(ProposerId id, EarlierTerms earlier = {}) : id_(id), earlier_(earlier), won_(earlier.won) {}
 
-  // -- acceptor state, from a greeting reply, MembershipUpdateReply or a refusal ----------------------------------------------
+  // -- acceptor state, from a greeting reply, MembershipUpdateReply or a refusal
+  // ----------------------------------------------
   struct AcceptorState {
     uint64_t term = 0;
     bool filling = false;
@@ -80,10 +81,11 @@ class Proposer {
   // Returns true if it is eligible to vote in the current attempt.
   bool may_vote(uint64_t safekeeper_id) const;
 
-  // -- election --------------------------------------------------------------------------------------------------------
-  // Returns a term above all that were seen or requested. Returns nullopt until a quorum of one generation has replied
-  // to greetings since the last attempt, so a proposer that cannot win never raises any acceptor's term. Filling
-  // members and members with a competing_term() do not count.
+  // -- election
+  // -------------------------------------------------------------------------------------------------------- Returns a
+  // term above all that were seen or requested. Returns nullopt until a quorum of one generation has replied to
+  // greetings since the last attempt, so a proposer that cannot win never raises any acceptor's term. Filling members
+  // and members with a competing_term() do not count.
   std::optional<uint64_t> next_term() const;
   // Returns the term that this member has promised to a competing compute, if this proposer must respect that promise.
   // There are two cases:
@@ -103,10 +105,11 @@ class Proposer {
   Election on_vote(uint64_t safekeeper_id, const wire::VoteReply& reply);
   Election election() const { return election_; }  // kWon can turn into kLost until the start is committed.
 
-  // -- valid after kWon ------------------------------------------------------------------------------------------------
+  // -- valid after kWon
+  // ------------------------------------------------------------------------------------------------
   uint64_t term() const { return term_; }
-  Lsn start_lsn() const { return start_lsn_; }       // X, the start of this term.
-  uint64_t donor() const { return donor_; }          // A member that has WAL up to X.
+  Lsn start_lsn() const { return start_lsn_; }  // X, the start of this term.
+  uint64_t donor() const { return donor_; }     // A member that has WAL up to X.
   const TermHistory& history() const { return history_; }
   wire::Elected elected_message(uint64_t safekeeper_id) const;
 
@@ -134,7 +137,7 @@ class Proposer {
     uint64_t term = 0;
     uint32_t generation = 0;
     bool filling = false;
-    bool is_greeted = false;      // Greeted since the last attempt, and still connected.
+    bool is_greeted = false;     // Greeted since the last attempt, and still connected.
     bool probe_replied = false;  // Has replied to log_term_probe() since its greeting.
   };
   struct AckedPosition {  // A member's durable position in this term's log, at least X, as reported in `generation`.

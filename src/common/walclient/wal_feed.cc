@@ -39,9 +39,11 @@ Result<WalFeed::Event> WalFeed::next(Timeout timeout) {
 }
 
 Status WalFeed::feedback(Lsn received, Lsn disk_consistent, Hurry hurry) {
-  return impl_->socket.send_copy_data({wire::encode_standby_status(
-      {.written = received, .flushed = disk_consistent, .applied = disk_consistent, .reply_requested = hurry == Hurry::kYes},
-      wire::pg_time_now())});
+  return impl_->socket.send_copy_data({wire::encode_standby_status({.written = received,
+                                                                    .flushed = disk_consistent,
+                                                                    .applied = disk_consistent,
+                                                                    .reply_requested = hurry == Hurry::kYes},
+                                                                   wire::pg_time_now())});
 }
 
 bool WalFeed::would_block() const { return impl_->socket.was_drained() && !is_readable(impl_->socket.fd()); }

@@ -10,21 +10,22 @@
 
 namespace helium::walclient {
 
-// -- notifications -----------------------------------------------------------------------------------------------------
+// -- notifications
+// -----------------------------------------------------------------------------------------------------
 
 void WalProposer::Impl::check_fenced() {
   if (fenced || !core.fenced_by()) return;
   fenced = true;
   wake_all();
-  log::info("fenced: a later term exists", {{"timeline", to_string(options.timeline)},
-                                            {"term", core.term()},
-                                            {"newer_term", *core.fenced_by()}});
+  log::info("fenced: a later term exists",
+            {{"timeline", to_string(options.timeline)}, {"term", core.term()}, {"newer_term", *core.fenced_by()}});
   if (options.on_fenced) {
     fence_thread = std::thread([callback = options.on_fenced, term = *core.fenced_by()] { callback(term); });
   }
 }
 
-// -- the interface ------------------------------------------------------------------------------------------------------
+// -- the interface
+// ------------------------------------------------------------------------------------------------------
 
 WalProposer::WalProposer(Options options) : impl_(std::make_unique<Impl>(std::move(options))) {}
 
@@ -45,7 +46,8 @@ void WalProposer::append(Lsn start, ByteView whole_records) {
   CHECK(impl_->fenced || impl_->stopping || start == impl_->buffer.end());
   // Only whole records can be committed, so each must fit into the buffer. It grows temporarily for a large append.
   const size_t required_capacity = std::max(impl_->options.buffer_bytes, whole_records.size());
-  const size_t capacity = impl_->buffer.capacity(), uncommitted = capacity - impl_->buffer.free_space(impl_->core.commit_lsn());
+  const size_t capacity = impl_->buffer.capacity(),
+               uncommitted = capacity - impl_->buffer.free_space(impl_->core.commit_lsn());
   if (required_capacity != capacity && uncommitted <= required_capacity) impl_->buffer.resize(required_capacity);
   while (!whole_records.empty() && !impl_->stopping && !impl_->fenced) {
     const size_t size = std::min(whole_records.size(), impl_->buffer.free_space(impl_->core.commit_lsn()));
@@ -82,7 +84,9 @@ Status WalProposer::wait_commit(Lsn lsn, Timeout timeout) {
     if (impl_->fenced) return fail(ErrorCode::kFenced, "another compute holds a later term");
     if (impl_->stopping) return fail(ErrorCode::kCanceled, "the proposer was stopped");
     const auto left = std::chrono::ceil<Timeout>(deadline - Impl::Clock::now());
-    if (left <= Timeout(0)) return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for WAL up to {} to be committed", to_string(lsn)));
+    if (left <= Timeout(0))
+      return fail(ErrorCode::kTimeout,
+                  fmt::format("timed out waiting for WAL up to {} to be committed", to_string(lsn)));
     impl_->wait_for_commits(lock, left);
   }
   return {};
@@ -93,7 +97,8 @@ std::vector<WalProposer::SafekeeperState> WalProposer::safekeepers() const {
   std::vector<SafekeeperState> states;
   for (const auto& peer : impl_->peers) {
     if (peer->removed) continue;
-    states.push_back({peer->safekeeper.id, peer->safekeeper.address, peer->streaming, peer->flush_lsn, impl_->peer_error_text(*peer)});
+    states.push_back({peer->safekeeper.id, peer->safekeeper.address, peer->streaming, peer->flush_lsn,
+                      impl_->peer_error_text(*peer)});
   }
   return states;
 }

@@ -49,9 +49,9 @@ class WalProposer {
   struct Options {
     TenantTimelineId timeline;
     int pg_version = 15;
-    uint64_t system_id = 0;   // If 0, it is learned from the safekeepers, which must agree.
+    uint64_t system_id = 0;               // If 0, it is learned from the safekeepers, which must agree.
     std::vector<Safekeeper> safekeepers;  // Initial contacts. They report the current and future members.
-    EarlierTerms earlier;     // From this compute's earlier proposers.
+    EarlierTerms earlier;                 // From this compute's earlier proposers.
     size_t buffer_bytes = 64 * 1024 * 1024;
     // Called when another compute holds a later term, so that this one must shut down. It is called at most once,
     // immediately, from a separate thread. Before elect() has won, it is called only if `earlier` shows that this
@@ -64,10 +64,10 @@ class WalProposer {
 
   struct Elected {
     uint64_t term = 0;
-    Lsn start_lsn;        // X, the committed end of WAL that the majority agreed on.
-    HostPort donor;       // A safekeeper that has committed WAL up to X.
+    Lsn start_lsn;   // X, the committed end of WAL that the majority agreed on.
+    HostPort donor;  // A safekeeper that has committed WAL up to X.
     uint64_t system_id = 0;
-    Lsn timeline_start;   // The timeline's first LSN at the safekeepers.
+    Lsn timeline_start;  // The timeline's first LSN at the safekeepers.
   };
 
   explicit WalProposer(Options options);
@@ -94,8 +94,8 @@ class WalProposer {
     ~Loop();
     Loop(const Loop&) = delete;
     Loop& operator=(const Loop&) = delete;
-    // Runs one iteration, which sends what is due and handles responses. It waits at most `max_wait`, and returns at the
-    // first response or write to `wakeup_fd`, or earlier.
+    // Runs one iteration, which sends what is due and handles responses. It waits at most `max_wait`, and returns at
+    // the first response or write to `wakeup_fd`, or earlier.
     void run_once(Timeout max_wait);
 
    private:

@@ -28,23 +28,29 @@ void WalProposer::Impl::run_peer(Peer& peer) {
     if (stopping) return;  // We closed the connection, so this is not a safekeeper failure.
     core.on_disconnected(peer.safekeeper.id);
     const bool has_greeted = !peer.last_error;
-    peer.promised_later_term = has_greeted && core.election() == Proposer::Election::kWon && core.promised_later_term(peer.safekeeper.id);
-    const bool is_new_error = !peer.promised_later_term && (has_greeted || peer.last_error->message != ended.error().message);
+    peer.promised_later_term =
+        has_greeted && core.election() == Proposer::Election::kWon && core.promised_later_term(peer.safekeeper.id);
+    const bool is_new_error =
+        !peer.promised_later_term && (has_greeted || peer.last_error->message != ended.error().message);
     peer.last_error = ended.error();
     changed.notify_all();
     if (fenced || peer.removed) return;
     if (std::exchange(peer.retry_now, false)) continue;  // Happens once per generation, so no backoff is needed.
     if (is_new_error || was_streaming) {
       log::info("connection to safekeeper failed; retrying", {{"safekeeper", peer.safekeeper.id},
-                                                  {"address", to_string(peer.safekeeper.address)},
-                                                  {"timeline", to_string(options.timeline)},
-                                                  {"error", ended.error()}});
+                                                              {"address", to_string(peer.safekeeper.address)},
+                                                              {"timeline", to_string(options.timeline)},
+                                                              {"error", ended.error()}});
     }
     if (was_streaming && Clock::now() - start_time > kReconnectBackoff.max) backoff = kReconnectBackoff.first;
-    if (peer.promised_later_term && backoff >= kReconnectBackoff.max && std::exchange(peer.warned_term, peer.promised) != peer.promised) {
-      log::warn("a safekeeper accepts no WAL until this compute restarts, because it promised a later term that no compute won",
-                {{"timeline", to_string(options.timeline)}, {"safekeeper", peer.safekeeper.id}, {"term", core.term()},
-                 {"promised", peer.promised}});
+    if (peer.promised_later_term && backoff >= kReconnectBackoff.max &&
+        std::exchange(peer.warned_term, peer.promised) != peer.promised) {
+      log::warn(
+          "a safekeeper accepts no WAL until this compute restarts, because it promised a later term that no compute won",
+          {{"timeline", to_string(options.timeline)},
+           {"safekeeper", peer.safekeeper.id},
+           {"term", core.term()},
+           {"promised", peer.promised}});
     }
     changed.wait_for(lock, backoff, [&]() REQUIRES(mutex_) { return stopping || fenced || peer.removed; });
     if (stopping || fenced || peer.removed) return;
@@ -54,8 +60,8 @@ void WalProposer::Impl::run_peer(Peer& peer) {
 
 // Runs one connection until it ends. Always returns an error.
 Status WalProposer::Impl::serve_connection(Peer& peer) {
-  HELIUM_ASSIGN(PgSocket connected, connect_wal_service(peer.safekeeper.address, options.timeline, kConnectTimeout,
-                                                        "proposer"));
+  HELIUM_ASSIGN(PgSocket connected,
+                connect_wal_service(peer.safekeeper.address, options.timeline, kConnectTimeout, "proposer"));
   const auto socket = std::make_shared<PgSocket>(std::move(connected));
   {
     const MutexLock lock(mutex_);
@@ -65,8 +71,9 @@ Status WalProposer::Impl::serve_connection(Peer& peer) {
   HELIUM_TRY(start_copy(*socket, "START_WAL_PUSH", kConnectTimeout));
   HELIUM_ASSIGN(const wire::GreetingReply greeting, greet(peer, *socket));
   if (greeting.safekeeper_id != peer.safekeeper.id) {
-    return fail(ErrorCode::kInvalid, fmt::format("the safekeeper at {} has id {}, expected {}", to_string(peer.safekeeper.address),
-                                                 greeting.safekeeper_id, peer.safekeeper.id));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("the safekeeper at {} has id {}, expected {}", to_string(peer.safekeeper.address),
+                            greeting.safekeeper_id, peer.safekeeper.id));
   }
   {
     const MutexLock lock(mutex_);

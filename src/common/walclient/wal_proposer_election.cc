@@ -55,8 +55,9 @@ Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
   start_peers();
   const auto must_give_up = [&]() REQUIRES(mutex_) { return stopping || core.fenced_by(); };
   for (int attempt = 1;;) {
-    const bool is_ready = changed.wait_until(
-        lock, deadline, [&]() REQUIRES(mutex_) { return must_give_up() || core.next_term().has_value() || permanent_error().has_value(); });
+    const bool is_ready = changed.wait_until(lock, deadline, [&]() REQUIRES(mutex_) {
+      return must_give_up() || core.next_term().has_value() || permanent_error().has_value();
+    });
     if (core.next_term()) {
       changed.wait_until(lock, std::min(deadline, Clock::now() + kRemainingGreetingsTimeout),
                          [&]() REQUIRES(mutex_) { return must_give_up() || all_greeted_or_failed(); });
@@ -69,8 +70,9 @@ Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
       continue;  // The quorum was lost again during the wait.
     }
     start_vote();
-    changed.wait_until(lock, deadline,
-                       [&]() REQUIRES(mutex_) { return must_give_up() || core.election() != Proposer::Election::kWaiting || permanent_error(); });
+    changed.wait_until(lock, deadline, [&]() REQUIRES(mutex_) {
+      return must_give_up() || core.election() != Proposer::Election::kWaiting || permanent_error();
+    });
     if (stopping) return fail(ErrorCode::kCanceled, "the proposer was stopped");
     if (core.election() == Proposer::Election::kWon) {
       if (auto finished = finish_election(lock, deadline)) return std::move(*finished);
@@ -85,7 +87,8 @@ Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
     if (attempt++ == kElectionAttempts) {
       // A compute that was elected before is fenced only by WAL of a later term.
       return fail(options.earlier.was_elected ? ErrorCode::kUnavailable : ErrorCode::kFenced,
-                  fmt::format("could not win an election for timeline {}: another compute keeps competing", to_string(options.timeline)));
+                  fmt::format("could not win an election for timeline {}: another compute keeps competing",
+                              to_string(options.timeline)));
     }
     // Another compute interfered, so back off for a random time.
     const auto pause = std::chrono::milliseconds(5 + random_u64() % 50);
@@ -94,7 +97,7 @@ Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
 }
 
 std::optional<Result<WalProposer::Elected>> WalProposer::Impl::finish_election(MutexLock& lock,
-                                                                                Clock::time_point deadline) {
+                                                                               Clock::time_point deadline) {
   const auto is_lost = [&]() REQUIRES(mutex_) { return core.election() == Proposer::Election::kLost; };
   const bool ended = changed.wait_until(lock, deadline, [&]() REQUIRES(mutex_) {
     return stopping || fenced || core.fenced_by() || is_lost() || core.commit_lsn() >= core.start_lsn();
@@ -159,11 +162,13 @@ Error WalProposer::Impl::timeout_error() const {
 
 std::string WalProposer::Impl::peer_error_text(const Peer& peer) const {
   if (peer.last_error) return peer.last_error->full_text();
-  if (const auto claim = core.competing_term(peer.safekeeper.id)) return fmt::format("it has promised term {} to another compute", *claim);
+  if (const auto claim = core.competing_term(peer.safekeeper.id))
+    return fmt::format("it has promised term {} to another compute", *claim);
   return core.has_greeted(peer.safekeeper.id) ? "" : "no response yet";
 }
 
-// -- with one safekeeper ------------------------------------------------------------------------------------------------
+// -- with one safekeeper
+// ------------------------------------------------------------------------------------------------
 
 Result<wire::GreetingReply> WalProposer::Impl::greet(Peer& peer, PgSocket& socket) {
   uint64_t known_system_id;
@@ -210,7 +215,8 @@ Status WalProposer::Impl::raise_term_in_steps(Peer& peer, PgSocket& socket, wire
     step.term = peer.promised + wire::kTermStep;
     HELIUM_TRY(socket.send_copy_data({wire::encode(wire::ProposerMessage(step))}));
     HELIUM_ASSIGN(const wire::VoteReply reply, receive<wire::VoteReply>(peer, socket, kResponseTimeout));
-    if (reply.term < step.term) return fail(ErrorCode::kCorrupt, "the safekeeper did not raise its term in response to a vote request");
+    if (reply.term < step.term)
+      return fail(ErrorCode::kCorrupt, "the safekeeper did not raise its term in response to a vote request");
     peer.promised = reply.term;
   }
   return {};
@@ -247,7 +253,8 @@ Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
                          {.term = greeting.term, .filling = greeting.filling, .membership = greeting.membership});
         follow_membership();
         changed.notify_all();
-        if (!core.has_greeted(safekeeper)) return fail(ErrorCode::kUnavailable, "the safekeeper responded with an outdated membership");
+        if (!core.has_greeted(safekeeper))
+          return fail(ErrorCode::kUnavailable, "the safekeeper responded with an outdated membership");
       }
       HELIUM_TRY(probe_log_term(peer, socket));
       continue;
@@ -272,16 +279,20 @@ Status WalProposer::Impl::announce(Peer& peer, PgSocket& socket) {
   wire::ProposerMessage message;
   {
     const MutexLock lock(mutex_);
-    if (core.election() != Proposer::Election::kWon) return fail(ErrorCode::kUnavailable, "the proposer abandoned the term");
+    if (core.election() != Proposer::Election::kWon)
+      return fail(ErrorCode::kUnavailable, "the proposer abandoned the term");
     if (core.promised_later_term(peer.safekeeper.id)) {
-      return fail(ErrorCode::kUnavailable, fmt::format("it has promised term {}, which no compute won, and accepts no WAL of term {} "
-                                                       "until this compute restarts", peer.promised, core.term()));
+      return fail(ErrorCode::kUnavailable,
+                  fmt::format("it has promised term {}, which no compute won, and accepts no WAL of term {} "
+                              "until this compute restarts",
+                              peer.promised, core.term()));
     }
     peer.generation = core.generation_of(peer.safekeeper.id);
     message = core.elected_message(peer.safekeeper.id);
   }
   const auto& elected = std::get<wire::Elected>(message);
-  HELIUM_TRY(raise_term_in_steps(peer, socket, {.generation = elected.generation, .term = elected.term, .proposer = id}));
+  HELIUM_TRY(
+      raise_term_in_steps(peer, socket, {.generation = elected.generation, .term = elected.term, .proposer = id}));
   HELIUM_TRY(socket.send_copy_data({wire::encode(message)}));
   HELIUM_ASSIGN(const wire::AppendReply reply, receive<wire::AppendReply>(peer, socket, kResponseTimeout));
   const MutexLock lock(mutex_);

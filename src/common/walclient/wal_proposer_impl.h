@@ -45,36 +45,34 @@ struct WalProposer::Impl {
     std::shared_ptr<PgSocket> socket;  // The current connection, if any.
     bool streaming = false;
     Lsn flush_lsn;
-    std::optional<Error> last_error;   // Why there is no connection.
-    uint32_t generation = 0;           // The membership generation used on this connection.
-    uint32_t sent_generation = 0;      // The newest generation that was sent to this safekeeper.
-    bool retry_now = false;            // The connection ended for a membership change, so reconnect without backoff.
-    bool removed = false;              // It is no longer a member, and its thread exits.
+    std::optional<Error> last_error;  // Why there is no connection.
+    uint32_t generation = 0;          // The membership generation used on this connection.
+    uint32_t sent_generation = 0;     // The newest generation that was sent to this safekeeper.
+    bool retry_now = false;           // The connection ended for a membership change, so reconnect without backoff.
+    bool removed = false;             // It is no longer a member, and its thread exits.
 
     // The fields below are used while streaming.
     bool in_loop = false;
     Error loop_exit_error;
-    bool relaying = false;             // The peer's thread, not the event loop, is sending WAL from a donor.
-    bool counts = false;               // According to its last response, it counts toward commits.
-    bool is_due = false;               // A message is due in this loop iteration.
+    bool relaying = false;  // The peer's thread, not the event loop, is sending WAL from a donor.
+    bool counts = false;    // According to its last response, it counts toward commits.
+    bool is_due = false;    // A message is due in this loop iteration.
     FlushLatency flush_latency;
-    Lsn next;                          // WAL up to here was sent.
+    Lsn next;  // WAL up to here was sent.
     Lsn commit_sent;
-    Bytes unsent;                      // The rest of a message that did not fit into the socket.
+    Bytes unsent;  // The rest of a message that did not fit into the socket.
     Clock::time_point sent_at;
     std::optional<Clock::time_point> requested_at;  // Time of the oldest request since its last response.
     Clock::time_point heartbeat_due;
-    uint64_t term = 0;                 // The term that was announced to it.
-    uint64_t promised = 0;             // The term that it last reported on this connection.
-    bool promised_later_term = false;  // It responded on the last connection, and has promised a later term than the one won.
-    uint64_t warned_term = 0;            // The promised term that a warning was last logged for.
+    uint64_t term = 0;      // The term that was announced to it.
+    uint64_t promised = 0;  // The term that it last reported on this connection.
+    bool promised_later_term =
+        false;                 // It responded on the last connection, and has promised a later term than the one won.
+    uint64_t warned_term = 0;  // The promised term that a warning was last logged for.
   };
 
   explicit Impl(Options o)
-      : options(std::move(o)),
-        id(random_id<ProposerId>()),
-        core(id, options.earlier),
-        buffer(options.buffer_bytes) {
+      : options(std::move(o)), id(random_id<ProposerId>()), core(id, options.earlier), buffer(options.buffer_bytes) {
     for (const Safekeeper& safekeeper : options.safekeepers) add_peer(safekeeper);
   }
 
@@ -96,7 +94,7 @@ struct WalProposer::Impl {
   std::optional<Error> permanent_error() const REQUIRES(mutex_);
   Error timeout_error() const REQUIRES(mutex_);
   std::string peer_error_text(const Peer& peer) const REQUIRES(mutex_);  // Empty if there is no error.
-  Error fenced_error() const REQUIRES(mutex_);  // core.fenced_by() must have a value.
+  Error fenced_error() const REQUIRES(mutex_);                           // core.fenced_by() must have a value.
   Result<wire::GreetingReply> greet(Peer& peer, PgSocket& socket);
   Status probe_log_term(Peer& peer, PgSocket& socket);
   Status vote(Peer& peer, PgSocket& socket);
@@ -112,7 +110,8 @@ struct WalProposer::Impl {
   template <typename Reply>
   Result<Reply> decode_reply(Peer& peer, const PgSocket::Message& message) REQUIRES(mutex_);
 
-  // -- the event loop --------------------------------------------------------------------------------------------------
+  // -- the event loop
+  // --------------------------------------------------------------------------------------------------
   void start_loop() REQUIRES(mutex_);
   void wake_loop() REQUIRES(mutex_);
   void run_once(MutexLock& lock, Timeout max_wait) REQUIRES(mutex_);
@@ -123,13 +122,15 @@ struct WalProposer::Impl {
   void receive_acks(Peer& peer) REQUIRES(mutex_);
   Status on_ack(Peer& peer, const wire::AppendReply& ack) REQUIRES(mutex_);
 
-  // -- the membership, as the safekeepers report it --------------------------------------------------------------------
+  // -- the membership, as the safekeepers report it
+  // --------------------------------------------------------------------
   Status send_membership(Peer& peer, PgSocket& socket);
   void on_refusal(Peer& peer, const wire::Refusal& refusal) REQUIRES(mutex_);
   void follow_membership() REQUIRES(mutex_);  // Connects to new members and updates lagging ones.
   void drop_removed() REQUIRES(mutex_);
 
-  // -- sending ---------------------------------------------------------------------------------------------------------
+  // -- sending
+  // ---------------------------------------------------------------------------------------------------------
   Clock::time_point send_due(Clock::time_point now) REQUIRES(mutex_);  // Returns when the next send is due.
   bool may_send(const Peer& peer) const REQUIRES(mutex_);
   bool is_prompt(const Peer& peer, Clock::time_point now) const REQUIRES(mutex_);
@@ -139,7 +140,8 @@ struct WalProposer::Impl {
   const Safekeeper* choose_donor(const Peer& peer, Lsn upto) REQUIRES(mutex_);
   Result<Lsn> relay(Peer& peer, PgSocket& socket, Lsn from, MutexLock& lock) REQUIRES(mutex_);
 
-  // -- notifications ---------------------------------------------------------------------------------------------------
+  // -- notifications
+  // ---------------------------------------------------------------------------------------------------
   void check_fenced() REQUIRES(mutex_);
   void wake_all() REQUIRES(mutex_) {
     changed.notify_all();
@@ -163,14 +165,15 @@ struct WalProposer::Impl {
   size_t next_donor_index GUARDED_BY(mutex_) = 0;
   bool is_requesting_votes GUARDED_BY(mutex_) = false;  // True while votes are being requested for core's term.
   uint32_t followed_generation GUARDED_BY(mutex_) = 0;  // Members of generations up to this one have a Peer.
-  uint32_t dropped_generation GUARDED_BY(mutex_) = 0;   // Safekeepers in no generation from this one on have been removed.
+  uint32_t dropped_generation GUARDED_BY(mutex_) =
+      0;  // Safekeepers in no generation from this one on have been removed.
   uint64_t system_id GUARDED_BY(mutex_) = 0;
   Lsn timeline_start GUARDED_BY(mutex_);
   std::thread fence_thread;
 
   Fd epoll, wakeup_fd;  // start_loop() sets them before any thread uses them.
   std::thread loop_thread;
-  std::thread::id loop_owner GUARDED_BY(mutex_);  // The thread that holds a Loop. loop_thread sleeps meanwhile.
+  std::thread::id loop_owner GUARDED_BY(mutex_);       // The thread that holds a Loop. loop_thread sleeps meanwhile.
   bool loop_thread_active GUARDED_BY(mutex_) = false;  // True while loop_thread is still running the loop.
   bool loop_sleeps GUARDED_BY(mutex_) = false;
 

@@ -17,11 +17,14 @@ void epoll_control(const Fd& epoll, int operation, int fd, uint32_t events, void
 }
 
 // The eventfd is edge-triggered, so it never has to be read.
-void watch_wakeup_fd(const Fd& epoll, int wakeup_fd) { epoll_control(epoll, EPOLL_CTL_ADD, wakeup_fd, EPOLLIN | EPOLLET); }
+void watch_wakeup_fd(const Fd& epoll, int wakeup_fd) {
+  epoll_control(epoll, EPOLL_CTL_ADD, wakeup_fd, EPOLLIN | EPOLLET);
+}
 
 }  // namespace
 
-// -- the thread that runs the loop -------------------------------------------------------------------------------------
+// -- the thread that runs the loop
+// -------------------------------------------------------------------------------------
 
 void WalProposer::Impl::start_loop() {
   epoll = Fd(::epoll_create1(EPOLL_CLOEXEC));
@@ -73,7 +76,8 @@ void WalProposer::Impl::wait_for_commits(MutexLock& lock, Timeout max_wait) {
   --commit_waiters;
 }
 
-// -- one iteration -----------------------------------------------------------------------------------------------------
+// -- one iteration
+// -----------------------------------------------------------------------------------------------------
 
 // The analysis is off because it cannot follow `lock`, which this function releases during epoll_wait().
 void WalProposer::Impl::run_once(MutexLock& lock, Timeout max_wait) NO_THREAD_SAFETY_ANALYSIS {
@@ -82,8 +86,8 @@ void WalProposer::Impl::run_once(MutexLock& lock, Timeout max_wait) NO_THREAD_SA
   epoll_event events[kEventsPerIteration];
   loop_sleeps = true;
   lock.unlock();
-  const int count =
-      ::epoll_wait(epoll.get(), events, kEventsPerIteration, static_cast<int>(std::chrono::ceil<Timeout>(due - now).count()));
+  const int count = ::epoll_wait(epoll.get(), events, kEventsPerIteration,
+                                 static_cast<int>(std::chrono::ceil<Timeout>(due - now).count()));
   lock.lock();
   loop_sleeps = false;
   for (int i = 0; i < count; ++i) {
@@ -94,7 +98,8 @@ void WalProposer::Impl::run_once(MutexLock& lock, Timeout max_wait) NO_THREAD_SA
   for (const auto& peer : peers) {
     // A full socket blocks heartbeats, so start the timeout.
     if (!peer->unsent.empty() && !peer->requested_at) peer->requested_at = now;
-    if (peer->requested_at && now - *peer->requested_at > kResponseTimeout) leave_loop(*peer, {ErrorCode::kTimeout, "timed out waiting for the safekeeper's response"});
+    if (peer->requested_at && now - *peer->requested_at > kResponseTimeout)
+      leave_loop(*peer, {ErrorCode::kTimeout, "timed out waiting for the safekeeper's response"});
   }
 }
 
@@ -128,7 +133,8 @@ Status WalProposer::Impl::on_ack(Peer& peer, const wire::AppendReply& ack) {
   return {};
 }
 
-// -- adding and removing connections -----------------------------------------------------------------------------------
+// -- adding and removing connections
+// -----------------------------------------------------------------------------------
 
 void WalProposer::Impl::enter_loop(Peer& peer) {
   peer.in_loop = true;
@@ -139,7 +145,8 @@ void WalProposer::Impl::enter_loop(Peer& peer) {
 }
 
 void WalProposer::Impl::update_epoll_events(Peer& peer) {
-  epoll_control(epoll, EPOLL_CTL_MOD, peer.socket->fd().get(), peer.unsent.empty() ? EPOLLIN : EPOLLIN | EPOLLOUT, &peer);
+  epoll_control(epoll, EPOLL_CTL_MOD, peer.socket->fd().get(), peer.unsent.empty() ? EPOLLIN : EPOLLIN | EPOLLOUT,
+                &peer);
 }
 
 void WalProposer::Impl::leave_loop(Peer& peer, Error error) {

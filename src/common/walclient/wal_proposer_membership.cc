@@ -42,8 +42,8 @@ void WalProposer::Impl::follow_membership() {
   if (newest == nullptr || stopping || fenced) return;
   if (newest->generation > followed_generation) {
     if (followed_generation != 0) {
-      log::info("safekeeper membership changed", {{"timeline", to_string(options.timeline)},
-                                           {"membership", wire::to_string(*newest)}});
+      log::info("safekeeper membership changed",
+                {{"timeline", to_string(options.timeline)}, {"membership", wire::to_string(*newest)}});
     }
     followed_generation = newest->generation;
     for (const wire::Member& member : wire::all_members(*newest)) {
@@ -70,8 +70,8 @@ void WalProposer::Impl::drop_removed() {
     if (core.is_known(peer->safekeeper.id) || peer->removed) continue;
     peer->removed = true;
     if (peer->socket) peer->socket->shutdown();
-    log::info("disconnecting from a safekeeper that is no longer a member", {{"timeline", to_string(options.timeline)},
-                                                   {"safekeeper", peer->safekeeper.id}});
+    log::info("disconnecting from a safekeeper that is no longer a member",
+              {{"timeline", to_string(options.timeline)}, {"safekeeper", peer->safekeeper.id}});
   }
   changed.notify_all();
 }

@@ -1,5 +1,5 @@
-// Sends WAL to safekeepers. The event loop sends it from the buffer, at once or in batches (flush_latency.h), along with
-// commit_lsn updates and heartbeats. WAL that is no longer in the buffer is relayed from a donor by the peer's own
+// Sends WAL to safekeepers. The event loop sends it from the buffer, at once or in batches (flush_latency.h), along
+// with commit_lsn updates and heartbeats. WAL that is no longer in the buffer is relayed from a donor by the peer's own
 // thread.
 
 #include <algorithm>
@@ -15,7 +15,7 @@ namespace {
 constexpr Timeout kDonorRetry{100};
 constexpr size_t kSendBytes = 512 * 1024;
 constexpr size_t kBatchBytes = 256 * 1024;  // A batch this large is sent at once, even if no commit waits for it.
-constexpr int kBatchesPerIteration = 4;           // Keeps a member that is catching up from delaying commits for long.
+constexpr int kBatchesPerIteration = 4;     // Keeps a member that is catching up from delaying commits for long.
 static_assert(kSendBytes <= wire::kMaxAppendBytes);
 
 Status send_append(PgSocket& socket, const wire::Append& append) {
@@ -129,33 +129,41 @@ Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, Mut
     return from;
   }
   lock.unlock();
-  log::info("relaying WAL from a donor to a lagging safekeeper", {{"safekeeper", peer.safekeeper.id},
-                                             {"from", from},
-                                             {"upto", upto},
-                                             {"donor", donor->id}});
+  log::info("relaying WAL from a donor to a lagging safekeeper",
+            {{"safekeeper", peer.safekeeper.id}, {"from", from}, {"upto", upto}, {"donor", donor->id}});
   Status sent;
   Lsn reached = from;
-  const Status read_status = read_wal(donor->address, options.timeline, term, from, upto, kResponseTimeout, [&](Lsn start, ByteView wal) {
-    while (sent && !wal.empty()) {
-      const ByteView part = wal.first(std::min(wal.size(), wire::kMaxAppendBytes));
-      sent = send_append(socket, {.generation = generation, .term = term, .reply_requested = true,
-                                  .start_lsn = start, .commit_lsn = Lsn(), .wal = part});
-      start = start + part.size();
-      wal = wal.subspan(part.size());
-      reached = start;
-    }
-    return sent;
-  });
+  const Status read_status =
+      read_wal(donor->address, options.timeline, term, from, upto, kResponseTimeout, [&](Lsn start, ByteView wal) {
+        while (sent && !wal.empty()) {
+          const ByteView part = wal.first(std::min(wal.size(), wire::kMaxAppendBytes));
+          sent = send_append(socket, {.generation = generation,
+                                      .term = term,
+                                      .reply_requested = true,
+                                      .start_lsn = start,
+                                      .commit_lsn = Lsn(),
+                                      .wal = part});
+          start = start + part.size();
+          wal = wal.subspan(part.size());
+          reached = start;
+        }
+        return sent;
+      });
   // The WAL may have expired. An append with a gap makes the safekeeper check that, skip the expired WAL and end the
   // connection.
   if (sent && !read_status && read_status.error().code == ErrorCode::kLsnTooOld) {
-    sent = send_append(socket, {.generation = generation, .term = term, .reply_requested = true, .start_lsn = upto,
-                                .commit_lsn = Lsn(), .wal = {}});
+    sent = send_append(socket, {.generation = generation,
+                                .term = term,
+                                .reply_requested = true,
+                                .start_lsn = upto,
+                                .commit_lsn = Lsn(),
+                                .wal = {}});
   }
   lock.lock();
   if (!sent) return fail(sent.error());
   if (!read_status) {
-    log::info("could not read WAL from a donor; trying another one", {{"donor", donor->id}, {"error", read_status.error()}});
+    log::info("could not read WAL from a donor; trying another one",
+              {{"donor", donor->id}, {"error", read_status.error()}});
     changed.wait_for(lock, kDonorRetry, [&]() REQUIRES(mutex_) { return stopping || fenced; });
   }
   return reached;

@@ -25,7 +25,8 @@ struct WalProposerTestAccess {
   static void begin_election(WalProposer& proposer) {
     MutexLock lock(proposer.impl_->mutex_);
     proposer.impl_->start_peers();
-    proposer.impl_->changed.wait(lock, [&]() REQUIRES(proposer.impl_->mutex_) { return proposer.impl_->core.next_term().has_value(); });
+    proposer.impl_->changed.wait(
+        lock, [&]() REQUIRES(proposer.impl_->mutex_) { return proposer.impl_->core.next_term().has_value(); });
     proposer.impl_->start_vote();
   }
 };
@@ -50,7 +51,8 @@ bool eventually(Condition condition) {
 // Grants every vote for a higher term, keeps all WAL in memory, and acknowledges at once.
 class FakeSafekeeper {
  public:
-  explicit FakeSafekeeper(uint64_t id) : id_(id), listener_(*tcp_listen({"127.0.0.1", 0})), port_(local_port(listener_)) {
+  explicit FakeSafekeeper(uint64_t id)
+      : id_(id), listener_(*tcp_listen({"127.0.0.1", 0})), port_(local_port(listener_)) {
     const int small = 4096;  // Makes the socket fill up quickly.
     setsockopt(listener_.get(), SOL_SOCKET, SO_RCVBUF, &small, sizeof(small));
     acceptor_ = std::thread([this] { accept_loop(); });
@@ -114,22 +116,31 @@ class FakeSafekeeper {
     while (true) {
       HELIUM_ASSIGN(const auto message, socket.receive(std::nullopt));
       HELIUM_ASSIGN(const wire::ProposerMessage decoded, wire::decode_proposer_message(message->payload));
-      const std::optional<wire::AcceptorMessage> response = std::visit([this](const auto& m) { return on(m); }, decoded);
+      const std::optional<wire::AcceptorMessage> response =
+          std::visit([this](const auto& m) { return on(m); }, decoded);
       if (response) HELIUM_TRY(socket.send_copy_data({wire::encode(*response)}));
     }
   }
   std::optional<wire::AcceptorMessage> on(const wire::Greeting& greeting) {
     if (greeting_pause_ms > 0) std::this_thread::sleep_for(std::chrono::milliseconds(greeting_pause_ms));
     const MutexLock lock(mutex_);
-    return wire::GreetingReply{.generation = 1, .safekeeper_id = id_, .term = term_, .pg_version = greeting.pg_version,
-                               .system_id = 7, .timeline_start_lsn = kEnd, .membership = kMembership};
+    return wire::GreetingReply{.generation = 1,
+                               .safekeeper_id = id_,
+                               .term = term_,
+                               .pg_version = greeting.pg_version,
+                               .system_id = 7,
+                               .timeline_start_lsn = kEnd,
+                               .membership = kMembership};
   }
   std::optional<wire::AcceptorMessage> on(const wire::MembershipUpdate&) { return std::nullopt; }
   std::optional<wire::AcceptorMessage> on(const wire::VoteRequest& request) {
     const MutexLock lock(mutex_);
     if (request.term > term_ + wire::kTermStep) return too_far(request.term);
     term_ = std::max(term_, request.term);
-    return wire::VoteReply{.generation = 1, .term = term_, .granted = request.term == term_, .flush_lsn = flush_lsn(),
+    return wire::VoteReply{.generation = 1,
+                           .term = term_,
+                           .granted = request.term == term_,
+                           .flush_lsn = flush_lsn(),
                            .history = history_};
   }
   std::optional<wire::AcceptorMessage> on(const wire::Elected& message) {
@@ -151,11 +162,19 @@ class FakeSafekeeper {
     return progress();
   }
   wire::AcceptorMessage too_far(uint64_t term) const REQUIRES(mutex_) {
-    return wire::Refusal{.generation = 1, .term = term_, .code = ErrorCode::kInvalid, .text = std::to_string(term), .membership = kMembership};
+    return wire::Refusal{.generation = 1,
+                         .term = term_,
+                         .code = ErrorCode::kInvalid,
+                         .text = std::to_string(term),
+                         .membership = kMembership};
   }
   Lsn flush_lsn() const REQUIRES(mutex_) { return kEnd + log_.size(); }
   wire::AppendReply progress() const REQUIRES(mutex_) {
-    return {.generation = 1, .term = term_, .log_term = log_term_at(history_, flush_lsn()), .flush_lsn = flush_lsn(), .commit_lsn = {}};
+    return {.generation = 1,
+            .term = term_,
+            .log_term = log_term_at(history_, flush_lsn()),
+            .flush_lsn = flush_lsn(),
+            .commit_lsn = {}};
   }
 
   const uint64_t id_;
@@ -175,7 +194,8 @@ struct ThreeSafekeepers {
   FakeSafekeeper one{1}, two{2}, three{3};
   std::vector<FakeSafekeeper*> all() { return {&one, &two, &three}; }
   WalProposer::Options options(size_t buffer_bytes = 64 << 20) {
-    return {.timeline = kTimeline, .safekeepers = {one.address(), two.address(), three.address()},
+    return {.timeline = kTimeline,
+            .safekeepers = {one.address(), two.address(), three.address()},
             .buffer_bytes = buffer_bytes};
   }
 };
@@ -213,9 +233,8 @@ TEST(WalProposer, AFarOutdatedTermIsRaisedInSteps) {
   const auto elected = proposer.elect(20s);
   ASSERT_TRUE(elected.has_value()) << elected.error().message;
   EXPECT_EQ(elected->term, 5 * wire::kTermStep + 8);
-  EXPECT_TRUE(eventually([&] {
-    return std::ranges::all_of(proposer.safekeepers(), [](const auto& each) { return each.connected; });
-  }));
+  EXPECT_TRUE(eventually(
+      [&] { return std::ranges::all_of(proposer.safekeepers(), [](const auto& each) { return each.connected; }); }));
 }
 
 TEST(WalProposer, ARestartedComputeIsFencedIfAnotherHadTheTimeline) {
@@ -257,7 +276,8 @@ TEST(WalProposer, OnlyTheWinnerOfALaterTermFencesNotItsPromises) {
   const auto error_of_three = [&] { return proposer.safekeepers().at(2).error; };
   safekeepers.three.promise(elected->term + 1);
   safekeepers.three.drop_connections();
-  EXPECT_TRUE(eventually([&] { return error_of_three().find("which no compute won") != std::string::npos; })) << error_of_three();
+  EXPECT_TRUE(eventually([&] { return error_of_three().find("which no compute won") != std::string::npos; }))
+      << error_of_three();
   proposer.append(kEnd, Bytes(100));
   EXPECT_TRUE(proposer.wait_commit(kEnd + 100, 20s));
   EXPECT_FALSE(proposer.is_abandoned());
@@ -280,7 +300,8 @@ TEST(WalProposer, OnItsCallersThreadAMajorityGetsEachCommitAndOthersGetBatches) 
   options.on_commit = [&](Lsn) { callback_thread = std::this_thread::get_id(); };
   WalProposer proposer(options);
   ASSERT_TRUE(proposer.elect(20s).has_value());
-  ASSERT_TRUE(eventually([&] { return std::ranges::all_of(proposer.safekeepers(), &WalProposer::SafekeeperState::connected); }));
+  ASSERT_TRUE(eventually(
+      [&] { return std::ranges::all_of(proposer.safekeepers(), &WalProposer::SafekeeperState::connected); }));
   const auto start_time = std::chrono::steady_clock::now();
   {
     const WalProposer::Loop loop(proposer, -1);
@@ -293,7 +314,8 @@ TEST(WalProposer, OnItsCallersThreadAMajorityGetsEachCommitAndOthersGetBatches) 
   const auto intervals = (std::chrono::steady_clock::now() - start_time) / kSendInterval;
   int pieces = 0;
   for (FakeSafekeeper* each : safekeepers.all()) {
-    EXPECT_TRUE(eventually([&] { return each->received_commit_lsn() == kEnd + kCommits * 100 && each->log().size() == kCommits * 100; }));
+    EXPECT_TRUE(eventually(
+        [&] { return each->received_commit_lsn() == kEnd + kCommits * 100 && each->log().size() == kCommits * 100; }));
     pieces += each->pieces;
   }
   EXPECT_LE(pieces, 2 * kCommits + 3 * (intervals + 2));

@@ -25,7 +25,8 @@ inline Result<EndpointMode> parse_endpoint_mode(std::string_view name) {
   for (const EndpointMode mode : {EndpointMode::kPrimary, EndpointMode::kStandby, EndpointMode::kStatic}) {
     if (name == mode_name(mode)) return mode;
   }
-  return fail(ErrorCode::kInvalid, "invalid endpoint mode '" + std::string(name) + "': must be primary, standby or static");
+  return fail(ErrorCode::kInvalid,
+              "invalid endpoint mode '" + std::string(name) + "': must be primary, standby or static");
 }
 
 }  // namespace helium

@@ -21,7 +21,8 @@ TEST(JsonReader, TypesAndRangesAreChecked) {
   EXPECT_EQ(json_field<bool>(object, "b"), true);
   EXPECT_EQ(json_field<uint32_t>(object, "n"), 65536u);
   EXPECT_EQ(json_field<uint16_t>(object, "n").error().message, "field 'n' must be an integer between 0 and 65535");
-  for (const char* name : {"s", "b", "negative", "fraction", "absent"}) EXPECT_FALSE(json_field<uint64_t>(object, name));
+  for (const char* name : {"s", "b", "negative", "fraction", "absent"})
+    EXPECT_FALSE(json_field<uint64_t>(object, name));
   EXPECT_FALSE(json_field<std::string>(object, "n"));
   EXPECT_FALSE(json_field<bool>(object, "n"));
   EXPECT_FALSE(json_field<bool>(nlohmann::json::array(), "b"));

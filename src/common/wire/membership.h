@@ -28,7 +28,7 @@
 
 namespace helium::wire {
 
-inline constexpr size_t kMaxMembers = 100;       // per list
+inline constexpr size_t kMaxMembers = 100;  // per list
 inline constexpr size_t kMaxMemberHostSize = 255;
 
 struct Member {

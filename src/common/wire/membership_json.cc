@@ -14,10 +14,8 @@ using nlohmann::json;
 json list_to_json(const std::vector<Member>& list) {
   json array = json::array();
   for (const Member& member : list) {
-    array.push_back({{"id", member.id},
-                     {"host", member.host},
-                     {"pg_port", member.pg_port},
-                     {"http_port", member.http_port}});
+    array.push_back(
+        {{"id", member.id}, {"host", member.host}, {"pg_port", member.pg_port}, {"http_port", member.http_port}});
   }
   return array;
 }
@@ -103,7 +101,8 @@ std::string encode_json(const FillRequest& request) {
 
 std::string encode_json(const MembershipReply& reply) {
   json history = json::array();
-  for (const TermSwitch& entry : reply.history) history.push_back({{"term", entry.term}, {"lsn", to_string(entry.lsn)}});
+  for (const TermSwitch& entry : reply.history)
+    history.push_back({{"term", entry.term}, {"lsn", to_string(entry.lsn)}});
   return json{{"safekeeper_id", reply.safekeeper_id},
               {"membership", to_json(reply.membership)},
               {"promised_generation", reply.promised_generation},
@@ -117,9 +116,7 @@ std::string encode_json(const MembershipReply& reply) {
       .dump();
 }
 
-Result<Membership> decode_membership_json(std::string_view text) {
-  return decode<Membership>(text, read_membership);
-}
+Result<Membership> decode_membership_json(std::string_view text) { return decode<Membership>(text, read_membership); }
 
 Result<PrepareRequest> decode_prepare_json(std::string_view text) {
   return decode<PrepareRequest>(text, [](JsonReader& in) {

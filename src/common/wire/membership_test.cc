@@ -15,8 +15,9 @@ std::vector<Member> list(std::vector<uint64_t> ids) {
 }
 
 TEST(Membership, RoundTripsAndRejectsEveryTruncation) {
-  for (const Membership& membership : {Membership{1, list({1}), {}, {}}, Membership{7, list({1, 2, 3}), list({1, 2, 4}), {}},
-                                       Membership{8, list({1, 2, 4}), {}, list({1, 2, 3})}}) {
+  for (const Membership& membership :
+       {Membership{1, list({1}), {}, {}}, Membership{7, list({1, 2, 3}), list({1, 2, 4}), {}},
+        Membership{8, list({1, 2, 4}), {}, list({1, 2, 3})}}) {
     ByteWriter out;
     put_membership(out, membership);
     const Bytes bytes = out.take();

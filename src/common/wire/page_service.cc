@@ -538,8 +538,10 @@ Bytes GetPagesReplyWriter::finish() {
 Bytes encode(const GetPagesReply& message) {
   GetPagesReplyWriter out(message.request_id, message.pages.size());
   for (const PageResult& result : message.pages) {
-    if (result.error) out.add(*result.error);
-    else out.add(result.page);
+    if (result.error)
+      out.add(*result.error);
+    else
+      out.add(result.page);
   }
   return out.finish();
 }
@@ -601,11 +603,12 @@ Result<Bytes> frames_of_reply(Bytes reply, uint64_t request_id, uint16_t client_
   const size_t length = reply.size() - sizeof(uint32_t);
   if (length <= frame_max) return reply;
   if (client_version < 2)
-    return fail(ErrorCode::kInvalid, "the response of " + std::to_string(length) + " bytes is too large for a client of an earlier release",
+    return fail(ErrorCode::kInvalid,
+                "the response of " + std::to_string(length) + " bytes is too large for a client of an earlier release",
                 "Restart the endpoint with the pageserver's release.");
   if (length > kMaxReplyLength)
-    return fail(ErrorCode::kInvalid, "the response of " + std::to_string(length) + " bytes exceeds the protocol's limit of " +
-                                         std::to_string(kMaxReplyLength));
+    return fail(ErrorCode::kInvalid, "the response of " + std::to_string(length) +
+                                         " bytes exceeds the protocol's limit of " + std::to_string(kMaxReplyLength));
   Bytes frames;
   ByteView remaining_bytes = ByteView(reply).subspan(sizeof(uint32_t));
   const size_t part_length = std::min(kReplyPartLength, frame_max);
@@ -623,7 +626,8 @@ Result<std::optional<ServerMessage>> ReplyAssembler::add(ServerMessage message) 
   const auto* part = std::get_if<ReplyPart>(&message);
   if (part == nullptr) return std::optional(std::move(message));
   if (buffered_bytes_ + part->bytes.size() > kMaxReplyLength)
-    return fail(ErrorCode::kCorrupt, "decode page service message: incomplete replies exceed " + std::to_string(kMaxReplyLength) + " bytes");
+    return fail(ErrorCode::kCorrupt,
+                "decode page service message: incomplete replies exceed " + std::to_string(kMaxReplyLength) + " bytes");
   Bytes& open = incomplete_[part->request_id];
   open.insert(open.end(), part->bytes.begin(), part->bytes.end());
   buffered_bytes_ += part->bytes.size();

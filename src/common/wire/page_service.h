@@ -40,8 +40,8 @@
 namespace helium::wire {
 
 inline constexpr uint32_t kPageServiceMagic = 0x314D4C48;  // "HLM1" in stream order
-inline constexpr uint16_t kPageServiceVersion = 4;     // The current version. A client sends its own in Hello.
-inline constexpr uint16_t kPageServiceVersionMin = 1;  // The oldest client version that a server accepts.
+inline constexpr uint16_t kPageServiceVersion = 4;         // The current version. A client sends its own in Hello.
+inline constexpr uint16_t kPageServiceVersionMin = 1;      // The oldest client version that a server accepts.
 inline constexpr size_t kFrameHeaderSize = 4 + 1;
 inline constexpr uint32_t kMaxFrameLength = 64 * 1024 * 1024;
 inline constexpr size_t kReplyPartLength = 4 * 1024 * 1024;
@@ -67,10 +67,10 @@ enum class PageMessageType : uint8_t {
   kListSlruReply = 17,
   kBootstrapRequest = 18,
   kBootstrapReply = 19,
-  kReplyPart = 20,              // This and the following types exist since version 2.
+  kReplyPart = 20,  // This and the following types exist since version 2.
   kBootstrapFilesRequest = 21,
   kBootstrapFilesReply = 22,
-  kProgressRequest = 23,        // This and the following type exist since version 3.
+  kProgressRequest = 23,  // This and the following type exist since version 3.
   kProgressReply = 24,
 };
 
@@ -261,10 +261,10 @@ struct BootstrapReply {
   uint64_t request_id = 0;
   uint32_t pg_version = 0;
   uint64_t system_identifier = 0;
-  Lsn lsn;                           // The LSN at which the compute starts.
-  Lsn prev_record_start;             // Start of the record that ends at `lsn`.
-  pg::Checkpoint checkpoint;         // Holds the counters as of `lsn`. The compute sets `redo` and `time`.
-  Bytes control_file;                // 8192 bytes, a template
+  Lsn lsn;                        // The LSN at which the compute starts.
+  Lsn prev_record_start;          // Start of the record that ends at `lsn`.
+  pg::Checkpoint checkpoint;      // Holds the counters as of `lsn`. The compute sets `redo` and `time`.
+  Bytes control_file;             // 8192 bytes, a template
   std::vector<std::string> dirs;  // "base/1", …
   // PG_VERSION, relation maps and similar files. A version 1 client also gets the two-phase and auxiliary files here.
   std::vector<BootstrapFile> files;
@@ -278,7 +278,7 @@ struct BootstrapReply {
 struct BootstrapPiece {
   std::string path;
   uint32_t mode = 0600;
-  uint64_t offset = 0;     // Position of `content` in the file.
+  uint64_t offset = 0;  // Position of `content` in the file.
   uint64_t file_size = 0;
   Bytes content;
   friend bool operator==(const BootstrapPiece&, const BootstrapPiece&) = default;
@@ -324,7 +324,8 @@ Bytes encode(const ReplyPart& message);
 
 // Returns the bytes to send for an encoded reply: the reply itself if it fits in a frame, or else a sequence of
 // ReplyPart frames. Returns kInvalid if the reply is too long for the client's version or for the protocol.
-Result<Bytes> frames_of_reply(Bytes reply, uint64_t request_id, uint16_t client_version, size_t frame_max = kMaxFrameLength);
+Result<Bytes> frames_of_reply(Bytes reply, uint64_t request_id, uint16_t client_version,
+                              size_t frame_max = kMaxFrameLength);
 
 struct FrameHeader {
   uint8_t type = 0;           // A PageMessageType, or an unknown value.
@@ -335,12 +336,10 @@ Result<FrameHeader> decode_frame_header(std::span<const std::byte, kFrameHeaderS
 
 // A server decodes ClientMessages and a client decodes ServerMessages. Decoding returns kCorrupt for a message that is
 // malformed, unknown or meant for the other side, and kTooNew for a Hello of a later protocol version.
-using ClientMessage =
-    std::variant<Hello, ClusterName, RelInfoRequest, ListRelsRequest, GetPagesRequest, ListSlruRequest, BootstrapRequest,
-                 BootstrapFilesRequest, ProgressRequest>;
-using ServerMessage =
-    std::variant<HelloAck, ErrorReply, RelInfoReply, ListRelsReply, GetPagesReply, ListSlruReply, BootstrapReply,
-                                   BootstrapFilesReply, ReplyPart, ProgressReply>;
+using ClientMessage = std::variant<Hello, ClusterName, RelInfoRequest, ListRelsRequest, GetPagesRequest,
+                                   ListSlruRequest, BootstrapRequest, BootstrapFilesRequest, ProgressRequest>;
+using ServerMessage = std::variant<HelloAck, ErrorReply, RelInfoReply, ListRelsReply, GetPagesReply, ListSlruReply,
+                                   BootstrapReply, BootstrapFilesReply, ReplyPart, ProgressReply>;
 Result<ClientMessage> decode_client_message(uint8_t type, ByteView payload);
 Result<ServerMessage> decode_server_message(uint8_t type, ByteView payload);
 

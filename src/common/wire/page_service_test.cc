@@ -84,7 +84,8 @@ BootstrapFilesReply files_reply() {
 std::vector<ServerMessage> received(ByteView frames, ReplyAssembler& assembler) {
   std::vector<ServerMessage> messages;
   while (!frames.empty()) {
-    const auto header = decode_frame_header(std::span<const std::byte, kFrameHeaderSize>(frames.data(), kFrameHeaderSize));
+    const auto header =
+        decode_frame_header(std::span<const std::byte, kFrameHeaderSize>(frames.data(), kFrameHeaderSize));
     auto message = decode_server_message(header->type, frames.subspan(kFrameHeaderSize, header->payload_size));
     EXPECT_TRUE(message.has_value());
     auto whole = assembler.add(std::move(*message));
@@ -263,7 +264,9 @@ TEST(PageService, APrimarysHistoryTravelsAsInVersion4) {
   Hello hello{{}, 7, true, 4, {{3, Lsn(0x16B3740)}, {7, Lsn(0x16B5A50)}}};
   hello.timeline.tenant.bytes.fill(0x11);
   hello.timeline.timeline.bytes.fill(0x22);
-  const auto decode = [](const Bytes& frame) { return decode_client_message(header_of(frame).type, payload_of(frame)); };
+  const auto decode = [](const Bytes& frame) {
+    return decode_client_message(header_of(frame).type, payload_of(frame));
+  };
   EXPECT_EQ(as_text(encode(hello)), golden);
   EXPECT_EQ(std::get<Hello>(decode(encode(hello)).value()), hello);
   hello.term = 8;
@@ -292,9 +295,18 @@ TEST(PageService, TheDocumentedFrameIsWhatWeSend) {
       encode(GetPagesRequest{3, pg::RelTag{1663, 5, 16384, pg::Fork::kMain}, {Lsn(0x16B5A50), Lsn(0x16B3740)}, {7}});
   std::vector<uint8_t> bytes(frame.size());
   std::memcpy(bytes.data(), frame.data(), frame.size());
-  EXPECT_EQ(hex(bytes),
-            "2f000000" "0e" "0300000000000000" "01" "7f060000" "05000000" "00400000" "00" "505a6b0100000000"
-            "40376b0100000000" "01000000" "07000000");
+  EXPECT_EQ(hex(bytes), "2f000000"
+                        "0e"
+                        "0300000000000000"
+                        "01"
+                        "7f060000"
+                        "05000000"
+                        "00400000"
+                        "00"
+                        "505a6b0100000000"
+                        "40376b0100000000"
+                        "01000000"
+                        "07000000");
 }
 
 }  // namespace

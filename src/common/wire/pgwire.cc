@@ -71,8 +71,8 @@ Result<StartupPacket> parse_startup_packet(ByteView body) {
     case kCancelCode: packet.kind = StartupKind::kCancelRequest; return packet;
     default:
       if (code >> 16 != 3) {
-        return fail(ErrorCode::kInvalid, fmt::format("unsupported frontend protocol {}.{}: server supports 3.0", code >> 16,
-                                                     code & 0xFFFF));
+        return fail(ErrorCode::kInvalid,
+                    fmt::format("unsupported frontend protocol {}.{}: server supports 3.0", code >> 16, code & 0xFFFF));
       }
   }
   std::string_view remaining_text = as_text(in.read_remaining());
@@ -179,7 +179,8 @@ MessageWriter& MessageWriter::raw(ByteView bytes) {
   return *this;
 }
 MessageWriter& MessageWriter::end() {
-  store(buffer_.data() + message_start_ + 1, swap_if_little(static_cast<uint32_t>(buffer_.size() - message_start_ - 1)));
+  store(buffer_.data() + message_start_ + 1,
+        swap_if_little(static_cast<uint32_t>(buffer_.size() - message_start_ - 1)));
   return *this;
 }
 

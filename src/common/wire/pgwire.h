@@ -133,9 +133,9 @@ struct ReadWal {
   uint64_t term = 0;
   Lsn start, end;
 };
-using WalCommand = std::variant<IdentifySystem, Show, TimelineHistoryCommand, StartReplication, CreateReplicationSlot,
-                                ReadReplicationSlot, DropReplicationSlot, BaseBackup, NoCommand, StartWalPush,
-                                StartWalFeed, ReadWal>;
+using WalCommand =
+    std::variant<IdentifySystem, Show, TimelineHistoryCommand, StartReplication, CreateReplicationSlot,
+                 ReadReplicationSlot, DropReplicationSlot, BaseBackup, NoCommand, StartWalPush, StartWalFeed, ReadWal>;
 // Parses a replication command. Keywords are case-insensitive, and a trailing semicolon is allowed. Returns kInvalid
 // with a description for a syntax error.
 Result<WalCommand> parse_wal_command(std::string_view text);

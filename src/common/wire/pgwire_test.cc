@@ -61,8 +61,9 @@ TEST(PgWire, CommandsOfTheWalServiceAndOfStockTools) {
     EXPECT_TRUE(std::holds_alternative<NoCommand>(*parse_wal_command(sql))) << sql;
   }
   EXPECT_TRUE(std::holds_alternative<BaseBackup>(*parse_wal_command("BASE_BACKUP ( LABEL 'x',  PROGRESS)")));
-  for (const char* bad : {"START_REPLICATION", "START_REPLICATION 0/0 TIMELINE 0", "TIMELINE_HISTORY 0", "START_REPLICATION SLOT a LOGICAL 0/0", "READ_WAL 5 0/1",
-                          "START_WAL_FEED 0/28 x", "TIMELINE_HISTORY x"}) {
+  for (const char* bad :
+       {"START_REPLICATION", "START_REPLICATION 0/0 TIMELINE 0", "TIMELINE_HISTORY 0",
+        "START_REPLICATION SLOT a LOGICAL 0/0", "READ_WAL 5 0/1", "START_WAL_FEED 0/28 x", "TIMELINE_HISTORY x"}) {
     EXPECT_FALSE(parse_wal_command(bad).has_value()) << bad;
   }
 }

@@ -17,15 +17,20 @@ enum class PrimaryHistoryMatch {
   kConflicts,  // the pageserver holds WAL that is not part of the primary's log
 };
 
-// The pageserver holds WAL up to `pageserver_lsn`, with the history `pageserver_history`. `elected` is the end of the history with which the
-// primary was elected, and is not empty: its last entry is the primary's term and the position where that term starts.
-// A primary that was merely replaced does not conflict, because every later term contains its entry.
-inline PrimaryHistoryMatch compare_primary_history(std::span<const TermSwitch> pageserver_history, Lsn pageserver_lsn, std::span<const TermSwitch> elected) {
+// The pageserver holds WAL up to `pageserver_lsn`, with the history `pageserver_history`. `elected` is the end of the
+// history with which the primary was elected, and is not empty: its last entry is the primary's term and the position
+// where that term starts. A primary that was merely replaced does not conflict, because every later term contains its
+// entry.
+inline PrimaryHistoryMatch compare_primary_history(std::span<const TermSwitch> pageserver_history, Lsn pageserver_lsn,
+                                                   std::span<const TermSwitch> elected) {
   const TermSwitch& start = elected.back();
   // The primary is too old to compare, and is fenced anyway.
   if (!pageserver_history.empty() && pageserver_history.front().term > start.term) return PrimaryHistoryMatch::kNotYet;
-  if (pageserver_lsn > start.lsn) return std::ranges::count(pageserver_history, start) > 0 ? PrimaryHistoryMatch::kSame : PrimaryHistoryMatch::kConflicts;
-  const bool agrees = compare_histories(pageserver_history, pageserver_lsn, elected, start.lsn) == HistoryMatch::kAgrees;
+  if (pageserver_lsn > start.lsn)
+    return std::ranges::count(pageserver_history, start) > 0 ? PrimaryHistoryMatch::kSame
+                                                             : PrimaryHistoryMatch::kConflicts;
+  const bool agrees =
+      compare_histories(pageserver_history, pageserver_lsn, elected, start.lsn) == HistoryMatch::kAgrees;
   return agrees ? PrimaryHistoryMatch::kNotYet : PrimaryHistoryMatch::kConflicts;
 }
 

@@ -19,7 +19,9 @@ struct LinkEncoder {
   }
   std::string operator()(const LinkFailed&) const { return "failed\n"; }
   std::string operator()(const LinkRoleRequest& m) const { return fmt::format("ask {}\n", m.name); }
-  std::string operator()(const LinkVote& m) const { return fmt::format("{} {}\n", m.agrees ? "agree" : "busy", m.epoch); }
+  std::string operator()(const LinkVote& m) const {
+    return fmt::format("{} {}\n", m.agrees ? "agree" : "busy", m.epoch);
+  }
 };
 
 // Reads words leniently. The caller validates a line by encoding the parsed message again and comparing the two.
@@ -65,13 +67,16 @@ std::string roles_copy_head(std::string_view timeline) { return fmt::format("hel
 
 }  // namespace
 
-std::string hex_name(std::string_view name) { return hex({reinterpret_cast<const uint8_t*>(name.data()), name.size()}); }
+std::string hex_name(std::string_view name) {
+  return hex({reinterpret_cast<const uint8_t*>(name.data()), name.size()});
+}
 
 std::string encode_link_message(const LinkMessage& message) { return std::visit(LinkEncoder(), message); }
 
 Result<std::optional<LinkMessage>> take_link_message(std::string& received) {
   const size_t end = received.find('\n');
-  if (std::min(end, received.size()) >= kLinkLineBytes) return fail(ErrorCode::kCorrupt, "message between proxy and agent is too long");
+  if (std::min(end, received.size()) >= kLinkLineBytes)
+    return fail(ErrorCode::kCorrupt, "message between proxy and agent is too long");
   if (end == std::string::npos) return std::nullopt;
   std::optional<LinkMessage> message = parse_link_line(std::string_view(received).substr(0, end + 1));
   if (!message) return fail(ErrorCode::kCorrupt, "malformed message between proxy and agent");

@@ -47,7 +47,7 @@ struct LinkQuiesce {
 };
 struct LinkRole {  // The response to the oldest pending LinkRoleRequest.
   std::string name;
-  uint32_t oid = 0;  // 0 if no role with this name can log in with SCRAM.
+  uint32_t oid = 0;          // 0 if no role with this name can log in with SCRAM.
   uint64_t valid_until = 0;  // seconds since 1970
   std::string verifier = "-";
   bool is_superuser = false;  // Also true for a direct or indirect member of a superuser role.

@@ -20,8 +20,9 @@ std::string golden_text(const std::string& name) {
 const LinkRole kAnn{"616e6e", 16384, 1'800'000'000, "SCRAM-SHA-256$4096:c2FsdA==$a:b"};
 
 TEST(ProxyLink, TheGoldenLinesAreReadHoweverTheyAreCut) {
-  const std::vector<LinkMessage> messages{LinkOpen{55432, "de20"}, LinkRoleRequest{hex_name("ann")}, kAnn, LinkFailed{},
-                                          LinkQuiesce{7}, LinkVote{7, true}, LinkVote{7, false}};
+  const std::vector<LinkMessage> messages{
+      LinkOpen{55432, "de20"}, LinkRoleRequest{hex_name("ann")}, kAnn, LinkFailed{}, LinkQuiesce{7}, LinkVote{7, true},
+      LinkVote{7, false}};
   std::string written, read, received;
   for (const LinkMessage& message : messages) written += encode_link_message(message);
   EXPECT_EQ(written, golden_text("proxy_link_v1.txt"));
@@ -44,7 +45,8 @@ TEST(ProxyLink, ACopyOfRolesMustBeCompleteAndOfTheSameTimeline) {
   EXPECT_EQ(find_in_roles_copy(copy, "de20", kAnn.name).value().verifier, kAnn.verifier);
   EXPECT_EQ(find_in_roles_copy(copy, "de20", hex_name("an")).value().oid, 0u);
   EXPECT_FALSE(find_in_roles_copy(copy, "de2", kAnn.name));
-  for (size_t size = 0; size < copy.size(); ++size) EXPECT_FALSE(find_in_roles_copy(copy.substr(0, size), "de20", kAnn.name));
+  for (size_t size = 0; size < copy.size(); ++size)
+    EXPECT_FALSE(find_in_roles_copy(copy.substr(0, size), "de20", kAnn.name));
 }
 
 TEST(ProxyLink, ASuperuserIsMarkedOnTheLinkAndInTheCopy) {

@@ -12,7 +12,15 @@
 namespace helium::wire {
 namespace {
 
-enum class SuspendBug { kNone, kOldVoteCounts, kAgreesWhileBusy, kWaitingClientOpens, kEndOfLinkOpens, kOpensToNewcomer, kSilenceAgrees };
+enum class SuspendBug {
+  kNone,
+  kOldVoteCounts,
+  kAgreesWhileBusy,
+  kWaitingClientOpens,
+  kEndOfLinkOpens,
+  kOpensToNewcomer,
+  kSilenceAgrees
+};
 
 class SuspendModel {
  public:
@@ -24,12 +32,18 @@ class SuspendModel {
       const int number = static_cast<int>(random_() % proxies_.size());
       Proxy& proxy = proxies_[number];
       const auto dice = random_() % 100;
-      if (dice < 20) client_sends(proxy);
-      else if (dice < 35) proxy.unanswered = false;
-      else if (dice < 60) proxy_reads(proxy);
-      else if (dice < 62) replace(number);
-      else if (dice < 80 && !stopped_) agent_reads(number);
-      else if (step > 20 && !stopped_) agent_acts();
+      if (dice < 20)
+        client_sends(proxy);
+      else if (dice < 35)
+        proxy.unanswered = false;
+      else if (dice < 60)
+        proxy_reads(proxy);
+      else if (dice < 62)
+        replace(number);
+      else if (dice < 80 && !stopped_)
+        agent_reads(number);
+      else if (step > 20 && !stopped_)
+        agent_acts();
       for (const Proxy& each : proxies_) {
         if (stopped_ && each.unanswered) return false;
       }
@@ -135,7 +149,8 @@ TEST(Quiesce, LeavesNoClientWaitingOrWithAnUnknownOutcome) {
 
 TEST(Quiesce, TheModelFindsEachPlantedBug) {
   using enum SuspendBug;
-  for (const SuspendBug bug : {kOldVoteCounts, kAgreesWhileBusy, kWaitingClientOpens, kEndOfLinkOpens, kOpensToNewcomer, kSilenceAgrees}) {
+  for (const SuspendBug bug :
+       {kOldVoteCounts, kAgreesWhileBusy, kWaitingClientOpens, kEndOfLinkOpens, kOpensToNewcomer, kSilenceAgrees}) {
     uint32_t seed = 1;
     while (seed < kSuspendSchedules && SuspendModel(seed, bug).run()) ++seed;
     EXPECT_LT(seed, kSuspendSchedules) << "bug " << static_cast<int>(bug);

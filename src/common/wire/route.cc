@@ -44,21 +44,26 @@ Result<IpRange> parse_ip_range(std::string_view text) {
       return IpRange{*first, *last};
     }
   }
-  return fail(ErrorCode::kInvalid, fmt::format("'{}' is not an IP address, network (10.0.0.0/8) or range (10.0.0.1-10.0.0.9)", text));
+  return fail(ErrorCode::kInvalid,
+              fmt::format("'{}' is not an IP address, network (10.0.0.0/8) or range (10.0.0.1-10.0.0.9)", text));
 }
 
 bool Route::allows(const IpAddress& address) const {
   return allowed_ips.empty() || std::ranges::any_of(allowed_ips, [&](const std::string& text) {
-    const Result<IpRange> range = parse_ip_range(text);
-    return range && range->first <= address && address <= range->last;
-  });
+           const Result<IpRange> range = parse_ip_range(text);
+           return range && range->first <= address && address <= range->last;
+         });
 }
 
 std::string encode_route(const Route& route) {
-  nlohmann::json out{{"folder", route.dir},         {"project", route.project},
-                     {"branch", route.branch},         {"timeline", route.timeline},
-                     {"roles_from", route.roles_from}, {"allowed_ips", route.allowed_ips},
-                     {"disabled", route.disabled},     {"gated", route.gated}};
+  nlohmann::json out{{"folder", route.dir},
+                     {"project", route.project},
+                     {"branch", route.branch},
+                     {"timeline", route.timeline},
+                     {"roles_from", route.roles_from},
+                     {"allowed_ips", route.allowed_ips},
+                     {"disabled", route.disabled},
+                     {"gated", route.gated}};
   if (route.pg_version != 0) out["pg_version"] = route.pg_version;
   if (!route.pending_roles.empty()) out["pending_roles"] = route.pending_roles;
   if (!route.pending_databases.empty()) out["pending_databases"] = route.pending_databases;

@@ -51,7 +51,8 @@ TermHistory cut_history(std::span<const TermSwitch> history, Lsn flush_lsn) {
   return cut;
 }
 
-std::optional<Lsn> fork_point(std::span<const TermSwitch> local, Lsn local_flush_lsn, std::span<const TermSwitch> remote) {
+std::optional<Lsn> fork_point(std::span<const TermSwitch> local, Lsn local_flush_lsn,
+                              std::span<const TermSwitch> remote) {
   // Skip the entries of one history that the other has pruned.
   size_t local_next = local.size(), remote_next = remote.size();
   if (!local.empty() && !remote.empty()) {
@@ -78,8 +79,8 @@ bool histories_agree(std::span<const TermSwitch> a, std::span<const TermSwitch> 
   return fork_point(a, upto, b) == upto;
 }
 
-HistoryMatch compare_histories(std::span<const TermSwitch> reader_history, Lsn reader_lsn, std::span<const TermSwitch> remote,
-                       Lsn remote_commit_lsn) {
+HistoryMatch compare_histories(std::span<const TermSwitch> reader_history, Lsn reader_lsn,
+                               std::span<const TermSwitch> remote, Lsn remote_commit_lsn) {
   // The first byte at which the histories have different terms.
   const std::optional<Lsn> fork_lsn = fork_point(reader_history, reader_lsn, remote);
   if (fork_lsn == reader_lsn) return HistoryMatch::kAgrees;
@@ -87,7 +88,8 @@ HistoryMatch compare_histories(std::span<const TermSwitch> reader_history, Lsn r
   if (remote.empty()) return HistoryMatch::kLags;
   if (!reader_history.empty() && remote.back().term < reader_history.front().term) {
     // All of their terms are older than our first one, so their committed WAL must end where that one begins.
-    return std::min(reader_lsn, remote_commit_lsn) <= reader_history.front().lsn ? HistoryMatch::kLags : HistoryMatch::kDisagrees;
+    return std::min(reader_lsn, remote_commit_lsn) <= reader_history.front().lsn ? HistoryMatch::kLags
+                                                                                 : HistoryMatch::kDisagrees;
   }
   return reader_lsn <= remote.front().lsn ? HistoryMatch::kAgrees : HistoryMatch::kPruned;
 }

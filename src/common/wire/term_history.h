@@ -46,20 +46,20 @@ bool passes_through(std::span<const TermSwitch> history, Lsn lsn, uint64_t witne
 // the WAL that all logs share.
 TermHistory cut_history(std::span<const TermSwitch> history, Lsn flush_lsn);
 
-// Returns the LSN, at most `local_flush_lsn`, up to which my log is a prefix of the log that `remote` describes. Returns
-// nullopt if that cannot be proven, because one history has pruned the entries with which the other ends.
-std::optional<Lsn> fork_point(std::span<const TermSwitch> local, Lsn local_flush_lsn, std::span<const TermSwitch> remote);
+// Returns the LSN, at most `local_flush_lsn`, up to which my log is a prefix of the log that `remote` describes.
+// Returns nullopt if that cannot be proven, because one history has pruned the entries with which the other ends.
+std::optional<Lsn> fork_point(std::span<const TermSwitch> local, Lsn local_flush_lsn,
+                              std::span<const TermSwitch> remote);
 
 // Returns whether both histories provably describe the same log before `upto`. If so, a reader that holds WAL up to
 // there may continue from the other log.
 bool histories_agree(std::span<const TermSwitch> a, std::span<const TermSwitch> b, Lsn upto);
 
 // The result of compare_histories(), which decides whether a reader can follow a safekeeper. The reader holds WAL up to
-// `reader_lsn` with the history `reader_history`, and the safekeeper reports the history `remote`. A reader holds only committed WAL,
-// and pruned entries are final. If the histories have no common entry, all WAL before the first entry of `remote` is
-// therefore shared.
-// The safekeeper's log is committed up to `remote_commit_lsn`. Histories that differ only at or after that position do
-// not conflict, because uncommitted WAL may still be replaced.
+// `reader_lsn` with the history `reader_history`, and the safekeeper reports the history `remote`. A reader holds only
+// committed WAL, and pruned entries are final. If the histories have no common entry, all WAL before the first entry of
+// `remote` is therefore shared. The safekeeper's log is committed up to `remote_commit_lsn`. Histories that differ only
+// at or after that position do not conflict, because uncommitted WAL may still be replaced.
 enum class HistoryMatch {
   kAgrees,     // The reader may ingest the safekeeper's WAL after `reader_lsn`.
   kLags,       // The histories differ only where the safekeeper has committed nothing, so they may still converge.
@@ -67,8 +67,8 @@ enum class HistoryMatch {
   // The reader has WAL after the start of `remote` in terms that `remote` has pruned, so one of them is wrong.
   kPruned,
 };
-HistoryMatch compare_histories(std::span<const TermSwitch> reader_history, Lsn reader_lsn, std::span<const TermSwitch> remote,
-                       Lsn remote_commit_lsn);
+HistoryMatch compare_histories(std::span<const TermSwitch> reader_history, Lsn reader_lsn,
+                               std::span<const TermSwitch> remote, Lsn remote_commit_lsn);
 
 // Returns text like "1@0/16B3740 2@0/16B5A50".
 std::string to_string(std::span<const TermSwitch> history);

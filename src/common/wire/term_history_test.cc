@@ -107,7 +107,9 @@ TEST(TermHistory, PruningChangesNoProvableForkPoint) {
         for (uint64_t flush = 100; flush <= 500; flush += 25) {
           // Only final entries are pruned, so skip the cases in which a history would begin after the fork.
           const Lsn fork = *fork_point(kFullHistory, Lsn(flush), other);
-          if (remote.front().lsn > *fork_point(kFullHistory, Lsn(500), other) || local.front().lsn > *fork_point(kFullHistory, Lsn(500), other)) continue;
+          if (remote.front().lsn > *fork_point(kFullHistory, Lsn(500), other) ||
+              local.front().lsn > *fork_point(kFullHistory, Lsn(500), other))
+            continue;
           const auto found = fork_point(local, Lsn(flush), remote);
           if (!found) continue;
           ++proven;
@@ -128,7 +130,8 @@ TEST(TermHistory, AnUnprovableForkPointIsUnknown) {
   EXPECT_FALSE(histories_agree(TermHistory{{1, Lsn(100)}, {2, Lsn(200)}}, from_term(4), Lsn(250)));
 
   const TermHistory early{{1, Lsn(100)}, {2, Lsn(200)}};
-  EXPECT_EQ(compare_histories(early, Lsn(250), from_term(4), Lsn(500)), HistoryMatch::kAgrees) << "a reader that was set back to an earlier state";
+  EXPECT_EQ(compare_histories(early, Lsn(250), from_term(4), Lsn(500)), HistoryMatch::kAgrees)
+      << "a reader that was set back to an earlier state";
   EXPECT_EQ(compare_histories(early, Lsn(350), from_term(4), Lsn(500)), HistoryMatch::kPruned);
   EXPECT_EQ(compare_histories(early, Lsn(250), from_term(2), Lsn(500)), HistoryMatch::kAgrees);
   EXPECT_EQ(compare_histories(from_term(4), Lsn(350), early, Lsn(300)), HistoryMatch::kLags);
@@ -145,19 +148,25 @@ TEST(TermHistory, AHistoryThatIsCutKeepsItsFirstEntry) {
 TEST(PrimaryHistory, APageserverConflictsIfItHoldsWalOutsideThePrimarysLog) {
   using wire::PrimaryHistoryMatch;
   const TermHistory elected{{1, Lsn(100)}, {2, Lsn(200)}, {5, Lsn(300)}};
-  const auto fit = [&](const TermHistory& reader_history, uint64_t reader_lsn) { return wire::compare_primary_history(reader_history, Lsn(reader_lsn), elected); };
+  const auto fit = [&](const TermHistory& reader_history, uint64_t reader_lsn) {
+    return wire::compare_primary_history(reader_history, Lsn(reader_lsn), elected);
+  };
   EXPECT_EQ(fit({}, 100), PrimaryHistoryMatch::kNotYet);
   EXPECT_EQ(fit({{1, Lsn(100)}}, 150), PrimaryHistoryMatch::kNotYet);
-  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {3, Lsn(300)}}, 300), PrimaryHistoryMatch::kNotYet) << "term 3 committed nothing";
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {3, Lsn(300)}}, 300), PrimaryHistoryMatch::kNotYet)
+      << "term 3 committed nothing";
   EXPECT_EQ(fit(elected, 300), PrimaryHistoryMatch::kNotYet);
   EXPECT_EQ(fit(elected, 301), PrimaryHistoryMatch::kSame);
-  EXPECT_EQ(fit({{5, Lsn(300)}, {6, Lsn(400)}}, 500), PrimaryHistoryMatch::kSame) << "it was replaced, which the fence handles";
+  EXPECT_EQ(fit({{5, Lsn(300)}, {6, Lsn(400)}}, 500), PrimaryHistoryMatch::kSame)
+      << "it was replaced, which the fence handles";
   EXPECT_EQ(fit({{6, Lsn(400)}}, 500), PrimaryHistoryMatch::kNotYet) << "likewise";
 
   EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}}, 301), PrimaryHistoryMatch::kConflicts) << "an earlier term went on";
   EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {6, Lsn(300)}}, 400), PrimaryHistoryMatch::kConflicts);
-  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {5, Lsn(350)}}, 400), PrimaryHistoryMatch::kConflicts) << "a term was used twice";
-  EXPECT_EQ(fit({{1, Lsn(100)}, {3, Lsn(200)}}, 300), PrimaryHistoryMatch::kConflicts) << "other WAL of the same length";
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {5, Lsn(350)}}, 400), PrimaryHistoryMatch::kConflicts)
+      << "a term was used twice";
+  EXPECT_EQ(fit({{1, Lsn(100)}, {3, Lsn(200)}}, 300), PrimaryHistoryMatch::kConflicts)
+      << "other WAL of the same length";
 }
 
 TEST(Quorum, QuorumLsnIsTheHighestThatAQuorumHasReached) {

@@ -26,7 +26,8 @@ struct TermRange {
   bool contains(uint64_t term) const { return begin <= term && term < end; }
   Status check(uint64_t term) const {
     if (contains(term)) return {};
-    return fail(ErrorCode::kInvalid, "term " + std::to_string(term) + " is outside the range of terms that the token allows");
+    return fail(ErrorCode::kInvalid,
+                "term " + std::to_string(term) + " is outside the range of terms that the token allows");
   }
   friend bool operator==(const TermRange&, const TermRange&) = default;
 };
@@ -36,7 +37,8 @@ struct TermRange {
 inline Status check_owned(const TermRange& owned, const ProposerMessage& message) {
   if (const auto* append = std::get_if<Append>(&message); append && !planted(Bug::kAppendInUnownedTerm))
     return owned.check(append->term);
-  if (const auto* won = std::get_if<Elected>(&message); won && !planted(Bug::kElectedInUnownedTerm)) return owned.check(won->term);
+  if (const auto* won = std::get_if<Elected>(&message); won && !planted(Bug::kElectedInUnownedTerm))
+    return owned.check(won->term);
   const auto* vote = std::get_if<VoteRequest>(&message);
   return vote && vote->term != kProbeTerm && !planted(Bug::kVoteInUnownedTerm) ? owned.check(vote->term) : Status();
 }

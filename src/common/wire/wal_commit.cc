@@ -145,11 +145,14 @@ Result<Greeting> decode_greeting(ByteReader& in) {
   Greeting m;
   m.version = in.u32();
   if (!in.failed() && m.version > kWalCommitVersion) {
-    return fail(ErrorCode::kTooNew, fmt::format("the compute uses WAL protocol version {}, but the safekeeper supports only version {}", m.version, kWalCommitVersion));
+    return fail(ErrorCode::kTooNew,
+                fmt::format("the compute uses WAL protocol version {}, but the safekeeper supports only version {}",
+                            m.version, kWalCommitVersion));
   }
   if (!in.failed() && m.version < kWalCommitVersion) {
-    return fail(ErrorCode::kInvalid, fmt::format("the compute uses WAL protocol version {}, but the safekeeper supports only version {}",
-                                                 m.version, kWalCommitVersion),
+    return fail(ErrorCode::kInvalid,
+                fmt::format("the compute uses WAL protocol version {}, but the safekeeper supports only version {}",
+                            m.version, kWalCommitVersion),
                 "Restart the endpoint with the safekeeper's release.");
   }
   m.generation = in.u32();

@@ -14,9 +14,9 @@
 //   'V'  VoteReply      acceptor  u32 generation, u64 term, u8 granted, u64 flush_lsn, u64 commit_lsn,
 //                                 u32 n, n x {u64 term, u64 lsn}
 //   'e'  Elected        proposer  u32 generation, u64 term, proposer 16, u32 n, n x {u64 term, u64 lsn}
-//   'a'  Append         proposer  u32 generation, u64 term, u8 reply_requested, u64 start_lsn, u64 commit_lsn, WAL bytes
-//   'A'  AppendReply    acceptor  u32 generation, u64 term, u64 log_term, u64 flush_lsn, u64 commit_lsn, u8 filling
-//   'R'  Refusal        acceptor  u32 generation, u64 term, u16 code (ErrorCode), u32 size, text, membership
+//   'a'  Append         proposer  u32 generation, u64 term, u8 reply_requested, u64 start_lsn, u64 commit_lsn, WAL
+//   bytes 'A'  AppendReply    acceptor  u32 generation, u64 term, u64 log_term, u64 flush_lsn, u64 commit_lsn, u8
+//   filling 'R'  Refusal        acceptor  u32 generation, u64 term, u16 code (ErrorCode), u32 size, text, membership
 //   'm'  MembershipUpdate proposer  membership
 //   'M'  MembershipUpdateReply acceptor  u64 term, u8 filling, membership
 //
@@ -43,7 +43,7 @@ namespace helium::wire {
 inline constexpr uint32_t kWalCommitVersion = 2;
 inline constexpr size_t kAppendHeaderSize = 1 + 4 + 8 + 1 + 8 + 8;
 static_assert(kAppendHeaderSize == 30, "on the wire since protocol version 1");
-inline constexpr size_t kMaxAppendBytes = 1024 * 1024;   // WAL bytes in one Append
+inline constexpr size_t kMaxAppendBytes = 1024 * 1024;  // WAL bytes in one Append
 inline constexpr size_t kMaxHistoryEntries = 1'000'000;
 
 struct Greeting {

@@ -12,7 +12,8 @@ namespace {
 const ProposerId kProposer{{1, 2, 3}};
 const TenantTimelineId kTimeline{TenantId{{4, 5}}, TimelineId{{6, 7}}};
 
-const Membership kJoint{7, {{1, "a", 5454, 7676}, {2, "b", 5455, 7677}}, {{1, "a", 5454, 7676}, {4, "d", 5457, 7679}}, {}};
+const Membership kJoint{
+    7, {{1, "a", 5454, 7676}, {2, "b", 5455, 7677}}, {{1, "a", 5454, 7676}, {4, "d", 5457, 7679}}, {}};
 
 bool equal(const ProposerMessage& a, const ProposerMessage& b) { return encode(a) == encode(b); }
 
@@ -28,8 +29,7 @@ std::vector<ProposerMessage> proposer_messages() {
 std::vector<AcceptorMessage> acceptor_messages() {
   return {GreetingReply{2, 7, 2, 8, 15, 42, Lsn(0x80), false, kJoint},
           VoteReply{7, 9, true, Lsn(0x200), Lsn(0x180), {{3, Lsn(0x100)}}},
-          AppendReply{7, 9, 9, Lsn(0x210), Lsn(0x200), true},
-          Refusal{7, 9, ErrorCode::kNoSpace, "disk full", kJoint},
+          AppendReply{7, 9, 9, Lsn(0x210), Lsn(0x200), true}, Refusal{7, 9, ErrorCode::kNoSpace, "disk full", kJoint},
           MembershipUpdateReply{9, true, kJoint}};
 }
 
@@ -67,8 +67,10 @@ TEST(WalCommitCodec, InvalidEncodingsAreRefused) {
   EXPECT_FALSE(decode_acceptor_message(encode(AcceptorMessage(VoteReply{7, 9, true, Lsn(8), Lsn(8), {{1, Lsn(16)}}})))
                    .has_value());
   EXPECT_FALSE(decode_proposer_message(encode(ProposerMessage(Append{7, 9, true, Lsn::max(), Lsn(), {}}))).has_value());
-  EXPECT_TRUE(decode_proposer_message(encode(ProposerMessage(VoteRequest{7, uint64_t{1} << 62, kProposer}))).has_value());
-  EXPECT_FALSE(decode_proposer_message(encode(ProposerMessage(VoteRequest{7, (uint64_t{1} << 62) + 1, kProposer}))).has_value())
+  EXPECT_TRUE(
+      decode_proposer_message(encode(ProposerMessage(VoteRequest{7, uint64_t{1} << 62, kProposer}))).has_value());
+  EXPECT_FALSE(
+      decode_proposer_message(encode(ProposerMessage(VoteRequest{7, (uint64_t{1} << 62) + 1, kProposer}))).has_value())
       << "no term is above it";
   const auto later = decode_proposer_message(encode(ProposerMessage(Greeting{3, 7, kProposer, kTimeline, 15, 42})));
   EXPECT_EQ(later.error().code, ErrorCode::kTooNew);

@@ -107,7 +107,8 @@ void Compute::request_stop(StopMode mode) {
 }
 
 void Compute::set_pageservers(std::vector<HostPort> pageservers) {
-  log::info("received new pageserver addresses", {{"first", to_string(pageservers.front())}, {"last", to_string(pageservers.back())}});
+  log::info("received new pageserver addresses",
+            {{"first", to_string(pageservers.front())}, {"last", to_string(pageservers.back())}});
   const MutexLock lock(mutex_);
   pageservers_ = std::move(pageservers);
   if (run_) run_->set_pageservers(pageservers_);
@@ -156,7 +157,8 @@ bool Compute::wait_for_event(milliseconds timeout) {
     if (signal.ssi_signo == SIGINT || signal.ssi_signo == SIGQUIT) request_stop(StopMode::kImmediate);
   }
   uint64_t wakeups = 0;
-  if (::read(wakeup_fd_.get(), &wakeups, sizeof(wakeups)) < 0 && errno != EAGAIN) log::error("could not read the wakeup eventfd");
+  if (::read(wakeup_fd_.get(), &wakeups, sizeof(wakeups)) < 0 && errno != EAGAIN)
+    log::error("could not read the wakeup eventfd");
   return true;
 }
 
@@ -167,7 +169,9 @@ void Compute::watch_storage() {
   storage_checked_at_ = now;
   for (const StorageWatch::Event& event : storage_watch_.observe(now, current_run()->waits())) {
     log::info(event.has_ended ? "storage is available again" : "waiting for storage",
-              {{"for", event.wait.what}, {"whom", event.wait.details}, {"ms", static_cast<uint64_t>(event.duration.count())}});
+              {{"for", event.wait.what},
+               {"whom", event.wait.details},
+               {"ms", static_cast<uint64_t>(event.duration.count())}});
   }
   current_run()->run_periodic_checks(now);
 }
@@ -250,7 +254,9 @@ bool Compute::retry_start_for_saved_settings() {
     return false;
   }
   const std::shared_ptr<ComputeRun> last_run = current_run();
-  if (!exited_before_ready_ || failed_without_auto_conf_ || last_run->fenced() || last_run->needs_restart() || stop_.load() != StopMode::kNone) return false;
+  if (!exited_before_ready_ || failed_without_auto_conf_ || last_run->fenced() || last_run->needs_restart() ||
+      stop_.load() != StopMode::kNone)
+    return false;
   if (last_run->saved_settings().settings.empty()) return false;
   if (++failed_starts_ < kFailuresBeforeDisablingSettings) {
     if (was_ready_) return false;  // The caller retries anyway, after the backoff.
@@ -273,7 +279,8 @@ bool Compute::retry_start_for_saved_settings() {
 void Compute::reenable_saved_settings() {
   auto_conf_disabled_ = false;
   failed_without_auto_conf_ = true;
-  if (Status restored = restore_saved_settings("."); !restored) log::error("could not restore the ALTER SYSTEM settings", {{"error", restored.error()}});
+  if (Status restored = restore_saved_settings("."); !restored)
+    log::error("could not restore the ALTER SYSTEM settings", {{"error", restored.error()}});
   const MutexLock lock(mutex_);
   state_.notices.clear();
 }
@@ -338,8 +345,12 @@ Compute::Outcome Compute::run_once() {
 }
 
 PostgresCommand Compute::base_command() const {
-  return {.program = options_.spec.pg_bin_dir + "/postgres", .arguments = {}, .environment = {}, .inherited_fds = {},
-          .library_fd = options_.library.get(), .log_fd = options_.log.get()};
+  return {.program = options_.spec.pg_bin_dir + "/postgres",
+          .arguments = {},
+          .environment = {},
+          .inherited_fds = {},
+          .library_fd = options_.library.get(),
+          .log_fd = options_.log.get()};
 }
 
 // Waits for prepare() to finish. Returns the outcome of the run for the case that postgres is not spawned.
@@ -359,7 +370,8 @@ Compute::Outcome Compute::wait_prepared(std::thread& preparing, const Status& pr
     log::info("fenced while starting", {{"error", prepared.error()}});
     return Outcome::kFenced;
   }
-  const bool history_expired = options_.spec.mode == EndpointMode::kStatic && prepared.error().code == ErrorCode::kLsnTooOld;
+  const bool history_expired =
+      options_.spec.mode == EndpointMode::kStatic && prepared.error().code == ErrorCode::kLsnTooOld;
   if (was_ready_ && !history_expired) {
     log::error("could not restart PostgreSQL", {{"error", prepared.error()}});
     return Outcome::kCrashed;
@@ -396,8 +408,10 @@ void Compute::check_readiness() {
   failed_without_auto_conf_ = false;
   const bool started_without_auto_conf = std::exchange(auto_conf_disabled_, false);
   if (started_without_auto_conf) {
-    if (Status renamed = reject_saved_settings("."); !renamed) log::error("could not rename the file with the rejected ALTER "
-                                                                "SYSTEM settings", {{"error", renamed.error()}});
+    if (Status renamed = reject_saved_settings("."); !renamed)
+      log::error("could not rename the file with the rejected ALTER "
+                 "SYSTEM settings",
+                 {{"error", renamed.error()}});
   }
   const std::vector<std::string> skipped_settings = current_run()->saved_settings().dropped;
   const double start_ms = milliseconds_since(run_started_);
@@ -409,7 +423,8 @@ void Compute::check_readiness() {
     if (!started_without_auto_conf) state_.notices = skipped_settings;
   }
   notify_ready();
-  for (const std::string& notice : state().notices) log::warn("PostgreSQL started without some ALTER SYSTEM settings", {{"why", notice}});
+  for (const std::string& notice : state().notices)
+    log::warn("PostgreSQL started without some ALTER SYSTEM settings", {{"why", notice}});
   log::info("PostgreSQL accepts connections", {{"port", options_.spec.pg_address.port},
                                                {"pid", state().postgres_pid},
                                                {"term", current_run()->role().term()},
@@ -472,7 +487,8 @@ Compute::Outcome Compute::supervise(pid_t pid) {
       if (current->needs_restart() && current->primary() == nullptr) return Outcome::kCrashed;
       const std::string tail = last_lines("postgres.log", kLogLinesShown);
       std::string error = state().error;
-      if (error.empty()) error = fmt::format("PostgreSQL exited ({}); last lines of its log:\n{}", describe_exit(*status), tail);
+      if (error.empty())
+        error = fmt::format("PostgreSQL exited ({}); last lines of its log:\n{}", describe_exit(*status), tail);
       set_error(error);
       exited_before_ready_ = !was_ready;
       if (!was_ready_) return Outcome::kFailed;

@@ -67,11 +67,11 @@ class Compute {
     ComputeStatus status = ComputeStatus::kStarting;
     pid_t postgres_pid = 0;
     uint64_t restarts = 0;
-    double start_milliseconds = 0;  // Time that the current run took until PostgreSQL accepted connections.
-    std::string error;              // Why the last run ended or failed to start.
+    double start_milliseconds = 0;     // Time that the current run took until PostgreSQL accepted connections.
+    std::string error;                 // Why the last run ended or failed to start.
     std::vector<std::string> notices;  // Warnings for the user about a successful start, one line each.
     std::chrono::steady_clock::time_point stop_progress_at;  // when a stop last made progress
-    std::string unclean_stop;  // why the stop was not clean; empty if it was
+    std::string unclean_stop;                                // why the stop was not clean; empty if it was
   };
   State state() const;
   // Returns true if any run has won a majority of votes. From that moment, another compute may learn of this one's WAL.
@@ -124,11 +124,11 @@ class Compute {
   std::optional<FastStop> fast_stop_;
   std::string stall_reason_;  // Why the agent turned a fast stop into an immediate one.
   bool ready_ = false;
-  bool was_ready_ = false;  // PostgreSQL accepted connections in this or an earlier run.
-  bool exited_before_ready_ = false;    // In this run, PostgreSQL exited by itself before it was ready.
+  bool was_ready_ = false;            // PostgreSQL accepted connections in this or an earlier run.
+  bool exited_before_ready_ = false;  // In this run, PostgreSQL exited by itself before it was ready.
   // The next three fields track failed starts with the ALTER SYSTEM settings since PostgreSQL was last ready.
-  int failed_starts_ = 0;        // Number of failed starts with these settings.
-  bool auto_conf_disabled_ = false;  // The current attempt runs without these settings.
+  int failed_starts_ = 0;                  // Number of failed starts with these settings.
+  bool auto_conf_disabled_ = false;        // The current attempt runs without these settings.
   bool failed_without_auto_conf_ = false;  // PostgreSQL also failed to start without these settings.
   RestartState restart_state_;  // State from the previous run, since the safekeeper membership can change at any time.
   StorageWatch storage_watch_;

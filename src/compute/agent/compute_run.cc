@@ -34,8 +34,8 @@ ComputeRun::~ComputeRun() { end(); }
 void ComputeRun::on_fenced(uint64_t newer_term) {
   if (fenced_.exchange(true)) return;
   kill_postgres();
-  log::info("fenced: another compute took this timeline over", {{"timeline", spec_.timeline.timeline},
-                                                                {"term", role_->term()}, {"newer_term", newer_term}});
+  log::info("fenced: another compute took this timeline over",
+            {{"timeline", spec_.timeline.timeline}, {"term", role_->term()}, {"newer_term", newer_term}});
   wake_();
 }
 
@@ -48,7 +48,8 @@ void ComputeRun::on_restart_needed() {
 // Stops PostgreSQL, because every further commit would go into a history that the pageserver rejects. The next start
 // fails with the same error.
 void ComputeRun::on_history_conflict(const Error& error) {
-  if (prepared_) log::error("stopping PostgreSQL because the pageserver has a conflicting WAL history", {{"error", error}});
+  if (prepared_)
+    log::error("stopping PostgreSQL because the pageserver has a conflicting WAL history", {{"error", error}});
   on_restart_needed();
 }
 
@@ -68,7 +69,8 @@ Status ComputeRun::prepare() {
   phases_.elected_ms = elapsed_ms();
 
   bootstrapping_ = true;
-  HELIUM_TRY(read_services_.connect(*role_, [this] { on_fenced(0); }, [this](const Error& error) { on_history_conflict(error); }));
+  HELIUM_TRY(read_services_.connect(
+      *role_, [this] { on_fenced(0); }, [this](const Error& error) { on_history_conflict(error); }));
   HELIUM_ASSIGN(const wire::BootstrapReply bootstrap, role_->bootstrap(read_services_.client()));
   bootstrapping_ = false;
   phases_.bootstrapped_ms = elapsed_ms();
@@ -119,7 +121,8 @@ void ComputeRun::end() {
   primary_lock_.release();
   role_->stop();
   read_services_.stop();
-  if (const std::optional<vfs::CacheSeal> seal = role_->seal()) has_saved_cache_ = warm_start_.save(*seal, read_services_.cache());
+  if (const std::optional<vfs::CacheSeal> seal = role_->seal())
+    has_saved_cache_ = warm_start_.save(*seal, read_services_.cache());
 }
 
 }  // namespace helium::agent

@@ -64,7 +64,9 @@ class ComputeRun {
   bool interception_proven() const { return read_services_.cache().is_interception_verified(); }
   const SavedSettings& saved_settings() const { return files_.saved_settings(); }
   const std::string& why_cold() const { return warm_start_.why_cold(); }
-  void prewarm() { warm_start_.prewarm(files_.requirements(), read_services_.cache()); }  // Call it once, from the main thread.
+  void prewarm() {
+    warm_start_.prewarm(files_.requirements(), read_services_.cache());
+  }  // Call it once, from the main thread.
   // When each phase of prepare() finished, in milliseconds since prepare() began. Used for the log.
   struct Phases {
     double elected_ms = 0;       // The timeline was claimed.
@@ -74,7 +76,9 @@ class ComputeRun {
   const Phases& phases() const { return phases_; }
 
   bool fenced() const { return fenced_.load(); }
-  bool needs_restart() const { return needs_restart_.load(); }  // True if PostgreSQL was killed and a new run must start.
+  bool needs_restart() const {
+    return needs_restart_.load();
+  }  // True if PostgreSQL was killed and a new run must start.
   // Returns the storage responses that the compute is currently waiting for.
   std::vector<StorageWait> waits() const;
   // After prepare(): a number that grows whenever storage commits WAL or returns a page.
@@ -82,7 +86,8 @@ class ComputeRun {
   // Returns the state to pass to the next run.
   RestartState restart_state() const { return primary() != nullptr ? primary()->restart_state() : RestartState(); }
 
-  // The main thread calls run_periodic_checks() about once a second, and on_stopped() after PostgreSQL has exited on request.
+  // The main thread calls run_periodic_checks() about once a second, and on_stopped() after PostgreSQL has exited on
+  // request.
   void run_periodic_checks(std::chrono::steady_clock::time_point now);
   void on_stopped();
   // Kills PostgreSQL. None of its processes can do useful work afterwards. Any thread may call it.

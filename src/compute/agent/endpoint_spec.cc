@@ -15,7 +15,6 @@ namespace {
 
 using nlohmann::json;
 
-
 std::unexpected<Error> field_error(std::string_view field, std::string_view problem) {
   return fail(ErrorCode::kInvalid, fmt::format("endpoint.json: \"{}\" {}", field, problem));
 }
@@ -46,7 +45,8 @@ Result<uint16_t> port_field(const json& object, const char* field) {
 
 Result<std::vector<SafekeeperAddress>> parse_safekeepers(const json& object) {
   const auto it = object.find("safekeepers");
-  if (it == object.end() || !it->is_array() || it->empty()) return field_error("safekeepers", "must be a non-empty list");
+  if (it == object.end() || !it->is_array() || it->empty())
+    return field_error("safekeepers", "must be a non-empty list");
   std::vector<SafekeeperAddress> list;
   std::set<uint64_t> ids;
   for (const json& member : *it) {
@@ -60,7 +60,8 @@ Result<std::vector<SafekeeperAddress>> parse_safekeepers(const json& object) {
       HELIUM_ASSIGN(const uint16_t http_port, port_field(member, "http_port"));
       address.http = HostPort{host, http_port};
     }
-    if (!ids.insert(address.id).second) return field_error("safekeepers", fmt::format("lists safekeeper {} twice", address.id));
+    if (!ids.insert(address.id).second)
+      return field_error("safekeepers", fmt::format("lists safekeeper {} twice", address.id));
     list.push_back(std::move(address));
   }
   return list;
@@ -134,15 +135,20 @@ Status read_lag_limits(const json& object, ByLag<LagLimit>& limits) {
 
 Result<double> seconds_field(const json& object, const char* field) {
   const auto it = object.find(field);
-  if (it == object.end() || !it->is_number() || it->get<double>() < 0) return field_error(field, "must be a non-negative number");
+  if (it == object.end() || !it->is_number() || it->get<double>() < 0)
+    return field_error(field, "must be a non-negative number");
   return it->get<double>();
 }
 
 }  // namespace
 
-Result<double> parse_suspend_timeout(std::string_view text) { return seconds_field(json::parse(text, nullptr, false), "seconds"); }
+Result<double> parse_suspend_timeout(std::string_view text) {
+  return seconds_field(json::parse(text, nullptr, false), "seconds");
+}
 
-Result<std::vector<HostPort>> parse_pageservers(std::string_view text) { return pageserver_fields(json::parse(text, nullptr, false)); }
+Result<std::vector<HostPort>> parse_pageservers(std::string_view text) {
+  return pageserver_fields(json::parse(text, nullptr, false));
+}
 
 Result<std::vector<HostPort>> parse_addresses(std::string_view text, const char* field) {
   return address_list(json::parse(text, nullptr, false), field);
@@ -182,7 +188,8 @@ Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {
     spec.generation = static_cast<uint32_t>(generation);
   }
   HELIUM_ASSIGN(spec.pg_bin_dir, text_field(object, "pg_bin_dir"));
-  if (spec.pg_bin_dir.empty() || spec.pg_bin_dir[0] != '/') return field_error("pg_bin_dir", "must be an absolute path");
+  if (spec.pg_bin_dir.empty() || spec.pg_bin_dir[0] != '/')
+    return field_error("pg_bin_dir", "must be an absolute path");
   HELIUM_ASSIGN(spec.settings, parse_settings(object));
   return spec;
 }

@@ -34,7 +34,7 @@ struct SafekeeperAddress {
 struct WarmStartOptions {
   bool starts_cold = false;  // Ignore a saved cache, and prewarm only if `prewarms` is set.
   bool prewarms = false;     // Always prewarm.
-  bool saves_cache = true;         // Save the list of hot blocks, and the cache at a clean stop.
+  bool saves_cache = true;   // Save the list of hot blocks, and the cache at a clean stop.
 };
 
 // These come from the agent's command line. See vfs::CacheOptions.
@@ -54,10 +54,10 @@ struct EndpointSpec {
   std::vector<HostPort> pageserver_apis;  // Read-only endpoints only: the pageserver APIs that grant leases.
   std::vector<HostPort> primary_apis;     // Standbys only: the agents that may be the timeline's primary.
   std::vector<HostPort> standby_apis;     // Primaries only: the agents of the timeline's standbys, running or not.
-  int pg_version = 0;      // Major version.
-  HostPort pg_address;     // where PostgreSQL listens
-  HostPort http_address;   // where compute_ctl listens
-  std::vector<HostPort> pageservers;  // The tenant's pageserver, then the one that the tenant is moving to, if any.
+  int pg_version = 0;                     // Major version.
+  HostPort pg_address;                    // where PostgreSQL listens
+  HostPort http_address;                  // where compute_ctl listens
+  std::vector<HostPort> pageservers;      // The tenant's pageserver, then the one that the tenant is moving to, if any.
   ByLag<LagLimit> lag_limits = kDefaultLagLimits;
   uint64_t cache_bytes = 0;  // The cache budget. 0 derives it from the free disk space.
   WarmStartOptions warm_start;
@@ -68,8 +68,8 @@ struct EndpointSpec {
   // Static endpoints only: rely on the proxy for authentication, because the endpoint's own passwords are outdated.
   bool trusts_proxy = false;
   std::vector<SafekeeperAddress> safekeepers;
-  uint32_t generation = 1;  // Generation of the timeline's safekeeper membership.
-  std::string pg_bin_dir;   // Directory that contains the postgres binary.
+  uint32_t generation = 1;                      // Generation of the timeline's safekeeper membership.
+  std::string pg_bin_dir;                       // Directory that contains the postgres binary.
   std::map<std::string, std::string> settings;  // the user's PostgreSQL settings, names in lower case
 };
 

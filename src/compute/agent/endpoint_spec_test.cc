@@ -22,8 +22,9 @@ json good() {
           {"http_port", 55433},
           {"host", "127.0.0.1"},
           {"pageserver", "127.0.0.1:64000"},
-          {"safekeepers", {{{"id", 1}, {"host", "127.0.0.1"}, {"pg_port", 5454}, {"http_port", 7676}},
-                           {{"id", 2}, {"host", "127.0.0.1"}, {"pg_port", 5455}, {"http_port", 7677}}}},
+          {"safekeepers",
+           {{{"id", 1}, {"host", "127.0.0.1"}, {"pg_port", 5454}, {"http_port", 7676}},
+            {{"id", 2}, {"host", "127.0.0.1"}, {"pg_port", 5455}, {"http_port", 7677}}}},
           {"generation", 3},
           {"pg_bin_dir", "/usr/lib/postgresql/15/bin"},
           {"settings", {{"Work_Mem", "64MB"}, {"max_connections", 50}, {"jit", false}}}};
@@ -41,7 +42,8 @@ TEST(EndpointSpec, EveryFieldIsRead) {
   ASSERT_EQ(spec->safekeepers.size(), 2u);
   EXPECT_EQ(spec->safekeepers[1], (SafekeeperAddress{2, {"127.0.0.1", 5455}, {"127.0.0.1", 7677}}));
   EXPECT_EQ(spec->generation, 3u);
-  EXPECT_EQ(spec->settings, (std::map<std::string, std::string>{{"jit", "off"}, {"max_connections", "50"}, {"work_mem", "64MB"}}));
+  EXPECT_EQ(spec->settings,
+            (std::map<std::string, std::string>{{"jit", "off"}, {"max_connections", "50"}, {"work_mem", "64MB"}}));
 }
 
 TEST(EndpointSpec, AMissingFieldIsNamed) {
@@ -58,9 +60,16 @@ TEST(EndpointSpec, AMissingFieldIsNamed) {
 
 TEST(EndpointSpec, ABadValueIsNamed) {
   const std::vector<std::pair<const char*, json>> spoils = {
-      {"pg_port", 0},      {"pg_port", 70000},      {"pg_port", "55432"}, {"pg_version", 13},
-      {"tenant_id", "xy"}, {"pageserver", "nope"},  {"safekeepers", json::array()},
-      {"pg_bin_dir", "bin"}, {"settings", json::array({1})}, {"settings", {{"a", json::object()}}},
+      {"pg_port", 0},
+      {"pg_port", 70000},
+      {"pg_port", "55432"},
+      {"pg_version", 13},
+      {"tenant_id", "xy"},
+      {"pageserver", "nope"},
+      {"safekeepers", json::array()},
+      {"pg_bin_dir", "bin"},
+      {"settings", json::array({1})},
+      {"settings", {{"a", json::object()}}},
       {"generation", -1},
   };
   for (const auto& [field, value] : spoils) {

@@ -59,9 +59,10 @@ Result<Fd> open_library() {
   HELIUM_ASSIGN(const fs::path dir, executable_dir());
   const fs::path path = dir / "libhelium_vfs.so";
   Result<Fd> library = open_file(path, O_RDONLY);
-  if (!library) return fail(std::move(library).error().context("could not open the file layer library in the "
-                                                               "directory of compute_ctl"));
-  struct stat status {};
+  if (!library)
+    return fail(std::move(library).error().context("could not open the file layer library in the "
+                                                   "directory of compute_ctl"));
+  struct stat status{};
   if (::fstat(library->get(), &status) != 0) return fail_errno(fmt::format("stat '{}'", path.string()), errno);
   if (::geteuid() == 0 && (status.st_mode & S_IROTH) == 0) {
     return fail(ErrorCode::kInvalid, fmt::format("'{}' is not readable by PostgreSQL's user", path.string()),
@@ -74,8 +75,7 @@ Result<Fd> open_library() {
 Result<Fd> lock_dir() {
   HELIUM_ASSIGN(Fd lock, open_untrusted_file("compute_ctl.lock", O_CREAT | O_RDWR, 0600));
   if (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
-    return fail(ErrorCode::kExists, "another compute_ctl is running in this directory",
-                "Stop the endpoint first.");
+    return fail(ErrorCode::kExists, "another compute_ctl is running in this directory", "Stop the endpoint first.");
   }
   return lock;
 }
@@ -98,7 +98,11 @@ Result<EndpointSpec> read_spec(const std::string& text) {
 }
 
 SettingsInput trial_input(const EndpointSpec& spec, std::vector<pg::SystemSetting> saved) {
-  return {.user = spec.settings, .saved = std::move(saved), .pg_version = spec.pg_version, .pg_address = spec.pg_address, .minimums = {},
+  return {.user = spec.settings,
+          .saved = std::move(saved),
+          .pg_version = spec.pg_version,
+          .pg_address = spec.pg_address,
+          .minimums = {},
           .mode = spec.mode};
 }
 
@@ -173,7 +177,8 @@ Result<int> check_spec() {
   const std::string text{std::istreambuf_iterator<char>(std::cin), std::istreambuf_iterator<char>()};
   HELIUM_ASSIGN(const EndpointSpec spec, read_spec(text));
   std::string dir = (fs::temp_directory_path() / "helium_settings_XXXXXX").string();
-  if (::mkdtemp(dir.data()) == nullptr || ::chdir(dir.c_str()) != 0) return fail_errno(fmt::format("create directory '{}'", dir), errno);
+  if (::mkdtemp(dir.data()) == nullptr || ::chdir(dir.c_str()) != 0)
+    return fail_errno(fmt::format("create directory '{}'", dir), errno);
   become_subreaper();
   const Status trial_result = try_settings(spec.pg_bin_dir + "/postgres", trial_input(spec, {}));
   std::error_code ignored;
@@ -198,7 +203,8 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   }
   HELIUM_TRY(auth::load_credentials(credentials));
   HELIUM_ASSIGN(Fd library, open_library());
-  if (::chdir(endpoint_dir.c_str()) != 0) return fail_errno(fmt::format("change to the endpoint's directory '{}'", endpoint_dir), errno);
+  if (::chdir(endpoint_dir.c_str()) != 0)
+    return fail_errno(fmt::format("change to the endpoint's directory '{}'", endpoint_dir), errno);
   const DirWatch dir(endpoint_dir);
   HELIUM_ASSIGN(const std::string text, read_untrusted_file("endpoint.json", kSpecBytesMax));
   HELIUM_ASSIGN(EndpointSpec spec, read_spec(text));
@@ -237,7 +243,9 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
 
   const std::jthread watch([&](const std::stop_token& stop) { stop_if_dir_deleted(stop, dir, compute); });
   std::jthread cancel_watch;
-  if (cancel_pipe) cancel_watch = std::jthread([&](const std::stop_token& stop) { cancel_takeover_on_hangup(stop, cancel_pipe, compute); });
+  if (cancel_pipe)
+    cancel_watch =
+        std::jthread([&](const std::stop_token& stop) { cancel_takeover_on_hangup(stop, cancel_pipe, compute); });
   const std::jthread log_rotator([&](const std::stop_token& stop_token) { rotate_postgres_log(stop_token, compute); });
   const int status = compute.run();
   const Compute::State state = compute.state();
@@ -262,20 +270,24 @@ int main(int argc, char** argv) {
   CLI::App app("compute_ctl: runs one endpoint's PostgreSQL on Helium's storage");
   std::string endpoint_dir, credentials, primary_lock;
   bool check_only = false, takes_over = false;
-  CLI::Option* dir = app.add_option("--endpoint-dir", endpoint_dir, "Directory of the endpoint. It must contain "
-                                                                       "endpoint.json.");
+  CLI::Option* dir = app.add_option("--endpoint-dir", endpoint_dir,
+                                    "Directory of the endpoint. It must contain "
+                                    "endpoint.json.");
   app.add_option("--credentials", credentials, helium::auth::kCredentialsHelp);
   app.add_option("--primary-lock", primary_lock,
                  "Absolute path of an empty file that all primaries of the timeline on this machine share. A new "
                  "primary uses it to find and kill the PostgreSQL of older ones.");
-  app.add_flag("--check-spec", check_only, "Read an endpoint.json from stdin, check that PostgreSQL accepts its "
-                                           "settings, and exit.")
+  app.add_flag("--check-spec", check_only,
+               "Read an endpoint.json from stdin, check that PostgreSQL accepts its "
+               "settings, and exit.")
       ->excludes(dir);
-  app.add_flag("--take-over", takes_over, "Take the timeline over from a running primary. Tests the settings first, "
-                                          "and cancels the take-over if stdin is closed before the election is won.");
+  app.add_flag("--take-over", takes_over,
+               "Take the timeline over from a running primary. Tests the settings first, "
+               "and cancels the take-over if stdin is closed before the election is won.");
   helium::agent::WarmStartOptions warm_start;
-  app.add_flag("--cold", warm_start.starts_cold, "Discard the cache saved at the last stop. Prewarm only if --prewarm is "
-                                             "given.");
+  app.add_flag("--cold", warm_start.starts_cold,
+               "Discard the cache saved at the last stop. Prewarm only if --prewarm is "
+               "given.");
   app.add_flag("--prewarm", warm_start.prewarms, "Fetch the timeline's hot blocks in the background.");
   helium::agent::DiskLimits disk_limits;
   app.add_option("--temp-limit-bytes", disk_limits.temporary_limit_bytes,

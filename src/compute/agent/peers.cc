@@ -18,11 +18,14 @@ constexpr Timeout kPeerTimeout{2000};
 
 // Sends a GET request. Returns an empty object if there is no valid response.
 json get_json(const HostPort& api, const std::string& path, const auth::ClientToken& pass) {
-  json response = json::parse(http::expect_ok(http::request(pass, api, "GET", path, "", kPeerTimeout)).value_or(""), nullptr, false);
+  json response = json::parse(http::expect_ok(http::request(pass, api, "GET", path, "", kPeerTimeout)).value_or(""),
+                              nullptr, false);
   return response.is_object() ? response : json::object();
 }
 
-Lsn lsn_or_none(const json& value) { return value.is_string() ? parse_lsn(value.get<std::string>()).value_or(Lsn()) : Lsn(); }
+Lsn lsn_or_none(const json& value) {
+  return value.is_string() ? parse_lsn(value.get<std::string>()).value_or(Lsn()) : Lsn();
+}
 
 }  // namespace
 
@@ -58,12 +61,15 @@ std::optional<Peers::Primary> Peers::find_primary() const {
   for (const HostPort& api : apis) {
     json status = get_json(api, "/v1/status", {.token = "", .server_uid = ::geteuid()});
     if (status["status"] != "running" || status["timeline_id"] != to_string(timeline_.timeline)) continue;
-    if (!status["term"].is_number_unsigned() || !status["pg_port"].is_number_unsigned() || !status["pid"].is_number_unsigned())
+    if (!status["term"].is_number_unsigned() || !status["pg_port"].is_number_unsigned() ||
+        !status["pid"].is_number_unsigned())
       continue;
     if (status["term"].get<uint64_t>() <= latest_term) continue;
     latest_term = status["term"].get<uint64_t>();
-    found = Primary{{api.host, status["pg_port"].get<uint16_t>()}, lsn_or_none(status["lsn"]),
-                    status["pid"].get<pid_t>(), latest_term};
+    found = Primary{{api.host, status["pg_port"].get<uint16_t>()},
+                    lsn_or_none(status["lsn"]),
+                    status["pid"].get<pid_t>(),
+                    latest_term};
   }
   return found;
 }
@@ -79,8 +85,8 @@ std::vector<HostPort> Peers::standby_apis() const {
 }
 
 std::optional<Peers::Feedback> Peers::fetch_feedback(const HostPort& api) const {
-  const Result<std::string> text =
-      http::expect_ok(http::request({.token = "", .server_uid = ::geteuid()}, api, "GET", "/v1/status", "", kPeerTimeout));
+  const Result<std::string> text = http::expect_ok(
+      http::request({.token = "", .server_uid = ::geteuid()}, api, "GET", "/v1/status", "", kPeerTimeout));
   if (!text && text.error().code == ErrorCode::kTimeout) return std::nullopt;
   json status = json::parse(text.value_or(""), nullptr, false);
   if (!status.is_object() || status["timeline_id"] != to_string(timeline_.timeline) || !status["standby"].is_object()) {
@@ -91,16 +97,19 @@ std::optional<Peers::Feedback> Peers::fetch_feedback(const HostPort& api) const 
 }
 
 void Peers::poll_safekeepers() {
-  const std::string path = fmt::format("/v1/tenant/{}/timeline/{}", to_string(timeline_.tenant), to_string(timeline_.timeline));
+  const std::string path =
+      fmt::format("/v1/tenant/{}/timeline/{}", to_string(timeline_.tenant), to_string(timeline_.timeline));
   std::vector<Safekeeper> responding;
   MutexLock lock(mutex_);
   for (const SafekeeperAddress& safekeeper : std::vector(members_)) {
     lock.unlock();
     json status = get_json(safekeeper.http, path, auth::own_client_token());
     if (status["filling"] != true)
-      check_term_history(status["term_history"], lsn_or_none(status["commit_lsn"]), fmt::format("safekeeper {}", safekeeper.id));
+      check_term_history(status["term_history"], lsn_or_none(status["commit_lsn"]),
+                         fmt::format("safekeeper {}", safekeeper.id));
     lock.lock();
-    const Lsn start_lsn = lsn_or_none(status["start_lsn"]), commit_lsn = std::max(lsn_or_none(status["commit_lsn"]), start_lsn);
+    const Lsn start_lsn = lsn_or_none(status["start_lsn"]),
+              commit_lsn = std::max(lsn_or_none(status["commit_lsn"]), start_lsn);
     if (!start_lsn.is_valid()) continue;
     responding.push_back({safekeeper.id, safekeeper.wal, commit_lsn});
     wal_service_.start_lsn = start_lsn;
@@ -109,7 +118,8 @@ void Peers::poll_safekeepers() {
     if (!membership || membership->generation <= generation_) continue;
     generation_ = membership->generation;
     members_.clear();
-    for (const wire::Member& each : membership->members) members_.push_back({each.id, {each.host, each.pg_port}, {each.host, each.http_port}});
+    for (const wire::Member& each : membership->members)
+      members_.push_back({each.id, {each.host, each.pg_port}, {each.host, each.http_port}});
   }
   std::ranges::sort(responding, std::greater(), &Safekeeper::commit_lsn);
   wal_service_.responding = std::move(responding);
@@ -131,7 +141,8 @@ void Peers::check_term_history(const json& entries, Lsn commit_lsn, const std::s
   history = cut_history(history, commit_lsn);
   const MutexLock lock(mutex_);
   if (!history_conflict_) return;
-  if (!history_.empty() && compare_histories(history_, history_end_lsn_, history, commit_lsn) == HistoryMatch::kDisagrees) {
+  if (!history_.empty() &&
+      compare_histories(history_, history_end_lsn_, history, commit_lsn) == HistoryMatch::kDisagrees) {
     history_conflict_ =
         fail(ErrorCode::kExists,
              fmt::format("parts of storage were put back to an earlier state: {} has the term history {}, but this "

@@ -52,8 +52,8 @@ class Peers {
   };
   struct WalService {
     std::vector<Safekeeper> responding;  // Those that responded to the last poll, highest commit_lsn first.
-    Lsn start_lsn;                      // where the timeline's own WAL begins
-    Lsn commit_lsn;                     // The highest value reported so far.
+    Lsn start_lsn;                       // where the timeline's own WAL begins
+    Lsn commit_lsn;                      // The highest value reported so far.
   };
   // Requests the status of every safekeeper, and updates wal_service() and the membership from the responses.
   void poll_safekeepers();
@@ -64,7 +64,8 @@ class Peers {
   // Compares the "term_history" of a safekeeper's or pageserver's response, which has WAL committed up to `commit_lsn`,
   // with the longest history seen so far. `source` names that server in the error.
   void check_term_history(const nlohmann::json& entries, Lsn commit_lsn, const std::string& source);
-  // Returns kExists, permanently, once two responses have shown different committed WAL (docs/concepts/restored-state.md).
+  // Returns kExists, permanently, once two responses have shown different committed WAL
+  // (docs/concepts/restored-state.md).
   Status check_histories_agree() const;
 
  private:

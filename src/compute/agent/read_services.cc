@@ -45,7 +45,8 @@ Status ReadServices::make_cache() {
   options.budget_bytes = spec_.cache_bytes;
   options.temporary_limit_bytes = spec_.disk_limits.temporary_limit_bytes;
   options.disk_reserve_bytes = spec_.disk_limits.disk_reserve_bytes;
-  if (std::getenv("HELIUM_CACHE_PATIENT") != nullptr) options.stall_timeout = std::chrono::hours(1);  // for tests on a slow machine
+  if (std::getenv("HELIUM_CACHE_PATIENT") != nullptr)
+    options.stall_timeout = std::chrono::hours(1);  // for tests on a slow machine
   if (std::getenv("HELIUM_CACHE_STRESS") != nullptr) options.stress = compare_evicted_page;
   HELIUM_ASSIGN(auto cache, vfs::CacheServer::create(options));
   const MutexLock lock(mutex_);
@@ -54,7 +55,7 @@ Status ReadServices::make_cache() {
 }
 
 Status ReadServices::connect(const WalRole& role, std::function<void()> on_fenced,
-                         std::function<void(const Error&)> on_history_conflict) {
+                             std::function<void(const Error&)> on_history_conflict) {
   const MutexLock lock(mutex_);
   if (canceled_) return fail(ErrorCode::kCanceled, "the compute is stopping");
   PageClient::Options options{
@@ -93,14 +94,17 @@ std::vector<StorageWait> ReadServices::waits() const {
   std::vector<StorageWait> waits;
   if (const auto oldest = client().oldest_outstanding()) {
     const std::string waiters = describe_waiters(cache.waits, vfs::WaitKind::kPage);
-    waits.push_back({"a page", fmt::format("the pageserver at {}: {}{}", to_string(pageserver()), oldest->reason, waiters), oldest->id});
+    waits.push_back({"a page",
+                     fmt::format("the pageserver at {}: {}{}", to_string(pageserver()), oldest->reason, waiters),
+                     oldest->id});
   }
   if (const auto oldest = std::ranges::find(cache.waits, vfs::WaitKind::kDiskSpace, &vfs::ProcessWait::kind);
       oldest != cache.waits.end()) {
-    waits.push_back({"free space in the cache",
-                     fmt::format("the pageserver at {} has not yet confirmed {} of written blocks{}", to_string(pageserver()),
-                                 format_size(cache.unstored_bytes), describe_waiters(cache.waits, vfs::WaitKind::kDiskSpace)),
-                     static_cast<uint64_t>(oldest->since.time_since_epoch().count())});
+    waits.push_back(
+        {"free space in the cache",
+         fmt::format("the pageserver at {} has not yet confirmed {} of written blocks{}", to_string(pageserver()),
+                     format_size(cache.unstored_bytes), describe_waiters(cache.waits, vfs::WaitKind::kDiskSpace)),
+         static_cast<uint64_t>(oldest->since.time_since_epoch().count())});
   }
   return waits;
 }

@@ -28,7 +28,8 @@ class ReadServices {
 
   Status make_cache();  // The cache's directories must exist and be empty.
   // The callbacks are those of PageClient::Options.
-  Status connect(const WalRole& role, std::function<void()> on_fenced, std::function<void(const Error&)> on_history_conflict);
+  Status connect(const WalRole& role, std::function<void()> on_fenced,
+                 std::function<void(const Error&)> on_history_conflict);
   // `role` must stay valid until after stop().
   Status start(const wire::BootstrapReply& bootstrap, const WalRole& role);
 

@@ -17,12 +17,15 @@ std::string describe(const std::vector<StorageWait>& waits) {
 
 std::vector<StorageWatch::Event> StorageWatch::observe(Clock::time_point now, const std::vector<StorageWait>& waits) {
   std::vector<Event> events;
-  const auto duration = [&](const OngoingWait& ongoing) { return std::chrono::duration_cast<std::chrono::milliseconds>(now - ongoing.since); };
+  const auto duration = [&](const OngoingWait& ongoing) {
+    return std::chrono::duration_cast<std::chrono::milliseconds>(now - ongoing.since);
+  };
   std::erase_if(ongoing_, [&](const auto& entry) {
     const OngoingWait& ongoing = entry.second;
     const auto current = std::ranges::find(waits, ongoing.wait.what, &StorageWait::what);
     if (current != waits.end() && current->progress == ongoing.wait.progress) return false;
-    if (ongoing.was_reported) events.push_back({.has_ended = true, .wait = ongoing.wait, .duration = duration(ongoing)});
+    if (ongoing.was_reported)
+      events.push_back({.has_ended = true, .wait = ongoing.wait, .duration = duration(ongoing)});
     return true;
   });
   for (const StorageWait& wait : waits) {

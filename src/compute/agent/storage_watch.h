@@ -18,7 +18,7 @@ namespace helium::agent {
 // Something that the compute is currently waiting for.
 struct StorageWait {
   std::string what;  // The kind of wait, such as "a commit". It is one of a few fixed strings and identifies the wait.
-  std::string details;       // For example, "safekeeper 1 at 127.0.0.1:5454: connection refused".
+  std::string details;    // For example, "safekeeper 1 at 127.0.0.1:5454: connection refused".
   uint64_t progress = 0;  // Changes whenever the wait makes progress.
   friend bool operator==(const StorageWait&, const StorageWait&) = default;
 };

@@ -19,21 +19,24 @@ TEST(StorageWatch, ALongWaitIsReportedOnceAtItsStartAndOnceAtItsEnd) {
   EXPECT_EQ(watch.observe(kBegin + milliseconds(2000), {later}),
             (std::vector<StorageWatch::Event>{{false, later, milliseconds(2000)}}));
   EXPECT_TRUE(watch.observe(kBegin + milliseconds(60'000), {later}).empty());
-  EXPECT_EQ(watch.observe(kBegin + milliseconds(61'000), {}), (std::vector<StorageWatch::Event>{{true, later, milliseconds(61'000)}}));
+  EXPECT_EQ(watch.observe(kBegin + milliseconds(61'000), {}),
+            (std::vector<StorageWatch::Event>{{true, later, milliseconds(61'000)}}));
   EXPECT_TRUE(watch.observe(kBegin + milliseconds(62'000), {}).empty());
 }
 
 TEST(StorageWatch, AWaitThatMakesProgressIsNotReported) {
   StorageWatch watch;
   for (int second = 0; second < 100; ++second) {
-    EXPECT_TRUE(watch.observe(kBegin + milliseconds(1000 * second), {{"a page", "p", static_cast<uint64_t>(second)}}).empty());
+    EXPECT_TRUE(
+        watch.observe(kBegin + milliseconds(1000 * second), {{"a page", "p", static_cast<uint64_t>(second)}}).empty());
   }
   const auto at = [](int second) { return kBegin + milliseconds(1000 * second); };
   EXPECT_EQ(watch.observe(at(102), {{"a page", "p", 99}}).size(), 1u);
   const auto over = watch.observe(at(103), {{"a page", "p", 100}, {"a commit", "s", 1}});
   ASSERT_EQ(over.size(), 1u);
   EXPECT_TRUE(over[0].has_ended);
-  EXPECT_EQ(watch.observe(at(106), {{"a page", "p", 100}, {"a commit", "s", 1}}).size(), 2u) << "both are stuck by themselves";
+  EXPECT_EQ(watch.observe(at(106), {{"a page", "p", 100}, {"a commit", "s", 1}}).size(), 2u)
+      << "both are stuck by themselves";
   EXPECT_EQ(describe({{"a page", "p", 1}, {"a commit", "s", 1}}), "a page (p); a commit (s)");
   EXPECT_EQ(describe({}), "");
 }

@@ -33,14 +33,18 @@ std::optional<Number> number_of(std::string_view text, int base) {
 
 bool is_needed(std::string_view path) {
   if (path.contains("/pgsql_tmp") || path.contains("/pg_internal.init") || path.contains("/lost+found")) return false;
-  const std::string_view top = path.substr(0, path.find('/')), remainder = path.substr(std::min(top.size() + 1, path.size()));
+  const std::string_view top = path.substr(0, path.find('/')),
+                         remainder = path.substr(std::min(top.size() + 1, path.size()));
   if (top == "pg_wal") {
     const size_t digits = std::min(remainder.find_first_not_of("0123456789ABCDEF"), remainder.size());
-    return remainder.empty() || (digits == 24 && remainder.size() == 24) || (digits == 8 && remainder.substr(8) == ".history");
+    return remainder.empty() || (digits == 24 && remainder.size() == 24) ||
+           (digits == 8 && remainder.substr(8) == ".history");
   }
-  if (top == "pg_tblspc") return remainder.empty() || pg::parse_decimal(remainder.substr(0, remainder.find('/'))).has_value();
+  if (top == "pg_tblspc")
+    return remainder.empty() || pg::parse_decimal(remainder.substr(0, remainder.find('/'))).has_value();
   return is_one_of(top, {"base", "global", "pg_xact", "pg_multixact", "pg_commit_ts", "pg_twophase"}) ||
-         is_one_of(path, {"PG_VERSION", "backup_label", "backup_manifest", "tablespace_map", "pg_logical", pg::kOriginFile});
+         is_one_of(path,
+                   {"PG_VERSION", "backup_label", "backup_manifest", "tablespace_map", "pg_logical", pg::kOriginFile});
 }
 
 std::optional<uint32_t> tablespace_of(std::string_view path) {
@@ -62,7 +66,8 @@ Result<std::string> member_path(std::string_view name) {
 
 std::optional<std::string> tar_destination(std::string_view file_name) {
   const std::string_view stem = file_name.substr(0, file_name.find('.'));
-  if (!is_one_of(file_name.substr(stem.size()), {".tar", ".tar.gz", ".tar.lz4", ".tar.zst", ".tar.xz", ".tar.bz2"})) return std::nullopt;
+  if (!is_one_of(file_name.substr(stem.size()), {".tar", ".tar.gz", ".tar.lz4", ".tar.zst", ".tar.xz", ".tar.bz2"}))
+    return std::nullopt;
   if (stem == "base") return "";
   if (stem == "pg_wal") return "pg_wal/";
   if (pg::parse_decimal(stem)) return "pg_tblspc/" + std::string(stem) + "/";
@@ -74,15 +79,13 @@ Result<Lsn> parse_backup_label(std::string_view text) {
     return fail(ErrorCode::kInvalid, "cannot import an incremental backup",
                 "Run pg_combinebackup and import its output.");
   const Result<Lsn> start = parse_lsn(text_after(text, "START WAL LOCATION: ", " \n"));
-  if (!start) return fail(ErrorCode::kInvalid, "backup_label has no start WAL location",
-                          "Take the backup again.");
+  if (!start) return fail(ErrorCode::kInvalid, "backup_label has no start WAL location", "Take the backup again.");
   return *start;
 }
 
 // Each line is "OID LOCATION". A backslash escapes the next character.
 Result<Locations> parse_tablespace_map(std::string_view text) {
-  const auto damaged = [] { return fail(ErrorCode::kInvalid, "tablespace_map is damaged",
-                                        "Take the backup again."); };
+  const auto damaged = [] { return fail(ErrorCode::kInvalid, "tablespace_map is damaged", "Take the backup again."); };
   Locations locations;
   std::string line;
   for (size_t at = 0; at < text.size(); ++at) {

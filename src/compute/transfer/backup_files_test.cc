@@ -6,18 +6,21 @@ namespace helium::transfer {
 namespace {
 
 TEST(BackupFiles, DataFilesAreNeededAndConfigurationIsNot) {
-  for (const char* path : {"PG_VERSION", "base/5/1259.1", "pg_wal", "pg_wal/0000000200000000000000A1", "pg_wal/00000002.history",
-                           "pg_tblspc/16400/PG_15_202209061/5/16401", "pg_logical/replorigin_checkpoint", "pg_twophase/000002E0"})
+  for (const char* path :
+       {"PG_VERSION", "base/5/1259.1", "pg_wal", "pg_wal/0000000200000000000000A1", "pg_wal/00000002.history",
+        "pg_tblspc/16400/PG_15_202209061/5/16401", "pg_logical/replorigin_checkpoint", "pg_twophase/000002E0"})
     EXPECT_TRUE(is_needed(path)) << path;
-  for (const char* path : {"", "postgresql.auto.conf", "standby.signal", "postmaster.pid", "pg_replslot/a/state", "pg_wal/shadow",
-                           "pg_wal/0000000100000000000000A1.partial", "base/pgsql_tmp/x", "pg_tblspc/16400.location", "basement"})
+  for (const char* path :
+       {"", "postgresql.auto.conf", "standby.signal", "postmaster.pid", "pg_replslot/a/state", "pg_wal/shadow",
+        "pg_wal/0000000100000000000000A1.partial", "base/pgsql_tmp/x", "pg_tblspc/16400.location", "basement"})
     EXPECT_FALSE(is_needed(path)) << path;
 }
 
 TEST(BackupFiles, NoMemberLeadsOutside) {
   EXPECT_EQ(*member_path("./base/5/"), "base/5");
   EXPECT_EQ(*member_path("./"), "");
-  for (const char* name : {"/", "/etc/passwd", ".//etc", "..", "base/../../x", "./../x"}) EXPECT_FALSE(member_path(name)) << name;
+  for (const char* name : {"/", "/etc/passwd", ".//etc", "..", "base/../../x", "./../x"})
+    EXPECT_FALSE(member_path(name)) << name;
 }
 
 TEST(BackupFiles, TarNamesMapToTheirDestinations) {
@@ -28,7 +31,8 @@ TEST(BackupFiles, TarNamesMapToTheirDestinations) {
 }
 
 TEST(BackupFiles, ALabelNamesTheStartOfAFullBackup) {
-  const std::string label = "START WAL LOCATION: 1/2000028 (file 000000010000000100000002)\nCHECKPOINT LOCATION: 1/2000060\n";
+  const std::string label =
+      "START WAL LOCATION: 1/2000028 (file 000000010000000100000002)\nCHECKPOINT LOCATION: 1/2000060\n";
   EXPECT_EQ(*parse_backup_label(label), Lsn(0x102000028));
   EXPECT_FALSE(parse_backup_label(label + "INCREMENTAL FROM LSN: 0/6000028\n"));
   EXPECT_FALSE(parse_backup_label(""));

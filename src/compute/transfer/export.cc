@@ -38,9 +38,13 @@ struct ForkCopy {
 // PostgreSQL does after a crash.
 void plan_forks(const std::vector<wire::RelSize>& ascending, std::vector<ForkCopy>& plan) {
   for (const wire::RelSize& fork : ascending) {
-    const auto as_fork = [&](pg::Fork other) { return pg::RelTag{fork.rel.spcnode, fork.rel.dbnode, fork.rel.relnode, other}; };
-    if (fork.rel.forknum == pg::Fork::kInit) plan.push_back({fork, as_fork(pg::Fork::kMain)});
-    else if (std::ranges::binary_search(ascending, as_fork(pg::Fork::kInit), {}, &wire::RelSize::rel)) continue;
+    const auto as_fork = [&](pg::Fork other) {
+      return pg::RelTag{fork.rel.spcnode, fork.rel.dbnode, fork.rel.relnode, other};
+    };
+    if (fork.rel.forknum == pg::Fork::kInit)
+      plan.push_back({fork, as_fork(pg::Fork::kMain)});
+    else if (std::ranges::binary_search(ascending, as_fork(pg::Fork::kInit), {}, &wire::RelSize::rel))
+      continue;
     plan.push_back({fork, fork.rel});
   }
 }
@@ -67,7 +71,8 @@ struct DirectoryWriter {
         return fail_errno("link tablespace " + oid, errno);
     }
     for (const std::string& dir : bootstrap.dirs) {
-      if (!agent::is_safe_relative_path(dir)) return fail(ErrorCode::kInvalid, "the pageserver sent an invalid directory path '" + dir + "'");
+      if (!agent::is_safe_relative_path(dir))
+        return fail(ErrorCode::kInvalid, "the pageserver sent an invalid directory path '" + dir + "'");
       HELIUM_TRY(make_dirs(pgdata / dir));
     }
     return {};
@@ -97,9 +102,11 @@ struct DirectoryWriter {
       const auto consume = [this, &progress, rel = fork.to](uint32_t blkno, ByteView pages) {
         progress.add(pages.size());
         const fs::path dir = pgdata / pg::database_dir(rel.spcnode, rel.dbnode, pg_version, control.catalog_version());
-        return write_at(dir / pg::rel_file_name({rel, blkno / pg::kRelSegBlocks}), pages, blkno % pg::kRelSegBlocks * pg::kBlockSize);
+        return write_at(dir / pg::rel_file_name({rel, blkno / pg::kRelSegBlocks}), pages,
+                        blkno % pg::kRelSegBlocks * pg::kBlockSize);
       };
-      HELIUM_TRY(fork.from.nblocks == 0 ? consume(0, {}) : reader.read_pages(fork.from.rel, fork.from.nblocks, consume));
+      HELIUM_TRY(fork.from.nblocks == 0 ? consume(0, {})
+                                        : reader.read_pages(fork.from.rel, fork.from.nblocks, consume));
     }
     for (const wire::SlruSize& slru : bootstrap.slru_segments) {
       const auto consume = [&progress, path = pgdata / to_string(slru.segment)](uint32_t page, ByteView pages) {
@@ -159,7 +166,8 @@ struct DirectoryWriter {
     // PostgreSQL assumes that the segment in which it continues writing is fully allocated.
     const std::string name = pg::wal_segment_name(1, pg::wal_segment_number(Lsn(checkpoint.end_lsn.bytes() - 1)));
     HELIUM_ASSIGN(const Fd segment, open_file(pgdata / "pg_wal" / name, O_RDWR));
-    if (const int error = ::posix_fallocate(segment.get(), 0, pg::kWalSegmentSize)) return fail_errno("allocate WAL segment " + name, error);
+    if (const int error = ::posix_fallocate(segment.get(), 0, pg::kWalSegmentSize))
+      return fail_errno("allocate WAL segment " + name, error);
     return {};
   }
 };
@@ -176,13 +184,15 @@ Result<RunAs> owner_for(const struct stat& status) {
   HELIUM_ASSIGN(const auto chosen, choose_postgres_user());
   if (chosen && status.st_uid == 0) return *chosen;
   const passwd* entry = ::getpwuid(status.st_uid);
-  return RunAs{entry ? entry->pw_name : std::to_string(status.st_uid), status.st_uid, entry ? entry->pw_gid : status.st_gid};
+  return RunAs{entry ? entry->pw_name : std::to_string(status.st_uid), status.st_uid,
+               entry ? entry->pw_gid : status.st_gid};
 }
 
 Status fill_and_publish(const ExportSource& source, const std::string& owner, const Fd& version_file,
                         const std::atomic<bool>& interrupted) {
   const fs::path pgdata = ".";
-  if (::chmod(pgdata.c_str(), 0700) != 0) return fail_errno(fmt::format("set the permissions of '{}'", pgdata.string()), errno);
+  if (::chmod(pgdata.c_str(), 0700) != 0)
+    return fail_errno(fmt::format("set the permissions of '{}'", pgdata.string()), errno);
   ExportReader reader(source, interrupted);
   HELIUM_ASSIGN(wire::BootstrapReply bootstrap, reader.bootstrap());
   HELIUM_ASSIGN(pg::ControlFile control, pg::ControlFile::parse(bootstrap.control_file, source.pg_version));
@@ -195,7 +205,8 @@ Status fill_and_publish(const ExportSource& source, const std::string& owner, co
   fmt::print(stderr, "Syncing ...\n");
   // syncfs reports every write error since its descriptor was opened, and this one was opened before the first write.
   if (::syncfs(version_file.get()) != 0) return fail_errno(fmt::format("sync '{}'", pgdata.string()), errno);
-  if (::rename((pgdata / kUnfinishedVersion).c_str(), (pgdata / "PG_VERSION").c_str()) != 0) return fail_errno("rename PG_VERSION.unfinished to PG_VERSION", errno);
+  if (::rename((pgdata / kUnfinishedVersion).c_str(), (pgdata / "PG_VERSION").c_str()) != 0)
+    return fail_errno("rename PG_VERSION.unfinished to PG_VERSION", errno);
   return sync_dir(pgdata);
 }
 
@@ -207,19 +218,20 @@ Status export_here(const ExportSource& source, const std::string& owner, const s
   if (done) return done;
   ::unlink("PG_VERSION");
   std::error_code error;
-  for (fs::directory_iterator it(".", error), end; !error && it != end; it.increment(error)) fs::remove_all(it->path(), error);
+  for (fs::directory_iterator it(".", error), end; !error && it != end; it.increment(error))
+    fs::remove_all(it->path(), error);
   return done;
 }
 
 // When run as root, writes with the owner's privileges, because the owner could put symlinks into the directory
 // meanwhile.
 Result<std::string> export_as_owner(const ExportSource& source, const std::atomic<bool>& interrupted) {
-  struct stat before {};
+  struct stat before{};
   if (::stat(".", &before) != 0) return fail_errno("stat the export directory", errno);
   HELIUM_ASSIGN(const RunAs owner, owner_for(before));
   const bool is_root = ::geteuid() == 0;
-  if (is_root && (::chown(".", owner.uid, owner.gid) != 0 || ::setgroups(0, nullptr) != 0 || ::setegid(owner.gid) != 0 ||
-                  ::seteuid(owner.uid) != 0))
+  if (is_root && (::chown(".", owner.uid, owner.gid) != 0 || ::setgroups(0, nullptr) != 0 ||
+                  ::setegid(owner.gid) != 0 || ::seteuid(owner.uid) != 0))
     return fail_errno(fmt::format("switch to user '{}'", owner.name), errno);
   const Status done = export_here(source, owner.name, interrupted);
   if (is_root && (::seteuid(0) != 0 || ::setegid(::getgid()) != 0)) return fail_errno("switch back to root", errno);
@@ -249,7 +261,8 @@ Status enter_empty_dir(const fs::path& dir) {
 
 }  // namespace
 
-Result<std::string> export_timeline(const ExportSource& source, const fs::path& given_path, const std::atomic<bool>& interrupted) {
+Result<std::string> export_timeline(const ExportSource& source, const fs::path& given_path,
+                                    const std::atomic<bool>& interrupted) {
   std::error_code error;
   fs::path dir = fs::absolute(given_path, error);
   while (dir.has_relative_path() && (!dir.has_filename() || dir.filename() == ".")) dir = dir.parent_path();

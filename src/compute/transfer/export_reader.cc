@@ -21,9 +21,12 @@ std::future<Result<Value>> send_request(agent::PageClient& client, Request reque
   const auto response = std::make_shared<std::promise<Result<Value>>>();
   std::future<Result<Value>> future = response->get_future();
   client.send(std::move(request), [response, extract](Result<const wire::ServerMessage*> message) {
-    if (!message) response->set_value(fail(std::move(message).error()));
-    else if (const Reply* reply = std::get_if<Reply>(*message)) response->set_value(extract(*reply));
-    else response->set_value(fail(ErrorCode::kCorrupt, "the pageserver sent a response of an unexpected type"));
+    if (!message)
+      response->set_value(fail(std::move(message).error()));
+    else if (const Reply* reply = std::get_if<Reply>(*message))
+      response->set_value(extract(*reply));
+    else
+      response->set_value(fail(ErrorCode::kCorrupt, "the pageserver sent a response of an unexpected type"));
   });
   return future;
 }
@@ -35,7 +38,8 @@ Result<Bytes> join_pages(const wire::GetPagesReply& reply, size_t count) {
     if (response.error) return fail(*response.error);
     pages.insert(pages.end(), response.page.begin(), response.page.end());
   }
-  if (pages.size() != count * pg::kBlockSize) return fail(ErrorCode::kCorrupt, "the pageserver returned the wrong number of pages");
+  if (pages.size() != count * pg::kBlockSize)
+    return fail(ErrorCode::kCorrupt, "the pageserver returned the wrong number of pages");
   return pages;
 }
 
@@ -68,11 +72,12 @@ Result<Value> ExportReader::await(std::future<Result<Value>> response) {
 
 void ExportReader::renew_lease_if_due() {
   if (Clock::now() - renewed_at_ < kRenewalPeriod) return;
-  const std::string path =
-      fmt::format("/v1/tenant/{}/timeline/{}/lsn_lease", to_string(source_.timeline.tenant), to_string(source_.timeline.timeline));
+  const std::string path = fmt::format("/v1/tenant/{}/timeline/{}/lsn_lease", to_string(source_.timeline.tenant),
+                                       to_string(source_.timeline.timeline));
   const std::string body = fmt::format(R"({{"lsn":"{}"}})", to_string(source_.renewal_lsn));
   const auto renewed = http::expect_ok(http::request(source_.http, "POST", path, body));
-  if (!renewed) fmt::print(stderr, "Could not renew the lease ({}). Retrying in a minute ...\n", renewed.error().message);
+  if (!renewed)
+    fmt::print(stderr, "Could not renew the lease ({}). Retrying in a minute ...\n", renewed.error().message);
   renewed_at_ = Clock::now();
 }
 
@@ -85,7 +90,8 @@ Result<wire::BootstrapFilesReply> ExportReader::files(const Bytes& cursor) {
 }
 
 Result<wire::ListRelsReply> ExportReader::list_rels(uint32_t spcnode, uint32_t dbnode) {
-  return await(send_request<wire::ListRelsReply>(client_, wire::ListRelsRequest{0, spcnode, dbnode, {source_.lsn, source_.lsn}}));
+  return await(send_request<wire::ListRelsReply>(
+      client_, wire::ListRelsRequest{0, spcnode, dbnode, {source_.lsn, source_.lsn}}));
 }
 
 Status ExportReader::read_pages(const wire::BlockOwner& owner, uint32_t nblocks, const PageConsumer& consume) {

@@ -19,7 +19,7 @@ struct ExportSource {
   HostPort page_service, http;
   TenantTimelineId timeline;
   int pg_version = 0;
-  Lsn lsn;          // The LSN that the lease was granted for.
+  Lsn lsn;  // The LSN that the lease was granted for.
   // The LSN to renew the lease with. It equals `lsn`, unless the requested LSN was rounded down into an ancestor's WAL.
   // In that case it is the requested LSN.
   Lsn renewal_lsn;
@@ -35,8 +35,8 @@ class ExportReader {
   Result<wire::BootstrapFilesReply> files(const Bytes& cursor);
   Result<wire::ListRelsReply> list_rels(uint32_t spcnode, uint32_t dbnode);
 
-  // Requests all pages of a fork or SLRU segment, in runs that never cross the end of a segment file. `consume` receives
-  // each run on the calling thread, during this call, a later one, or at the latest finish_pages().
+  // Requests all pages of a fork or SLRU segment, in runs that never cross the end of a segment file. `consume`
+  // receives each run on the calling thread, during this call, a later one, or at the latest finish_pages().
   Status read_pages(const wire::BlockOwner& owner, uint32_t nblocks, const PageConsumer& consume);
   Status finish_pages();
 

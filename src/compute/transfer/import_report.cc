@@ -77,7 +77,8 @@ Status add_findings(const std::filesystem::path& postgres, const std::string& da
                     Findings& findings) {
   HELIUM_TRY(run_single_user(postgres, database,
                              fmt::format("COPY (SELECT kind, encode(textsend(name), 'hex') FROM ({}) f (kind, name) "
-                                         "ORDER BY name) TO '/proc/self/cwd/catalog_facts';\n\n", query)));
+                                         "ORDER BY name) TO '/proc/self/cwd/catalog_facts';\n\n",
+                                         query)));
   HELIUM_ASSIGN(const std::string text, read_text_file("catalog_facts"));
   std::istringstream lines(text);
   for (std::string kind, name; std::getline(lines, kind, '\t') && std::getline(lines, name);)
@@ -90,8 +91,7 @@ Status add_findings(const std::filesystem::path& postgres, const std::string& da
 Result<ImportReport> report_on_copy(const std::filesystem::path& postgres) {
   Findings findings;
   const std::string catalog = agent::catalog_query("pg_current_wal_flush_lsn()");
-  HELIUM_TRY(add_findings(postgres, "postgres", fmt::format(kClusterFindings, agent::kIsSuperuser, catalog),
-                          findings));
+  HELIUM_TRY(add_findings(postgres, "postgres", fmt::format(kClusterFindings, agent::kIsSuperuser, catalog), findings));
   const std::vector<std::string> databases = findings["database"];
   for (size_t i = 0; i < databases.size(); ++i) {
     if (i >= kDatabasesExamined || !add_findings(postgres, databases[i], kDatabaseFindings, findings))

@@ -61,8 +61,10 @@ Status refuse_new_tablespace(const pg::WalRecordView& view, int pg_version) {
   if (!record || record->rmgr != static_cast<uint8_t>(pg::Rmgr::kTblspc)) return {};
   HELIUM_ASSIGN(const redo::TblspcRecord tablespace, redo::parse_tblspc(*record));
   if (!tablespace.create || tablespace.path.empty()) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("a tablespace was created after the source's checkpoint, and recovery "
-                                               "would write into '{}'", tablespace.path),
+  return fail(ErrorCode::kInvalid,
+              fmt::format("a tablespace was created after the source's checkpoint, and recovery "
+                          "would write into '{}'",
+                          tablespace.path),
               "Take the backup again, or start the source and stop it cleanly.");
 }
 
@@ -80,7 +82,8 @@ Result<LastSegments> find_last_segments() {
     Bytes address(sizeof(uint64_t));
     if (!pread_exact(file, address, kPageAddressAt)) continue;  // Too short to be a segment.
     const Lsn start(load<uint64_t>(address.data()));
-    if (name == pg::wal_segment_name(pg_timeline, pg::wal_segment_number(start))) found[pg_timeline] = std::max(found[pg_timeline], start);
+    if (name == pg::wal_segment_name(pg_timeline, pg::wal_segment_number(start)))
+      found[pg_timeline] = std::max(found[pg_timeline], start);
   }
   if (error) return fail_errno("list the copy's pg_wal", error.value());
   return found;
@@ -98,11 +101,14 @@ Result<WalEnd> scan_wal(Lsn from, const LastSegments& pg_timelines, int pg_versi
   while (true) {
     fs::path segment;
     for (const auto& [each, last] : pg_timelines)
-      if (fs::path path = "pg_wal/" + pg::wal_segment_name(each, pg::wal_segment_number(decoder.fed_lsn())); path_exists(path)) segment = path;
+      if (fs::path path = "pg_wal/" + pg::wal_segment_name(each, pg::wal_segment_number(decoder.fed_lsn()));
+          path_exists(path))
+        segment = path;
     if (segment.empty()) return WalEnd{decoder.record_end_lsn(), decoder.fed_lsn()};
     HELIUM_ASSIGN(const Bytes wal, read_file(segment));
     if (wal.size() != pg::kWalSegmentSize)
-      return fail(ErrorCode::kCorrupt, fmt::format("WAL segment {} has {} bytes instead of 16 MB", segment.string(), wal.size()),
+      return fail(ErrorCode::kCorrupt,
+                  fmt::format("WAL segment {} has {} bytes instead of 16 MB", segment.string(), wal.size()),
                   "Restore that file.");
     decoder.feed(ByteView(wal).subspan(pg::wal_segment_offset(decoder.fed_lsn())));
     while (true) {
@@ -117,7 +123,8 @@ Result<WalEnd> scan_wal(Lsn from, const LastSegments& pg_timelines, int pg_versi
 // Scans the WAL of every PostgreSQL timeline that recovery might follow, and returns the number of bytes to replay.
 // After a crash, PostgreSQL treats any corruption as the end of WAL. It syncs each segment before starting the next, so
 // a later written segment proves that WAL is missing or corrupt, and the source is rejected.
-Result<uint64_t> check_wal(const pg::ControlFile& control, LastSegments pg_timelines, bool has_crashed, int pg_version) {
+Result<uint64_t> check_wal(const pg::ControlFile& control, LastSegments pg_timelines, bool has_crashed,
+                           int pg_version) {
   Lsn from = control.checkpoint().redo;
   if (path_exists("backup_label")) {
     HELIUM_ASSIGN(const std::string label, read_text_file("backup_label"));
@@ -131,12 +138,15 @@ Result<uint64_t> check_wal(const pg::ControlFile& control, LastSegments pg_timel
     read = std::max(read, wal_end.read_lsn);
   }
   if (has_crashed && last_segment >= read) {
-    return fail(ErrorCode::kCorrupt, fmt::format("the source's WAL has a gap from {} to {}, so later commits would be"
-                                                 " lost", to_string(end), to_string(last_segment)),
+    return fail(ErrorCode::kCorrupt,
+                fmt::format("the source's WAL has a gap from {} to {}, so later commits would be"
+                            " lost",
+                            to_string(end), to_string(last_segment)),
                 "Restore the missing WAL segments.");
   }
   if (end > from) return end - from;
-  return fail(ErrorCode::kInvalid, fmt::format("the source has no WAL at {}, where recovery must start", to_string(from)),
+  return fail(ErrorCode::kInvalid,
+              fmt::format("the source has no WAL at {}, where recovery must start", to_string(from)),
               "Put pg_wal.tar next to base.tar, copy the segments into pg_wal, or take the backup with '-X stream'.");
 }
 
@@ -145,8 +155,10 @@ Result<uint64_t> check_wal(const pg::ControlFile& control, LastSegments pg_timel
 Status check_recovered_to(uint32_t pg_timeline, int pg_version) {
   HELIUM_ASSIGN(const pg::ControlFile recovered, read_control_file(pg_version));
   if (recovered.checkpoint().this_tli >= pg_timeline) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("recovery did not reach the source's WAL on PostgreSQL timeline {}, so"
-                                               " its commits would be lost", pg_timeline),
+  return fail(ErrorCode::kInvalid,
+              fmt::format("recovery did not reach the source's WAL on PostgreSQL timeline {}, so"
+                          " its commits would be lost",
+                          pg_timeline),
               "Start the source, let it replay that WAL, and stop it cleanly.");
 }
 
@@ -174,7 +186,8 @@ Result<CatalogFacts> recover_and_adopt(const fs::path& postgres) {
   HELIUM_ASSIGN(const std::string text, read_text_file("catalog_facts"));
   CatalogFacts facts;
   std::istringstream lines(text);
-  for (std::string kind, value; std::getline(lines, kind, '\t') && std::getline(lines, value);) facts.emplace(kind, value);
+  for (std::string kind, value; std::getline(lines, kind, '\t') && std::getline(lines, value);)
+    facts.emplace(kind, value);
   if (!facts.contains("has_postgres"))
     HELIUM_TRY(run_single_user(postgres, database, fmt::format("CREATE DATABASE postgres TEMPLATE {};\n\n", database)));
   return facts;
@@ -186,13 +199,17 @@ Status check_fact(const std::string& kind, const std::string& value, const pg::C
                 "Rename the role, or give it SUPERUSER and LOGIN.");
   if (kind == "tablespace") {
     const uint32_t oid = pg::parse_decimal(value).value_or(0);
-    if (!path_exists(pg::database_dir(oid, 0, pg_version, control.catalog_version()))) return fail(missing_tablespace(oid));
+    if (!path_exists(pg::database_dir(oid, 0, pg_version, control.catalog_version())))
+      return fail(missing_tablespace(oid));
   }
   if (kind == "locale") {
     const locale_t locale = ::newlocale(LC_COLLATE_MASK | LC_CTYPE_MASK, value.c_str(), nullptr);
-    if (!locale) return fail(ErrorCode::kInvalid, fmt::format("a database uses the locale '{}', which is not "
-                                                              "installed", value),
-                             "Install it on this machine first.");
+    if (!locale)
+      return fail(ErrorCode::kInvalid,
+                  fmt::format("a database uses the locale '{}', which is not "
+                              "installed",
+                              value),
+                  "Install it on this machine first.");
     ::freelocale(locale);
   }
   return {};
@@ -216,7 +233,8 @@ std::vector<std::string> notes_on(const pg::ControlFile& control, const CatalogF
   for (const auto& [kind, name] : facts) {
     if (kind == "subscription")
       notes.push_back(fmt::format("Subscription '{}' is disabled, because its slot at the publisher still belongs to "
-                                  "the source", name));
+                                  "the source",
+                                  name));
   }
   return notes;
 }
@@ -231,7 +249,8 @@ Result<std::vector<std::string>> prepare_cluster(const fs::path& postgres, int p
   HELIUM_ASSIGN(const LastSegments segments, find_last_segments());
   HELIUM_ASSIGN(const uint64_t wal_bytes, check_wal(control, segments, has_crashed, pg_version));
   HELIUM_TRY(write_durable("postgresql.conf", as_bytes(recovery_settings(control, pg_version))));
-  fmt::print(stderr, "Starting PostgreSQL {} on the copy, with {} of WAL to replay ...\n", pg_version, format_size(wal_bytes));
+  fmt::print(stderr, "Starting PostgreSQL {} on the copy, with {} of WAL to replay ...\n", pg_version,
+             format_size(wal_bytes));
   HELIUM_ASSIGN(const CatalogFacts facts, recover_and_adopt(postgres));
   if (has_crashed) HELIUM_TRY(check_recovered_to(segments.rbegin()->first, pg_version));
   for (const auto& [kind, value] : facts) HELIUM_TRY(check_fact(kind, value, control, pg_version));

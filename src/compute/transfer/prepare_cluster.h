@@ -15,6 +15,7 @@
 namespace helium::transfer {
 
 // Returns notes about the result for the user, one sentence each.
-Result<std::vector<std::string>> prepare_cluster(const std::filesystem::path& postgres, int pg_version, const Locations& locations);
+Result<std::vector<std::string>> prepare_cluster(const std::filesystem::path& postgres, int pg_version,
+                                                 const Locations& locations);
 
 }  // namespace helium::transfer

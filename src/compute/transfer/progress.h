@@ -24,7 +24,8 @@ class Progress {
     done_bytes_ += bytes;
     if (Clock::now() - printed_at_ < std::chrono::seconds(2)) return;
     printed_at_ = Clock::now();
-    fmt::print(stderr, "{}: {} of {} ...\n", what_, format_size(done_bytes_), format_size(std::max(total_bytes_, done_bytes_)));
+    fmt::print(stderr, "{}: {} of {} ...\n", what_, format_size(done_bytes_),
+               format_size(std::max(total_bytes_, done_bytes_)));
   }
 
  private:
@@ -41,9 +42,10 @@ inline Status check_free_space_for(const std::filesystem::path& dir, uint64_t by
   const uint64_t needed = bytes + (uint64_t{128} << 20);
   HELIUM_ASSIGN(const uint64_t free, agent::free_disk_bytes(dir));
   if (free >= needed) return {};
-  return fail(ErrorCode::kNoSpace, fmt::format("not enough disk space in '{}': at least {} are needed, but only {} "
-                                               "are free",
-                                               dir.string(), format_size(needed), format_size(free)),
+  return fail(ErrorCode::kNoSpace,
+              fmt::format("not enough disk space in '{}': at least {} are needed, but only {} "
+                          "are free",
+                          dir.string(), format_size(needed), format_size(free)),
               "Free some space on that disk.");
 }
 

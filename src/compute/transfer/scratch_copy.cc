@@ -14,7 +14,9 @@ namespace {
 
 namespace fs = std::filesystem;
 
-bool is_all_zero(ByteView bytes) { return bytes[0] == std::byte{0} && std::memcmp(bytes.data(), bytes.data() + 1, bytes.size() - 1) == 0; }
+bool is_all_zero(ByteView bytes) {
+  return bytes[0] == std::byte{0} && std::memcmp(bytes.data(), bytes.data() + 1, bytes.size() - 1) == 0;
+}
 
 Result<bool> matches_manifest(const fs::path& pgdata, const ManifestFile& file, Progress& progress) {
   std::error_code error;
@@ -45,7 +47,8 @@ Result<ChunkReader> read_file_chunks(const fs::path& path, int more_flags) {
 }
 
 ChunkReader read_chunks(Fd opened, const fs::path& path) {
-  return ChunkReader([path, file = std::make_shared<Fd>(std::move(opened)), buffer = Bytes(kChunkBytes)]() mutable -> Result<ByteView> {
+  return ChunkReader([path, file = std::make_shared<Fd>(std::move(opened)),
+                      buffer = Bytes(kChunkBytes)]() mutable -> Result<ByteView> {
     const ssize_t bytes_read = ::read(file->get(), buffer.data(), buffer.size());
     if (bytes_read < 0) return fail_errno(fmt::format("read '{}'", path.string()), errno);
     return ByteView(buffer).first(static_cast<size_t>(bytes_read));
@@ -74,7 +77,8 @@ Status ScratchCopy::add_file(const std::string& path, const ChunkReader& next) {
     }
     size += piece.size();
   }
-  if (::ftruncate(file.get(), static_cast<off_t>(size)) != 0) return fail_errno(fmt::format("set the size of '{}'", path), errno);
+  if (::ftruncate(file.get(), static_cast<off_t>(size)) != 0)
+    return fail_errno(fmt::format("set the size of '{}'", path), errno);
   return {};
 }
 
@@ -94,7 +98,8 @@ Status ScratchCopy::check_manifest() const {
   uint64_t bytes = 0;
   std::ifstream manifest(pgdata_ / "backup_manifest");
   for (std::string line; std::getline(manifest, line);) {
-    if (auto file = parse_manifest_line(line); file && is_needed(file->path)) bytes += files.emplace_back(std::move(*file)).bytes;
+    if (auto file = parse_manifest_line(line); file && is_needed(file->path))
+      bytes += files.emplace_back(std::move(*file)).bytes;
   }
   Progress progress("Comparing with backup_manifest", bytes);
   for (const ManifestFile& file : files) {

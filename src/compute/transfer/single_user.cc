@@ -20,7 +20,8 @@ constexpr const char* kSingleUserLog = "postgres.log";
 
 // Starts postgres. The data directory is passed through a file descriptor, as for a compute, because this user may
 // lack access to its parent directories.
-Result<pid_t> spawn_single_user(const std::string& postgres, const std::string& database, const Fd& script, const Fd& log) {
+Result<pid_t> spawn_single_user(const std::string& postgres, const std::string& database, const Fd& script,
+                                const Fd& log) {
   HELIUM_ASSIGN(const Fd pgdata, open_file(".", O_RDONLY | O_DIRECTORY));
   return process::spawn({
       .argv = {postgres, "--single", "-j", "-D", fmt::format("/proc/self/fd/{}", pgdata.get()), "--", database},
@@ -44,7 +45,8 @@ Result<int> wait_with_progress(pid_t child) {
     if (ended < 0) return fail_errno("wait for postgres", errno);
     if (ended == child) return status;
     std::this_thread::sleep_for(std::chrono::milliseconds(1000 / kPollsPerSecond));
-    if (polls % (10 * kPollsPerSecond) == 0) fmt::print(stderr, "PostgreSQL is still running after {} s ...\n", polls / kPollsPerSecond);
+    if (polls % (10 * kPollsPerSecond) == 0)
+      fmt::print(stderr, "PostgreSQL is still running after {} s ...\n", polls / kPollsPerSecond);
   }
 }
 

@@ -39,7 +39,8 @@ std::vector<std::string> notes_on_config(const SourceConfig& config) {
   const std::string rules =
       hba == config.files.end() ? kNotInDataDirectory : "Its rules were: " + list_for_note(access_rules(hba->second));
   notes.push_back("pg_hba.conf is not imported: every role with a SCRAM password can log in to every database, "
-                  "from any address that the project's allowed_ips permit. " + rules);
+                  "from any address that the project's allowed_ips permit. " +
+                  rules);
 
   std::map<std::string, std::string> settings;
   for (const char* name : {"postgresql.conf", "postgresql.auto.conf"}) {

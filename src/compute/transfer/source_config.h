@@ -26,7 +26,8 @@ struct SourceConfig {
 // Returns one note per subject: access rules, settings, preloaded libraries and replication slots.
 std::vector<std::string> notes_on_config(const SourceConfig& config);
 
-// Formats names as "a, b, c" for a note. Control characters are replaced, and names beyond `max_names` are only counted.
+// Formats names as "a, b, c" for a note. Control characters are replaced, and names beyond `max_names` are only
+// counted.
 std::string list_for_note(const std::vector<std::string>& names, size_t max_names = 100);
 
 }  // namespace helium::transfer

@@ -11,7 +11,7 @@ TEST(SourceConfig, NotesNameRulesSettingsAndSlotsWithoutSecrets) {
   const SourceConfig config{
       {{"pg_hba.conf", "# secret\nhost  all ann 10.0.0.0/8 ldap ldapbindpasswd=\"a secret\"\n"},
        {"postgresql.conf", "#port = 1\nshared_preload_libraries = 'old'  # secret\nprimary_conninfo = "
-        "'password=secret'\n"},
+                           "'password=secret'\n"},
        {"postgresql.auto.conf", "shared_preload_libraries = 'pg_cron'\n"}},
       {"standby\x1b"}};
   std::string text;

@@ -44,8 +44,9 @@ struct DirListing {
   // any file.
   Status add(const std::string& path) {
     const fs::path full_path = top / path;
-    struct stat status {};
-    if (::lstat(full_path.c_str(), &status) != 0) return fail_errno(fmt::format("stat '{}'", full_path.string()), errno);
+    struct stat status{};
+    if (::lstat(full_path.c_str(), &status) != 0)
+      return fail_errno(fmt::format("stat '{}'", full_path.string()), errno);
     if (S_ISREG(status.st_mode)) {
       entries[path] = {false, static_cast<uint64_t>(status.st_size), status.st_mtim.tv_sec, status.st_mtim.tv_nsec};
       return {};
@@ -69,8 +70,8 @@ Status check_no_server(const fs::path& dir) {
   const size_t from = lock.starts_with('-') ? 1 : 0;  // The pid is negative in single-user mode.
   const auto pid = static_cast<pid_t>(pg::parse_decimal(lock.substr(from, lock.find('\n') - from)).value_or(0));
   if (pid <= 0 || vfs::has_exited({static_cast<uint32_t>(pid), 0})) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("a server is running in '{}' (process {}, according to postmaster.pid)",
-                                               dir.string(), pid),
+  return fail(ErrorCode::kInvalid,
+              fmt::format("a server is running in '{}' (process {}, according to postmaster.pid)", dir.string(), pid),
               "Stop the server, or use --from-server.");
 }
 
@@ -78,7 +79,7 @@ Status check_no_server(const fs::path& dir) {
 // controls its symlinks and can replace a directory with one at any time.
 Result<ChunkReader> read_owned_file_chunks(const fs::path& path, uid_t owner) {
   HELIUM_ASSIGN(Fd file, open_file(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK));
-  struct stat status {};
+  struct stat status{};
   if (::fstat(file.get(), &status) != 0) return fail_errno(fmt::format("stat '{}'", path.string()), errno);
   if (::geteuid() != 0 || owner == 0 || status.st_uid == owner) return read_chunks(std::move(file), path);
   return fail(ErrorCode::kInvalid, fmt::format("'{}' has a different owner than the source directory", path.string()),
@@ -86,7 +87,7 @@ Result<ChunkReader> read_owned_file_chunks(const fs::path& path, uid_t owner) {
 }
 
 Status copy_listed(const DirListing& listing, ScratchCopy& copy) {
-  struct stat top {};
+  struct stat top{};
   if (::stat(listing.top.c_str(), &top) != 0) return fail_errno(fmt::format("stat '{}'", listing.top.string()), errno);
   uint64_t bytes = 0;
   for (const auto& [path, entry] : listing.entries) bytes += entry.bytes;
@@ -107,7 +108,7 @@ Status copy_listed(const DirListing& listing, ScratchCopy& copy) {
 
 // Reads the configuration and slot names. They are needed only for the report, so unreadable files are skipped.
 void read_source_config(const fs::path& dir, ScratchCopy& copy) {
-  struct stat top {};
+  struct stat top{};
   if (::stat(dir.c_str(), &top) != 0) return;
   for (const char* name : kConfigFiles) {
     if (const Result<ChunkReader> next = read_owned_file_chunks(dir / name, top.st_uid))

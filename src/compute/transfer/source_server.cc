@@ -29,10 +29,12 @@ std::string first_line_of_error(PGconn* server) {
 // Error messages do not include the connection string, because it may contain a password.
 Result<ServerConnection> connect_for_replication(const std::string& connection_string) {
   PQconninfoOption* parsed = PQconninfoParse(connection_string.c_str(), nullptr);
-  if (!parsed) return fail(ErrorCode::kInvalid, "invalid connection string for --from-server",
-                           "Use 'host=HOST port=PORT user=USER' or a URI.");
+  if (!parsed)
+    return fail(ErrorCode::kInvalid, "invalid connection string for --from-server",
+                "Use 'host=HOST port=PORT user=USER' or a URI.");
   PQconninfoFree(parsed);
-  const char* const names[] = {"connect_timeout", "keepalives_idle", "fallback_application_name", "dbname", "replication", nullptr};
+  const char* const names[] = {"connect_timeout", "keepalives_idle", "fallback_application_name",
+                               "dbname",          "replication",     nullptr};
   const char* const values[] = {"30", "30", "helium import", connection_string.c_str(), "true", nullptr};
   ServerConnection server(PQconnectdbParams(names, values, 1), PQfinish);
   if (PQstatus(server.get()) == CONNECTION_OK) return server;
@@ -44,11 +46,14 @@ Result<ServerConnection> connect_for_replication(const std::string& connection_s
 // Tries to create a temporary slot, so that the WAL still exists when the server sends it at the end of the backup. The
 // slot is dropped when the connection closes.
 void create_temporary_slot(PGconn* server) {
-  const std::string command = fmt::format("CREATE_REPLICATION_SLOT helium_import_{:016x} TEMPORARY PHYSICAL RESERVE_WAL", random_u64());
+  const std::string command =
+      fmt::format("CREATE_REPLICATION_SLOT helium_import_{:016x} TEMPORARY PHYSICAL RESERVE_WAL", random_u64());
   const ServerResult made(PQexec(server, command.c_str()), PQclear);
   if (PQresultStatus(made.get()) == PGRES_TUPLES_OK) return;
-  fmt::print(stderr, "Could not create a replication slot ({}). The server's wal_keep_size must be large enough for "
-                     "the whole backup ...\n", first_line_of_error(server));
+  fmt::print(stderr,
+             "Could not create a replication slot ({}). The server's wal_keep_size must be large enough for "
+             "the whole backup ...\n",
+             first_line_of_error(server));
 }
 
 class BaseBackup {
@@ -57,8 +62,10 @@ class BaseBackup {
 
   Status receive(ScratchCopy& copy) {
     fmt::print(stderr, "Waiting for the server's checkpoint ...\n");
-    const char* command = has_typed_messages_ ? "BASE_BACKUP (LABEL 'helium import', PROGRESS, CHECKPOINT 'fast', WAL, WAIT false, TABLESPACE_MAP)"
-                                       : "BASE_BACKUP LABEL 'helium import' PROGRESS FAST WAL NOWAIT TABLESPACE_MAP";
+    const char* command =
+        has_typed_messages_
+            ? "BASE_BACKUP (LABEL 'helium import', PROGRESS, CHECKPOINT 'fast', WAL, WAIT false, TABLESPACE_MAP)"
+            : "BASE_BACKUP LABEL 'helium import' PROGRESS FAST WAL NOWAIT TABLESPACE_MAP";
     if (!PQsendQuery(server_, command)) return fail(last_error());
     HELIUM_TRY(expect(PGRES_TUPLES_OK));
     HELIUM_ASSIGN(const ServerResult tablespaces, expect(PGRES_TUPLES_OK));
@@ -79,7 +86,9 @@ class BaseBackup {
   }
 
  private:
-  Error last_error() const { return {ErrorCode::kUnavailable, "the server's base backup failed: " + first_line_of_error(server_)}; }
+  Error last_error() const {
+    return {ErrorCode::kUnavailable, "the server's base backup failed: " + first_line_of_error(server_)};
+  }
 
   Result<ServerResult> expect(ExecStatusType status) {
     ServerResult result(PQgetResult(server_), PQclear);

@@ -17,19 +17,24 @@ class TarReader {
   explicit TarReader(const ChunkReader& next) : next_(next) {}
 
   Result<bool> unpack(const std::string& destination, ScratchCopy& copy) {
-    for (const auto support : {archive_read_support_format_tar, archive_read_support_filter_gzip, archive_read_support_filter_lz4,
-                               archive_read_support_filter_zstd, archive_read_support_filter_xz, archive_read_support_filter_bzip2})
+    for (const auto support :
+         {archive_read_support_format_tar, archive_read_support_filter_gzip, archive_read_support_filter_lz4,
+          archive_read_support_filter_zstd, archive_read_support_filter_xz, archive_read_support_filter_bzip2})
       support(tar_.get());
-    if (archive_read_open(tar_.get(), this, nullptr, &TarReader::feed, nullptr) != ARCHIVE_OK) return fail(last_error());
+    if (archive_read_open(tar_.get(), this, nullptr, &TarReader::feed, nullptr) != ARCHIVE_OK)
+      return fail(last_error());
     while (true) {
       archive_entry* member = nullptr;
       const int read = archive_read_next_header(tar_.get(), &member);
-      if (read == ARCHIVE_EOF && !input_error_) return archive_filter_bytes(tar_.get(), 0) > archive_read_header_position(tar_.get());
+      if (read == ARCHIVE_EOF && !input_error_)
+        return archive_filter_bytes(tar_.get(), 0) > archive_read_header_position(tar_.get());
       if ((read != ARCHIVE_OK && read != ARCHIVE_WARN) || !archive_entry_pathname(member)) return fail(last_error());
       HELIUM_ASSIGN(const std::string path, member_path(archive_entry_pathname(member)));
       HELIUM_ASSIGN(const std::string destination_path, member_path(destination + path));
-      if (is_needed(destination_path)) HELIUM_TRY(unpack_member(member, destination_path, copy));
-      else if (archive_entry_filetype(member) == AE_IFREG) HELIUM_TRY(note_config(destination_path, copy));
+      if (is_needed(destination_path))
+        HELIUM_TRY(unpack_member(member, destination_path, copy));
+      else if (archive_entry_filetype(member) == AE_IFREG)
+        HELIUM_TRY(note_config(destination_path, copy));
     }
   }
 
@@ -99,8 +104,7 @@ Status unpack_file(const fs::path& file, const std::string& destination, Scratch
   Result<bool> has_end = unpack_tar(counted, destination, copy);
   if (!has_end) return fail(std::move(has_end).error().context(fmt::format("unpack '{}'", file.string())));
   if (*has_end) return {};
-  return fail(ErrorCode::kCorrupt, fmt::format("'{}' is truncated", file.string()),
-              "Take the backup again.");
+  return fail(ErrorCode::kCorrupt, fmt::format("'{}' is truncated", file.string()), "Take the backup again.");
 }
 
 // Returns the backup's tar files, keyed by tar_destination().
@@ -110,7 +114,8 @@ Result<std::map<std::string, fs::path>> tars_in(const fs::path& dir) {
   for (fs::directory_iterator it(dir, error), end; !error && it != end; it.increment(error)) {
     const auto destination = tar_destination(it->path().filename().string());
     if (!destination || tars.emplace(*destination, it->path()).second) continue;
-    return fail(ErrorCode::kInvalid, fmt::format("both '{}' and '{}' exist", tars[*destination].string(), it->path().string()),
+    return fail(ErrorCode::kInvalid,
+                fmt::format("both '{}' and '{}' exist", tars[*destination].string(), it->path().string()),
                 "Move one of them out of the directory.");
   }
   if (error) return fail_errno(fmt::format("list '{}'", dir.string()), error.value());

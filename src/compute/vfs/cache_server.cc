@@ -36,7 +36,8 @@ class ArenaMapping {
     mapping.bytes_ = bytes;
     mapping.fd_ = Fd(memfd_create("helium-vfs", MFD_CLOEXEC));
     if (!mapping.fd_) return fail_errno("create the cache's shared memory", errno);
-    if (ftruncate(mapping.fd_.get(), static_cast<off_t>(bytes)) != 0) return fail_errno("resize the cache's shared memory", errno);
+    if (ftruncate(mapping.fd_.get(), static_cast<off_t>(bytes)) != 0)
+      return fail_errno("resize the cache's shared memory", errno);
     mapping.base_ = mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE, mapping.fd_.get(), 0);
     if (mapping.base_ == MAP_FAILED) {
       mapping.base_ = nullptr;
@@ -87,13 +88,14 @@ class CacheServerImpl final : public CacheServer {
     std::string aliases;
     for (const std::string& alias : options_.pgdata_aliases) aliases += (aliases.empty() ? "" : ":") + alias;
     return {fmt::format("HELIUM_VFS_FD={}", mapping_.fd()), fmt::format("HELIUM_VFS_BELL_FD={}", wal_.wakeup_fd()),
-            fmt::format("HELIUM_VFS_CACHE_FD={}", cache_dir_.get()), "HELIUM_VFS_PGDATA=" + kernel_path(options_.pgdata_dir),
-            "HELIUM_VFS_PGDATA_ALIASES=" + aliases};
+            fmt::format("HELIUM_VFS_CACHE_FD={}", cache_dir_.get()),
+            "HELIUM_VFS_PGDATA=" + kernel_path(options_.pgdata_dir), "HELIUM_VFS_PGDATA_ALIASES=" + aliases};
   }
 
   Status add_slru_segment(pg::SlruSegment segment, uint32_t npages) override {
     if (npages > kSlruSegmentBlocks)
-      return fail(ErrorCode::kInvalid, fmt::format("SLRU segment {} has {} pages, which exceeds the segment size", pg::to_string(segment), npages));
+      return fail(ErrorCode::kInvalid, fmt::format("SLRU segment {} has {} pages, which exceeds the segment size",
+                                                   pg::to_string(segment), npages));
     HELIUM_TRY(files_.make_dirs());
     return files_.make_file(key_of(segment, 0), npages);
   }
@@ -160,7 +162,9 @@ class CacheServerImpl final : public CacheServer {
     return choose_hot_blocks(timeline, relations, max_bytes);
   }
   void prewarm(HotBlocks hot) override { prewarmer_.start(source_, std::move(hot)); }
-  void prefetch_small_relations(std::vector<RelationId> relations) override { prewarmer_.start_small_relations(source_, std::move(relations)); }
+  void prefetch_small_relations(std::vector<RelationId> relations) override {
+    prewarmer_.start_small_relations(source_, std::move(relations));
+  }
 
   // --- Shutdown ---
 
@@ -214,13 +218,15 @@ class CacheServerImpl final : public CacheServer {
   }
 
   Status add_database(uint32_t spcnode, uint32_t dbnode) {
-    if (!arena_.find_or_add(database_key(spcnode, dbnode))) return fail(ErrorCode::kNoSpace, "the cache's shared memory is full");
+    if (!arena_.find_or_add(database_key(spcnode, dbnode)))
+      return fail(ErrorCode::kNoSpace, "the cache's shared memory is full");
     return dbnode == 0 ? Status{} : files_.make_database_dir(spcnode, dbnode);
   }
 
   EvictionThread::Options eviction_options() {
-    EvictionThread::Options options{
-        .stall_timeout = options_.stall_timeout, .stress = {}, .on_damaged = [this] { is_damaged_ = true, fence(), kill_all(); }};
+    EvictionThread::Options options{.stall_timeout = options_.stall_timeout, .stress = {}, .on_damaged = [this] {
+                                      is_damaged_ = true, fence(), kill_all();
+                                    }};
     if (options_.stress) options.stress = [this] { stress_.evict_and_compare_all(*source_); };
     return options;
   }
@@ -238,11 +244,14 @@ class CacheServerImpl final : public CacheServer {
   Residues residues_;
   SavedCache saved_cache_{arena_.block_slots()};
   Evictor evictor_{arena_, blocks_, residues_, saved_cache_};
-  DiskSpaceManager disk_space_{arena_, cache_dir_.get(), options_.wal_reserve_bytes, options_.disk_reserve_bytes, blocks_, evictor_};
-  TemporaryFiles temporary_files_{arena_, disk_space_, options_.temporary_limit_bytes,
-                            {options_.pgdata_dir + "/base", options_.pgdata_dir + "/pg_replslot",
-                             options_.pgdata_dir + "/pg_notify", options_.pgdata_dir + "/pg_tblspc",
-                             options_.cache_dir + "/tablespaces"}};
+  DiskSpaceManager disk_space_{arena_,  cache_dir_.get(), options_.wal_reserve_bytes, options_.disk_reserve_bytes,
+                               blocks_, evictor_};
+  TemporaryFiles temporary_files_{
+      arena_,
+      disk_space_,
+      options_.temporary_limit_bytes,
+      {options_.pgdata_dir + "/base", options_.pgdata_dir + "/pg_replslot", options_.pgdata_dir + "/pg_notify",
+       options_.pgdata_dir + "/pg_tblspc", options_.cache_dir + "/tablespaces"}};
   Outbox outbox_{arena_.header(), cache_dir_.get()};
   IndexPageSender page_sender_{arena_, blocks_, evictor_, disk_space_, outbox_, options_.stress != nullptr};
   CacheFiles files_{arena_, cache_dir_.get(), blocks_, residues_, evictor_, disk_space_, saved_cache_};
@@ -257,11 +266,13 @@ class CacheServerImpl final : public CacheServer {
 Result<std::unique_ptr<CacheServer>> CacheServer::create(CacheOptions options) {
   if (options.arena_bytes < (uint64_t{1} << 20))
     return fail(ErrorCode::kInvalid, "the cache's shared memory must be at least 1 MB");
-  if (access(options.pgdata_dir.c_str(), X_OK) != 0) return fail_errno("access data directory " + options.pgdata_dir, errno);
+  if (access(options.pgdata_dir.c_str(), X_OK) != 0)
+    return fail_errno("access data directory " + options.pgdata_dir, errno);
   Fd cache_dir(open(options.cache_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!cache_dir) return fail_errno("open cache directory " + options.cache_dir, errno);
   // There is one slot for each cell that the arena can hold.
-  const auto block_slots = static_cast<uint32_t>(std::min(options.arena_bytes / kUnitSize * kChunkBlocks, uint64_t{1} << 31));
+  const auto block_slots =
+      static_cast<uint32_t>(std::min(options.arena_bytes / kUnitSize * kChunkBlocks, uint64_t{1} << 31));
   HELIUM_ASSIGN(ArenaMapping mapping, ArenaMapping::make(options.arena_bytes, block_slots, options.wal_segment_bytes));
   return std::make_unique<CacheServerImpl>(std::move(options), std::move(mapping), std::move(cache_dir));
 }

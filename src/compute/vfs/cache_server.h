@@ -56,19 +56,19 @@ struct CacheOptions {
   // Other spellings of the data directory that PostgreSQL may be given with -D. They must not contain a colon. The real
   // path and /proc/{self,PID}/fd/N are always recognized.
   std::vector<std::string> pgdata_aliases;
-  uint64_t arena_bytes = uint64_t{8} << 30;     // Address space. Memory is used only as blocks are touched.
+  uint64_t arena_bytes = uint64_t{8} << 30;  // Address space. Memory is used only as blocks are touched.
   uint32_t wal_segment_bytes = 16u << 20;
   uint64_t wal_reserve_bytes = kWalReserveBytes;  // Disk space that is reserved for WAL.
-  uint64_t budget_bytes = 0;                    // Disk space for blocks. 0 means a quarter of the free space.
+  uint64_t budget_bytes = 0;                      // Disk space for blocks. 0 means a quarter of the free space.
   // Limit on all temporary files together. 0 selects the default (temporary_files.h).
   uint64_t temporary_limit_bytes = 0;
-  uint64_t disk_reserve_bytes = 0;              // The cache and temporary files leave this much of the disk free.
+  uint64_t disk_reserve_bytes = 0;  // The cache and temporary files leave this much of the disk free.
   // How long writers wait for storage to receive the written blocks that fill the cache. After that, the cache grows.
   std::chrono::milliseconds stall_timeout{10'000};
-  uint32_t max_packing_moves = 32768;           // Maximum number of blocks that save() moves into gaps.
-  ComparePages stress;                          // If set, enables stress mode (cache_stress.h).
-  int workers = 4;                              // Number of threads that serve requests.
-  bool expect_parent = true;  // PostgreSQL processes die with the thread that spawned them (PR_SET_PDEATHSIG)
+  uint32_t max_packing_moves = 32768;  // Maximum number of blocks that save() moves into gaps.
+  ComparePages stress;                 // If set, enables stress mode (cache_stress.h).
+  int workers = 4;                     // Number of threads that serve requests.
+  bool expect_parent = true;           // PostgreSQL processes die with the thread that spawned them (PR_SET_PDEATHSIG)
 };
 
 class CacheServer {
@@ -98,8 +98,8 @@ class CacheServer {
   // database that was not added is assumed not to exist in storage, and can only be created locally.
   virtual Status add_database_dir(const std::string& dir) = 0;
 
-  // Sets the key that signs this timeline's auxiliary files (common/pg/files/auxiliary_file.h). Without a key, these files stay
-  // local. Call it only before postgres runs.
+  // Sets the key that signs this timeline's auxiliary files (common/pg/files/auxiliary_file.h). Without a key, these
+  // files stay local. Call it only before postgres runs.
   virtual void set_auxiliary_key(const Sha256::Digest& key) = 0;
 
   // Starts serving requests. Call it after setuid, or make cache_dir writable for the process.
@@ -129,15 +129,15 @@ class CacheServer {
   virtual Status save(const std::filesystem::path& dir, const CacheSeal& seal, Lsn unlogged_lsn) = 0;
   // Lists the cached blocks for a later prewarm(), hot ones first. The encoded list fits in `max_bytes`.
   virtual Result<HotBlocks> hot_blocks(const TimelineId& timeline, size_t max_bytes) const = 0;
-  // Start fetching blocks in the background (compute/vfs/warm_start/prewarmer.h). Call each at most once, after start() and not
-  // concurrently with stop().
+  // Start fetching blocks in the background (compute/vfs/warm_start/prewarmer.h). Call each at most once, after start()
+  // and not concurrently with stop().
   virtual void prewarm(HotBlocks hot) = 0;
   virtual void prefetch_small_relations(std::vector<RelationId> relations) = 0;
 
   // --- Shutdown ---
-  virtual void fence() = 0;      // Makes every PostgreSQL process kill itself at its next call into the file layer.
+  virtual void fence() = 0;  // Makes every PostgreSQL process kill itself at its next call into the file layer.
   virtual bool fenced() const = 0;
-  virtual void kill_all() = 0;   // Sends SIGKILL to every registered process.
+  virtual void kill_all() = 0;                       // Sends SIGKILL to every registered process.
   virtual std::vector<pid_t> processes() const = 0;  // Returns the registered processes that are still alive.
   // Stops the threads, and returns when all calls to the source have completed. A process that still waits for a block
   // then waits until it is killed.

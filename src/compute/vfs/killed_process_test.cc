@@ -19,7 +19,7 @@ namespace {
 class ArenaView {
  public:
   explicit ArenaView(int fd) {
-    struct stat file {};
+    struct stat file{};
     fstat(fd, &file);
     bytes_ = static_cast<size_t>(file.st_size);
     base_ = mmap(nullptr, bytes_, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
@@ -31,13 +31,21 @@ class ArenaView {
   std::vector<uint64_t> state() const {
     const ArenaHeader& all = arena().header();
     const auto& lock = *reinterpret_cast<const std::atomic<uint32_t>*>(&all.lock);
-    std::vector<uint64_t> words{lock, all.entries_used, all.units_used, all.removals, all.free_entry, all.free_chunk,
-                                all.entries_free, all.units_free, all.mail_bits[0], arena().slot(0).mail,
+    std::vector<uint64_t> words{lock,
+                                all.entries_used,
+                                all.units_used,
+                                all.removals,
+                                all.free_entry,
+                                all.free_chunk,
+                                all.entries_free,
+                                all.units_free,
+                                all.mail_bits[0],
+                                arena().slot(0).mail,
                                 arena().block_slots().free()};
     for (uint32_t index = 1; index < all.entries_used; ++index) {
       const Entry& each = arena().entry(index);
-      words.insert(words.end(), {each.next, each.flags, each.lock, each.incarnation, each.resize_seq, each.limit, each.first_chunk,
-                                 each.directory, each.size, each.key.load().relnode});
+      words.insert(words.end(), {each.next, each.flags, each.lock, each.incarnation, each.resize_seq, each.limit,
+                                 each.first_chunk, each.directory, each.size, each.key.load().relnode});
     }
     for (uint32_t unit = 1; unit < all.units_used; ++unit)
       words.insert(words.end(), {arena().chunk_cells(unit)->word, arena().chunk_cells(unit)->slot});

@@ -53,7 +53,8 @@ class PageSource {
   // The cache calls this once per relation and run of the compute, before the relation is changed locally, and also for
   // locally created files. An invalid `not_modified_since` means the LSN at which the compute started.
   using SizesDone = std::function<void(Result<ForkSizes>)>;
-  virtual void request_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) = 0;
+  virtual void request_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since,
+                                SizesDone done) = 0;
   // Blocks until the response arrives.
   Result<ForkSizes> rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since);
 
@@ -68,8 +69,8 @@ class PageSource {
   // and is valid only during the callback. `not_modified_since` is an LSN after the last change that this compute wrote
   // to any of these blocks, or invalid if there was none.
   using PagesDone = std::function<void(std::span<const FetchedPage>)>;
-  virtual void request_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, Priority priority,
-                         PagesDone done) = 0;
+  virtual void request_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
+                             Priority priority, PagesDone done) = 0;
   // Like request_pages(), but calls `done` once for each page.
   using PageDone = std::function<void(uint32_t blkno, Result<ByteView> page)>;
   void get_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, PageDone done,
@@ -91,8 +92,9 @@ std::future<Response> callback_to_future(Start start) {
 
 // collect_pages() and wait_for_pages() deliver copies of the pages once all of them have arrived.
 using PagesByBlock = std::map<uint32_t, Result<Bytes>>;
-void collect_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos, Lsn not_modified_since,
-                   Priority priority, std::function<void(PagesByBlock)> done);
-PagesByBlock wait_for_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos, Lsn not_modified_since);
+void collect_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos,
+                   Lsn not_modified_since, Priority priority, std::function<void(PagesByBlock)> done);
+PagesByBlock wait_for_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos,
+                            Lsn not_modified_since);
 
 }  // namespace helium::vfs

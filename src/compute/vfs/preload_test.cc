@@ -66,9 +66,10 @@ TEST_F(Preload, EveryForkIsKnownAfterOneRequest) {
 TEST_F(Preload, EverySpellingOfTheDataDirectoryLeadsToTheSameFile) {
   Program p = program();
   const std::string here = open_in(p, ".", "r");
-  for (const std::string& path : {root_ + "/pgdata/base/5/100", std::string("./base/5/100"), std::string("base//5//100"),
-                                  std::string("/somewhere/else/base/5/100"), "/proc/self/fd/" + here + "/base/5/100",
-                                  fmt::format("/proc/{}/fd/{}/base/5/100", p.pid(), here)})
+  for (const std::string& path :
+       {root_ + "/pgdata/base/5/100", std::string("./base/5/100"), std::string("base//5//100"),
+        std::string("/somewhere/else/base/5/100"), "/proc/self/fd/" + here + "/base/5/100",
+        fmt::format("/proc/{}/fd/{}/base/5/100", p.pid(), here)})
     EXPECT_EQ(p("stat " + path), std::to_string(40 * 8192)) << path;
   const std::string elsewhere = open_in(p, "base", "r");
   EXPECT_EQ(p("stat /proc/self/fd/" + elsewhere + "/5/100"), errno_response(ENOENT));
@@ -187,7 +188,8 @@ TEST_F(Preload, ANewDatabaseIsLocalAndADroppedOneIsGone) {
   EXPECT_EQ(p("ls base/77"), "100");
   EXPECT_EQ(source_->rel_infos, 0);
   EXPECT_EQ(p("ls base/5").empty(), false);
-  for (const std::string name : {"100", "100_vm", "200", "200_init", "300", "PG_VERSION"}) EXPECT_EQ(p("unlink base/5/" + name), "0");
+  for (const std::string name : {"100", "100_vm", "200", "200_init", "300", "PG_VERSION"})
+    EXPECT_EQ(p("unlink base/5/" + name), "0");
   EXPECT_EQ(p("rmdir base/5"), "0");
   EXPECT_EQ(p("mkdir base/5"), "0");
   EXPECT_EQ(p("ls base/5"), "");
@@ -235,7 +237,8 @@ TEST_F(Preload, CanceledReadRaisesPostgresError) {
   EXPECT_EQ(p("cancel 1 0 1"), "0");
   EXPECT_EQ(p("read " + fd + " 3"), errno_response(ECANCELED)) << "a lock is held";
   EXPECT_EQ(p("cancel 1 0 0"), "0");
-  EXPECT_EQ(p("next " + fd + " 8192"), errno_response(ECANCELED)) << "read() may have another library's frames below it";
+  EXPECT_EQ(p("next " + fd + " 8192"), errno_response(ECANCELED))
+      << "read() may have another library's frames below it";
   EXPECT_EQ(p("cancel 1 1 0"), "0");
   p.send("read " + fd + " 3");
   usleep(500'000);
@@ -267,21 +270,53 @@ TEST_F(Preload, UnsupportedCallsAreRefused) {
 TEST_F(Preload, NoAccessMethodReadsZerosForAnAbsentBlock) {
   const std::string served = "8192 97";
   const std::vector<std::pair<std::string, std::string>> expected = {
-      {"pread", served}, {"read", served}, {"readv", served}, {"preadv", served}, {"preadv2", served},
-      {"preadv2-position", served}, {"preadv2-nowait", errno_response(EOPNOTSUPP)}, {"dup", served}, {"dup2", served},
-      {"dup3", served}, {"fcntl", served}, {"proc-self", served}, {"proc-pid", served}, {"dev-fd", served},
-      {"openat-proc", served}, {"cache-dir", served}, {"dir-fd", errno_response(ENOENT)},
-      {"removed", errno_response(ESTALE)}, {"fopen", served}, {"fopen-proc", served},
-      {"fopen-proc-update", errno_response(EOPNOTSUPP)}, {"fopen-proc-write", errno_response(EOPNOTSUPP) + ", " + served},
-      {"fopen-cache-append", errno_response(EOPNOTSUPP) + ", " + served}, {"truncate-proc", "0, 0"}, {"fdopen", served},
-      {"fdopen-write", errno_response(EOPNOTSUPP)}, {"freopen", errno_response(EOPNOTSUPP)},
+      {"pread", served},
+      {"read", served},
+      {"readv", served},
+      {"preadv", served},
+      {"preadv2", served},
+      {"preadv2-position", served},
+      {"preadv2-nowait", errno_response(EOPNOTSUPP)},
+      {"dup", served},
+      {"dup2", served},
+      {"dup3", served},
+      {"fcntl", served},
+      {"proc-self", served},
+      {"proc-pid", served},
+      {"dev-fd", served},
+      {"openat-proc", served},
+      {"cache-dir", served},
+      {"dir-fd", errno_response(ENOENT)},
+      {"removed", errno_response(ESTALE)},
+      {"fopen", served},
+      {"fopen-proc", served},
+      {"fopen-proc-update", errno_response(EOPNOTSUPP)},
+      {"fopen-proc-write", errno_response(EOPNOTSUPP) + ", " + served},
+      {"fopen-cache-append", errno_response(EOPNOTSUPP) + ", " + served},
+      {"truncate-proc", "0, 0"},
+      {"fdopen", served},
+      {"fdopen-write", errno_response(EOPNOTSUPP)},
+      {"freopen", errno_response(EOPNOTSUPP)},
       {"freopen-proc", errno_response(EOPNOTSUPP)},
-      {"freopen-proc-write", errno_response(EOPNOTSUPP) + ", " + served}, {"mmap", errno_response(ENODEV)}, {"splice", errno_response(EINVAL)},
-      {"sendfile", served}, {"copy_file_range", served}, {"clone", errno_response(EOPNOTSUPP)}, {"aio", errno_response(EINVAL)},
-      {"lio", errno_response(EINVAL)}, {"seek-data", "0 16384"}, {"syscall-read", errno_response(ENOSYS)},
-      {"syscall-pread", errno_response(ENOSYS)}, {"syscall-open", errno_response(ENOSYS)}, {"vfork-close", served},
-      {"vfork-exec", "0 status 1"}, {"spawn", errno_response(EBADF)}, {"inherited", "closed"},
-      {"message", errno_response(EPERM)}, {"close_range", "1 65"}, {"closefrom", "1 65"}};
+      {"freopen-proc-write", errno_response(EOPNOTSUPP) + ", " + served},
+      {"mmap", errno_response(ENODEV)},
+      {"splice", errno_response(EINVAL)},
+      {"sendfile", served},
+      {"copy_file_range", served},
+      {"clone", errno_response(EOPNOTSUPP)},
+      {"aio", errno_response(EINVAL)},
+      {"lio", errno_response(EINVAL)},
+      {"seek-data", "0 16384"},
+      {"syscall-read", errno_response(ENOSYS)},
+      {"syscall-pread", errno_response(ENOSYS)},
+      {"syscall-open", errno_response(ENOSYS)},
+      {"vfork-close", served},
+      {"vfork-exec", "0 status 1"},
+      {"spawn", errno_response(EBADF)},
+      {"inherited", "closed"},
+      {"message", errno_response(EPERM)},
+      {"close_range", "1 65"},
+      {"closefrom", "1 65"}};
   for (size_t i = 0; i < expected.size(); ++i) put_remote(fmt::format("base/5/{}", 2000 + i), 2, 'a');
   Program p = program();
   for (size_t i = 0; i < expected.size(); ++i) {
@@ -320,7 +355,9 @@ TEST_F(Preload, ASyncOfAFileElsewhereIsPassedOn) {
   Program p = program();
   EXPECT_EQ(p("syncall " + open_in(p, "/dev/null")), "-22 -22 -29 0");
   EXPECT_EQ(p("syncall 900"), "-9 -9 -9 -9");
-  { std::ofstream(root_ + "/elsewhere") << "x"; }
+  {
+    std::ofstream(root_ + "/elsewhere") << "x";
+  }
   EXPECT_EQ(p("syncall " + open_in(p, root_ + "/elsewhere")), "0 0 0 0");
   EXPECT_EQ(mkfifo((root_ + "/pgdata/fifo").c_str(), 0600), 0);
   EXPECT_EQ(p("syncall " + open_in(p, "fifo")), "0 0 0 0") << "in the data directory nothing is synced";
@@ -628,14 +665,16 @@ TEST_F(SmallArena, CreatingAndRemovingFilesNeverFillsTheArena) {
 // drops them, and keeps using their descriptors. All of them share the few free entries and chunks.
 TEST_F(SmallArena, StaleDescriptorDoesNotAffectOtherFiles) {
   constexpr int kRelations = 400;
-  for (int i = 0; i < kRelations; ++i) put_remote(fmt::format("base/5/{}", 3000 + i), 2, static_cast<char>('a' + i % 5));
+  for (int i = 0; i < kRelations; ++i)
+    put_remote(fmt::format("base/5/{}", 3000 + i), 2, static_cast<char>('a' + i % 5));
   Program maker = program(), late = program(), reader = program();
   EXPECT_EQ(maker("mkdir base/77"), "0");
   maker.send("churn base/77 1000 4000 70");
   late.send("late base/77 1000 4000 2");
   std::string old;
   for (int i = 0; i < kRelations; ++i) {
-    const std::string path = fmt::format("base/5/{}", 3000 + i), bytes = fmt::format("16384 {} {}", 'a' + i % 5, 'b' + i % 5);
+    const std::string path = fmt::format("base/5/{}", 3000 + i),
+                      bytes = fmt::format("16384 {} {}", 'a' + i % 5, 'b' + i % 5);
     const std::string fd = open_in(reader, path);
     ASSERT_EQ(reader("read " + fd + " 0 2"), bytes) << path;
     if (!old.empty()) {
@@ -672,7 +711,8 @@ class FullDisk : public Preload {
     options.wal_reserve_bytes = kReserve;
     options.budget_bytes = 4 << 20;
     cache_ = std::move(*CacheServer::create(options));
-    for (const auto& [segment, npages] : source_->slru_segments()) ASSERT_TRUE(cache_->add_slru_segment(segment, npages));
+    for (const auto& [segment, npages] : source_->slru_segments())
+      ASSERT_TRUE(cache_->add_slru_segment(segment, npages));
     ASSERT_TRUE(cache_->add_database_dir("base/5"));
     ASSERT_TRUE(cache_->start(source_.get()));
     program_.emplace(disk_ + "/pgdata", *cache_);
@@ -792,7 +832,8 @@ TEST_F(FullDisk, CleanBlocksAreEvictedForWal) {
   put_remote("base/5/400", 320, 'a');
   const std::string wal = open_in(*program_, "pg_wal/000000010000000000000001", "create");
   const std::string table = open_in(*program_, "base/5/400");
-  for (int block = 0; block < 320; block += 32) ASSERT_TRUE(p(fmt::format("read {} {} 32", table, block)).starts_with("262144"));
+  for (int block = 0; block < 320; block += 32)
+    ASSERT_TRUE(p(fmt::format("read {} {} 32", table, block)).starts_with("262144"));
   EXPECT_EQ(p("write " + table + " 7 7"), "8192");
   fill_up();
   for (int block = 0; block < 256; block += 32) ASSERT_EQ(p(fmt::format("write {} {} 1 32", wal, block)), "262144");
@@ -819,7 +860,8 @@ TEST_F(FullDisk, CleanBlocksAreEvictedForGrowingFiles) {
   const std::string old = open_in(*program_, "base/5/400");
   const std::string table = open_in(*program_, "base/5/900", "excl");
   const std::string temporary = open_in(*program_, "sorted", "create");
-  for (int block = 0; block < 320; block += 32) ASSERT_TRUE(p(fmt::format("read {} {} 32", old, block)).starts_with("262144"));
+  for (int block = 0; block < 320; block += 32)
+    ASSERT_TRUE(p(fmt::format("read {} {} 32", old, block)).starts_with("262144"));
   fill_up();
   for (int block = 0; block < 96; block += 8) ASSERT_EQ(p(fmt::format("write {} {} 5 8", table, block)), "65536");
   EXPECT_EQ(p("allocate " + table + " 128"), "0");
@@ -918,7 +960,8 @@ Inserted inserted(Program& p) {
   while (response >> word) {
     EXPECT_TRUE(word.starts_with("21:")) << "a logical message";
     Bytes bytes;
-    for (size_t i = 3; i + 1 < word.size(); i += 2) bytes.push_back(static_cast<std::byte>(std::stoi(word.substr(i, 2), nullptr, 16)));
+    for (size_t i = 3; i + 1 < word.size(); i += 2)
+      bytes.push_back(static_cast<std::byte>(std::stoi(word.substr(i, 2), nullptr, 16)));
     result.records.push_back(std::move(bytes));
   }
   return result;
@@ -934,9 +977,12 @@ class PreloadAuxiliary : public Preload {
     set_state(6);
   }
   void set_state(char state) {
-    std::ofstream(root_ + "/pgdata/global/pg_control", std::ios::binary) << std::string(16, 'x') << state << std::string(3, 0);
+    std::ofstream(root_ + "/pgdata/global/pg_control", std::ios::binary)
+        << std::string(16, 'x') << state << std::string(3, 0);
   }
-  void put(const std::string& path, const std::string& text) { std::ofstream(root_ + "/pgdata/" + path, std::ios::binary) << text; }
+  void put(const std::string& path, const std::string& text) {
+    std::ofstream(root_ + "/pgdata/" + path, std::ios::binary) << text;
+  }
   static Bytes message(std::string_view path, std::string_view content, bool removed = false) {
     return pg::encode_auxiliary_message({path, removed, as_bytes(content)}, kKey);
   }
@@ -1075,7 +1121,9 @@ TEST_F(PreloadAuxiliary, NoRecordIsWrittenWhenWalIsNotWritable) {
 TEST_F(Preload, APresentBlockCostsLittleMoreThanTheSystemCall) {
   Program p = program();
   const std::string ours = open_in(p, "base/5/100");
-  { std::ofstream(root_ + "/pgdata/plain", std::ios::binary) << std::string(kBlockSize, 'a'); }
+  {
+    std::ofstream(root_ + "/pgdata/plain", std::ios::binary) << std::string(kBlockSize, 'a');
+  }
   const std::string plain = open_in(p, "plain", "r");
   EXPECT_EQ(p("read " + ours + " 0"), "8192 97");
   long best = LONG_MAX;

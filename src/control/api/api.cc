@@ -19,21 +19,28 @@ namespace {
 void log_failure(const Error& error, const RequestLogFields& request) {
   static control::LogLimiter auth_failures(60), failures(600);
   const control::HttpStatus status = control::http_status(error);
-  const bool is_auth_failure = status == control::HttpStatus::kUnauthorized || status == control::HttpStatus::kForbidden;
+  const bool is_auth_failure =
+      status == control::HttpStatus::kUnauthorized || status == control::HttpStatus::kForbidden;
   if (!is_auth_failure && control::is_public(error) && error.detail.empty()) return;
   const std::string source = request.key_id != 0 ? std::to_string(request.key_id) : request.peer;
   const std::optional<uint64_t> dropped_lines = (is_auth_failure ? auth_failures : failures).admit(source);
   if (!dropped_lines) return;
   log::write(status == control::HttpStatus::kInternalServerError ? log::Level::kError : log::Level::kInfo,
              is_auth_failure ? "a request was refused" : "a request failed",
-             {{"request", request.id}, {"status", static_cast<int>(status)}, {"route", request.route},
-              {"project", request.project}, {"key", request.key_id}, {"from", request.peer}, {"error", error},
+             {{"request", request.id},
+              {"status", static_cast<int>(status)},
+              {"route", request.route},
+              {"project", request.project},
+              {"key", request.key_id},
+              {"from", request.peer},
+              {"error", error},
               {"lines_left_out", *dropped_lines}});
 }
 
 // Runs `serve` and converts an exception into an error response. `serve` records what it learns about the request in
 // its argument, for the log.
-http::Response serve_or_report_error(const std::string& peer, const std::function<http::Response(RequestLogFields&)>& serve) {
+http::Response serve_or_report_error(const std::string& peer,
+                                     const std::function<http::Response(RequestLogFields&)>& serve) {
   RequestLogFields request{.id = control::uuid_from_seed(hex(random_id_bytes())), .peer = peer};
   Error error;
   try {
@@ -45,13 +52,14 @@ http::Response serve_or_report_error(const std::string& peer, const std::functio
   }
   log_failure(error, request);
   return {static_cast<int>(control::http_status(error)),
-          control::json_text({{"code", ""}, {"message", control::public_text(error, request.id)}, {"request_id", request.id}})};
+          control::json_text(
+              {{"code", ""}, {"message", control::public_text(error, request.id)}, {"request_id", request.id}})};
 }
 
 std::vector<std::pair<std::vector<std::string>, Route>> all_routes() {
   std::vector<std::pair<std::vector<std::string>, Route>> all;
-  for (const auto part : {account_routes, project_routes, branch_routes, endpoint_routes, catalog_routes, snapshot_routes,
-                          schedule_routes, consumption_routes, jwks_routes, log_routes}) {
+  for (const auto part : {account_routes, project_routes, branch_routes, endpoint_routes, catalog_routes,
+                          snapshot_routes, schedule_routes, consumption_routes, jwks_routes, log_routes}) {
     for (const Route& route : part()) {
       std::string pattern(route.pattern);
       if (pattern[0] == 'B') pattern.replace(0, 1, "P/branches/:branch");
@@ -64,7 +72,9 @@ std::vector<std::pair<std::vector<std::string>, Route>> all_routes() {
 
 const Route& find_route(const http::Request& request, Call& call) {
   static const auto routes = all_routes();
-  const auto matches = [](const std::string& pattern_segment, const std::string& segment) { return pattern_segment[0] == ':' || pattern_segment == segment; };
+  const auto matches = [](const std::string& pattern_segment, const std::string& segment) {
+    return pattern_segment[0] == ':' || pattern_segment == segment;
+  };
   for (const auto& [segments, route] : routes) {
     if (route.method != request.method || !std::ranges::equal(segments, request.path, matches)) continue;
     for (size_t i = 0; i < segments.size(); ++i) {
@@ -73,24 +83,30 @@ const Route& find_route(const http::Request& request, Call& call) {
     return route;
   }
   // Clients match on this wording to detect an unsupported feature.
-  reject_request(control::kObjectNotFound, "this route does not exist on this server: docs/guides/api.md lists those that do");
+  reject_request(control::kObjectNotFound,
+                 "this route does not exist on this server: docs/guides/api.md lists those that do");
 }
 
 // Authenticates the request. The key is accepted only in the Authorization header, which a cross-origin page cannot
 // make a browser send.
 control::ApiKey authenticate_request(const state::Cluster& cluster, const http::Request& request) {
   const std::string header = request.header("authorization");
-  Result<control::ApiKey> key = control::authenticate(cluster, strncasecmp(header.c_str(), "Bearer ", 7) == 0 ? header.substr(7) : "", request.peer);
+  Result<control::ApiKey> key = control::authenticate(
+      cluster, strncasecmp(header.c_str(), "Bearer ", 7) == 0 ? header.substr(7) : "", request.peer);
   if (key || key.error().code != ErrorCode::kNotFound) return or_throw(std::move(key));
   if (!header.empty())
-    reject_request(control::kUnauthenticated, "this API key is unknown or was revoked", "Ask the server's operator for a new key.");
-  reject_request(control::kUnauthenticated, "the request has no API key", "Send one in the header 'Authorization: Bearer KEY'.");
+    reject_request(control::kUnauthenticated, "this API key is unknown or was revoked",
+                   "Ask the server's operator for a new key.");
+  reject_request(control::kUnauthenticated, "the request has no API key",
+                 "Send one in the header 'Authorization: Bearer KEY'.");
 }
 
 void check_scope(const control::ApiKey& key, const Route& route) {
   if (key.is_read_only && (route.method != "GET" || route.permission != Permission::kNone))
     reject_request(control::kPermissionDenied, "this API key is read-only", "Use a key that is not read-only.");
-  if (!key.project.empty() && route.permission == Permission::kAllProjects) reject_request(control::kPermissionDenied, "this API key is limited to one project", "Use a key that is valid for all projects.");
+  if (!key.project.empty() && route.permission == Permission::kAllProjects)
+    reject_request(control::kPermissionDenied, "this API key is limited to one project",
+                   "Use a key that is valid for all projects.");
 }
 
 // Submits the route's operation. Returns false for a DELETE of an object that does not exist.
@@ -99,7 +115,9 @@ bool submit_operation(Call& call, const Route& route) {
     route.submit(call);
     return true;
   } catch (const Error& error) {
-    if (route.method != "DELETE" || route.status != 200 || control::http_status(error) != control::HttpStatus::kNotFound) throw;
+    if (route.method != "DELETE" || route.status != 200 ||
+        control::http_status(error) != control::HttpStatus::kNotFound)
+      throw;
     call.project();
     return false;
   }
@@ -111,14 +129,23 @@ bool run_operation(Call& call, const Route& route, const http::Request& request)
   const std::string idempotency_key = request.header("idempotency-key");
   std::string digest;
   if (!idempotency_key.empty()) {
-    digest = control::uuid_from_seed(control::json_text({request.method, request.path, request.query, parse_body(request.body)}));
-    call.operation = {.id = control::uuid_from_seed(fmt::format("{} {}", call.key.id, idempotency_key)), .request_digest = digest};
+    digest = control::uuid_from_seed(
+        control::json_text({request.method, request.path, request.query, parse_body(request.body)}));
+    call.operation = {.id = control::uuid_from_seed(fmt::format("{} {}", call.key.id, idempotency_key)),
+                      .request_digest = digest};
   }
-  if (Result<control::Operation> existing = control::load_operation(call.cluster, call.operation.id)) call.operation = std::move(*existing);
-  else if (!submit_operation(call, route)) return false;
-  if (call.operation.request_digest != digest) reject_request(control::kNotAllowed, "this Idempotency-Key was already used for another request", "Use a new one for each distinct request.");
-  log::info("a request submitted an operation", {{"operation", call.operation.id}, {"method", route.method}, {"route", route.pattern}, {"key", call.key.id},
-                      {"from", request.peer}});
+  if (Result<control::Operation> existing = control::load_operation(call.cluster, call.operation.id))
+    call.operation = std::move(*existing);
+  else if (!submit_operation(call, route))
+    return false;
+  if (call.operation.request_digest != digest)
+    reject_request(control::kNotAllowed, "this Idempotency-Key was already used for another request",
+                   "Use a new one for each distinct request.");
+  log::info("a request submitted an operation", {{"operation", call.operation.id},
+                                                 {"method", route.method},
+                                                 {"route", route.pattern},
+                                                 {"key", call.key.id},
+                                                 {"from", request.peer}});
   call.operation = or_throw(call.engine.await(call.cluster, call.operation, call.timeout));
   if (call.operation.has_failed) throw call.operation.error;
   or_throw(call.cluster.refresh());
@@ -139,7 +166,8 @@ http::Response serve_api(control::Engine& engine, const http::Request& request) 
     Call call{engine, *cluster, key, {}, {&query, ""}, {&body, ""}};
     const Route& route = find_route(request, call);
     log_fields.route = fmt::format("{} {}", route.method, route.pattern);
-    if (call.path.contains("project") && parse_tenant_id(call.path["project"])) log_fields.project = call.path["project"];
+    if (call.path.contains("project") && parse_tenant_id(call.path["project"]))
+      log_fields.project = call.path["project"];
     call.request = log_fields;
     check_scope(key, route);
     call.check_permissions = [&] { check_protected_target(call, route); };
@@ -160,7 +188,8 @@ http::Response serve_proxy(control::Engine& engine, const http::Request& request
     const std::string id = input["id"].text();
     log_fields.route = "wake " + id;
     const clients::PointInTime moment{input["lsn"].text(), input["timestamp"].text()};
-    if (id.starts_with("br-")) return {200, control::json_text({{"folder", or_throw(control::wake_point_in_time(*cluster, id, moment))}})};
+    if (id.starts_with("br-"))
+      return {200, control::json_text({{"folder", or_throw(control::wake_point_in_time(*cluster, id, moment))}})};
     const Result<control::Endpoint> found = control::find_endpoint_by_id(*cluster, id);
     or_throw(control::check_route_is_ready(*cluster, id, found));
     const control::Endpoint endpoint = or_throw(found);

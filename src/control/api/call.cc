@@ -5,7 +5,8 @@ namespace helium::api {
 state::TenantConfig& Call::project(bool include_deleted) {
   const Result<TenantId> id = path.contains("project") ? parse_tenant_id(path["project"]) : operation.tenant;
   state::TenantConfig* tenant = id ? cluster.config.find_tenant(*id) : nullptr;
-  if (!tenant || !can_access(*tenant) || (tenant->project.deleted && !include_deleted)) reject_request(control::kObjectNotFound, "project not found");
+  if (!tenant || !can_access(*tenant) || (tenant->project.deleted && !include_deleted))
+    reject_request(control::kObjectNotFound, "project not found");
   return *tenant;
 }
 
@@ -34,7 +35,8 @@ control::Endpoint Call::primary_of(const state::TimelineConfig& timeline) {
   const std::vector<control::Endpoint> endpoints = endpoints_of(timeline);
   if (const control::Endpoint* primary = control::primary_among(endpoints, timeline.id)) return *primary;
   or_throw(control::check_not_busy(cluster, project().id, &timeline));  // An open operation may be about to create one.
-  reject_request(control::kNotAllowed, fmt::format("branch '{}' has no read_write endpoint", timeline.branch_name), "Create one first.");
+  reject_request(control::kNotAllowed, fmt::format("branch '{}' has no read_write endpoint", timeline.branch_name),
+                 "Create one first.");
 }
 
 void Call::submit(const std::function<void(control::Operation&, state::Instant)>& plan) {

@@ -30,7 +30,7 @@ struct Call {
   Input query, body;
   control::Operation operation;
   Timeout timeout = std::chrono::seconds(2);  // How long to wait for the operation before reporting it as running.
-  std::string new_password;                    // The password of the role that this request creates or resets.
+  std::string new_password;                   // The password of the role that this request creates or resets.
   RequestLogFields request{};
   // Rejects the request if the key lacks permission. submit() repeats it under the lock, because a branch may have
   // become protected.
@@ -48,7 +48,9 @@ struct Call {
   }
   // Throws kNotAllowed if the branch has no primary, or kLocked if it has none while an operation on it is open.
   control::Endpoint primary_of(const state::TimelineConfig& timeline);
-  bool can_access(const state::TenantConfig& tenant) const { return key.project.empty() || key.project == to_string(tenant.id); }
+  bool can_access(const state::TenantConfig& tenant) const {
+    return key.project.empty() || key.project == to_string(tenant.id);
+  }
 
   // Submits an operation. `plan` fills it in under the cluster lock.
   void submit(const std::function<void(control::Operation&, state::Instant now)>& plan);
@@ -90,11 +92,13 @@ struct BranchSource {
 BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, const Input& lsn, const Input& time);
 // Checks the branch quota and stages the catalog of the timeline that was just added. The passwords of `replaced` stay
 // valid on it. Call it within submit().
-state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& source, std::optional<TimelineId> replaced = std::nullopt);
+state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& source,
+                                               std::optional<TimelineId> replaced = std::nullopt);
 // Plans a snapshot of the branch that the path names. Call it within submit().
 state::TimelineConfig& plan_snapshot(Call& call, control::Operation& operation, const BranchSource& source);
 // Plans a new endpoint. Options missing from `input` use the project's defaults. Call it within submit().
-void plan_endpoint(Call& call, control::Operation& operation, const state::TimelineConfig& timeline, const Input& input);
+void plan_endpoint(Call& call, control::Operation& operation, const state::TimelineConfig& timeline,
+                   const Input& input);
 // Returns true for the PostgreSQL settings that the API accepts and shows. They name no file, library or command, and
 // hold no secret.
 bool is_api_setting(std::string_view name);

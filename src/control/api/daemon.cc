@@ -51,8 +51,9 @@ class ControlMetrics {
         {{"project", to_string(endpoint.tenant)}, {"branch", endpoint.branch_id}, {"endpoint", endpoint.id()}});
     series.Increment(seconds);
     const auto now = last_ran_[&series] = std::chrono::steady_clock::now();
-    std::erase_if(last_ran_,
-                  [&](const auto& each) { return now - each.second > 1h && (compute_seconds_.Remove(each.first), true); });
+    std::erase_if(last_ran_, [&](const auto& each) {
+      return now - each.second > 1h && (compute_seconds_.Remove(each.first), true);
+    });
   }
 
  private:
@@ -99,10 +100,13 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
     if (!done && std::exchange(last_error, done.error().full_text()) != done.error().full_text())
       log::warn("housekeeping failed and will be retried", {{"error", done.error()}});
   };
-  tasks.push_back(
-      repeat(1s, std::make_shared<control::Housekeeper>(engine, std::bind_front(&ControlMetrics::record_running_time, &metrics)), housekeep));
+  tasks.push_back(repeat(
+      1s,
+      std::make_shared<control::Housekeeper>(engine, std::bind_front(&ControlMetrics::record_running_time, &metrics)),
+      housekeep));
   // Ignore errors here, because housekeeping logs the same failures.
-  tasks.push_back(repeat(5s, std::make_shared<Scheduler>(engine), [](Scheduler& scheduler) { (void)scheduler.tick(); }));
+  tasks.push_back(
+      repeat(5s, std::make_shared<Scheduler>(engine), [](Scheduler& scheduler) { (void)scheduler.tick(); }));
   // This is a separate task, because housekeeping sends requests to agents and so may wait for a hung one.
   tasks.push_back(repeat(1s, std::make_shared<control::HungAgentMonitor>(), [&engine](control::HungAgentMonitor& hung) {
     if (const auto cluster = engine.borrow_cluster()) hung.replace_hung(**cluster);
@@ -123,7 +127,8 @@ Status serve_cluster() {
   HELIUM_TRY(make_dirs(cluster.dir() / "run"));
   HELIUM_ASSIGN(const Fd instance_lock, open_file(cluster.dir() / "run" / "control.lock", O_CREAT | O_RDWR));
   struct flock whole_file{.l_type = F_WRLCK};  // An fcntl lock, which child processes do not inherit.
-  if (::fcntl(instance_lock.get(), F_SETLK, &whole_file) != 0) return fail(ErrorCode::kExists, "another helium_control is already running for this cluster");
+  if (::fcntl(instance_lock.get(), F_SETLK, &whole_file) != 0)
+    return fail(ErrorCode::kExists, "another helium_control is already running for this cluster");
   HELIUM_ASSIGN(Fd api_listener, tcp_listen({ports.host, ports.port}));
   HELIUM_ASSIGN(Fd proxy_listener, control::listen_for_wakes(cluster));
   ControlMetrics metrics;
@@ -133,7 +138,8 @@ Status serve_cluster() {
   HELIUM_TRY(status.start({cluster.config.host, ports.http_port}));
   {
     Result<state::ClusterLock> lock = cluster.take_lock();
-    while (!lock && lock.error().code == ErrorCode::kTimeout && wait_for_stop(dir, 0ms) == 0) lock = cluster.take_lock();
+    while (!lock && lock.error().code == ErrorCode::kTimeout && wait_for_stop(dir, 0ms) == 0)
+      lock = cluster.take_lock();
     if (!lock) return fail(lock.error());
     HELIUM_TRY(cluster.load());
     HELIUM_TRY(upgrade_state(cluster));

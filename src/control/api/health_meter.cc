@@ -41,7 +41,8 @@ void HealthMeter::measure(const state::ClusterConfig& config) {
                                                     {"timeline_id", to_string(branch.id.timeline)}};
     publish(wal_copies_, labels, static_cast<double>(branch.health.wal_copies));
     publish(wal_quorum_, labels, !branch.health.has(Kind::kNoQuorum));
-    publish(ingest_stalled_, labels, branch.health.has(Kind::kIngestStalled) || branch.health.has(Kind::kPageserverDown));
+    publish(ingest_stalled_, labels,
+            branch.health.has(Kind::kIngestStalled) || branch.health.has(Kind::kPageserverDown));
   }
   for (const auto& [gauge, family] : outdated) family->Remove(gauge);
 }

@@ -23,7 +23,8 @@ Input Input::required() const {
 
 std::string Input::text(const std::string& default_value) const {
   if (!*this) return default_value;
-  if (!value_->is_string() || value_->get<std::string>().contains('\0')) reject("must be a string without NUL characters");
+  if (!value_->is_string() || value_->get<std::string>().contains('\0'))
+    reject("must be a string without NUL characters");
   return value_->get<std::string>();
 }
 
@@ -58,14 +59,16 @@ state::UnixMillis Input::time(state::UnixMillis default_value) const {
 
 std::string Input::one_of(std::initializer_list<std::string_view> words) const {
   std::string word = text(std::string(*words.begin()));
-  if (std::ranges::find(words, word) == words.end()) reject(fmt::format("must be {} on this server", fmt::join(words, " or ")));
+  if (std::ranges::find(words, word) == words.end())
+    reject(fmt::format("must be {} on this server", fmt::join(words, " or ")));
   return word;
 }
 
 std::vector<Input> Input::items(size_t count_max) const {
   std::vector<Input> items;
   if (!*this) return items;
-  if (!value_->is_array() || value_->size() > count_max) reject(fmt::format("must be an array of at most {} items", count_max));
+  if (!value_->is_array() || value_->size() > count_max)
+    reject(fmt::format("must be an array of at most {} items", count_max));
   for (const json& item : *value_) items.emplace_back(&item, fmt::format("{}[{}]", path_, items.size()));
   return items;
 }
@@ -79,12 +82,14 @@ std::map<std::string, std::string> Input::string_map() const {
 
 void Input::check_known_fields(std::initializer_list<std::string_view> fields) const {
   for (const auto& item : required().value_->items()) {
-    if (std::ranges::find(fields, item.key()) == fields.end()) reject(fmt::format("may have only these fields: {}", fmt::join(fields, ", ")));
+    if (std::ranges::find(fields, item.key()) == fields.end())
+      reject(fmt::format("may have only these fields: {}", fmt::join(fields, ", ")));
   }
 }
 
 void Input::reject_if_set() const {
-  if (*this && !value_->empty() && *value_ != false && *value_ != 0) reject("is not available on this server", "Omit this field.");
+  if (*this && !value_->empty() && *value_ != false && *value_ != 0)
+    reject("is not available on this server", "Omit this field.");
 }
 
 json parse_body(std::string_view text) {

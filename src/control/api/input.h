@@ -11,8 +11,8 @@ namespace helium::api {
 
 using nlohmann::json;
 
-// Rejects the request. `code` must be a public code (error_codes.h). The API's caller reads `message` and `hint`, so they
-// must not quote an error of a lower layer.
+// Rejects the request. `code` must be a public code (error_codes.h). The API's caller reads `message` and `hint`, so
+// they must not quote an error of a lower layer.
 [[noreturn]] inline void reject_request(ErrorCode code, std::string message, std::string hint = "") {
   throw Error{.code = code, .message = std::move(message), .hint = std::move(hint)};
 }

@@ -65,7 +65,8 @@ TEST(Input, AnUnsupportedOptionIsAcceptedOnlyIfItIsOff) {
   const ParsedBody body(R"({"off": [false, 0, [], {}, null], "on": [true, 1, "x", ["a"]]})");
   for (const Input& off : body["off"].items(9)) EXPECT_EQ(rejection_of([&] { off.reject_if_set(); }), "accepted");
   for (const Input& on : body["on"].items(9))
-    EXPECT_THAT(rejection_of([&] { on.reject_if_set(); }), testing::EndsWith("not available on this server. Omit this field."));
+    EXPECT_THAT(rejection_of([&] { on.reject_if_set(); }),
+                testing::EndsWith("not available on this server. Omit this field."));
 }
 
 TEST(ParseBody, AcceptsOnlyAnObjectOfLimitedDepth) {

@@ -11,8 +11,9 @@
 int main(int argc, char** argv) {
   const std::string_view first = argc > 1 ? argv[1] : "";
   if (argc != 3 || first != "--dir") {
-    std::puts("Usage: helium_control --dir DIR\n"
-              "Runs Helium's control plane for the cluster in directory DIR. It is normally started by 'helium start'.");
+    std::puts(
+        "Usage: helium_control --dir DIR\n"
+        "Runs Helium's control plane for the cluster in directory DIR. It is normally started by 'helium start'.");
     return first == "--help" || first == "-h" ? 0 : 2;
   }
   helium::block_stop_signals();

@@ -30,7 +30,9 @@ json recovery_view(const Call& call, state::Instant deleted) {
 }
 
 // Returns the port to append to host names, because clients build connection strings from the host field alone.
-std::string port_suffix(const state::ProxyConfig& proxy) { return proxy.listen.port == 5432 ? "" : fmt::format(":{}", proxy.listen.port); }
+std::string port_suffix(const state::ProxyConfig& proxy) {
+  return proxy.listen.port == 5432 ? "" : fmt::format(":{}", proxy.listen.port);
+}
 
 // Each role has its own allowance, so that a flood of requests for one password cannot hide the reveal of another.
 void log_password_reveal(Call& call, const std::string& role) {
@@ -73,7 +75,8 @@ json project_view(const Call& call, const state::TenantConfig& tenant) {
                {"org_id", kOrganization},
                {"data_storage_bytes_hour", 0}});
   add_times(view, project.created_at, project.updated_at);
-  add_counters(view, control::total_usage(or_throw(control::load_usage(call.cluster, tenant.id, control::Period::kMonth, month_begin))));
+  add_counters(view, control::total_usage(
+                         or_throw(control::load_usage(call.cluster, tenant.id, control::Period::kMonth, month_begin))));
   view["active_time"] = view["active_time_seconds"];
   if (project.deleted) view.update(recovery_view(call, project.deleted));
   return view;
@@ -82,14 +85,17 @@ json project_view(const Call& call, const state::TenantConfig& tenant) {
 json branch_views(Call& call, const std::vector<const state::TimelineConfig*>& timelines) {
   const state::TenantConfig& tenant = call.project();
   const state::TimelineConfig* default_timeline = &control::default_branch(tenant);
-  control::UsageByBranch usage = or_throw(control::load_usage(call.cluster, tenant.id, control::Period::kMonth, state::unix_millis()));
+  control::UsageByBranch usage =
+      or_throw(control::load_usage(call.cluster, tenant.id, control::Period::kMonth, state::unix_millis()));
   json views = json::array();
   for (const state::TimelineConfig* timeline : timelines) {
     const state::Branch& branch = timeline->branch;
     json& view = views.emplace_back(json{{"id", branch.id},
                                          {"project_id", to_string(tenant.id)},
                                          {"name", branch.deleted ? branch.label : timeline->branch_name},
-                                         {"current_state", timeline->creation ? "init" : branch.is_closed ? "resetting" : "ready"},
+                                         {"current_state", timeline->creation ? "init"
+                                                           : branch.is_closed ? "resetting"
+                                                                              : "ready"},
                                          {"state_changed_at", rfc3339(std::max(branch.created_at, branch.reset_at))},
                                          {"default", timeline == default_timeline},
                                          {"primary", timeline == default_timeline},
@@ -105,7 +111,8 @@ json branch_views(Call& call, const std::vector<const state::TimelineConfig*>& t
     if (branch.reset_at != 0) view["last_reset_at"] = rfc3339(branch.reset_at);
     if (!branch.deleted || branch.is_purging) continue;
     view["recovery"] = recovery_view(call, branch.deleted);
-    view["recovery"]["deletion_method"] = branch.expires_at != 0 && branch.expires_at <= branch.deleted.at ? "ttl" : "user";
+    view["recovery"]["deletion_method"] =
+        branch.expires_at != 0 && branch.expires_at <= branch.deleted.at ? "ttl" : "user";
   }
   return views;
 }
@@ -122,7 +129,8 @@ json endpoint_views(Call& call, const std::vector<control::Endpoint>& endpoints)
     if (timeline == nullptr || !timeline->branch.is_listed() || endpoint.is_point_in_time) continue;
     const control::ApiSettings& service = endpoint.api_settings;
     const control::ComputeState state = control::compute_state(call.cluster, endpoint);
-    const bool is_idle = state == control::ComputeState::kStopped || state == control::ComputeState::kFenced || state == control::ComputeState::kFailed;
+    const bool is_idle = state == control::ComputeState::kStopped || state == control::ComputeState::kFenced ||
+                         state == control::ComputeState::kFailed;
     json& view = views.emplace_back(json{{"id", endpoint.id()},
                                          {"name", service.label.empty() ? endpoint.name : service.label},
                                          {"host", endpoint.id() + "." + proxy.domain + port_suffix(proxy)},
@@ -131,7 +139,9 @@ json endpoint_views(Call& call, const std::vector<control::Endpoint>& endpoints)
                                          {"branch_id", endpoint.branch_id},
                                          {"region_id", kRegion},
                                          {"type", endpoint.is_primary() ? "read_write" : "read_only"},
-                                         {"current_state", is_idle ? "idle" : state == control::ComputeState::kStarting ? "init" : "active"},
+                                         {"current_state", is_idle                                     ? "idle"
+                                                           : state == control::ComputeState::kStarting ? "init"
+                                                                                                       : "active"},
                                          {"autoscaling_limit_min_cu", service.min_units},
                                          {"autoscaling_limit_max_cu", service.max_units},
                                          {"suspend_timeout_seconds", service.suspend_timeout_seconds},
@@ -154,7 +164,9 @@ json operation_view(const control::Operation& operation) {
   json view{{"id", operation.id},
             {"project_id", to_string(operation.tenant)},
             {"action", operation.action},
-            {"status", operation.is_open() ? "running" : operation.has_failed ? "failed" : "finished"},
+            {"status", operation.is_open()    ? "running"
+                       : operation.has_failed ? "failed"
+                                              : "finished"},
             {"failures_count", operation.failures},
             {"total_duration_ms", operation.updated_at - operation.created_at}};
   add_times(view, operation.created_at, operation.updated_at);
@@ -165,7 +177,9 @@ json operation_view(const control::Operation& operation) {
 }
 
 json role_view(const state::TimelineConfig& timeline, const std::string& name, const control::Role& role) {
-  json view{{"branch_id", timeline.branch.id}, {"name", name}, {"protected", false},
+  json view{{"branch_id", timeline.branch.id},
+            {"name", name},
+            {"protected", false},
             {"authentication_method", role.can_login ? "password" : "no_login"}};
   add_times(view, role.created_at, role.updated_at);
   return view;
@@ -173,7 +187,9 @@ json role_view(const state::TimelineConfig& timeline, const std::string& name, c
 
 json database_view(const state::TimelineConfig& timeline, const std::string& name, const control::Database& database) {
   json view{{"id", std::stoll(control::uuid_from_seed(timeline.branch.id + name).substr(0, 7), nullptr, 16)},
-            {"branch_id", timeline.branch.id}, {"name", name}, {"owner_name", database.owner}};
+            {"branch_id", timeline.branch.id},
+            {"name", name},
+            {"owner_name", database.owner}};
   add_times(view, database.created_at, 0);
   return view;
 }
@@ -181,7 +197,8 @@ json database_view(const state::TimelineConfig& timeline, const std::string& nam
 json catalog_view(const state::TimelineConfig& timeline, const control::Catalog& catalog) {
   json view{{"roles", json::array()}, {"databases", json::array()}};
   for (const auto& [name, role] : catalog.roles) view["roles"].push_back(role_view(timeline, name, role));
-  for (const auto& [name, database] : catalog.databases) view["databases"].push_back(database_view(timeline, name, database));
+  for (const auto& [name, database] : catalog.databases)
+    view["databases"].push_back(database_view(timeline, name, database));
   return view;
 }
 
@@ -194,14 +211,16 @@ std::vector<control::Endpoint> planned_endpoints(const Call& call) {
   for (const control::Step& step : call.operation.steps) {
     if (step.kind != control::StepKind::kPutEndpoint) continue;
     const control::Endpoint planned = or_throw(control::decode_endpoint(step.input));
-    endpoints.push_back(call.operation.is_open() ? planned : control::find_endpoint(call.cluster, step.endpoint).value_or(planned));
+    endpoints.push_back(
+        call.operation.is_open() ? planned : control::find_endpoint(call.cluster, step.endpoint).value_or(planned));
   }
   return endpoints;
 }
 
 Result<std::string> reveal_stored_password(Call& call, const std::string& name, const control::Role& role) {
   if (call.new_password.empty() && role.sealed_password.empty())
-    return fail(control::kPasswordNotStored, fmt::format("the password of role '{}' is not stored", name), "Reset the password to get a new one.");
+    return fail(control::kPasswordNotStored, fmt::format("the password of role '{}' is not stored", name),
+                "Reset the password to get a new one.");
   std::string password = call.new_password;
   if (password.empty()) {
     HELIUM_ASSIGN(password, control::decrypt_password(call.cluster, call.project().id, name, role.sealed_password));
@@ -211,18 +230,23 @@ Result<std::string> reveal_stored_password(Call& call, const std::string& name, 
   return password;
 }
 
-json connection_view(const Call& call, const control::Endpoint& endpoint, const std::string& role, const std::string& password,
-                     const std::string& database, bool pooled) {
+json connection_view(const Call& call, const control::Endpoint& endpoint, const std::string& role,
+                     const std::string& password, const std::string& database, bool pooled) {
   const state::ProxyConfig& proxy = call.cluster.config.proxy;
   const std::string host = endpoint.id() + "." + proxy.domain, pooler_host = endpoint.id() + "-pooler." + proxy.domain;
   std::string uri =
-      fmt::format("postgresql://{}{}{}@{}{}/{}?sslmode=require", percent_encode(role), password.empty() ? "" : ":", password,
-                  pooled ? pooler_host : host, port_suffix(proxy), percent_encode(database));
+      fmt::format("postgresql://{}{}{}@{}{}/{}?sslmode=require", percent_encode(role), password.empty() ? "" : ":",
+                  password, pooled ? pooler_host : host, port_suffix(proxy), percent_encode(database));
   // glibc does not resolve subdomains of localhost.
   if (proxy.domain.ends_with("localhost")) uri += "&hostaddr=" + node::local_address(proxy.listen).host;
   return {{"connection_uri", uri},
-          {"connection_parameters", {{"database", database}, {"role", role}, {"password", password}, {"host", host},
-                                     {"pooler_host", pooler_host}, {"port", proxy.listen.port}}}};
+          {"connection_parameters",
+           {{"database", database},
+            {"role", role},
+            {"password", password},
+            {"host", host},
+            {"pooler_host", pooler_host},
+            {"port", proxy.listen.port}}}};
 }
 
 }  // namespace helium::api

@@ -15,7 +15,9 @@ json stored_settings(const state::Project& project);
 
 json project_view(const Call& call, const state::TenantConfig& tenant);
 json branch_views(Call& call, const std::vector<const state::TimelineConfig*>& timelines);
-inline json branch_view(Call& call, const state::TimelineConfig& timeline) { return branch_views(call, {&timeline})[0]; }
+inline json branch_view(Call& call, const state::TimelineConfig& timeline) {
+  return branch_views(call, {&timeline})[0];
+}
 json annotation_view(const state::Branch& branch);
 json endpoint_views(Call& call, const std::vector<control::Endpoint>& endpoints);
 json operation_view(const control::Operation& operation);
@@ -32,7 +34,7 @@ std::vector<control::Endpoint> planned_endpoints(const Call& call);
 // Returns the role's password and logs that it was revealed. Returns kPasswordNotStored if it is not stored.
 Result<std::string> reveal_stored_password(Call& call, const std::string& name, const control::Role& role);
 // Returns the connection string for the proxy, and its parts. An empty password is omitted from the string.
-json connection_view(const Call& call, const control::Endpoint& endpoint, const std::string& role, const std::string& password,
-                     const std::string& database, bool pooled = false);
+json connection_view(const Call& call, const control::Endpoint& endpoint, const std::string& role,
+                     const std::string& password, const std::string& database, bool pooled = false);
 
 }  // namespace helium::api

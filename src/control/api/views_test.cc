@@ -8,7 +8,8 @@ namespace helium::api {
 namespace {
 
 TEST(OperationView, TheStatusFollowsTheSteps) {
-  control::Operation operation{.id = "1", .steps = {{control::StepKind::kStart}}, .created_at = 1000, .updated_at = 1250};
+  control::Operation operation{
+      .id = "1", .steps = {{control::StepKind::kStart}}, .created_at = 1000, .updated_at = 1250};
   json view = operation_view(operation);
   EXPECT_EQ(view["status"], "running");
   EXPECT_EQ(view["total_duration_ms"], 250);
@@ -21,14 +22,17 @@ TEST(OperationView, TheStatusFollowsTheSteps) {
 }
 
 TEST(OperationView, ShowsOnlyThePublicTextOfAnError) {
-  EXPECT_EQ(operation_view({.error = {control::kNotAllowed, "a rule", "secret", "Follow it."}})["error"], "a rule. Follow it.");
-  EXPECT_EQ(operation_view({.error = {ErrorCode::kIo, "secret", "secret", "Secret."}})["error"], "internal server error");
+  EXPECT_EQ(operation_view({.error = {control::kNotAllowed, "a rule", "secret", "Follow it."}})["error"],
+            "a rule. Follow it.");
+  EXPECT_EQ(operation_view({.error = {ErrorCode::kIo, "secret", "secret", "Secret."}})["error"],
+            "internal server error");
 }
 
 TEST(CatalogView, HasNoVerifierOrPassword) {
-  const control::Catalog catalog{.roles = {{"ann", {.verifier = "secret", .sealed_password = "secret", .created_at = 2000}},
-                                  {"group", {.can_login = false}}},
-                        .databases = {{"shop", {.owner = "ann"}}}};
+  const control::Catalog catalog{
+      .roles = {{"ann", {.verifier = "secret", .sealed_password = "secret", .created_at = 2000}},
+                {"group", {.can_login = false}}},
+      .databases = {{"shop", {.owner = "ann"}}}};
   json view = catalog_view({.branch = {.id = "br-a"}}, catalog);
   EXPECT_FALSE(view.dump().contains("secret"));
   EXPECT_EQ(view["roles"][0]["authentication_method"], "password");

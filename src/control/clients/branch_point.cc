@@ -15,7 +15,8 @@ namespace helium::clients {
 namespace {
 
 constexpr auto kIngestTimeout = std::chrono::seconds(30);
-constexpr auto kIngestStallTimeout = std::chrono::seconds(60);  // Ingest counts as stalled after this long without progress.
+constexpr auto kIngestStallTimeout =
+    std::chrono::seconds(60);  // Ingest counts as stalled after this long without progress.
 
 // Waits until `lsn` is readable on the pageserver, which can round a branch point down only within ingested WAL.
 Status wait_for_ingest(const state::ClusterConfig& config, const TenantTimelineId& id, Lsn lsn) {
@@ -26,32 +27,34 @@ Status wait_for_ingest(const state::ClusterConfig& config, const TenantTimelineI
     if (timeline.readable_lsn >= lsn) return {};
     if (std::chrono::steady_clock::now() >= deadline) {
       return fail(ErrorCode::kTimeout,
-                  fmt::format("the pageserver has ingested WAL only up to {}, but {} is needed", to_string(timeline.readable_lsn), to_string(lsn)),
+                  fmt::format("the pageserver has ingested WAL only up to {}, but {} is needed",
+                              to_string(timeline.readable_lsn), to_string(lsn)),
                   "Try again later.");
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }
 }
 
-Result<Lsn> lsn_at(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline, const std::string& text) {
+Result<Lsn> lsn_at(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline,
+                   const std::string& text) {
   HELIUM_ASSIGN(const Timestamp time, parse_timestamp(text));
   if (time > std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now())) {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("time {} is in the future", format_timestamp(time)),
+    return fail(ErrorCode::kInvalid, fmt::format("time {} is in the future", format_timestamp(time)),
                 "Check the time zone.");
   }
   HELIUM_TRY(wait_until_current(config, tenant, timeline));
   std::string in_url = format_timestamp(time);
   in_url.replace(in_url.find(' '), 1, "T").replace(in_url.find('+'), 3, "Z");
-  HELIUM_ASSIGN(
-      const auto response,
-      call_pageserver(config, "GET", timeline_path({tenant, timeline.id}) + "/get_lsn_by_timestamp?timestamp=" + in_url));
+  HELIUM_ASSIGN(const auto response,
+                call_pageserver(config, "GET",
+                                timeline_path({tenant, timeline.id}) + "/get_lsn_by_timestamp?timestamp=" + in_url));
   return lsn_field(response, "lsn");
 }
 
 }  // namespace
 
-Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const TenantTimelineId& id, const std::string& name, Lsn upto) {
+Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const TenantTimelineId& id,
+                                     const std::string& name, Lsn upto) {
   Lsn last;
   auto last_progress = std::chrono::steady_clock::now();
   auto last_printed = last_progress;
@@ -65,7 +68,8 @@ Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const T
     }
     if (time - last_progress > kIngestStallTimeout)
       return fail(ErrorCode::kTimeout,
-                  fmt::format("the pageserver's ingest of branch '{}' is stalled at {} of {}{}", name, to_string(last), to_string(upto), now.ingest_error.empty() ? "" : " (" + now.ingest_error + ")"),
+                  fmt::format("the pageserver's ingest of branch '{}' is stalled at {} of {}{}", name, to_string(last),
+                              to_string(upto), now.ingest_error.empty() ? "" : " (" + now.ingest_error + ")"),
                   "The WAL is not lost. Check the pageserver's log.");
     if (time - last_printed > std::chrono::seconds(1)) {
       last_printed = time;
@@ -75,17 +79,19 @@ Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const T
   }
 }
 
-Status wait_until_current(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline) {
+Status wait_until_current(const state::ClusterConfig& config, const TenantId& tenant,
+                          const state::TimelineConfig& timeline) {
   HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, timeline));
   // Safekeepers that were restored to an earlier state do not matter here, as long as the pageserver has all committed
   // WAL.
   HELIUM_ASSIGN(const PageserverHistory seen, pageserver_history(config, {tenant, timeline.id}));
-  if (seen.known_commit_lsn > std::max(now, seen.last_record_lsn)) HELIUM_TRY(check_one_history(config, tenant, timeline));
+  if (seen.known_commit_lsn > std::max(now, seen.last_record_lsn))
+    HELIUM_TRY(check_one_history(config, tenant, timeline));
   return wait_for_ingest(config, {tenant, timeline.id}, now);
 }
 
-Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& ancestor,
-                                        const PointInTime& point_in_time) {
+Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, const TenantId& tenant,
+                                        const state::TimelineConfig& ancestor, const PointInTime& point_in_time) {
   if (!point_in_time.time.empty()) {
     HELIUM_ASSIGN(const Lsn lsn, lsn_at(config, tenant, ancestor, point_in_time.time));
     return BranchPoint{ancestor.id, lsn, false, {}};
@@ -107,7 +113,8 @@ Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, cons
     HELIUM_ASSIGN(const Lsn now, resolve_checked_now(config, tenant, ancestor));
     if (lsn > now) {
       return fail(ErrorCode::kInvalid,
-                  fmt::format("LSN {} is after the end of branch '{}', which ends at {}", to_string(named), ancestor.branch_name, to_string(now)),
+                  fmt::format("LSN {} is after the end of branch '{}', which ends at {}", to_string(named),
+                              ancestor.branch_name, to_string(now)),
                   "Choose an earlier LSN.");
     }
   }
@@ -115,12 +122,14 @@ Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, cons
   return BranchPoint{ancestor.id, lsn, false, {}};
 }
 
-Result<LeasedPoint> lease_point_in_time(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& branch, const PointInTime& point_in_time) {
+Result<LeasedPoint> lease_point_in_time(const state::ClusterConfig& config, const TenantId& tenant,
+                                        const state::TimelineConfig& branch, const PointInTime& point_in_time) {
   HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(config, tenant, branch, point_in_time));
   return lease_point(config, tenant, branch, point);
 }
 
-Result<LeasedPoint> lease_point(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& branch, const BranchPoint& point) {
+Result<LeasedPoint> lease_point(const state::ClusterConfig& config, const TenantId& tenant,
+                                const state::TimelineConfig& branch, const BranchPoint& point) {
   if (point.exact) HELIUM_TRY(wait_until_current(config, tenant, branch));  // An exact point may not be ingested yet.
   HELIUM_ASSIGN(const auto lease, call_pageserver(config, "POST", timeline_path({tenant, branch.id}) + "/lsn_lease",
                                                   nlohmann::json{{"lsn", to_string(point.lsn)}}));

@@ -14,25 +14,29 @@ struct PointInTime {
 };
 
 // Resolves `point_in_time` to a branch point on `ancestor`. It may wait for the pageserver to ingest WAL.
-Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& ancestor,
-                                        const PointInTime& point_in_time);
+Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, const TenantId& tenant,
+                                        const state::TimelineConfig& ancestor, const PointInTime& point_in_time);
 
 // A resolved point that a lease retains for ten minutes.
 struct LeasedPoint {
-  Lsn lsn;          // The LSN to read at.
+  Lsn lsn;  // The LSN to read at.
   // The LSN for renewing the lease. It differs from `lsn` if the branch began inside a transaction and `lsn` belongs to
   // its ancestor.
   Lsn renewal_lsn;
 };
 // Resolves `point_in_time` like choose_branch_point(), and leases the result.
-Result<LeasedPoint> lease_point_in_time(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& branch, const PointInTime& point_in_time);
-Result<LeasedPoint> lease_point(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& branch, const BranchPoint& point);
+Result<LeasedPoint> lease_point_in_time(const state::ClusterConfig& config, const TenantId& tenant,
+                                        const state::TimelineConfig& branch, const PointInTime& point_in_time);
+Result<LeasedPoint> lease_point(const state::ClusterConfig& config, const TenantId& tenant,
+                                const state::TimelineConfig& branch, const BranchPoint& point);
 
 // Waits until the pageserver has ingested WAL up to `upto`, and prints its progress. Returns kTimeout if ingest stalls.
 // `name` is the branch name.
-Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const TenantTimelineId& id, const std::string& name, Lsn upto);
+Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const TenantTimelineId& id,
+                                     const std::string& name, Lsn upto);
 
 // Waits until the pageserver has ingested all of the timeline's WAL that was acknowledged before the call.
-Status wait_until_current(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline);
+Status wait_until_current(const state::ClusterConfig& config, const TenantId& tenant,
+                          const state::TimelineConfig& timeline);
 
 }  // namespace helium::clients

@@ -43,7 +43,8 @@ std::string describe_absent_copy(uint64_t id, WalCopy::State state) {
     case WalCopy::State::kPresent: break;
   }
   return fmt::format("safekeeper {} lacks committed WAL and does not catch up (check its disk and its log, then "
-                     "start or restart the branch's endpoint)", id);
+                     "start or restart the branch's endpoint)",
+                     id);
 }
 
 TimelineHealth evaluate_wal_copies(const TimelineSample& first, const TimelineSample& latest) {
@@ -54,8 +55,10 @@ TimelineHealth evaluate_wal_copies(const TimelineSample& first, const TimelineSa
   for (const auto& [id, copy] : latest.copies) {
     voters += is_present_copy(copy);
     is_copy_lost |= copy.state == WalCopy::State::kMissing || copy.state == WalCopy::State::kDamaged;
-    if (is_present_copy(copy) && !is_copy_stalled(id, first, latest)) ++health.wal_copies;
-    else reasons.push_back(describe_absent_copy(id, copy.state));
+    if (is_present_copy(copy) && !is_copy_stalled(id, first, latest))
+      ++health.wal_copies;
+    else
+      reasons.push_back(describe_absent_copy(id, copy.state));
   }
   const size_t members = latest.copies.size();
   if (voters <= members / 2) {
@@ -70,7 +73,8 @@ TimelineHealth evaluate_wal_copies(const TimelineSample& first, const TimelineSa
     health.findings.push_back(
         {HealthFinding::Kind::kFewCopies, false,
          fmt::format("the WAL has only {} because the cluster was created with fewer than {} safekeepers, so commits "
-                     "stop when one fails", members == 1 ? "1 copy" : "2 copies", kTargetWalCopies)});
+                     "stop when one fails",
+                     members == 1 ? "1 copy" : "2 copies", kTargetWalCopies)});
   }
   return health;
 }
@@ -104,7 +108,8 @@ TimelineHealth evaluate_timeline(const TimelineSample& first, const TimelineSamp
     health.findings.push_back(
         {HealthFinding::Kind::kIngestStalled, true,
          fmt::format("ingest is stalled: the pageserver remains at {} although WAL is committed up to {}{} (see "
-                     "'helium logs pageserver')", to_string(latest.ingest->last_record_lsn), to_string(latest.commit_lsn()),
+                     "'helium logs pageserver')",
+                     to_string(latest.ingest->last_record_lsn), to_string(latest.commit_lsn()),
                      error.empty() ? "" : ": " + error)});
   }
   return health;

@@ -88,10 +88,12 @@ class HealthSampler {
 
   // A detached tenant and an archived timeline are not meant to ingest. A timeline that the pageserver could not load
   // or attach has no position, and an error.
-  std::optional<IngestPosition> ingest_position(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
+  std::optional<IngestPosition> ingest_position(const state::TenantConfig& tenant,
+                                                const state::TimelineConfig& timeline) {
     const auto response = call_pageserver(config_, tenant.pageserver, "GET", timeline_path({tenant.id, timeline.id}),
                                           nullptr, kHealthRequestTimeout);
-    if (!response && response.error().code == ErrorCode::kTimeout) pageservers_up[tenant.pageserver] = false;
+    if (!response && response.error().code == ErrorCode::kTimeout)
+      pageservers_up[tenant.pageserver] = false;
     else if (!response && response.error().code != ErrorCode::kNotFound && !tenant.moving_to)
       return IngestPosition{Lsn(), response.error().full_text()};
     if (!response || !response->is_object() || response->value("is_archived", false)) return std::nullopt;
@@ -151,10 +153,14 @@ StorageHealth check_storage_health(const state::ClusterConfig& config) {
   for (const auto& [tenant, timeline, first, latest] : branches) {
     TimelineHealth health = evaluate_timeline(first, latest);
     if (!timeline->has_wal()) {
-      std::erase_if(health.findings, [](const auto& each) { return each.kind != HealthFinding::Kind::kPageserverDown; });
+      std::erase_if(health.findings,
+                    [](const auto& each) { return each.kind != HealthFinding::Kind::kPageserverDown; });
     }
-    result.branches.push_back(
-        {{tenant->id, timeline->id}, timeline->branch.id, timeline->branch_name, timeline->has_wal(), std::move(health)});
+    result.branches.push_back({{tenant->id, timeline->id},
+                               timeline->branch.id,
+                               timeline->branch_name,
+                               timeline->has_wal(),
+                               std::move(health)});
   }
   return result;
 }

@@ -27,7 +27,8 @@ TermHistory committed_history_of(const SafekeeperTimeline& safekeeper) {
 
 // Returns true if `other` has committed WAL that contradicts a log with `history` that is committed up to `commit_lsn`.
 bool contradicts(const SafekeeperTimeline& other, const TermHistory& history, Lsn commit_lsn) {
-  return compare_histories(history, commit_lsn, committed_history_of(other), other.commit_lsn) == HistoryMatch::kDisagrees;
+  return compare_histories(history, commit_lsn, committed_history_of(other), other.commit_lsn) ==
+         HistoryMatch::kDisagrees;
 }
 
 // An outdated control.db may not know that a branch has WAL by now. Its members are then assumed to be the active
@@ -39,7 +40,8 @@ state::TimelineConfig with_assumed_members(const state::ClusterConfig& config, s
 }
 
 // Returns true if the safekeepers were restored to a time before the timeline got its first WAL.
-bool majority_lacks_timeline(const state::ClusterConfig& config, const std::vector<uint64_t>& members, const TenantTimelineId& id) {
+bool majority_lacks_timeline(const state::ClusterConfig& config, const std::vector<uint64_t>& members,
+                             const TenantTimelineId& id) {
   const std::vector<uint64_t> reachable = reachable_safekeepers(config);
   const auto lacks = [&](uint64_t member) {
     if (std::ranges::count(reachable, member) == 0) return false;
@@ -50,8 +52,9 @@ bool majority_lacks_timeline(const state::ClusterConfig& config, const std::vect
 }
 
 // Like compare_histories(), but a timeline with WAL also conflicts if most of its safekeepers do not have it at all.
-HistoryVerdict evaluate_timeline(const state::ClusterConfig& config, const TenantTimelineId& id, const state::TimelineConfig& timeline,
-                              const PageserverHistory& pageserver, std::span<const SafekeeperTimeline> responses) {
+HistoryVerdict evaluate_timeline(const state::ClusterConfig& config, const TenantTimelineId& id,
+                                 const state::TimelineConfig& timeline, const PageserverHistory& pageserver,
+                                 std::span<const SafekeeperTimeline> responses) {
   const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
   if (responses.size() > members.size() / 2 || pageserver.known_commit_lsn <= timeline.start_lsn ||
       !majority_lacks_timeline(config, members, id))
@@ -68,8 +71,9 @@ std::string tenant_option(const state::ClusterConfig& config, const TenantId& te
   return config.default_tenant == tenant ? "" : " --tenant-id " + to_string(tenant);
 }
 
-std::string conflict_text(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline,
-                          const PageserverHistory& pageserver, const HistoryVerdict& verdict) {
+std::string conflict_text(const state::ClusterConfig& config, const TenantId& tenant,
+                          const state::TimelineConfig& timeline, const PageserverHistory& pageserver,
+                          const HistoryVerdict& verdict) {
   const std::string end = to_string(verdict.safekeepers_end_lsn), retained_lsn = to_string(pageserver.last_record_lsn);
   const std::string what =
       verdict.commit_lsn > verdict.safekeepers_end_lsn
@@ -77,37 +81,44 @@ std::string conflict_text(const state::ClusterConfig& config, const TenantId& te
           : fmt::format("their WAL up to {} belongs to another history than WAL that was committed earlier", end);
   const std::string loss =
       verdict.commit_lsn > pageserver.last_record_lsn
-          ? fmt::format("That LOSES the commits after {}, which reach at least to {}", retained_lsn, to_string(verdict.commit_lsn))
-          : fmt::format("That keeps all commits of the pageserver's history up to {}; any others are lost", retained_lsn);
+          ? fmt::format("That LOSES the commits after {}, which reach at least to {}", retained_lsn,
+                        to_string(verdict.commit_lsn))
+          : fmt::format("That keeps all commits of the pageserver's history up to {}; any others are lost",
+                        retained_lsn);
   return fmt::format("the safekeepers of branch '{0}' were put back to an earlier state: {1}. Restore their newest "
                      "directories if you have them. Otherwise stop the branch's endpoints, and continue from the "
                      "pageserver's data with 'helium timeline restore {0} --lsn {2}{3}'. {4}. {5}",
                      timeline.branch_name, what, retained_lsn, tenant_option(config, tenant), loss, kRestoredStatePage);
 }
 
-std::string unregistered_text(const state::ClusterConfig& config, const TenantId& tenant_id, const nlohmann::json& info) {
+std::string unregistered_text(const state::ClusterConfig& config, const TenantId& tenant_id,
+                              const nlohmann::json& info) {
   const std::string id = info.value("timeline_id", ""), ancestor_id = info.value("ancestor_timeline_id", "");
   const state::TenantConfig* tenant = config.find_tenant(tenant_id);
-  const state::TimelineConfig* ancestor = tenant ? tenant->find_timeline(parse_timeline_id(ancestor_id).value_or(TimelineId())) : nullptr;
+  const state::TimelineConfig* ancestor =
+      tenant ? tenant->find_timeline(parse_timeline_id(ancestor_id).value_or(TimelineId())) : nullptr;
   std::string hint = "Register its ancestor first, or restore the newest control.db";
   if (ancestor != nullptr) {
-    hint = fmt::format("Register it with 'helium timeline branch --branch-name NAME --timeline-id {} --ancestor-branch-name {} "
-                       "--ancestor-start-lsn {}{}'", id, ancestor->branch_name, info.value("ancestor_lsn", ""),
-                       tenant_option(config, tenant_id));
+    hint = fmt::format(
+        "Register it with 'helium timeline branch --branch-name NAME --timeline-id {} --ancestor-branch-name {} "
+        "--ancestor-start-lsn {}{}'",
+        id, ancestor->branch_name, info.value("ancestor_lsn", ""), tenant_option(config, tenant_id));
   } else if (ancestor_id.empty()) {
-    hint = tenant != nullptr ? "Restore the newest control.db"
-                             : fmt::format("Register it with 'helium tenant create --tenant-id {} --timeline-id {} --pg-version {}'",
-                                           to_string(tenant_id), id, number_field(info, "pg_version"));
+    hint = tenant != nullptr
+               ? "Restore the newest control.db"
+               : fmt::format("Register it with 'helium tenant create --tenant-id {} --timeline-id {} --pg-version {}'",
+                             to_string(tenant_id), id, number_field(info, "pg_version"));
   }
-  return fmt::format("control.db is older than storage: it does not know timeline {} of tenant {}, which has WAL up to {} and "
-                     "is kept. {}. {}", id, to_string(tenant_id), info.value("last_record_lsn", "an unknown position"), hint,
-                     kRestoredStatePage);
+  return fmt::format(
+      "control.db is older than storage: it does not know timeline {} of tenant {}, which has WAL up to {} and "
+      "is kept. {}. {}",
+      id, to_string(tenant_id), info.value("last_record_lsn", "an unknown position"), hint, kRestoredStatePage);
 }
 
 void compare_timeline_lists(const state::ClusterConfig& config, uint64_t pageserver_id, const TenantId& tenant_id,
                             std::vector<std::string>& messages) {
-  const auto list =
-      call_pageserver(config, pageserver_id, "GET", tenant_path(tenant_id) + "/timeline", nullptr, kHistoryRequestTimeout);
+  const auto list = call_pageserver(config, pageserver_id, "GET", tenant_path(tenant_id) + "/timeline", nullptr,
+                                    kHistoryRequestTimeout);
   if (!list || !list->is_array()) return;
   const state::TenantConfig* tenant = config.find_tenant(tenant_id);
   std::set<TimelineId> registered, stored;
@@ -124,18 +135,20 @@ void compare_timeline_lists(const state::ClusterConfig& config, uint64_t pageser
     if (stored.contains(timeline.id) || timeline.creation || timeline.branch.is_purging) continue;
     messages.push_back(fmt::format("the pageserver does not have branch '{0}' (timeline {1}). If it was deleted, run "
                                    "'helium timeline delete {0}{2}'. Otherwise the pageserver and the object store "
-                                   "were put back to an earlier state. {3}", timeline.branch_name, to_string(timeline.id),
-                                   tenant_option(config, tenant_id), kRestoredStatePage));
+                                   "were put back to an earlier state. {3}",
+                                   timeline.branch_name, to_string(timeline.id), tenant_option(config, tenant_id),
+                                   kRestoredStatePage));
   }
 }
 
 }  // namespace
 
 Result<PageserverHistory> pageserver_history(const state::ClusterConfig& config, const TenantTimelineId& id) {
-  HELIUM_ASSIGN(const nlohmann::json info, call_pageserver(config, "GET", timeline_path(id), nullptr, kTimelineRequestTimeout));
+  HELIUM_ASSIGN(const nlohmann::json info,
+                call_pageserver(config, "GET", timeline_path(id), nullptr, kTimelineRequestTimeout));
   if (info.value("state", "") == "Broken")
-    return fail(ErrorCode::kCorrupt,
-                fmt::format("the pageserver cannot use timeline {}: {}", to_string(id.timeline), info.value("reason", "")));
+    return fail(ErrorCode::kCorrupt, fmt::format("the pageserver cannot use timeline {}: {}", to_string(id.timeline),
+                                                 info.value("reason", "")));
   PageserverHistory found;
   HELIUM_ASSIGN(found.last_record_lsn, lsn_field(info, "last_record_lsn"));
   // Earlier releases lack this field.
@@ -156,8 +169,8 @@ HistoryVerdict compare_histories(const PageserverHistory& pageserver, std::span<
   const wire::Membership& membership = std::ranges::max_element(responses, {}, generation_of)->membership;
   std::vector<MemberPosition> positions;
   for (const SafekeeperTimeline& each : responses) {
-    positions.push_back(
-        {each.safekeeper_id, each.log_term, each.flush_lsn, each.commit_lsn, generation_of(each), each.filling, each.term});
+    positions.push_back({each.safekeeper_id, each.log_term, each.flush_lsn, each.commit_lsn, generation_of(each),
+                         each.filling, each.term});
   }
   const NowDecision now = decide_now(membership, positions, std::nullopt);
   if (now.kind == NowDecision::Kind::kNoMajority) return verdict;
@@ -167,7 +180,9 @@ HistoryVerdict compare_histories(const PageserverHistory& pageserver, std::span<
 
   // A member that is being filled, or is of another generation, may have responded later than the others and be ahead
   // of them.
-  const auto counts = [&](const SafekeeperTimeline& each) { return !each.filling && generation_of(each) == membership.generation; };
+  const auto counts = [&](const SafekeeperTimeline& each) {
+    return !each.filling && generation_of(each) == membership.generation;
+  };
   bool conflicts = contradicts(donor, pageserver.history, pageserver.last_record_lsn);
   verdict.commit_lsn = pageserver.known_commit_lsn;
   for (const SafekeeperTimeline& each : responses) {
@@ -178,12 +193,15 @@ HistoryVerdict compare_histories(const PageserverHistory& pageserver, std::span<
   for (const SafekeeperTimeline& each : responses)
     if (counts(each) && each.flush_lsn < verdict.commit_lsn) verdict.stale.push_back(each.safekeeper_id);
 
-  if (conflicts || verdict.commit_lsn > verdict.safekeepers_end_lsn) verdict.kind = HistoryVerdict::Kind::kConflict;
-  else if (is_quorum(membership, {verdict.stale.begin(), verdict.stale.end()})) verdict.kind = HistoryVerdict::Kind::kStaleMajority;
+  if (conflicts || verdict.commit_lsn > verdict.safekeepers_end_lsn)
+    verdict.kind = HistoryVerdict::Kind::kConflict;
+  else if (is_quorum(membership, {verdict.stale.begin(), verdict.stale.end()}))
+    verdict.kind = HistoryVerdict::Kind::kStaleMajority;
   return verdict;
 }
 
-Status check_one_history(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline) {
+Status check_one_history(const state::ClusterConfig& config, const TenantId& tenant,
+                         const state::TimelineConfig& timeline) {
   const TenantTimelineId id{tenant, timeline.id};
   const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
   HELIUM_ASSIGN(const PageserverHistory pageserver, pageserver_history(config, id));
@@ -208,12 +226,15 @@ Status check_one_history(const state::ClusterConfig& config, const TenantId& ten
   }
   return fail(ErrorCode::kExists,
               fmt::format("a majority of the safekeepers of branch '{}' lacks committed WAL up to {}, and has not "
-                          "fetched it from safekeeper {}", timeline.branch_name, to_string(verdict.commit_lsn), verdict.donor_id),
+                          "fetched it from safekeeper {}",
+                          timeline.branch_name, to_string(verdict.commit_lsn), verdict.donor_id),
               fmt::format("Run 'helium safekeeper stop {}', start the endpoint, and then start that safekeeper "
-                          "again. {}.", verdict.stale.front(), kRestoredStatePage));
+                          "again. {}.",
+                          verdict.stale.front(), kRestoredStatePage));
 }
 
-Result<Lsn> resolve_checked_now(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline) {
+Result<Lsn> resolve_checked_now(const state::ClusterConfig& config, const TenantId& tenant,
+                                const state::TimelineConfig& timeline) {
   const Result<PageserverHistory> pageserver = pageserver_history(config, {tenant, timeline.id});
   HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, timeline));
   if (!pageserver) return fail(pageserver.error());
@@ -242,19 +263,23 @@ std::vector<std::string> find_unmatched_timelines(const state::ClusterConfig& co
       const Result<TenantId> id = parse_tenant_id(info.value("id", ""));
       if (!id || info.value("state", "") != "Active") continue;
       const state::TenantConfig* tenant = config.find_tenant(*id);
-      if (tenant == nullptr || tenant->pageserver == pageserver.id) compare_timeline_lists(config, pageserver.id, *id, messages);
+      if (tenant == nullptr || tenant->pageserver == pageserver.id)
+        compare_timeline_lists(config, pageserver.id, *id, messages);
     }
   }
   return messages;
 }
 
-std::string describe_history_conflict(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline) {
+std::string describe_history_conflict(const state::ClusterConfig& config, const TenantId& tenant,
+                                      const state::TimelineConfig& timeline) {
   const TenantTimelineId id{tenant, timeline.id};
   const Result<PageserverHistory> pageserver = pageserver_history(config, id);
   if (!pageserver || pageserver->known_commit_lsn <= timeline.start_lsn) return "";
   const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
-  const HistoryVerdict verdict = evaluate_timeline(config, id, timeline, *pageserver, query_safekeepers(config, members, id));
-  return verdict.kind == HistoryVerdict::Kind::kConflict ? conflict_text(config, tenant, timeline, *pageserver, verdict) : "";
+  const HistoryVerdict verdict =
+      evaluate_timeline(config, id, timeline, *pageserver, query_safekeepers(config, members, id));
+  return verdict.kind == HistoryVerdict::Kind::kConflict ? conflict_text(config, tenant, timeline, *pageserver, verdict)
+                                                         : "";
 }
 
 }  // namespace helium::clients

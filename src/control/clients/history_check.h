@@ -2,8 +2,8 @@
 // time.
 //
 // The pageserver itself refuses a primary with a different history. These checks run earlier, so that no election
-// changes the safekeepers, and they also cover read replicas and new branches. docs/concepts/restored-state.md explains the
-// cases for operators. Functions that take a ClusterConfig make blocking requests. All are thread safe.
+// changes the safekeepers, and they also cover read replicas and new branches. docs/concepts/restored-state.md explains
+// the cases for operators. Functions that take a ClusterConfig make blocking requests. All are thread safe.
 
 #pragma once
 
@@ -43,11 +43,13 @@ HistoryVerdict compare_histories(const PageserverHistory& pageserver, std::span<
 
 // Checks that the next election on the timeline keeps all committed WAL, and makes a stale majority catch up first.
 // Returns kExists with recovery instructions, or an error of the pageserver.
-Status check_one_history(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline);
+Status check_one_history(const state::ClusterConfig& config, const TenantId& tenant,
+                         const state::TimelineConfig& timeline);
 
 // Like resolve_now(), but never returns a position before WAL that the pageserver knows to be committed. Returns the
 // errors of resolve_now() and check_one_history().
-Result<Lsn> resolve_checked_now(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline);
+Result<Lsn> resolve_checked_now(const state::ClusterConfig& config, const TenantId& tenant,
+                                const state::TimelineConfig& timeline);
 
 // Returns a message with recovery instructions if the pageserver has the timeline and control.db does not. Otherwise
 // returns an empty string.
@@ -59,6 +61,7 @@ std::vector<std::string> find_unmatched_timelines(const state::ClusterConfig& co
 
 // Returns a message with recovery instructions if the timeline's WAL conflicts, or else an empty string. Changes
 // nothing.
-std::string describe_history_conflict(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline);
+std::string describe_history_conflict(const state::ClusterConfig& config, const TenantId& tenant,
+                                      const state::TimelineConfig& timeline);
 
 }  // namespace helium::clients

@@ -32,7 +32,8 @@ Verdict judge(const TermHistory& history, uint64_t ingested, const std::vector<M
   return compare_histories({Lsn(ingested), Lsn(std::max(ingested, known)), history}, responses).kind;
 }
 
-const TermHistory kOneTerm{{1, Lsn(100)}}, kTwoTerms{{1, Lsn(100)}, {2, Lsn(200)}}, kForked{{1, Lsn(100)}, {3, Lsn(200)}};
+const TermHistory kOneTerm{{1, Lsn(100)}}, kTwoTerms{{1, Lsn(100)}, {2, Lsn(200)}},
+    kForked{{1, Lsn(100)}, {3, Lsn(200)}};
 const MemberLog kOldLog{kOneTerm, 200, 200}, kNewLog{kTwoTerms, 300, 300}, kForkedLog{kForked, 400, 400};
 
 TEST(HistoryCheck, LagIsConsistent) {
@@ -40,7 +41,8 @@ TEST(HistoryCheck, LagIsConsistent) {
   EXPECT_EQ(judge(kTwoTerms, 300, {kOldLog, kNewLog}), Verdict::kConsistent);
   EXPECT_EQ(judge({}, 100, {kNewLog, kNewLog, kNewLog}), Verdict::kConsistent);
   EXPECT_EQ(judge(kTwoTerms, 300, {{kTwoTerms, 300, 200}, {kTwoTerms, 300, 200}}), Verdict::kConsistent);
-  EXPECT_EQ(judge(kTwoTerms, 300, {kNewLog, kNewLog, {kOneTerm, 500, 200}}), Verdict::kConsistent) << "an uncommitted tail";
+  EXPECT_EQ(judge(kTwoTerms, 300, {kNewLog, kNewLog, {kOneTerm, 500, 200}}), Verdict::kConsistent)
+      << "an uncommitted tail";
   EXPECT_EQ(judge(kTwoTerms, 300, {kOldLog}), Verdict::kConsistent) << "one answer proves nothing";
 }
 

@@ -50,8 +50,9 @@ struct Mailbox {
 
 class MembershipChangeRunner {
  public:
-  MembershipChangeRunner(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline,
-       MembershipChange::Config request, const std::function<void(const std::string&)>& report_progress)
+  MembershipChangeRunner(const state::ClusterConfig& config, const TenantId& tenant,
+                         const state::TimelineConfig& timeline, MembershipChange::Config request,
+                         const std::function<void(const std::string&)>& report_progress)
       : config_(config),
         id_{tenant, timeline.id},
         timeline_(timeline),
@@ -98,12 +99,14 @@ class MembershipChangeRunner {
         perform(mailbox_, call_of(request), request.to.id, is_delete(request), follow_up(request));
         failpoint_.hit();
       } else {
-        std::thread(perform, mailbox_, call_of(request), request.to.id, is_delete(request), follow_up(request)).detach();
+        std::thread(perform, mailbox_, call_of(request), request.to.id, is_delete(request), follow_up(request))
+            .detach();
       }
     }
     MutexLock lock(mailbox_->mutex);
     const auto has = [&](size_t count) REQUIRES(mailbox_->mutex) { return mailbox_->responses.size() >= count; };
-    mailbox_->arrived.wait_for(lock, kResponseTimeout, [&]() REQUIRES(mailbox_->mutex) { return has(sent_count) || has(sent_count / 2 + 1); });
+    mailbox_->arrived.wait_for(lock, kResponseTimeout,
+                               [&]() REQUIRES(mailbox_->mutex) { return has(sent_count) || has(sent_count / 2 + 1); });
     mailbox_->arrived.wait_for(lock, kLastMemberGrace, [&]() REQUIRES(mailbox_->mutex) { return has(sent_count); });
     lock.unlock();
     process_responses();
@@ -117,7 +120,8 @@ class MembershipChangeRunner {
     }
     for (const Response& response : responses) {
       if (!response.body) {
-        if (response.body.error().code == ErrorCode::kNotFound && !response.is_delete) change_.on_missing(response.from);
+        if (response.body.error().code == ErrorCode::kNotFound && !response.is_delete)
+          change_.on_missing(response.from);
         if (response.body.error().code == ErrorCode::kNotFound && response.is_delete) change_.on_deleted(response.from);
         last_errors_[response.from] = response.body.error().full_text();
       } else if (response.is_delete) {
@@ -135,7 +139,9 @@ class MembershipChangeRunner {
                       const std::optional<Call>& follow_up_call) {
     Response response{.from = to, .is_delete = is_delete};
     response.body = http::expect_ok(http::request(call.server, call.method, call.path, call.body, call.timeout));
-    if (follow_up_call) response.body = http::expect_ok(http::request(follow_up_call->server, follow_up_call->method, follow_up_call->path, "", follow_up_call->timeout));
+    if (follow_up_call)
+      response.body = http::expect_ok(http::request(follow_up_call->server, follow_up_call->method,
+                                                    follow_up_call->path, "", follow_up_call->timeout));
     const MutexLock lock(mailbox->mutex);
     mailbox->responses.push_back(std::move(response));
     --mailbox->outstanding[to];
@@ -153,7 +159,9 @@ class MembershipChangeRunner {
   std::string path(const char* what = "") const {
     return fmt::format("/v1/tenant/{}/timeline/{}{}", to_string(id_.tenant), to_string(id_.timeline), what);
   }
-  Call membership_query(const wire::Member& member) const { return {address_of(member), "GET", path("/membership"), ""}; }
+  Call membership_query(const wire::Member& member) const {
+    return {address_of(member), "GET", path("/membership"), ""};
+  }
   // The response to a catch-up is not a membership reply, so it is ignored and the membership is queried afterwards.
   std::optional<Call> follow_up(const MembershipChange::Request& request) const {
     if (!std::holds_alternative<MembershipChange::CatchUp>(request.message)) return std::nullopt;
@@ -219,13 +227,14 @@ class MembershipChangeRunner {
     if (change_.state() == MembershipChange::State::kFilling && progress.target_lsn.is_valid()) {
       line += fmt::format(": {} of {}", to_string(progress.flush_lsn), to_string(progress.target_lsn));
     }
-    if (const wire::Membership* membership = change_.newest()) line += fmt::format(" ({})", wire::to_string(*membership));
+    if (const wire::Membership* membership = change_.newest())
+      line += fmt::format(" ({})", wire::to_string(*membership));
     if (line != reported_) report_progress_(line);
     reported_ = line;
   }
   std::string describe_stall() const {
-    std::string text = fmt::format("the membership change made no progress for {} s while {}: {}", kNoProgressTimeout.count(),
-                                   to_string(change_.state()), change_.describe_status());
+    std::string text = fmt::format("the membership change made no progress for {} s while {}: {}",
+                                   kNoProgressTimeout.count(), to_string(change_.state()), change_.describe_status());
     for (const auto& [id, error] : last_errors_) text += fmt::format("; safekeeper {}: {}", id, error);
     return text;
   }

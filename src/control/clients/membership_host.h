@@ -19,7 +19,8 @@ namespace helium::clients {
 // Returns all safekeepers of the cluster, with the addresses by which members reach each other.
 std::vector<wire::Member> known_members(const state::ClusterConfig& config);
 
-// Runs the change and returns the final membership. `report_progress` is called with a line of text whenever the progress changes.
+// Runs the change and returns the final membership. `report_progress` is called with a line of text whenever the
+// progress changes.
 Result<wire::Membership> run_membership_change(const state::ClusterConfig& config, const TenantId& tenant,
                                                const state::TimelineConfig& timeline,
                                                walclient::MembershipChange::Config request,

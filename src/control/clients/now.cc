@@ -27,7 +27,7 @@ bool has_target(const MemberPosition& member, const NowTarget& target) {
 }
 
 void request_catch_up(const state::ClusterConfig& config, const TenantTimelineId& id, const NowDecision& decision,
-                    const std::vector<SafekeeperTimeline>& responses) {
+                      const std::vector<SafekeeperTimeline>& responses) {
   const auto donor = std::ranges::find(responses, decision.donor_id, &SafekeeperTimeline::safekeeper_id);
   for (const uint64_t laggard : decision.laggards) {
     // An error is not fatal, because a compute may send the WAL or another member may respond. The next round shows the
@@ -60,7 +60,8 @@ NowDecision decide_now(const wire::Membership& membership, std::span<const Membe
   }
   // Keep the previous target while its log term is the highest, but lower it to what a responding member holds. The
   // only member that had it may be gone, and then it was never acknowledged.
-  if (previous_target && previous_target->log_term == decision.target.log_term) decision.target.lsn = std::min(decision.target.lsn, previous_target->lsn);
+  if (previous_target && previous_target->log_term == decision.target.log_term)
+    decision.target.lsn = std::min(decision.target.lsn, previous_target->lsn);
 
   std::set<uint64_t> members_with_target;
   bool is_known_committed = false;
@@ -78,11 +79,13 @@ NowDecision decide_now(const wire::Membership& membership, std::span<const Membe
   return decision;
 }
 
-Result<Lsn> resolve_now(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline) {
+Result<Lsn> resolve_now(const state::ClusterConfig& config, const TenantId& tenant,
+                        const state::TimelineConfig& timeline) {
   const TenantTimelineId id{tenant, timeline.id};
   if (!timeline.has_wal()) return timeline.start_lsn;  // The timeline has never been written to.
 
-  const state::WaitNotice notice(fmt::format("the safekeepers to agree on the end of branch '{}'", timeline.branch_name));
+  const state::WaitNotice notice(
+      fmt::format("the safekeepers to agree on the end of branch '{}'", timeline.branch_name));
   const Clock::time_point begin = Clock::now();
   std::optional<NowTarget> previous_target;
   Clock::time_point last_catch_up = begin;
@@ -90,7 +93,8 @@ Result<Lsn> resolve_now(const state::ClusterConfig& config, const TenantId& tena
   wire::Membership membership;
   membership.generation = 0;
   for (bool is_first = true;; is_first = false) {  // The first round queries only a majority, which usually agrees.
-    const std::vector<SafekeeperTimeline> responses = is_first ? query_first_majority(config, ids, id) : query_safekeepers(config, ids, id);
+    const std::vector<SafekeeperTimeline> responses =
+        is_first ? query_first_majority(config, ids, id) : query_safekeepers(config, ids, id);
     std::vector<MemberPosition> positions;
     for (const SafekeeperTimeline& response : responses) {
       if (response.membership.generation > membership.generation) membership = response.membership;
@@ -113,14 +117,16 @@ Result<Lsn> resolve_now(const state::ClusterConfig& config, const TenantId& tena
         continue;
       }
       return fail(ErrorCode::kUnavailable,
-                  fmt::format("could not determine the end of branch '{}': only {} of {} safekeepers respond", timeline.branch_name, responses.size(), ids.size()),
+                  fmt::format("could not determine the end of branch '{}': only {} of {} safekeepers respond",
+                              timeline.branch_name, responses.size(), ids.size()),
                   "Start the others with 'helium safekeeper start ID', or specify an LSN with --ancestor-start-lsn.");
     }
     previous_target = decision.target;
     const Clock::time_point now = Clock::now();
     if (now - begin > kResolveTimeout) {
       return fail(ErrorCode::kTimeout,
-                  fmt::format("timed out waiting for a majority of the safekeepers to reach {} on branch '{}'", to_string(decision.target.lsn), timeline.branch_name),
+                  fmt::format("timed out waiting for a majority of the safekeepers to reach {} on branch '{}'",
+                              to_string(decision.target.lsn), timeline.branch_name),
                   "Check their logs, or specify an LSN with --ancestor-start-lsn.");
     }
     if (now - last_catch_up > kCatchUpAfter) {

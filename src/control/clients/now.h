@@ -35,7 +35,7 @@ struct MemberPosition {
   Lsn commit_lsn;
   uint32_t generation = 1;
   bool filling = false;
-  uint64_t term = 0;      // The highest term that the member has promised.
+  uint64_t term = 0;  // The highest term that the member has promised.
 };
 
 struct NowTarget {
@@ -58,6 +58,7 @@ NowDecision decide_now(const wire::Membership& membership, std::span<const Membe
 
 // Polls the safekeepers and makes lagging ones catch up until "now" is known. Returns kUnavailable if no majority
 // responds, and kTimeout if no majority reaches the position. Both errors explain what to do.
-Result<Lsn> resolve_now(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline);
+Result<Lsn> resolve_now(const state::ClusterConfig& config, const TenantId& tenant,
+                        const state::TimelineConfig& timeline);
 
 }  // namespace helium::clients

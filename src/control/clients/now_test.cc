@@ -15,7 +15,8 @@ using Kind = NowDecision::Kind;
 MemberPosition at(uint64_t id, uint64_t log_term, uint64_t flush, uint64_t commit = 0) {
   return {id, log_term, Lsn(flush), Lsn(commit), 1, false, log_term};
 }
-NowDecision decide(size_t members, std::vector<MemberPosition> responses, std::optional<NowTarget> previous_target = {}) {
+NowDecision decide(size_t members, std::vector<MemberPosition> responses,
+                   std::optional<NowTarget> previous_target = {}) {
   wire::Membership membership;
   for (uint64_t id = 1; id <= members; ++id) membership.members.push_back({id, "host", 1, 1});
   return decide_now(membership, responses, previous_target);
@@ -86,7 +87,8 @@ TEST(DecideNow, TargetThatNoMemberHasIsLowered) {
 }
 
 TEST(DecideNow, InAJointMembershipBothHalvesCount) {
-  wire::Membership joint{2, {{1, "", 0, 0}, {2, "", 0, 0}, {3, "", 0, 0}}, {{1, "", 0, 0}, {4, "", 0, 0}, {5, "", 0, 0}}, {}};
+  wire::Membership joint{
+      2, {{1, "", 0, 0}, {2, "", 0, 0}, {3, "", 0, 0}}, {{1, "", 0, 0}, {4, "", 0, 0}, {5, "", 0, 0}}, {}};
   std::vector<MemberPosition> responses{at(1, 5, 100), at(2, 5, 100), at(3, 5, 100)};
   for (MemberPosition& response : responses) response.generation = 2;
   EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kNoMajority);
@@ -104,7 +106,8 @@ TEST(DecideNow, InAJointMembershipBothHalvesCount) {
 // This is the case of AcceptorRule7.APromiseEndsTheCountingOfEarlierTerms. The unresponsive member 2 may have adopted
 // term 6 without the term 5 WAL that members 1 and 4 hold, and the next election would follow member 2.
 TEST(DecideNow, MemberThatPromisedALaterTermDoesNotCount) {
-  wire::Membership stable{3, {{1, "", 0, 0}, {2, "", 0, 0}, {4, "", 0, 0}}, {}, {{1, "", 0, 0}, {2, "", 0, 0}, {3, "", 0, 0}}};
+  wire::Membership stable{
+      3, {{1, "", 0, 0}, {2, "", 0, 0}, {4, "", 0, 0}}, {}, {{1, "", 0, 0}, {2, "", 0, 0}, {3, "", 0, 0}}};
   std::vector<MemberPosition> responses{at(1, 5, 100), at(4, 5, 100)};
   for (MemberPosition& response : responses) response.generation = 3;
   EXPECT_EQ(decide_now(stable, responses, {}).kind, Kind::kResolved);

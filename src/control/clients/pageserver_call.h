@@ -1,5 +1,5 @@
-// Sends one blocking request to a pageserver's management API (docs/reference/pageserver-api.md) and returns the raw JSON
-// response.
+// Sends one blocking request to a pageserver's management API (docs/reference/pageserver-api.md) and returns the raw
+// JSON response.
 
 #pragma once
 
@@ -14,11 +14,12 @@ inline constexpr Timeout kBulkTimeout = std::chrono::hours(6);  // For requests 
 
 // Sends the request to the pageserver of the tenant that `path` names, or to any responding pageserver if the tenant is
 // unknown. Returns the pageserver's own error, or kUnavailable or kTimeout with advice on what to do.
-Result<nlohmann::json> call_pageserver(const state::ClusterConfig& config, std::string_view method, const std::string& path,
-                                       const nlohmann::json& body = nullptr, Timeout timeout = kCreateTimeout);
-Result<nlohmann::json> call_pageserver(const state::ClusterConfig& config, uint64_t pageserver_id, std::string_view method,
+Result<nlohmann::json> call_pageserver(const state::ClusterConfig& config, std::string_view method,
                                        const std::string& path, const nlohmann::json& body = nullptr,
                                        Timeout timeout = kCreateTimeout);
+Result<nlohmann::json> call_pageserver(const state::ClusterConfig& config, uint64_t pageserver_id,
+                                       std::string_view method, const std::string& path,
+                                       const nlohmann::json& body = nullptr, Timeout timeout = kCreateTimeout);
 // Returns `error` with the sentence `hint` appended to the hint that it already has.
 inline Error add_hint(Error error, std::string_view hint) {
   error.hint += (error.hint.empty() ? "" : " ") + std::string(hint);

@@ -34,7 +34,8 @@ Error unexpected_server_error(const HostPort& server, std::string_view what) {
 }
 
 Result<json> call(const HostPort& server, std::string_view what, std::string_view method, const std::string& path,
-                  const std::string& body, Timeout timeout, std::string_view hint = "", ClusterIdentity* responder = nullptr) {
+                  const std::string& body, Timeout timeout, std::string_view hint = "",
+                  ClusterIdentity* responder = nullptr) {
   if (method != "GET") hit_cli_failpoint();
   const Result<http::Response> response = http::request(server, method, path, body, timeout);
   Result<std::string> reply = http::expect_ok(response);
@@ -107,14 +108,16 @@ Result<SafekeeperTimeline> decode_safekeeper_timeline(uint64_t safekeeper_id, co
   return timeline;
 }
 
-Result<SafekeeperTimeline> query_safekeeper_timeline(const state::ClusterConfig& config, uint64_t member, const TenantTimelineId& id, Timeout timeout) {
+Result<SafekeeperTimeline> query_safekeeper_timeline(const state::ClusterConfig& config, uint64_t member,
+                                                     const TenantTimelineId& id, Timeout timeout) {
   HELIUM_ASSIGN(const json response, call_safekeeper(config, member, "GET", timeline_path(id), nullptr, timeout));
   return decode_safekeeper_timeline(member, response);
 }
 
 // Creates a timeline. If it already exists, or a request from an interrupted command is still creating it, that
 // timeline is returned.
-Result<PageserverTimeline> create_timeline(const state::ClusterConfig& config, const TenantTimelineId& id, const json& request) {
+Result<PageserverTimeline> create_timeline(const state::ClusterConfig& config, const TenantTimelineId& id,
+                                           const json& request) {
   const auto deadline = std::chrono::steady_clock::now() + kCreateTimeout;
   while (true) {
     const Result<json> response =
@@ -123,13 +126,16 @@ Result<PageserverTimeline> create_timeline(const state::ClusterConfig& config, c
     if (response.error().code != ErrorCode::kExists) return fail(response.error());
     const Result<json> present = call_pageserver(config, "GET", timeline_path(id), nullptr, kQuickTimeout);
     if (present) return decode_timeline(*present);
-    if (present.error().code != ErrorCode::kNotFound || std::chrono::steady_clock::now() >= deadline) return fail(present.error());
+    if (present.error().code != ErrorCode::kNotFound || std::chrono::steady_clock::now() >= deadline)
+      return fail(present.error());
     std::this_thread::sleep_for(std::chrono::milliseconds(50));
   }
 }
 
 // Returns a copy of the configuration with only the safekeepers, for threads that need their own copy.
-state::ClusterConfig safekeepers_of(const state::ClusterConfig& config) { return {.host = config.host, .safekeepers = config.safekeepers}; }
+state::ClusterConfig safekeepers_of(const state::ClusterConfig& config) {
+  return {.host = config.host, .safekeepers = config.safekeepers};
+}
 
 // Queries several safekeepers in parallel, each on its own thread. A thread that waits for an unresponsive member may
 // outlive the call, so it shares ownership of everything that it uses.
@@ -151,8 +157,10 @@ std::vector<Response> query_in_parallel(const std::vector<uint64_t>& members, Qu
       ++round->finished;
       round->changed.notify_all();
     };
-    if (Result<std::thread> thread = start_thread(run_query)) thread->detach();
-    else run_query();
+    if (Result<std::thread> thread = start_thread(run_query))
+      thread->detach();
+    else
+      run_query();
   }
   MutexLock lock(round->mutex);
   const auto all_finished = [&]() REQUIRES(round->mutex) { return round->finished == members.size(); };
@@ -164,18 +172,19 @@ std::vector<Response> query_in_parallel(const std::vector<uint64_t>& members, Qu
 
 }  // namespace
 
-Result<json> call_pageserver(const state::ClusterConfig& config, uint64_t pageserver_id, std::string_view method, const std::string& path,
-                             const json& body, Timeout timeout) {
+Result<json> call_pageserver(const state::ClusterConfig& config, uint64_t pageserver_id, std::string_view method,
+                             const std::string& path, const json& body, Timeout timeout) {
   HELIUM_ASSIGN(const state::PageserverConfig pageserver, config.find_pageserver(pageserver_id));
   const state::WaitNotice notice(config.pageserver_name(pageserver_id) + " to respond");
   return call({config.host, pageserver.http_port}, config.pageserver_name(pageserver_id), method, path,
               body.is_null() ? std::string() : body.dump(), timeout, kStartHint);
 }
 
-Result<json> call_pageserver(const state::ClusterConfig& config, std::string_view method, const std::string& path, const json& body,
-                             Timeout timeout) {
+Result<json> call_pageserver(const state::ClusterConfig& config, std::string_view method, const std::string& path,
+                             const json& body, Timeout timeout) {
   for (const state::TenantConfig& tenant : config.tenants) {
-    if (path.starts_with(tenant_path(tenant.id))) return call_pageserver(config, tenant.pageserver, method, path, body, timeout);
+    if (path.starts_with(tenant_path(tenant.id)))
+      return call_pageserver(config, tenant.pageserver, method, path, body, timeout);
   }
   HELIUM_ASSIGN(const uint64_t any, choose_pageserver(config));
   return call_pageserver(config, any, method, path, body, timeout);
@@ -183,7 +192,8 @@ Result<json> call_pageserver(const state::ClusterConfig& config, std::string_vie
 
 Result<Lsn> lsn_field(const json& object, const char* name) {
   Result<Lsn> lsn = wire::json_field(object, name, parse_lsn);
-  if (!lsn) return fail(std::move(lsn).error().context(fmt::format("invalid response {}", object.dump().substr(0, 200))));
+  if (!lsn)
+    return fail(std::move(lsn).error().context(fmt::format("invalid response {}", object.dump().substr(0, 200))));
   return lsn;
 }
 
@@ -192,7 +202,8 @@ uint64_t number_field(const json& object, const char* name) {
 }
 
 Status delete_on_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id) {
-  const Result<json> response = call_safekeeper(config, safekeeper_id, "DELETE", timeline_path(id), nullptr, 5 * kQuickTimeout);
+  const Result<json> response =
+      call_safekeeper(config, safekeeper_id, "DELETE", timeline_path(id), nullptr, 5 * kQuickTimeout);
   if (!response && response.error().code != ErrorCode::kNotFound) return fail(response.error());
   return {};
 }
@@ -210,14 +221,15 @@ std::map<TenantId, TenantProblem> find_tenant_problems(const state::ClusterConfi
     for (const json& item : *list) {
       const auto id = parse_tenant_id(text_or_empty(item, "id"));
       if (!id || config.pageserver_of(*id).id != pageserver.id) continue;
-      problems[*id] = {text_or_empty(item, "state") == "Broken" ? "broken" : "unattached", text_or_empty(item, "reason")};
+      problems[*id] = {text_or_empty(item, "state") == "Broken" ? "broken" : "unattached",
+                       text_or_empty(item, "reason")};
       if (problems[*id].reason.empty()) problems.erase(*id);
     }
   }
   for (const state::TenantConfig& tenant : config.tenants) {
     if (!tenant.moving_to) continue;
     problems[tenant.id] = {"moving", fmt::format("if the migration was interrupted, run 'helium tenant migrate {} --to "
-                                            "{}' to resume it",
+                                                 "{}' to resume it",
                                                  to_string(tenant.id), *tenant.moving_to)};
   }
   return problems;
@@ -249,8 +261,8 @@ Result<ClusterIdentity> check_pageserver(const state::ClusterConfig& config, con
 
 Result<uint64_t> choose_pageserver(const state::ClusterConfig& config, std::optional<uint64_t> except) {
   Error reason{.code = ErrorCode::kNotFound,
-            .message = "there is no other pageserver",
-            .hint = "Add one with 'helium pageserver add'."};
+               .message = "there is no other pageserver",
+               .hint = "Add one with 'helium pageserver add'."};
   for (const uint64_t id : config.pageservers_by_tenant_count()) {
     if (id == except) continue;
     const Result<ClusterIdentity> response = check_pageserver(config, id);
@@ -261,8 +273,8 @@ Result<uint64_t> choose_pageserver(const state::ClusterConfig& config, std::opti
 }
 
 Status create_tenant(const state::ClusterConfig& config, const TenantId& tenant) {
-  const Result<json> response =
-      call_pageserver(config, config.pageserver_of(tenant).id, "POST", "/v1/tenant", {{"new_tenant_id", to_string(tenant)}});
+  const Result<json> response = call_pageserver(config, config.pageserver_of(tenant).id, "POST", "/v1/tenant",
+                                                {{"new_tenant_id", to_string(tenant)}});
   if (response || response.error().code == ErrorCode::kExists) return {};
   return fail(response.error());
 }
@@ -274,12 +286,13 @@ Result<PageserverTimeline> create_root_timeline(const state::ClusterConfig& conf
   return create_timeline(config, id, request);
 }
 
-Result<PageserverTimeline> create_branch(const state::ClusterConfig& config, const TenantTimelineId& id, const BranchPoint& at) {
+Result<PageserverTimeline> create_branch(const state::ClusterConfig& config, const TenantTimelineId& id,
+                                         const BranchPoint& at) {
   json request{{"new_timeline_id", to_string(id.timeline)},
-             {"ancestor_timeline_id", to_string(at.ancestor_id)},
-             {"ancestor_start_lsn", to_string(at.lsn)},
-             {"exact", at.exact},
-             {"safekeepers", json::array()}};
+               {"ancestor_timeline_id", to_string(at.ancestor_id)},
+               {"ancestor_start_lsn", to_string(at.lsn)},
+               {"exact", at.exact},
+               {"safekeepers", json::array()}};
   for (const HostPort& safekeeper : at.safekeepers) request["safekeepers"].push_back(to_string(safekeeper));
   return create_timeline(config, id, request);
 }
@@ -289,7 +302,8 @@ Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& confi
   return decode_timeline(response);
 }
 
-Result<std::string> start_verification(const state::ClusterConfig& config, const TenantTimelineId& id, const std::string& body) {
+Result<std::string> start_verification(const state::ClusterConfig& config, const TenantTimelineId& id,
+                                       const std::string& body) {
   HELIUM_ASSIGN(const json response, call_pageserver(config, "POST", timeline_path(id) + "/verify", json::parse(body)));
   return response.dump();
 }
@@ -312,11 +326,12 @@ Status request_rebuild(const state::ClusterConfig& config, const TenantTimelineI
 }
 
 std::vector<uint64_t> reachable_safekeepers(const state::ClusterConfig& config) {
-  return query_in_parallel<uint64_t>(config.active_safekeepers(), [config = safekeepers_of(config)](uint64_t id) -> Result<uint64_t> {
-    HELIUM_ASSIGN([[maybe_unused]] const json response,
-                  call_safekeeper(config, id, "GET", "/v1/status", nullptr, kQuickTimeout));
-    return id;
-  });
+  return query_in_parallel<uint64_t>(
+      config.active_safekeepers(), [config = safekeepers_of(config)](uint64_t id) -> Result<uint64_t> {
+        HELIUM_ASSIGN([[maybe_unused]] const json response,
+                      call_safekeeper(config, id, "GET", "/v1/status", nullptr, kQuickTimeout));
+        return id;
+      });
 }
 
 Status check_safekeeper_majority(const state::ClusterConfig& config) {
@@ -327,7 +342,8 @@ Status check_safekeeper_majority(const state::ClusterConfig& config) {
     if (std::ranges::find(reachable, id) == reachable.end()) unresponsive.push_back(std::to_string(id));
   }
   return fail(ErrorCode::kUnavailable,
-              fmt::format("no majority of safekeepers is available: {} of {} respond (not responding: {})", reachable.size(), config.active_safekeepers().size(), state::join_names(unresponsive)),
+              fmt::format("no majority of safekeepers is available: {} of {} respond (not responding: {})",
+                          reachable.size(), config.active_safekeepers().size(), state::join_names(unresponsive)),
               "Start them with 'helium start'.");
 }
 
@@ -345,17 +361,20 @@ Status create_on_safekeeper(const state::ClusterConfig& config, uint64_t safekee
     members.push_back(
         {{"id", id}, {"host", address.host}, {"pg_port", address.pg_port}, {"http_port", address.http_port}});
   }
-  const json body{{"tenant_id", to_string(tenant)},        {"timeline_id", to_string(timeline.id)},
-                  {"pg_version", timeline.pg_version},     {"system_id", timeline.system_id},
-                  {"start_lsn", to_string(timeline.start_lsn)}, {"members", std::move(members)},
+  const json body{{"tenant_id", to_string(tenant)},
+                  {"timeline_id", to_string(timeline.id)},
+                  {"pg_version", timeline.pg_version},
+                  {"system_id", timeline.system_id},
+                  {"start_lsn", to_string(timeline.start_lsn)},
+                  {"members", std::move(members)},
                   {"generation", timeline.generation}};
   HELIUM_ASSIGN([[maybe_unused]] const json response,
                 call_safekeeper(config, safekeeper_id, "POST", "/v1/tenant/timeline", body, kCreateTimeout));
   return {};
 }
 
-std::vector<SafekeeperTimeline> query_first_majority(const state::ClusterConfig& config, const std::vector<uint64_t>& members,
-                                                   const TenantTimelineId& id) {
+std::vector<SafekeeperTimeline> query_first_majority(const state::ClusterConfig& config,
+                                                     const std::vector<uint64_t>& members, const TenantTimelineId& id) {
   std::vector<SafekeeperTimeline> responses;
   for (const uint64_t member : std::span(members).first(std::min(members.size(), members.size() / 2 + 1))) {
     const Result<SafekeeperTimeline> response = query_safekeeper_timeline(config, member, id, kStragglerGrace);
@@ -365,13 +384,15 @@ std::vector<SafekeeperTimeline> query_first_majority(const state::ClusterConfig&
   return responses;
 }
 
-std::vector<SafekeeperTimeline> query_safekeepers(const state::ClusterConfig& config, const std::vector<uint64_t>& members,
-                                                const TenantTimelineId& id) {
-  return query_in_parallel<SafekeeperTimeline>(
-      members, [config = safekeepers_of(config), id](uint64_t member) { return query_safekeeper_timeline(config, member, id, kQuickTimeout); });
+std::vector<SafekeeperTimeline> query_safekeepers(const state::ClusterConfig& config,
+                                                  const std::vector<uint64_t>& members, const TenantTimelineId& id) {
+  return query_in_parallel<SafekeeperTimeline>(members, [config = safekeepers_of(config), id](uint64_t member) {
+    return query_safekeeper_timeline(config, member, id, kQuickTimeout);
+  });
 }
 
-Result<std::string> get_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const std::string& path) {
+Result<std::string> get_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id,
+                                        const std::string& path) {
   HELIUM_ASSIGN(const json response, call_safekeeper(config, safekeeper_id, "GET", path, nullptr, kQuickTimeout));
   return response.dump();
 }
@@ -388,8 +409,9 @@ Status catch_up_safekeeper(const state::ClusterConfig& config, uint64_t safekeep
                   {"log_term", donor.log_term},
                   {"term_history", std::move(history)},
                   {"upto_lsn", to_string(upto)}};
-  HELIUM_ASSIGN([[maybe_unused]] const json response,
-                call_safekeeper(config, safekeeper_id, "POST", timeline_path(id) + "/catch_up", body, std::chrono::seconds(20)));
+  HELIUM_ASSIGN(
+      [[maybe_unused]] const json response,
+      call_safekeeper(config, safekeeper_id, "POST", timeline_path(id) + "/catch_up", body, std::chrono::seconds(20)));
   return {};
 }
 

@@ -29,7 +29,7 @@ struct PageserverTimeline {
 struct BranchPoint {
   TimelineId ancestor_id;
   Lsn lsn;
-  bool exact = false;  // If false, the pageserver rounds `lsn` down to a WAL position.
+  bool exact = false;                 // If false, the pageserver rounds `lsn` down to a WAL position.
   std::vector<HostPort> safekeepers;  // The safekeepers that have the ancestor's WAL.
 };
 
@@ -46,12 +46,14 @@ Status create_tenant(const state::ClusterConfig& config, const TenantId& tenant)
 // Creates a root timeline from a fresh initdb.
 Result<PageserverTimeline> create_root_timeline(const state::ClusterConfig& config, const TenantTimelineId& id,
                                                 const state::InitdbOptions& options);
-Result<PageserverTimeline> create_branch(const state::ClusterConfig& config, const TenantTimelineId& id, const BranchPoint& at);
+Result<PageserverTimeline> create_branch(const state::ClusterConfig& config, const TenantTimelineId& id,
+                                         const BranchPoint& at);
 Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& config, const TenantTimelineId& id);
 
 // Start, poll and cancel a verification of stored WAL and pages. Request and response bodies are JSON
 // (docs/reference/pageserver-api.md).
-Result<std::string> start_verification(const state::ClusterConfig& config, const TenantTimelineId& id, const std::string& body);
+Result<std::string> start_verification(const state::ClusterConfig& config, const TenantTimelineId& id,
+                                       const std::string& body);
 Result<std::string> verification_state(const state::ClusterConfig& config, const TenantTimelineId& id);
 Status cancel_verification(const state::ClusterConfig& config, const TenantTimelineId& id);
 // Makes the pageserver discard the layers of a branch and its descendants, and start to ingest their WAL again. `body`
@@ -85,14 +87,15 @@ Status create_on_safekeeper(const state::ClusterConfig& config, uint64_t safekee
 Status delete_on_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id);
 // Queries all members in parallel and omits those that do not respond. Once a majority has responded, it waits only
 // briefly for the others.
-std::vector<SafekeeperTimeline> query_safekeepers(const state::ClusterConfig& config, const std::vector<uint64_t>& members,
-                                                const TenantTimelineId& id);
-// Like query_safekeepers(), but queries only a bare majority, sequentially and without threads. Stops at the first member
-// that does not respond quickly.
-std::vector<SafekeeperTimeline> query_first_majority(const state::ClusterConfig& config, const std::vector<uint64_t>& members,
-                                                   const TenantTimelineId& id);
+std::vector<SafekeeperTimeline> query_safekeepers(const state::ClusterConfig& config,
+                                                  const std::vector<uint64_t>& members, const TenantTimelineId& id);
+// Like query_safekeepers(), but queries only a bare majority, sequentially and without threads. Stops at the first
+// member that does not respond quickly.
+std::vector<SafekeeperTimeline> query_first_majority(const state::ClusterConfig& config,
+                                                     const std::vector<uint64_t>& members, const TenantTimelineId& id);
 // Sends a GET request and returns the JSON response body.
-Result<std::string> get_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const std::string& path);
+Result<std::string> get_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id,
+                                        const std::string& path);
 // Makes a member fetch WAL of the donor's log term up to `upto`.
 Status catch_up_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id,
                            const SafekeeperTimeline& donor, Lsn upto);

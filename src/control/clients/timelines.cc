@@ -33,8 +33,10 @@ Result<TenantId> resolve_tenant_id(const state::ClusterConfig& config, const std
     if (is_named || (text.size() >= 8 && to_string(each.id).starts_with(text))) matches.push_back(each.id);
   }
   if (matches.size() == 1) return matches.front();
-  return fail(ErrorCode::kInvalid, matches.empty() ? id.error().message + ", or the name of a project"
-                                                 : fmt::format("{} projects are named '{}', so the tenant ID is required", matches.size(), text));
+  return fail(ErrorCode::kInvalid,
+              matches.empty()
+                  ? id.error().message + ", or the name of a project"
+                  : fmt::format("{} projects are named '{}', so the tenant ID is required", matches.size(), text));
 }
 
 }  // namespace
@@ -45,19 +47,16 @@ Result<state::TenantConfig*> find_tenant(state::ClusterConfig& config, const std
     HELIUM_ASSIGN(id, resolve_tenant_id(config, text));
   }
   if (!id && config.tenants.empty()) {
-    return fail(ErrorCode::kNotFound,
-                "there is no tenant yet",
+    return fail(ErrorCode::kNotFound, "there is no tenant yet",
                 "Create one with 'helium tenant create --set-default'.");
   }
   if (!id) {
-    return fail(ErrorCode::kNotFound,
-                "no default tenant is set",
+    return fail(ErrorCode::kNotFound, "no default tenant is set",
                 "Pass --tenant-id, or run 'helium tenant set-default TENANT_ID'.");
   }
   state::TenantConfig* tenant = config.find_tenant(*id);
   if (tenant == nullptr) {
-    return fail(ErrorCode::kNotFound,
-                fmt::format("there is no tenant {}", to_string(*id)),
+    return fail(ErrorCode::kNotFound, fmt::format("there is no tenant {}", to_string(*id)),
                 "Run 'helium tenant list' to see all tenants.");
   }
   return tenant;
@@ -77,21 +76,19 @@ Result<const state::TimelineConfig*> find_branch(const state::TenantConfig& tena
               fmt::format("tenant {} has no branch '{}' (branches: {})", to_string(tenant.id), branch_name,
                           state::join_names(names)),
               matches.empty() ? fmt::format("Create it with 'helium timeline branch --branch-name {}'.", branch_name)
-                            : fmt::format("Did you mean {}?", state::join_alternatives(matches)));
+                              : fmt::format("Did you mean {}?", state::join_alternatives(matches)));
 }
 
 Result<TimelineId> choose_timeline_id(const state::ClusterConfig& config, const std::string& text) {
   if (text.empty()) return random_id<TimelineId>();
   HELIUM_ASSIGN(const TimelineId id, parse_timeline_id(text));
   if (std::ranges::count(config.deletions, id, &TenantTimelineId::timeline) > 0) {
-    return fail(ErrorCode::kExists,
-                fmt::format("timeline {} was deleted, and its ID cannot be reused", text),
+    return fail(ErrorCode::kExists, fmt::format("timeline {} was deleted, and its ID cannot be reused", text),
                 "Omit --timeline-id to generate a new ID.");
   }
   for (const state::TenantConfig& tenant : config.tenants) {
     if (tenant.find_timeline(id) != nullptr) {
-      return fail(ErrorCode::kExists,
-                  fmt::format("timeline {} already exists", text),
+      return fail(ErrorCode::kExists, fmt::format("timeline {} already exists", text),
                   "Omit --timeline-id to generate a new ID.");
     }
   }
@@ -125,8 +122,10 @@ Status create_at_safekeepers(state::Cluster& cluster, const TenantId& tenant, st
     const size_t known = timeline.confirmed_by.size();
     std::erase_if(pending, [&](auto& each) {
       if (each.second.wait_for(std::chrono::milliseconds(20)) == std::future_status::timeout) return false;
-      if (const Status created = each.second.get()) timeline.confirmed_by.push_back(each.first);
-      else if (first_error.empty()) first_error = created.error().message;
+      if (const Status created = each.second.get())
+        timeline.confirmed_by.push_back(each.first);
+      else if (first_error.empty())
+        first_error = created.error().message;
       return true;
     });
     if (timeline.confirmed_by.size() > known)
@@ -134,7 +133,8 @@ Status create_at_safekeepers(state::Cluster& cluster, const TenantId& tenant, st
   }
   if (timeline.has_wal()) return {};
   return fail(ErrorCode::kUnavailable,
-              fmt::format("only {} of {} safekeepers have created timeline {}: {}", timeline.confirmed_by.size(), timeline.members.size(), to_string(timeline.id), first_error),
+              fmt::format("only {} of {} safekeepers have created timeline {}: {}", timeline.confirmed_by.size(),
+                          timeline.members.size(), to_string(timeline.id), first_error),
               "Start the others with 'helium start'.");
 }
 
@@ -157,7 +157,8 @@ bool is_definite_rejection(const Error& error) {
 
 }  // namespace
 
-Result<PageserverTimeline> create_at_pageserver(const state::ClusterConfig& config, const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
+Result<PageserverTimeline> create_at_pageserver(const state::ClusterConfig& config, const state::TenantConfig& tenant,
+                                                const state::TimelineConfig& timeline) {
   const TenantTimelineId id{tenant.id, timeline.id};
   if (timeline.ancestor_id) {
     const state::WaitNotice notice("the pageserver to create the branch");
@@ -203,9 +204,13 @@ Status finish_deletions(state::Cluster& cluster) {
   if (config.deletions.empty()) return {};
   bool all_notified = true;
   for (const state::SafekeeperConfig& safekeeper : config.safekeepers) {
-    const auto delete_succeeded = [&](const TenantTimelineId& id) { return delete_on_safekeeper(config, safekeeper.id, id).has_value(); };
-    if (safekeeper.role == state::SafekeeperRole::kRetired || std::ranges::all_of(config.deletions, delete_succeeded)) continue;
-    print_progress("safekeeper {} does not respond, so it keeps the WAL of deleted branches until it is started", safekeeper.id);
+    const auto delete_succeeded = [&](const TenantTimelineId& id) {
+      return delete_on_safekeeper(config, safekeeper.id, id).has_value();
+    };
+    if (safekeeper.role == state::SafekeeperRole::kRetired || std::ranges::all_of(config.deletions, delete_succeeded))
+      continue;
+    print_progress("safekeeper {} does not respond, so it keeps the WAL of deleted branches until it is started",
+                   safekeeper.id);
     all_notified = false;
   }
   if (!all_notified) return {};
@@ -236,7 +241,8 @@ Status finish_all_creations(state::Cluster& cluster) {
   }
   Status first;
   for (const TenantTimelineId& id : unfinished) {
-    print_line("Finishing the creation of timeline {} of tenant {}, which was interrupted ...", to_string(id.timeline), to_string(id.tenant));
+    print_line("Finishing the creation of timeline {} of tenant {}, which was interrupted ...", to_string(id.timeline),
+               to_string(id.tenant));
     keep_first_error(first, finish_creation(cluster, id.tenant, id.timeline));
   }
   return first;

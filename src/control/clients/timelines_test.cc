@@ -27,7 +27,8 @@ class TimelinesTest : public testing::Test {
     safekeeper_.route("POST", "/v1/tenant/timeline", [this](const http::Request& request) {
       const std::string id = nlohmann::json::parse(request.body)["timeline_id"];
       received_.push_back(id);
-      return id == refused_ ? http::error_response({ErrorCode::kInvalid, "another timeline"}) : http::Response{.body = "{}"};
+      return id == refused_ ? http::error_response({ErrorCode::kInvalid, "another timeline"})
+                            : http::Response{.body = "{}"};
     });
   }
   ~TimelinesTest() override {
@@ -42,7 +43,16 @@ class TimelinesTest : public testing::Test {
     cluster.config.safekeepers[2].http_port = safekeeper_.port();
     state::TenantConfig tenant{random_id<TenantId>(), {}};
     for (int i = 0; i < count; ++i) {
-      tenant.timelines.push_back({random_id<TimelineId>(), "b" + std::to_string(i), std::nullopt, Lsn(0x16B5A50), 15, "1", 1, {1, 2, 3}, {1, 2}, {}});
+      tenant.timelines.push_back({random_id<TimelineId>(),
+                                  "b" + std::to_string(i),
+                                  std::nullopt,
+                                  Lsn(0x16B5A50),
+                                  15,
+                                  "1",
+                                  1,
+                                  {1, 2, 3},
+                                  {1, 2},
+                                  {}});
     }
     cluster.config.tenants = {tenant};
     EXPECT_TRUE(cluster.store());
@@ -59,7 +69,8 @@ TEST_F(TimelinesTest, ConfirmationIsStoredEvenIfAnotherTimelineFails) {
   ASSERT_TRUE(safekeeper_.start({"127.0.0.1", 0}));
   state::Cluster cluster = make_cluster(3);
   std::vector<std::string> ids;
-  for (const state::TimelineConfig& timeline : cluster.config.tenants[0].timelines) ids.push_back(to_string(timeline.id));
+  for (const state::TimelineConfig& timeline : cluster.config.tenants[0].timelines)
+    ids.push_back(to_string(timeline.id));
   refused_ = ids[1];
   EXPECT_FALSE(create_missed_timelines(cluster, 3));
   EXPECT_EQ(received_, ids);

@@ -59,7 +59,8 @@ Result<std::string> create_api_key(const state::Cluster& cluster, ApiKey& key) {
     return fail(kInvalidRequest, "the expiry time of the API key has already passed", "Choose a time in the future.");
   HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list(kKeyKind, ""));
   if (documents.size() >= kKeysMax)
-    return fail(kNotAllowed, fmt::format("the limit of {} API keys is reached", kKeysMax), "Revoke keys that you no longer need.");
+    return fail(kNotAllowed, fmt::format("the limit of {} API keys is reached", kKeysMax),
+                "Revoke keys that you no longer need.");
   const std::string secret = "helium_" + hex({reinterpret_cast<const uint8_t*>(auth::random_bytes(24).data()), 24});
   key.created_at = state::unix_millis();
   HELIUM_TRY(cluster.state().put({{kKeyKind, key_digest(secret), "", json_text(key)}}));
@@ -99,13 +100,18 @@ Result<ApiKey> revoke_api_key(const state::Cluster& cluster, const std::string& 
     if (make_dirs(file.parent_path())) (void)write_durable(file, {});  // a full disk must not prevent a revocation
     return key;
   }
-  return fail(Error{kObjectNotFound, fmt::format("no API key has the id '{}'", id), "'helium api-key list' shows the ids"});
+  return fail(
+      Error{kObjectNotFound, fmt::format("no API key has the id '{}'", id), "'helium api-key list' shows the ids"});
 }
 
 void log_key_event(std::string_view event, const ApiKey& key, const std::string& actor, const std::string& address) {
-  log::info(fmt::format("an API key was {}", event),
-            {{"key", key.id}, {"name", key.name}, {"read_only", key.is_read_only}, {"project", key.project},
-             {"expires_at_ms", key.expires_at}, {"by", actor}, {"from", address}});
+  log::info(fmt::format("an API key was {}", event), {{"key", key.id},
+                                                      {"name", key.name},
+                                                      {"read_only", key.is_read_only},
+                                                      {"project", key.project},
+                                                      {"expires_at_ms", key.expires_at},
+                                                      {"by", actor},
+                                                      {"from", address}});
 }
 
 }  // namespace helium::control

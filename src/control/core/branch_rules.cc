@@ -14,8 +14,8 @@ Status refuse_branch(const state::TimelineConfig& timeline, std::string_view pro
 }
 
 bool has_listed_children(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
-  return std::ranges::any_of(tenant.timelines,
-                             [&](const auto& each) { return each.ancestor_id == timeline.id && each.branch.is_listed(); });
+  return std::ranges::any_of(
+      tenant.timelines, [&](const auto& each) { return each.ancestor_id == timeline.id && each.branch.is_listed(); });
 }
 
 void lock_branch(Operation& operation, const char* action, const state::TimelineConfig& timeline) {
@@ -39,7 +39,8 @@ void set_branch_name(state::TenantConfig& tenant, state::TimelineConfig& timelin
 Status add_timeline(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec, const char* prefix) {
   const state::TimelineConfig* ancestor = tenant.find_timeline(spec.ancestor);
   if (ancestor == nullptr || ancestor->creation || ancestor->branch.deleted)
-    return fail(kObjectLocked, "the source branch is still being created, or another request has just changed it", "Try again.");
+    return fail(kObjectLocked, "the source branch is still being created, or another request has just changed it",
+                "Try again.");
   operation.shares.insert(ancestor->branch.id);
   state::TimelineConfig& timeline = tenant.timelines.emplace_back(ancestor->new_child(spec.id, spec.creation));
   timeline.branch_name = timeline.branch.id = state::readable_id(prefix, to_string(timeline.id));
@@ -51,7 +52,8 @@ Status add_timeline(state::TenantConfig& tenant, Operation& operation, const Bra
 }  // namespace
 
 state::TimelineConfig* find_branch_by_id(state::TenantConfig& tenant, std::string_view branch_id) {
-  const auto found = std::ranges::find_if(tenant.timelines, [&](const auto& each) { return each.branch.id == branch_id; });
+  const auto found =
+      std::ranges::find_if(tenant.timelines, [&](const auto& each) { return each.branch.id == branch_id; });
   return found == tenant.timelines.end() ? nullptr : &*found;
 }
 
@@ -65,7 +67,8 @@ const state::TimelineConfig& default_branch(const state::TenantConfig& tenant) {
 }
 
 const state::TimelineConfig* parent_of(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
-  const state::TimelineConfig* candidate = timeline.parent_name.empty() ? nullptr : tenant.find_branch(timeline.parent_name);
+  const state::TimelineConfig* candidate =
+      timeline.parent_name.empty() ? nullptr : tenant.find_branch(timeline.parent_name);
   if (candidate != nullptr && candidate->branch.is_listed()) return candidate == &timeline ? nullptr : candidate;
   for (candidate = &timeline; candidate->ancestor_id;) {
     candidate = tenant.find_timeline(*candidate->ancestor_id);
@@ -77,11 +80,11 @@ const state::TimelineConfig* parent_of(const state::TenantConfig& tenant, const 
 Status check_may_start(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
   if (tenant.project.deleted || timeline.branch.deleted)
     return refuse_branch(timeline, "or its project is deleted", "Recover it first.");
-  if (timeline.branch.is_snapshot()) return refuse_branch(timeline, "is a snapshot and cannot run an endpoint",
-                                                         "Restore the snapshot to a branch first.");
+  if (timeline.branch.is_snapshot())
+    return refuse_branch(timeline, "is a snapshot and cannot run an endpoint",
+                         "Restore the snapshot to a branch first.");
   if (!timeline.branch.is_closed) return {};
-  return fail(kObjectLocked,
-              fmt::format("branch '{}' is being restored", timeline.branch_name),
+  return fail(kObjectLocked, fmt::format("branch '{}' is being restored", timeline.branch_name),
               "Try again when the restore has finished.");
 }
 
@@ -109,17 +112,22 @@ Status rename_branch(state::TenantConfig& tenant, state::TimelineConfig& timelin
 }
 
 Status set_default_branch(state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
-  if (timeline.branch.expires_at != 0) return refuse_branch(timeline, "has an expiry time, so it cannot be the default branch",
-                                                            "Set its 'expires_at' field to null first.");
+  if (timeline.branch.expires_at != 0)
+    return refuse_branch(timeline, "has an expiry time, so it cannot be the default branch",
+                         "Set its 'expires_at' field to null first.");
   tenant.project.default_branch = timeline.branch.id;
   return {};
 }
 
-Status set_lifetime(const state::TenantConfig& tenant, state::TimelineConfig& timeline, bool is_protected, state::UnixMillis expires_at, state::Instant now) {
-  if (expires_at != 0 && is_protected) return refuse_branch(timeline, "cannot both be protected and have an expiry time");
+Status set_lifetime(const state::TenantConfig& tenant, state::TimelineConfig& timeline, bool is_protected,
+                    state::UnixMillis expires_at, state::Instant now) {
+  if (expires_at != 0 && is_protected)
+    return refuse_branch(timeline, "cannot both be protected and have an expiry time");
   if (expires_at != 0 && expires_at != timeline.branch.expires_at) {
-    if (expires_at <= now.at) return fail(kInvalidRequest, "expires_at has already passed", "Choose a time in the future.");
-    if (&default_branch(tenant) == &timeline) return refuse_branch(timeline, "is the default branch, so it cannot have an expiry time");
+    if (expires_at <= now.at)
+      return fail(kInvalidRequest, "expires_at has already passed", "Choose a time in the future.");
+    if (&default_branch(tenant) == &timeline)
+      return refuse_branch(timeline, "is the default branch, so it cannot have an expiry time");
     if (timeline.branch.is_listed() && has_listed_children(tenant, timeline))
       return refuse_branch(timeline, "has child branches, so it cannot have an expiry time");
   }
@@ -140,7 +148,7 @@ Status plan_branch(state::TenantConfig& tenant, Operation& operation, const Bran
 }
 
 Status plan_restore(state::TenantConfig& tenant, Operation& operation, TimelineId target, const BranchSpec& spec,
-                     const std::string& backup_name, state::Instant now) {
+                    const std::string& backup_name, state::Instant now) {
   HELIUM_TRY(add_timeline(tenant, operation, spec, "br"));
   state::TimelineConfig &old_timeline = *tenant.find_timeline(target), &new_timeline = tenant.timelines.back();
   HELIUM_TRY(plan_swap(operation, old_timeline, new_timeline));
@@ -149,8 +157,9 @@ Status plan_restore(state::TenantConfig& tenant, Operation& operation, TimelineI
   new_timeline.branch.is_closed = true;
   if (!backup_name.empty()) return rename_branch(tenant, new_timeline, backup_name);
   if (has_listed_children(tenant, old_timeline))
-    return refuse_branch(old_timeline, "needs a backup of its current state for this restore, because it has child branches or is "
-                              "restored from its own history",
+    return refuse_branch(old_timeline,
+                         "needs a backup of its current state for this restore, because it has child branches or is "
+                         "restored from its own history",
                          "Pass preserve_under_name (CLI: --preserve-under-name NAME) to name the backup branch.");
   mark_deleted(tenant, new_timeline, now);
   new_timeline.branch.label = old_timeline.branch_name + "_old";
@@ -169,10 +178,12 @@ Status plan_swap(Operation& operation, const state::TimelineConfig& target, cons
   return {};
 }
 
-Status plan_deletion(state::TenantConfig& tenant, Operation& operation, state::TimelineConfig& timeline, state::Instant now) {
+Status plan_deletion(state::TenantConfig& tenant, Operation& operation, state::TimelineConfig& timeline,
+                     state::Instant now) {
   HELIUM_TRY(check_unprotected(timeline));
-  if (&default_branch(tenant) == &timeline) return refuse_branch(timeline, "is the default branch and cannot be deleted",
-                                                                  "Make another branch the default first.");
+  if (&default_branch(tenant) == &timeline)
+    return refuse_branch(timeline, "is the default branch and cannot be deleted",
+                         "Make another branch the default first.");
   if (timeline.branch.is_listed() && has_listed_children(tenant, timeline))
     return refuse_branch(timeline, "has child branches and cannot be deleted", "Delete its child branches first.");
   mark_deleted(tenant, timeline, now);
@@ -211,11 +222,12 @@ Status plan_project_recovery(state::TenantConfig& tenant, Operation& operation) 
 
 std::vector<ExpiryTask> due_expiry_tasks(const state::TenantConfig& tenant, state::Instant now, int64_t recovery_ms) {
   const auto is_purge_due = [&](const auto& object) {
-    return object.is_purging ||
-           (object.deleted && std::min(now.at - object.deleted.at, now.uptime_ms - object.deleted.uptime_ms) >= recovery_ms);
+    return object.is_purging || (object.deleted && std::min(now.at - object.deleted.at,
+                                                            now.uptime_ms - object.deleted.uptime_ms) >= recovery_ms);
   };
   if (tenant.moving_to) return {};
-  if (tenant.project.deleted) return is_purge_due(tenant.project) ? std::vector<ExpiryTask>{{.is_purge = true}} : std::vector<ExpiryTask>();
+  if (tenant.project.deleted)
+    return is_purge_due(tenant.project) ? std::vector<ExpiryTask>{{.is_purge = true}} : std::vector<ExpiryTask>();
   std::set<std::optional<TimelineId>> ancestors;
   for (const state::TimelineConfig& each : tenant.timelines) ancestors.insert(each.ancestor_id);
   std::vector<ExpiryTask> due;
@@ -231,8 +243,10 @@ Status plan_expiry_task(state::TenantConfig& tenant, Operation& operation, const
   state::TimelineConfig* timeline = tenant.find_timeline(task.timeline);
   if (!task.is_purge) return plan_deletion(tenant, operation, *timeline, now);
   (timeline ? timeline->branch.is_purging : tenant.project.is_purging) = true;
-  if (timeline) lock_branch(operation, "delete_timeline", *timeline);
-  else lock_project(operation, "tenant_detach");
+  if (timeline)
+    lock_branch(operation, "delete_timeline", *timeline);
+  else
+    lock_project(operation, "tenant_detach");
   operation.steps = {{StepKind::kRemoveEndpoints, task.timeline}, {StepKind::kPurge, task.timeline}};
   return {};
 }

@@ -24,7 +24,8 @@ Status check_may_have_children(const state::TimelineConfig& timeline);
 Status rename_branch(state::TenantConfig& tenant, state::TimelineConfig& timeline, const std::string& name);
 Status set_default_branch(state::TenantConfig& tenant, const state::TimelineConfig& timeline);
 // Sets protection and expiry together, because they exclude each other. An `expires_at` of 0 means no expiry.
-Status set_lifetime(const state::TenantConfig& tenant, state::TimelineConfig& timeline, bool is_protected, state::UnixMillis expires_at, state::Instant now);
+Status set_lifetime(const state::TenantConfig& tenant, state::TimelineConfig& timeline, bool is_protected,
+                    state::UnixMillis expires_at, state::Instant now);
 // Marks the branch as deleted and frees its name. Its data stays until it is purged.
 void mark_deleted(state::TenantConfig& tenant, state::TimelineConfig& timeline, state::Instant now);
 
@@ -39,11 +40,12 @@ Status plan_branch(state::TenantConfig& tenant, Operation& operation, const Bran
 // Plans moving the branch of `target` to the new timeline `spec`. The old timeline gets the name `backup_name`, or
 // becomes a deleted branch if `backup_name` is empty.
 Status plan_restore(state::TenantConfig& tenant, Operation& operation, TimelineId target, const BranchSpec& spec,
-                     const std::string& backup_name, state::Instant now);
+                    const std::string& backup_name, state::Instant now);
 // Plans exchanging the branches of `target` and `other`. Each branch takes its endpoints along.
 Status plan_swap(Operation& operation, const state::TimelineConfig& target, const state::TimelineConfig& other);
 // These functions plan a deletion that can be undone during the recovery period, or the recovery that undoes it.
-Status plan_deletion(state::TenantConfig& tenant, Operation& operation, state::TimelineConfig& timeline, state::Instant now);
+Status plan_deletion(state::TenantConfig& tenant, Operation& operation, state::TimelineConfig& timeline,
+                     state::Instant now);
 Status plan_recovery(state::TenantConfig& tenant, Operation& operation, state::TimelineConfig& timeline);
 Status plan_project_deletion(state::TenantConfig& tenant, Operation& operation, state::Instant now);
 Status plan_project_recovery(state::TenantConfig& tenant, Operation& operation);
@@ -51,7 +53,7 @@ Status plan_project_recovery(state::TenantConfig& tenant, Operation& operation);
 // An expiry or purge that has become due.
 struct ExpiryTask {
   bool is_purge = false;  // True for a purge, false for the expiry of a branch.
-  TimelineId timeline;  // Unset if the task applies to the whole project.
+  TimelineId timeline;    // Unset if the task applies to the whole project.
   friend bool operator==(const ExpiryTask&, const ExpiryTask&) = default;
 };
 // Returns the tasks that are due. Deleted objects are purged after `recovery_ms` has passed on both clocks of `now`.

@@ -17,16 +17,17 @@ inline constexpr ErrorCode kBranchInUse{101};  // Another primary serves the bra
 // Public codes. Tenants read the message and the hint, so neither may contain a path, an address, a command, a log line
 // or the name of another project. Such text belongs in the detail.
 
-inline constexpr ErrorCode kInvalidRequest{400};    // The request has a malformed or unacceptable value.
-inline constexpr ErrorCode kUnauthenticated{401};         // The API key is missing, unknown, revoked or expired.
-inline constexpr ErrorCode kPermissionDenied{403};     // This API key is not permitted to do this.
-inline constexpr ErrorCode kObjectNotFound{404};  // The object does not exist, or the API key cannot see it.
-inline constexpr ErrorCode kObjectConflict{409};      // The name is taken, or PostgreSQL has rejected the change.
-inline constexpr ErrorCode kPasswordNotStored{412};       // The password is not stored.
-inline constexpr ErrorCode kNotAllowed{422};    // A rule or a quota forbids the request.
-inline constexpr ErrorCode kObjectLocked{423};        // Another operation locks the object. The request can be retried.
-inline constexpr ErrorCode kTemporarilyUnavailable{503};      // A component is unavailable or busy. The request can be retried.
-inline constexpr ErrorCode kUncleanStop{507};   // The endpoint has stopped, but has lost its unlogged tables.
+inline constexpr ErrorCode kInvalidRequest{400};     // The request has a malformed or unacceptable value.
+inline constexpr ErrorCode kUnauthenticated{401};    // The API key is missing, unknown, revoked or expired.
+inline constexpr ErrorCode kPermissionDenied{403};   // This API key is not permitted to do this.
+inline constexpr ErrorCode kObjectNotFound{404};     // The object does not exist, or the API key cannot see it.
+inline constexpr ErrorCode kObjectConflict{409};     // The name is taken, or PostgreSQL has rejected the change.
+inline constexpr ErrorCode kPasswordNotStored{412};  // The password is not stored.
+inline constexpr ErrorCode kNotAllowed{422};         // A rule or a quota forbids the request.
+inline constexpr ErrorCode kObjectLocked{423};       // Another operation locks the object. The request can be retried.
+inline constexpr ErrorCode kTemporarilyUnavailable{
+    503};                                      // A component is unavailable or busy. The request can be retried.
+inline constexpr ErrorCode kUncleanStop{507};  // The endpoint has stopped, but has lost its unlogged tables.
 
 // Returns true if the error is retryable.
 inline bool is_retryable(const Error& error) {

@@ -35,7 +35,9 @@ Status Housekeeper::tick() {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine_.borrow_cluster());
   const std::vector<Endpoint> endpoints = load_endpoints(*cluster);
   std::vector<Endpoint> running = endpoints;
-  std::erase_if(running, [&](const Endpoint& each) { return !process::running_pid(cluster->endpoint_files(each.name).pid_file); });
+  std::erase_if(running, [&](const Endpoint& each) {
+    return !process::running_pid(cluster->endpoint_files(each.name).pid_file);
+  });
   for (const Endpoint& endpoint : running) {
     const double seconds = std::chrono::duration<double>(elapsed).count();
     unstored_usage_[endpoint.tenant][endpoint.branch_id] += {seconds, seconds * endpoint.api_settings.min_units};
@@ -66,13 +68,17 @@ void Housekeeper::submit_due_tasks(state::Cluster& cluster, state::Instant now) 
     for (const ExpiryTask& task : tasks) {
       if (open_count >= kExpiryTasksPerTick) break;
       // A rejected task is retried at the next tick.
-      open_count += engine_.submit(cluster, {.tenant = id}, [&](Operation& operation, state::Instant) -> Status {
-        state::TenantConfig* tenant = cluster.config.find_tenant(operation.tenant);
-        if (!tenant || std::ranges::count(due_expiry_tasks(*tenant, now, recovery_ms), task) == 0)
-          return fail(kObjectLocked, "the expiry or purge is no longer due");
-        if (!task.is_purge) save_endpoints_for_recovery(cluster, {tenant->id, task.timeline});
-        return plan_expiry_task(*tenant, operation, task, now);
-      }).has_value();
+      open_count +=
+          engine_
+              .submit(cluster, {.tenant = id},
+                      [&](Operation& operation, state::Instant) -> Status {
+                        state::TenantConfig* tenant = cluster.config.find_tenant(operation.tenant);
+                        if (!tenant || std::ranges::count(due_expiry_tasks(*tenant, now, recovery_ms), task) == 0)
+                          return fail(kObjectLocked, "the expiry or purge is no longer due");
+                        if (!task.is_purge) save_endpoints_for_recovery(cluster, {tenant->id, task.timeline});
+                        return plan_expiry_task(*tenant, operation, task, now);
+                      })
+              .has_value();
     }
   }
 }
@@ -84,7 +90,8 @@ Status Housekeeper::record_usage(state::Cluster& cluster, const std::vector<Endp
   for (const Endpoint& endpoint : running) {
     const Status quota_status = check_quota(cluster, endpoint);
     if (quota_status || quota_status.error().code != kNotAllowed) continue;
-    log::info("suspending an endpoint that exceeds a quota", {{"endpoint", endpoint.name}, {"why", quota_status.error()}});
+    log::info("suspending an endpoint that exceeds a quota",
+              {{"endpoint", endpoint.name}, {"why", quota_status.error()}});
     Operation suspend{.action = "suspend_compute",
                       .tenant = endpoint.tenant,
                       .endpoint_id = endpoint.id(),
@@ -95,19 +102,24 @@ Status Housekeeper::record_usage(state::Cluster& cluster, const std::vector<Endp
   // Skip this unless all safekeepers respond, because an unresponsive one would keep the cluster lock held. A stopped
   // safekeeper receives the deletions when it is started.
   const state::ClusterConfig& config = cluster.config;
-  if (config.deletions.empty() || clients::reachable_safekeepers(config).size() < config.active_safekeepers().size()) return {};
+  if (config.deletions.empty() || clients::reachable_safekeepers(config).size() < config.active_safekeepers().size())
+    return {};
   return cluster.update([&](state::ClusterConfig&) { return clients::finish_deletions(cluster); });
 }
 
 Status Housekeeper::clean_up(state::Cluster& cluster, const std::vector<Endpoint>& running) {
   // Save the catalogs, so that a crash loses at most a minute of role changes made in SQL.
   for (const Endpoint& endpoint : running) {
-    if (endpoint.is_primary() && endpoint.api_settings.effective_suspend_timeout_seconds() > 0) (void)sync_catalog(cluster, endpoint);
-    else (void)save_observed_catalog(cluster, endpoint);
+    if (endpoint.is_primary() && endpoint.api_settings.effective_suspend_timeout_seconds() > 0)
+      (void)sync_catalog(cluster, endpoint);
+    else
+      (void)save_observed_catalog(cluster, endpoint);
   }
   // A takeover may have died after a safekeeper's vote, together with the command that started it.
   for (const Endpoint& candidate : load_endpoints(cluster)) {
-    const auto has_superseded = [&](const Endpoint& primary) { return primary.conflicts_with(candidate) && is_superseded(cluster, primary); };
+    const auto has_superseded = [&](const Endpoint& primary) {
+      return primary.conflicts_with(candidate) && is_superseded(cluster, primary);
+    };
     if (std::ranges::any_of(running, has_superseded)) restart_previous_primary(cluster, candidate);
   }
   HELIUM_TRY(cluster.state().remove_below(kOperationKind, "ended_at", state::unix_millis() - kOperationRetentionMs));

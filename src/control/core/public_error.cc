@@ -40,7 +40,8 @@ TenantText tenant_text(const Error& error) {
             "The server's operator must recover the branch."};
   }
   if (error.code == kBranchInUse)
-    return {"another read-write endpoint is running on this branch", "Suspend that endpoint, or connect to it instead."};
+    return {"another read-write endpoint is running on this branch",
+            "Suspend that endpoint, or connect to it instead."};
   switch (error.code) {
     case ErrorCode::kInvalid: return {"the server could not process this request", ""};
     case ErrorCode::kLsnTooOld:
@@ -102,8 +103,10 @@ std::string public_text(const Error& error, std::string_view request_id) {
 Error with_public_code(ErrorCode code, Error error) {
   error.code = code;
   if (!has_internal_details(error.hint)) return error;
-  if (error.detail.empty()) error.detail = error.hint;
-  else append_sentence(error.detail, error.hint);
+  if (error.detail.empty())
+    error.detail = error.hint;
+  else
+    append_sentence(error.detail, error.hint);
   error.hint.clear();
   return error;
 }

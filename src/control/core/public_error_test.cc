@@ -47,16 +47,17 @@ TEST(PublicError, AHistoryConflictIsExplainedAndIsNotRetried) {
 }
 
 TEST(PublicError, AnErrorAboutInputIsShownWithItsHint) {
-  const Error error = make_public(Error{ErrorCode::kInvalid, "LSN 0/16B3740 is after branch 'a/b'", "secret", "Go back."});
+  const Error error =
+      make_public(Error{ErrorCode::kInvalid, "LSN 0/16B3740 is after branch 'a/b'", "secret", "Go back."});
   EXPECT_EQ(public_text(error), "LSN 0/16B3740 is after branch 'a/b'. Go back.");
   EXPECT_EQ(http_status(error), HttpStatus::kBadRequest);
   EXPECT_FALSE(is_public(make_public(Error{ErrorCode::kIo, "secret", ""})));
 }
 
 TEST(PublicError, TextWithAPathAnAddressOrACommandStaysPrivateAndReachesTheLog) {
-  for (const std::string text : {"bad setting: /srv/secret", "open '/srv/secret'", "secret at 10.0.0.1:6400",
-                                 "secret at localhost:6400", "GET http://secret", "run 'helium secret'", "pass --secret",
-                                 R"({"secret": 1})"}) {
+  for (const std::string text :
+       {"bad setting: /srv/secret", "open '/srv/secret'", "secret at 10.0.0.1:6400", "secret at localhost:6400",
+        "GET http://secret", "run 'helium secret'", "pass --secret", R"({"secret": 1})"}) {
     const Error in_message = make_public(Error{ErrorCode::kExists, text, "more"});
     EXPECT_FALSE(public_text(in_message).contains("secret")) << text;
     EXPECT_EQ(http_status(in_message), HttpStatus::kConflict);

@@ -24,7 +24,9 @@ state::UnixMillis latest_scheduled_time(const ScheduleItem& item, state::UnixMil
 }
 
 std::optional<ScheduleItem> due_item(const Schedule& schedule, state::UnixMillis now) {
-  const auto retention = [](const ScheduleItem& item) { return item.retention_seconds == 0 ? INT64_MAX : item.retention_seconds; };
+  const auto retention = [](const ScheduleItem& item) {
+    return item.retention_seconds == 0 ? INT64_MAX : item.retention_seconds;
+  };
   const state::UnixMillis served_at = schedule.served_at > now + 3'600'000 ? 0 : schedule.served_at;
   std::optional<ScheduleItem> due;
   for (const ScheduleItem& item : schedule.items) {

@@ -9,7 +9,9 @@
 namespace helium::control {
 namespace {
 
-state::UnixMillis utc(const std::string& text) { return parse_timestamp(text + ":00Z")->time_since_epoch().count() / 1000; }
+state::UnixMillis utc(const std::string& text) {
+  return parse_timestamp(text + ":00Z")->time_since_epoch().count() / 1000;
+}
 
 TEST(Schedule, LatestScheduledTimeFollowsTheCalendar) {
   const state::UnixMillis now = utc("2028-03-01T05:30");  // A Wednesday, the day after a leap day.

@@ -37,15 +37,18 @@ std::pair<state::UnixMillis, state::UnixMillis> period_containing(Period period,
   if (period != Period::kMonth) return {time / length * length, (time / length + 1) * length};
   const year_month_day today{sys_days(days(time / length))};
   const year_month_day first = today.year() / today.month() / 1;
-  return {sys_days(first).time_since_epoch().count() * length, sys_days(first + months(1)).time_since_epoch().count() * length};
+  return {sys_days(first).time_since_epoch().count() * length,
+          sys_days(first + months(1)).time_since_epoch().count() * length};
 }
 
-Result<UsageByBranch> load_usage(const state::Cluster& cluster, const TenantId& tenant, Period period, state::UnixMillis time) {
+Result<UsageByBranch> load_usage(const state::Cluster& cluster, const TenantId& tenant, Period period,
+                                 state::UnixMillis time) {
   HELIUM_ASSIGN(StoredUsage stored, load_document<StoredUsage>(cluster, kUsageKind, usage_id(tenant, period, time)));
   return std::move(stored.branches);
 }
 
-Status add_usage(const state::Cluster& cluster, const std::map<TenantId, UsageByBranch>& added, state::UnixMillis time) {
+Status add_usage(const state::Cluster& cluster, const std::map<TenantId, UsageByBranch>& added,
+                 state::UnixMillis time) {
   std::vector<state::Document> documents;
   for (const auto& [tenant, branches] : added) {
     for (const Period period : {Period::kHour, Period::kDay, Period::kMonth}) {
@@ -71,16 +74,17 @@ Status check_quota(const state::Cluster& cluster, const Endpoint& endpoint) {
   const auto check = [&](const char* name, double used) -> Status {
     const uint64_t limit = clients::number_field(quota, name);
     if (limit == 0 || used < static_cast<double>(limit)) return {};
-    return fail(kNotAllowed,
-                fmt::format("the project has reached its {} quota of {}", name, limit),
+    return fail(kNotAllowed, fmt::format("the project has reached its {} quota of {}", name, limit),
                 "Raise the quota in the project's settings.");
   };
   HELIUM_ASSIGN(const UsageByBranch month, load_usage(cluster, tenant->id, Period::kMonth, state::unix_millis()));
   HELIUM_TRY(check("active_time_seconds", total_usage(month).active_seconds));
   HELIUM_TRY(check("compute_time_seconds", total_usage(month).compute_seconds));
   if (clients::number_field(quota, "logical_size_bytes") == 0 || !endpoint.is_primary()) return {};
-  HELIUM_ASSIGN(const auto size, clients::call_pageserver(cluster.config, "GET", clients::timeline_path({tenant->id, endpoint.timeline}) + "/size",
-                                                 nullptr, std::chrono::seconds(5)));
+  HELIUM_ASSIGN(
+      const auto size,
+      clients::call_pageserver(cluster.config, "GET", clients::timeline_path({tenant->id, endpoint.timeline}) + "/size",
+                               nullptr, std::chrono::seconds(5)));
   return check("logical_size_bytes", static_cast<double>(clients::number_field(size, "logical_bytes")));
 }
 

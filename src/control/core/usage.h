@@ -21,7 +21,8 @@ enum class Period { kHour, kDay, kMonth };
 std::pair<state::UnixMillis, state::UnixMillis> period_containing(Period period, state::UnixMillis time);
 
 // Returns the project's usage in the period that contains `time`, by branch id.
-Result<UsageByBranch> load_usage(const state::Cluster& cluster, const TenantId& tenant, Period period, state::UnixMillis time);
+Result<UsageByBranch> load_usage(const state::Cluster& cluster, const TenantId& tenant, Period period,
+                                 state::UnixMillis time);
 // Adds to the stored usage. Only one thread of one process may call it.
 Status add_usage(const state::Cluster& cluster, const std::map<TenantId, UsageByBranch>& added, state::UnixMillis time);
 // Deletes the records that ended more than 200 of their periods ago.

@@ -42,7 +42,8 @@ constexpr int kStatusPollIntervalMs = 500;  // Interval between status requests 
 constexpr int kPortAttempts = 3;
 
 Status wait_for_ports(const Daemon& daemon) {
-  for (const auto& [address, purpose] : daemon.ports) HELIUM_TRY(process::wait_for_port(address, purpose, daemon.port_conflict_hint));
+  for (const auto& [address, purpose] : daemon.ports)
+    HELIUM_TRY(process::wait_for_port(address, purpose, daemon.port_conflict_hint));
   return {};
 }
 
@@ -72,7 +73,8 @@ Result<LaunchedProcess> launch(const Daemon& daemon, Fd* ready_pipe = nullptr) {
 // Extracts the final error line of a program that failed ("compute_ctl: …"), which makes the remaining log
 // unnecessary. Returns an empty string if there is none, or if the message has more than one line.
 std::string final_error_line(const std::string& tail) {
-  for (const char* program : {"compute_ctl", "pageserver", "safekeeper", "storage_broker", "helium_control", "helium_proxy"}) {
+  for (const char* program :
+       {"compute_ctl", "pageserver", "safekeeper", "storage_broker", "helium_control", "helium_proxy"}) {
     const std::string begin = fmt::format("  {}: ", program);
     const size_t at = tail.starts_with(begin) ? 0 : tail.rfind("\n" + begin);
     if (at == std::string::npos) continue;
@@ -128,12 +130,14 @@ Daemon broker_daemon(const state::Cluster& cluster) {
   daemon.name = "storage_broker";
   daemon.start_message = fmt::format("Starting storage broker at {}.", to_string(config.broker()));
   daemon.program = "storage_broker";
-  daemon.add_credentials = std::bind_front(state::issue_daemon_credentials, std::cref(cluster), auth::Claims{auth::Role::kBroker, 0});
+  daemon.add_credentials =
+      std::bind_front(state::issue_daemon_credentials, std::cref(cluster), auth::Claims{auth::Role::kBroker, 0});
   daemon.arguments = {"--listen", to_string(config.broker()), "--listen-http", to_string(config.broker_http())};
   daemon.files = cluster.broker_files();
   daemon.ports = {{config.broker(), "the storage broker"}, {config.broker_http(), "the storage broker's HTTP"}};
   daemon.status = config.broker_http();
-  daemon.port_conflict_hint = fmt::format("Stop that program, or change the storage broker's port in '{}/config.json'.", cluster.display_path());
+  daemon.port_conflict_hint = fmt::format("Stop that program, or change the storage broker's port in '{}/config.json'.",
+                                          cluster.display_path());
   add_cluster_identity(cluster, daemon);
   return daemon;
 }
@@ -144,9 +148,11 @@ Daemon pageserver_daemon(const state::Cluster& cluster, const state::PageserverC
   const std::string name = config.pageserver_name(pageserver.id);
   Daemon daemon;
   daemon.name = config.pageservers.size() == 1 ? "pageserver" : name;
-  daemon.start_message = fmt::format("Starting pageserver node {} at '{}' in \"{}\".", pageserver.id, to_string(pages), cluster.display_path());
+  daemon.start_message = fmt::format("Starting pageserver node {} at '{}' in \"{}\".", pageserver.id, to_string(pages),
+                                     cluster.display_path());
   daemon.program = "pageserver";
-  daemon.add_credentials = std::bind_front(state::issue_daemon_credentials, std::cref(cluster), auth::Claims{auth::Role::kPageserver, pageserver.id});
+  daemon.add_credentials = std::bind_front(state::issue_daemon_credentials, std::cref(cluster),
+                                           auth::Claims{auth::Role::kPageserver, pageserver.id});
   daemon.is_optional = config.pageservers.size() > 1;
   daemon.files = cluster.pageserver_files(pageserver.id);
   daemon.arguments = {"--id",          std::to_string(pageserver.id),
@@ -165,7 +171,8 @@ Daemon pageserver_daemon(const state::Cluster& cluster, const state::PageserverC
   daemon.arguments.push_back(fmt::format("--disk-reserve-bytes={}", disk_reserve_at(cluster, daemon.files.dir) / 2));
   daemon.ports = {{pages, name}, {http, name + "'s HTTP"}};
   daemon.status = http;
-  daemon.port_conflict_hint = fmt::format("Stop that program, or change the pageserver's port in '{}/config.json'.", cluster.display_path());
+  daemon.port_conflict_hint =
+      fmt::format("Stop that program, or change the pageserver's port in '{}/config.json'.", cluster.display_path());
   add_cluster_identity(cluster, daemon);
   return daemon;
 }
@@ -176,15 +183,18 @@ Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id) {
   if (safekeeper == nullptr) {
     std::vector<std::string> ids;
     for (const state::SafekeeperConfig& each : config.safekeepers) ids.push_back(std::to_string(each.id));
-    return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}: this cluster has {}", id, state::join_names(ids)));
+    return fail(ErrorCode::kNotFound,
+                fmt::format("there is no safekeeper {}: this cluster has {}", id, state::join_names(ids)));
   }
   const HostPort pg{config.host, safekeeper->pg_port};
   const HostPort http{config.host, safekeeper->http_port};
   Daemon daemon;
   daemon.name = fmt::format("safekeeper {}", id);
-  daemon.start_message = fmt::format("Starting safekeeper at '{}' in '{}/safekeepers/sk{}'.", to_string(pg), cluster.display_path(), id);
+  daemon.start_message =
+      fmt::format("Starting safekeeper at '{}' in '{}/safekeepers/sk{}'.", to_string(pg), cluster.display_path(), id);
   daemon.program = "safekeeper";
-  daemon.add_credentials = std::bind_front(state::issue_daemon_credentials, std::cref(cluster), auth::Claims{auth::Role::kSafekeeper, id});
+  daemon.add_credentials =
+      std::bind_front(state::issue_daemon_credentials, std::cref(cluster), auth::Claims{auth::Role::kSafekeeper, id});
   daemon.files = cluster.safekeeper_files(id);
   daemon.arguments = {"--id",          std::to_string(id),
                       "--datadir",     daemon.files.dir.string(),
@@ -205,17 +215,21 @@ Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id) {
   daemon.ports = {{pg, daemon.name}, {http, daemon.name + "'s HTTP"}};
   daemon.status = http;
   // Memberships record the safekeepers' addresses, so the port can change only while there are no tenants.
-  daemon.port_conflict_hint = config.tenants.empty()
-                      ? fmt::format("Stop that program, or change the safekeeper's port in '{}/config.json'.", cluster.display_path())
-                      : fmt::format("Stop that program, or replace this safekeeper with 'helium safekeeper replace "
-                                    "{} NEW'.", id);
+  daemon.port_conflict_hint =
+      config.tenants.empty()
+          ? fmt::format("Stop that program, or change the safekeeper's port in '{}/config.json'.",
+                        cluster.display_path())
+          : fmt::format("Stop that program, or replace this safekeeper with 'helium safekeeper replace "
+                        "{} NEW'.",
+                        id);
   add_cluster_identity(cluster, daemon);
   return daemon;
 }
 
 std::vector<Daemon> storage_daemons(const state::Cluster& cluster) {
   std::vector<Daemon> daemons{broker_daemon(cluster)};
-  for (const state::PageserverConfig& pageserver : cluster.config.pageservers) daemons.push_back(pageserver_daemon(cluster, pageserver));
+  for (const state::PageserverConfig& pageserver : cluster.config.pageservers)
+    daemons.push_back(pageserver_daemon(cluster, pageserver));
   for (const state::SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
     if (safekeeper.role == state::SafekeeperRole::kRetired) continue;
     if (Result<Daemon> daemon = safekeeper_daemon(cluster, safekeeper.id)) daemons.push_back(std::move(*daemon));
@@ -227,7 +241,9 @@ std::optional<pid_t> find_daemon(const Daemon& daemon) {
   return process::find_daemon(daemon.program, daemon.files, daemon.status.port);
 }
 
-bool has_crashed(const Daemon& daemon) { return ::access(daemon.files.pid_file.c_str(), F_OK) == 0 && !find_daemon(daemon); }
+bool has_crashed(const Daemon& daemon) {
+  return ::access(daemon.files.pid_file.c_str(), F_OK) == 0 && !find_daemon(daemon);
+}
 
 Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& status, const process::DaemonFiles& files,
                         uintmax_t log_offset, Timeout timeout, Readiness (*is_ready)(const std::string& body),
@@ -240,23 +256,26 @@ Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& stat
   WaitReporter wait_reporter;
   while (true) {
     if (pollfd ready_poll{ready_pipe.get(), POLLIN, 0}; ready_pipe) ::poll(&ready_poll, 1, kStatusPollIntervalMs);
-    const Result<std::string> response = http::expect_ok(http::request(status, "GET", "/v1/status", "", std::chrono::seconds(2)));
+    const Result<std::string> response =
+        http::expect_ok(http::request(status, "GET", "/v1/status", "", std::chrono::seconds(2)));
     const Readiness readiness = response ? is_ready(*response) : Readiness::kNotYet;
     if (readiness == Readiness::kReady && !process::has_exited(pid)) return {};
     if (response && waits_for != nullptr) wait_reporter.update(name, waits_for(*response));
     if (process::has_exited(pid)) return fail(error_with_log_tail(name + " exited during startup", files, log_offset));
     if (readiness == Readiness::kFailed) {
       // Wait for the exit, because the process logs the reason last.
-      while (!process::has_exited(pid) && std::chrono::steady_clock::now() < deadline) std::this_thread::sleep_for(pause);
+      while (!process::has_exited(pid) && std::chrono::steady_clock::now() < deadline)
+        std::this_thread::sleep_for(pause);
       return fail(error_with_log_tail(name + " failed to start", files, log_offset));
     }
     if (std::chrono::steady_clock::now() >= deadline) {
       return fail(error_with_log_tail(fmt::format("{} does not respond at {} after {} s", name, to_string(status),
-                                       std::chrono::duration_cast<std::chrono::seconds>(timeout).count()),
-                           files, log_offset));
+                                                  std::chrono::duration_cast<std::chrono::seconds>(timeout).count()),
+                                      files, log_offset));
     }
     if (!printed_notice && std::chrono::steady_clock::now() >= begin + kWaitNoticeDelay) {
-      print_progress("Waiting for {} to respond at {} (its log: '{}') ...", name, to_string(status), files.log_file.string());
+      print_progress("Waiting for {} to respond at {} (its log: '{}') ...", name, to_string(status),
+                     files.log_file.string());
       printed_notice = true;
     }
     std::this_thread::sleep_for(pause);
@@ -270,8 +289,8 @@ Status wait_for_start(const Daemon& daemon, Result<LaunchedProcess> launched) {
   print_line("{}", daemon.start_message);
   for (int attempt = 1;; ++attempt) {
     if (!launched) return fail(std::move(launched).error().context(daemon.name));
-    Status ready = wait_until_ready(daemon.name, launched->pid, daemon.status, daemon.files, launched->log_offset, kStartTimeout,
-                                    [](const std::string&) { return Readiness::kReady; });
+    Status ready = wait_until_ready(daemon.name, launched->pid, daemon.status, daemon.files, launched->log_offset,
+                                    kStartTimeout, [](const std::string&) { return Readiness::kReady; });
     if (ready) break;
     // Retry if an outgoing connection took the port between the check and the launch.
     if (attempt == kPortAttempts || !process::has_exited(launched->pid) || !has_a_taken_port(daemon)) return ready;
@@ -299,11 +318,14 @@ Status start_daemons(const std::vector<Daemon>& daemons, Status* optional_daemon
     if (has_ports) startable.emplace_back(&daemon, running);
   }
   std::vector<Result<LaunchedProcess>> launched;
-  for (const auto& [daemon, running] : startable) launched.push_back(running ? Result<LaunchedProcess>(LaunchedProcess{*running, 0}) : launch(*daemon));
+  for (const auto& [daemon, running] : startable)
+    launched.push_back(running ? Result<LaunchedProcess>(LaunchedProcess{*running, 0}) : launch(*daemon));
   for (size_t i = 0; i < startable.size(); ++i) {
     const auto& [daemon, running] = startable[i];
-    if (running) print_line("{} is already running, pid: {}", daemon->name, *running);
-    else HELIUM_TRY(defer_optional_error(*daemon, wait_for_start(*daemon, std::move(launched[i]))));
+    if (running)
+      print_line("{} is already running, pid: {}", daemon->name, *running);
+    else
+      HELIUM_TRY(defer_optional_error(*daemon, wait_for_start(*daemon, std::move(launched[i]))));
   }
   return {};
 }
@@ -312,20 +334,25 @@ Status replace_daemon(Daemon daemon) {
   const std::optional<pid_t> old = find_daemon(daemon);
   if (!old) return start_daemons({daemon});
   const std::string old_pid_file = daemon.files.pid_file.string() + ".old";  // The lock stays with the renamed file.
-  if (::rename(daemon.files.pid_file.c_str(), old_pid_file.c_str()) != 0) return fail_errno("rename the pid file", errno);
+  if (::rename(daemon.files.pid_file.c_str(), old_pid_file.c_str()) != 0)
+    return fail_errno("rename the pid file", errno);
   daemon.arguments.push_back("--take-over");
   Fd ready_pipe;  // The port cannot show readiness, because the old process responds on it.
   const Result<LaunchedProcess> started = launch(daemon, &ready_pipe);
   pollfd ready_poll{ready_pipe.get(), POLLIN, 0};
-  if (started && ::poll(&ready_poll, 1, static_cast<int>(kStartTimeout.count())) == 1 && (ready_poll.revents & POLLIN) != 0) {
+  if (started && ::poll(&ready_poll, 1, static_cast<int>(kStartTimeout.count())) == 1 &&
+      (ready_poll.revents & POLLIN) != 0) {
     ::unlink(old_pid_file.c_str());
-    print_line("{} started, pid: {}; the previous process (pid: {}) exits when its last session ends", daemon.name, started->pid, *old);
+    print_line("{} started, pid: {}; the previous process (pid: {}) exits when its last session ends", daemon.name,
+               started->pid, *old);
     return {};
   }
   if (started) ::kill(started->pid, SIGKILL);
   ::rename(old_pid_file.c_str(), daemon.files.pid_file.c_str());
   if (!started) return fail(started.error());
-  return fail(error_with_log_tail(fmt::format("the new {} did not start, and the old one is still running", daemon.name), daemon.files, started->log_offset));
+  return fail(
+      error_with_log_tail(fmt::format("the new {} did not start, and the old one is still running", daemon.name),
+                          daemon.files, started->log_offset));
 }
 
 Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode) {
@@ -344,9 +371,10 @@ Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode) {
     } else if (process::wait_until_stopped(daemon.files.pid_file, timeout, daemon.name)) {
       print_line("{} stopped", daemon.name);
     } else if (status) {
-      status = fail(ErrorCode::kTimeout, fmt::format("{} did not stop within {} s", daemon.name, timeout.count() / 1000),
-                    fmt::format("Check its log '{}'{}.", daemon.files.log_file.string(),
-                                mode == StopMode::kFast ? ", or stop it with -m immediate" : ""));
+      status =
+          fail(ErrorCode::kTimeout, fmt::format("{} did not stop within {} s", daemon.name, timeout.count() / 1000),
+               fmt::format("Check its log '{}'{}.", daemon.files.log_file.string(),
+                           mode == StopMode::kFast ? ", or stop it with -m immediate" : ""));
     }
   }
   return status;
@@ -354,18 +382,19 @@ Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode) {
 
 Status print_daemon_status(const Daemon& daemon) {
   const std::optional<pid_t> pid = find_daemon(daemon);
-  if (!pid) return fail(ErrorCode::kUnavailable,
-                        fmt::format("{} is not running", daemon.name),
-                        "Start it with 'helium start'.");
+  if (!pid)
+    return fail(ErrorCode::kUnavailable, fmt::format("{} is not running", daemon.name),
+                "Start it with 'helium start'.");
   const Result<std::string> response =
       http::expect_ok(http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(2)));
   if (!response) {
-    return fail(ErrorCode::kUnavailable,
-                fmt::format("{} is running (pid: {}), but does not respond at {}", daemon.name, *pid, to_string(daemon.status)),
-                fmt::format("Check its log '{}'.", daemon.files.log_file.string()));
+    return fail(
+        ErrorCode::kUnavailable,
+        fmt::format("{} is running (pid: {}), but does not respond at {}", daemon.name, *pid, to_string(daemon.status)),
+        fmt::format("Check its log '{}'.", daemon.files.log_file.string()));
   }
   print_line("{} is running, pid: {}, at {}, HTTP at {}", daemon.name, *pid, to_string(daemon.ports.front().first),
-      to_string(daemon.status));
+             to_string(daemon.status));
   return {};
 }
 

@@ -18,17 +18,18 @@ namespace helium::node {
 enum class StopMode { kFast, kImmediate };
 
 struct Daemon {
-  std::string name;       // The name in messages, such as "safekeeper 1".
+  std::string name;  // The name in messages, such as "safekeeper 1".
   // Printed at the start, such as "Starting safekeeper at '127.0.0.1:5454' in '.helium/safekeepers/sk1'."
   std::string start_message;
-  std::string program;    // The executable's name, in the same directory as this program.
+  std::string program;  // The executable's name, in the same directory as this program.
   std::vector<std::string> arguments;
   process::DaemonFiles files;
   std::vector<std::pair<HostPort, std::string>> ports;  // The addresses that it listens on, with their purposes.
   HostPort status;                                      // Responds to /v1/status once the daemon is ready.
-  std::string port_conflict_hint;                                   // The hint for the error that one of the ports is in use.
+  std::string port_conflict_hint;                       // The hint for the error that one of the ports is in use.
   bool is_optional = false;  // True for one of several pageservers, because other tenants do not need it.
-  std::function<Status(std::vector<std::string>& argv)> add_credentials;  // If set, called before each launch to add credentials.
+  std::function<Status(std::vector<std::string>& argv)>
+      add_credentials;  // If set, called before each launch to add credentials.
 };
 
 // `cluster` must outlive the Daemon objects that these functions return.
@@ -45,8 +46,8 @@ std::optional<pid_t> find_daemon(const Daemon& daemon);
 bool has_crashed(const Daemon& daemon);
 
 // Starts the daemons that are not running yet, and returns when they respond. An error names the daemon and includes
-// the last lines of its log. The other daemons keep running. If `optional_daemon_error` is given, the error of a dispensable
-// daemon is stored there and does not fail the call.
+// the last lines of its log. The other daemons keep running. If `optional_daemon_error` is given, the error of a
+// dispensable daemon is stored there and does not fail the call.
 Status start_daemons(const std::vector<Daemon>& daemons, Status* optional_daemon_error = nullptr);
 
 // Starts a new process that takes over the ports of the running daemon. The caller must hold the cluster lock.

@@ -5,13 +5,13 @@
 namespace helium::node {
 
 uint64_t disk_reserve_at(const state::Cluster& cluster, std::filesystem::path directory) {
-  struct stat here {};
+  struct stat here{};
   while (::stat(directory.c_str(), &here) != 0) {
     if (!directory.has_relative_path()) return 0;
     directory = directory.parent_path();
   }
   const auto is_here = [&](const std::filesystem::path& other) {
-    struct stat there {};
+    struct stat there{};
     return ::stat(other.c_str(), &there) == 0 && there.st_dev == here.st_dev;
   };
   bool is_shared = is_here(cluster.dir());

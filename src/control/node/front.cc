@@ -11,13 +11,15 @@ Daemon front_daemon(const state::Cluster& cluster, const std::string& name, cons
   Daemon daemon;
   daemon.name = name;
   daemon.program = "helium_" + name;
-  daemon.start_message = fmt::format("Starting {} at '{}'.", name, name == "control" ? api_url(cluster.config) : to_string(address));
+  daemon.start_message =
+      fmt::format("Starting {} at '{}'.", name, name == "control" ? api_url(cluster.config) : to_string(address));
   daemon.arguments = {"--dir", cluster.dir().string()};
   daemon.files = {cluster.dir(), cluster.dir() / (name + ".pid"), cluster.dir() / (name + ".log")};
   // The proxy has no keys to verify tokens, so its status port is on loopback only.
   daemon.status = {name == "proxy" ? "127.0.0.1" : cluster.config.host, front.http_port};
   daemon.ports = {{address, name}, {daemon.status, name + "'s metrics"}};
-  daemon.port_conflict_hint = fmt::format("Stop that program, or change the port under \"{}\" in '{}/config.json'.", name, cluster.display_path());
+  daemon.port_conflict_hint = fmt::format("Stop that program, or change the port under \"{}\" in '{}/config.json'.",
+                                          name, cluster.display_path());
   return daemon;
 }
 
@@ -46,7 +48,9 @@ Status move_taken_front_ports(state::Cluster& cluster) {
   state::ClusterConfig& config = cluster.config;
   for (const Daemon& daemon : front_daemons(cluster)) {
     state::FrontPorts& front = daemon.name == "control" ? config.control.listen : config.proxy.listen;
-    const auto is_taken = [&](uint16_t port) { return state::port_owner(config, port) || !process::is_port_free({config.host, port}); };
+    const auto is_taken = [&](uint16_t port) {
+      return state::port_owner(config, port) || !process::is_port_free({config.host, port});
+    };
     if (front.are_chosen || find_daemon(daemon)) continue;
     const uint16_t before = front.port;
     for (int tries = 0; tries < 200 && (is_taken(front.port) || is_taken(front.http_port)); ++tries) {
@@ -60,7 +64,9 @@ Status move_taken_front_ports(state::Cluster& cluster) {
   return {};
 }
 
-HostPort local_address(const state::FrontPorts& front) { return {front.host == "0.0.0.0" ? "127.0.0.1" : front.host, front.port}; }
+HostPort local_address(const state::FrontPorts& front) {
+  return {front.host == "0.0.0.0" ? "127.0.0.1" : front.host, front.port};
+}
 
 std::string api_url(const state::ClusterConfig& config) {
   return fmt::format("http://{}/api/v2", to_string(local_address(config.control.listen)));

@@ -56,8 +56,7 @@ Result<Cluster> Cluster::locate() {
   if (error) return fail(ErrorCode::kIo, fmt::format("could not resolve path '{}': {}", display_path, error.message()));
   if (!dir.has_filename()) dir = dir.parent_path();  // Strip a trailing slash.
   if (::access((dir / "config.json").c_str(), F_OK) != 0 && errno == EACCES)
-    return fail(ErrorCode::kInvalid,
-                fmt::format("'{}' belongs to another user", display_path),
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' belongs to another user", display_path),
                 "Run helium as its owner, for example with sudo.");
   return Cluster(std::move(dir), std::move(display_path));
 }
@@ -65,8 +64,7 @@ Result<Cluster> Cluster::locate() {
 Result<Cluster> Cluster::open() {
   HELIUM_ASSIGN(Cluster cluster, locate());
   if (!cluster.exists()) {
-    return fail(ErrorCode::kNotFound,
-                fmt::format("there is no cluster in '{}'", cluster.display_path()),
+    return fail(ErrorCode::kNotFound, fmt::format("there is no cluster in '{}'", cluster.display_path()),
                 "Create one with 'helium init', or set HELIUM_REPO_DIR to the directory of a cluster.");
   }
   HELIUM_TRY(cluster.load());
@@ -87,9 +85,9 @@ Result<ClusterLock> Cluster::take_lock() const {
   while (flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
     if (errno != EWOULDBLOCK && errno != EINTR) return fail_errno(fmt::format("lock '{}'", display_path_), errno);
     if (std::chrono::steady_clock::now() >= deadline) {
-      return fail(ErrorCode::kTimeout,
-                  "timed out waiting for the cluster lock",
-                  fmt::format("Another helium command has locked '{}'. Wait for it to finish, or stop it.", display_path_));
+      return fail(
+          ErrorCode::kTimeout, "timed out waiting for the cluster lock",
+          fmt::format("Another helium command has locked '{}'. Wait for it to finish, or stop it.", display_path_));
     }
     if (!printed_notice && std::chrono::steady_clock::now() >= begin + std::chrono::seconds(1)) {
       print_progress("Waiting for another helium command that has locked '{}' ...", display_path_);
@@ -100,7 +98,8 @@ Result<ClusterLock> Cluster::take_lock() const {
   return ClusterLock{std::move(thread_lock), std::move(lock)};
 }
 
-Status Cluster::update(const std::function<Status(ClusterConfig&)>& change, const std::function<void(const Status&)>& after_store) {
+Status Cluster::update(const std::function<Status(ClusterConfig&)>& change,
+                       const std::function<void(const Status&)>& after_store) {
   const bool was_unmodified = is_unmodified_;
   HELIUM_ASSIGN(const ClusterLock lock, take_lock());
   HELIUM_TRY(read(was_unmodified));
@@ -132,7 +131,8 @@ Status Cluster::read(bool was_unmodified) {
   }
   HELIUM_TRY(open_state(has_legacy_format()));
   staged_.clear();
-  std::vector<TenantConfig> tenants_buffer = std::move(config.tenants);  // Reuse the vector, so that reloading rarely allocates.
+  std::vector<TenantConfig> tenants_buffer =
+      std::move(config.tenants);  // Reuse the vector, so that reloading rarely allocates.
   config = file_config_;
   config.tenants = std::move(tenants_buffer);
   HELIUM_TRY(state_->load(config, is_as_stored));
@@ -170,8 +170,7 @@ Status Cluster::store() {
     HELIUM_TRY(open_state(true));
     HELIUM_TRY(state_->load(left));
     if (!left.tenants.empty())
-      return fail(ErrorCode::kExists,
-                  "control.db has tenants, but config.json is missing",
+      return fail(ErrorCode::kExists, "control.db has tenants, but config.json is missing",
                   fmt::format("Restore '{}/config.json' from a backup.", display_path_));
   }
   assign_ids_and_times(config);
@@ -212,10 +211,10 @@ Result<fs::path> sibling_program(std::string_view name) {
   if (error) return fail(ErrorCode::kIo, fmt::format("could not find the path of this program: {}", error.message()));
   fs::path program = self.parent_path() / name;
   if (!fs::exists(program, error)) {
-    return fail(ErrorCode::kNotFound,
-                fmt::format("the program '{}' is missing", name),
+    return fail(ErrorCode::kNotFound, fmt::format("the program '{}' is missing", name),
                 fmt::format("It must be in the same directory as '{}'. Build it with 'cmake --build --preset "
-                            "release'.", self.string()));
+                            "release'.",
+                            self.string()));
   }
   return program;
 }

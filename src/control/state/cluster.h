@@ -39,8 +39,10 @@ class Cluster {
   bool exists() const { return std::filesystem::exists(config_file()); }
 
   // Takes the cluster lock, reloads the state, applies `change`, and stores the result durably. If `change` returns an
-  // error, nothing is stored. Otherwise `after_store` is called with the result of storing, while the lock is still held.
-  Status update(const std::function<Status(ClusterConfig&)>& change, const std::function<void(const Status&)>& after_store = {});
+  // error, nothing is stored. Otherwise `after_store` is called with the result of storing, while the lock is still
+  // held.
+  Status update(const std::function<Status(ClusterConfig&)>& change,
+                const std::function<void(const Status&)>& after_store = {});
   // Takes the cluster lock until the result is destroyed. Returns kTimeout if another command holds it for too long.
   Result<ClusterLock> take_lock() const;
   // Writes the changes made to `config` since load(), and the staged documents. Does not take the lock. Assigns ids and
@@ -68,7 +70,8 @@ class Cluster {
   // Returns the object store for layers and finished WAL, or nullopt if the cluster has none.
   std::optional<StoreLocation> object_store() const {
     if (config.object_store == "none") return std::nullopt;
-    return StoreLocation{config.object_store.empty() ? (dir_ / "object_store").string() : config.object_store, config.s3};
+    return StoreLocation{config.object_store.empty() ? (dir_ / "object_store").string() : config.object_store,
+                         config.s3};
   }
   std::filesystem::path endpoints_dir() const { return dir_ / "endpoints"; }
 
@@ -80,7 +83,8 @@ class Cluster {
   ClusterConfig config;
 
  private:
-  Cluster(std::filesystem::path dir, std::string display_path) : dir_(std::move(dir)), display_path_(std::move(display_path)) {}
+  Cluster(std::filesystem::path dir, std::string display_path)
+      : dir_(std::move(dir)), display_path_(std::move(display_path)) {}
 
   std::filesystem::path config_file() const { return dir_ / "config.json"; }
   Status open_state(bool may_create);

@@ -12,7 +12,8 @@
 namespace helium::state {
 
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(FrontPorts, port, http_port, host, are_chosen)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ControlConfig, listen, recovery_seconds, projects_max, branches_max, endpoints_max)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ControlConfig, listen, recovery_seconds, projects_max, branches_max,
+                                                endpoints_max)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ProxyConfig, listen, domain, tls_cert, tls_key, allow_superusers)
 
 namespace {
@@ -50,7 +51,8 @@ TimelineConfig decode_timeline_config(const json& in) {
     PendingCreation creation;
     creation.ancestor_lsn = value_or_throw(parse_lsn(creation_params.at("ancestor_lsn").get<std::string>()));
     creation.exact = creation_params.at("exact").get<bool>();
-    if (creation_params.contains("data_checksums")) creation.data_checksums = creation_params["data_checksums"].get<bool>();
+    if (creation_params.contains("data_checksums"))
+      creation.data_checksums = creation_params["data_checksums"].get<bool>();
     timeline.creation = creation;
   }
   return timeline;
@@ -83,8 +85,8 @@ void decode_pageservers(const json& in, ClusterConfig& config) {
     const auto id = each.at("id").get<uint64_t>();
     if (config.find_pageserver(id)) throw MalformedConfig(fmt::format("pageserver {} is listed twice", id));
     config.pageservers.push_back({id, each.at("port").get<uint16_t>(), each.at("http_port").get<uint16_t>(),
-                                  decode_advertised(each), each.value("disk_budget", ""), each.value("memory_budget", ""),
-                                  each.value("job_budget", "")});
+                                  decode_advertised(each), each.value("disk_budget", ""),
+                                  each.value("memory_budget", ""), each.value("job_budget", "")});
     config.last_pageserver_id = std::max(config.last_pageserver_id, id);
   }
   if (config.pageservers.empty()) throw MalformedConfig("no pageserver is configured");
@@ -116,7 +118,8 @@ SafekeeperRole decode_role(const std::string& name) {
 }
 
 SafekeeperConfig decode_safekeeper(const json& in) {
-  SafekeeperConfig safekeeper{in.at("id").get<uint64_t>(), in.at("pg_port").get<uint16_t>(), in.at("http_port").get<uint16_t>()};
+  SafekeeperConfig safekeeper{in.at("id").get<uint64_t>(), in.at("pg_port").get<uint16_t>(),
+                              in.at("http_port").get<uint16_t>()};
   if (in.contains("advertised")) {
     const json& advertised = in.at("advertised");
     safekeeper.advertised = {advertised.at("host").get<std::string>(), advertised.at("pg_port").get<uint16_t>(),
@@ -152,7 +155,8 @@ ClusterConfig decode_or_throw(const json& in) {
   config.check_redo = in.value("check_redo", false);
   config.object_store = in.value("object_store", "");
   if (const auto s3 = in.find("s3"); s3 != in.end()) {
-    config.s3 = {s3->value("endpoint", ""), s3->value("region", ""), s3->value("keys_file", ""), s3->value("ca_file", "")};
+    config.s3 = {s3->value("endpoint", ""), s3->value("region", ""), s3->value("keys_file", ""),
+                 s3->value("ca_file", "")};
   }
   if (in.contains("keep_wal_mb")) config.keep_wal_mb = in["keep_wal_mb"].get<uint64_t>();
   if (in.contains("evict_idle_after")) config.evict_idle_after = in["evict_idle_after"].get<uint64_t>();
@@ -307,7 +311,8 @@ std::vector<std::pair<uint16_t, std::string>> storage_ports(const ClusterConfig&
     ports.emplace_back(safekeeper.http_port, fmt::format("safekeeper {}'s HTTP", safekeeper.id));
   }
   for (const auto& [front, name] : {std::pair(config.control.listen, "the API"), {config.proxy.listen, "the proxy"}}) {
-    if (front.are_chosen) ports.insert(ports.end(), {{front.port, name}, {front.http_port, fmt::format("{}'s metrics", name)}});
+    if (front.are_chosen)
+      ports.insert(ports.end(), {{front.port, name}, {front.http_port, fmt::format("{}'s metrics", name)}});
   }
   return ports;
 }
@@ -328,8 +333,7 @@ Status check_ports_differ(const ClusterConfig& config) {
   for (const auto& [port, owner] : ports) {
     const auto [place, is_new] = owners.emplace(port, owner);
     if (is_new) continue;
-    return fail(ErrorCode::kInvalid,
-                fmt::format("port {} is assigned to both {} and {}", port, place->second, owner),
+    return fail(ErrorCode::kInvalid, fmt::format("port {} is assigned to both {} and {}", port, place->second, owner),
                 "Choose another port for one of them.");
   }
   return {};
@@ -351,10 +355,13 @@ std::string encode_config(const ClusterConfig& config) {
            {"control", config.control},
            {"proxy", config.proxy}};
   encode_advertised(out["storage_broker"], config.advertised_broker);
-  for (const PageserverConfig& pageserver : config.pageservers) out["pageservers"].push_back(encode_pageserver(pageserver));
-  for (const SafekeeperConfig& safekeeper : config.safekeepers) out["safekeepers"].push_back(encode_safekeeper(safekeeper));
+  for (const PageserverConfig& pageserver : config.pageservers)
+    out["pageservers"].push_back(encode_pageserver(pageserver));
+  for (const SafekeeperConfig& safekeeper : config.safekeepers)
+    out["safekeepers"].push_back(encode_safekeeper(safekeeper));
   if (const S3Access& s3 = config.s3; s3 != S3Access()) {
-    out["s3"] = {{"endpoint", s3.endpoint}, {"region", s3.region}, {"keys_file", s3.keys_file}, {"ca_file", s3.ca_file}};
+    out["s3"] = {
+        {"endpoint", s3.endpoint}, {"region", s3.region}, {"keys_file", s3.keys_file}, {"ca_file", s3.ca_file}};
   }
   if (config.keep_wal_mb) out["keep_wal_mb"] = *config.keep_wal_mb;
   if (config.evict_idle_after) out["evict_idle_after"] = *config.evict_idle_after;
@@ -368,9 +375,10 @@ Result<ClusterConfig> decode_config(std::string_view text) {
   if (!in.is_object()) return fail(ErrorCode::kCorrupt, "not a JSON object");
   try {
     if (const int version = in.at("format_version").get<int>(); version > kConfigFormatVersion) {
-      return fail(ErrorCode::kTooNew,
-                  fmt::format("format_version {} is too new: this program supports up to {}", version, kConfigFormatVersion),
-                  "Update helium.");
+      return fail(
+          ErrorCode::kTooNew,
+          fmt::format("format_version {} is too new: this program supports up to {}", version, kConfigFormatVersion),
+          "Update helium.");
     }
     return decode_or_throw(in);
   } catch (const std::exception& error) {

@@ -85,15 +85,16 @@ struct TimelineConfig {
   int pg_version = kDefaultPgVersion;
   std::string system_id;  // In decimal, as PostgreSQL prints it.
   uint32_t generation = 1;
-  std::vector<uint64_t> members;       // The safekeepers that form the quorum.
+  std::vector<uint64_t> members;  // The safekeepers that form the quorum.
   // Members that have created the timeline. They are never sent a create request again.
   std::vector<uint64_t> confirmed_by;
-  std::optional<PendingCreation> creation;    // Set while creation is unfinished and start_lsn and system_id are unknown.
+  std::optional<PendingCreation> creation;  // Set while creation is unfinished and start_lsn and system_id are unknown.
   // The parent branch, if a reset or restore made it differ from the ancestor. The branch's own name means that it has
   // no parent.
   std::string parent_name;
   Branch branch{};
-  bool awaits_catalog = false;  // True while PostgreSQL's roles do not yet match those of the API (control/core/catalog/catalog.h).
+  bool awaits_catalog =
+      false;  // True while PostgreSQL's roles do not yet match those of the API (control/core/catalog/catalog.h).
   friend bool operator==(const TimelineConfig&, const TimelineConfig&) = default;
 
   // Returns true if a majority of the members has created the timeline. This happens when the branch's first endpoint
@@ -101,7 +102,8 @@ struct TimelineConfig {
   bool has_wal() const { return confirmed_by.size() > members.size() / 2; }
   // Returns the record of a new, unnamed branch of this timeline. It has the same PostgreSQL version and system id.
   TimelineConfig new_child(const TimelineId& new_id, const PendingCreation& creation_params) const {
-    return {.id = new_id, .ancestor_id = id, .pg_version = pg_version, .system_id = system_id, .creation = creation_params};
+    return {
+        .id = new_id, .ancestor_id = id, .pg_version = pg_version, .system_id = system_id, .creation = creation_params};
   }
 };
 
@@ -115,7 +117,7 @@ struct TenantConfig {
   friend bool operator==(const TenantConfig&, const TenantConfig&) = default;
 
   void begin_move(uint64_t to);  // Starts a migration, replacing any unfinished one.
-  void finish_move();                 // Records that the pageserver `moving_to` has attached the tenant.
+  void finish_move();            // Records that the pageserver `moving_to` has attached the tenant.
   bool needs_pageserver(uint64_t pageserver_id) const {
     return pageserver == pageserver_id || moving_to == pageserver_id || (moving_to && left_at.contains(pageserver_id));
   }
@@ -164,8 +166,8 @@ struct ClusterConfig {
   uint16_t endpoint_port = 55432;  // The port of the first endpoint. Its HTTP port is the next one.
   std::string pg_distrib_dir;      // The directory that holds vNN/bin/postgres. Empty for Debian's directories.
   bool auth = false;               // See docs/operations/security.md. False in a cluster from an earlier release.
-  bool pgpass = false;  // Whether starting an endpoint adds cloud_admin's password to the user's password file.
-  bool check_redo = false;         // Whether the pageserver compares its redo with PostgreSQL's page images.
+  bool pgpass = false;      // Whether starting an endpoint adds cloud_admin's password to the user's password file.
+  bool check_redo = false;  // Whether the pageserver compares its redo with PostgreSQL's page images.
   // A directory, s3://BUCKET/PREFIX, or "none". Empty means object_store in the cluster directory.
   std::string object_store;
   S3Access s3;
@@ -194,7 +196,7 @@ struct ClusterConfig {
 
   // Appends a pageserver with a new id. Returns kInvalid for invalid budgets.
   Status add_pageserver(PageserverConfig pageserver);
-  Result<PageserverConfig> find_pageserver(uint64_t id) const;  // The kNotFound error lists the existing ids.
+  Result<PageserverConfig> find_pageserver(uint64_t id) const;   // The kNotFound error lists the existing ids.
   PageserverConfig pageserver_of(const TenantId& tenant) const;  // Returns the first pageserver for an unknown tenant.
   std::string pageserver_name(uint64_t id) const;  // "pageserver 2", or "the pageserver" if there is only one.
   std::vector<TenantId> tenants_at(uint64_t pageserver_id) const;

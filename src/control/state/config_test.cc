@@ -25,7 +25,8 @@ ClusterConfig sample() {
   config.pageservers.push_back({3, 64002, 9900, HostPort{"10.0.0.8", 2}, "10GB", "2GB"});
   config.last_pageserver_id = 4;
   TenantConfig tenant{random_id<TenantId>(), {}, 3, 3, {1}};
-  TimelineConfig main{random_id<TimelineId>(), "main", std::nullopt, Lsn(0x16B5A50), 15, "7300000000000000001", 1, {1, 2, 3}, {1, 3}};
+  TimelineConfig main{random_id<TimelineId>(), "main", std::nullopt, Lsn(0x16B5A50), 15,
+                      "7300000000000000001",   1,      {1, 2, 3},    {1, 3}};
   TimelineConfig branch = main;
   branch.id = random_id<TimelineId>();
   branch.branch_name = "dev";
@@ -64,7 +65,8 @@ TEST(Config, TheOnePageserverOfFormat1HasAllTenants) {
     "pageserver": {"id": 7, "port": 3, "http_port": 4, "disk_budget": "1GB", "advertised": {"host": "there", "port": 5}},
     "endpoint_port": 6, "pg_distrib_dir": "", "tenants": [{"tenant_id": "0123456789abcdef0123456789abcdef", "timelines": []}]})");
   ASSERT_TRUE(decoded) << decoded.error().message;
-  EXPECT_EQ(decoded->pageserver_of(decoded->tenants.at(0).id), (PageserverConfig{7, 3, 4, HostPort{"there", 5}, "1GB", ""}));
+  EXPECT_EQ(decoded->pageserver_of(decoded->tenants.at(0).id),
+            (PageserverConfig{7, 3, 4, HostPort{"there", 5}, "1GB", ""}));
   EXPECT_EQ(decoded->last_pageserver_id, 7u);
 }
 

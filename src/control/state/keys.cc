@@ -30,25 +30,23 @@ Status create_keys(const Cluster& cluster) {
   const char* chosen = std::getenv("HELIUM_ADMIN_PASSWORD");
   const std::string password = chosen != nullptr && *chosen != '\0' ? chosen : auth::random_password();
   if (std::ranges::any_of(password, [](char c) { return c < ' ' || c > '~'; }))
-    return fail(ErrorCode::kInvalid,
-                "HELIUM_ADMIN_PASSWORD must contain only printable ASCII characters",
+    return fail(ErrorCode::kInvalid, "HELIUM_ADMIN_PASSWORD must contain only printable ASCII characters",
                 "Change it, or unset it to get a random password.");
   HELIUM_TRY(auth::Keyring::create(keys_dir(cluster), password));
-  print_progress("Authentication is on. Run 'helium auth password' to see the password of cloud_admin{}.",
-       cluster.config.pgpass
-           ? fmt::format(". Starting an endpoint also writes it to '{}', where psql finds it", pgpass_file().string())
-           : "");
+  print_progress(
+      "Authentication is on. Run 'helium auth password' to see the password of cloud_admin{}.",
+      cluster.config.pgpass
+          ? fmt::format(". Starting an endpoint also writes it to '{}', where psql finds it", pgpass_file().string())
+          : "");
   return {};
 }
 
 Result<auth::Keyring> open_keys(const Cluster& cluster) {
-  if (!cluster.config.auth) return fail(ErrorCode::kInvalid,
-                        "authentication is off",
-                        "Turn it on with 'helium auth enable'.");
+  if (!cluster.config.auth)
+    return fail(ErrorCode::kInvalid, "authentication is off", "Turn it on with 'helium auth enable'.");
   Result<auth::Keyring> keys = auth::Keyring::open(keys_dir(cluster));
   if (keys || (keys.error().code != ErrorCode::kNotFound && keys.error().code != ErrorCode::kCorrupt)) return keys;
-  return fail(ErrorCode::kCorrupt,
-              keys.error().message,
+  return fail(ErrorCode::kCorrupt, keys.error().message,
               "Restore the cluster's keys from a backup, or create new ones with 'helium auth enable'.");
 }
 
@@ -56,7 +54,8 @@ void authenticate_as_control(const Cluster& cluster) {
   const std::filesystem::path file = credentials_file(cluster, auth::kControlCredentialsName);
   if (auth::load_credentials(file)) return;
   const Result<auth::Keyring> keys = open_keys(cluster);
-  if (keys && keys->issue(auth::kControlCredentialsName, {.role = auth::Role::kControl})) std::ignore = auth::load_credentials(file);
+  if (keys && keys->issue(auth::kControlCredentialsName, {.role = auth::Role::kControl}))
+    std::ignore = auth::load_credentials(file);
 }
 
 Status issue_daemon_credentials(const Cluster& cluster, const auth::Claims& claims, std::vector<std::string>& argv) {

@@ -1,5 +1,5 @@
-// Access to a cluster's keys for commands and helium_control (docs/operations/security.md). The functions block and are thread
-// safe.
+// Access to a cluster's keys for commands and helium_control (docs/operations/security.md). The functions block and are
+// thread safe.
 
 #pragma once
 

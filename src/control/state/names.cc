@@ -21,15 +21,17 @@ std::string_view trim(std::string_view text) {
 Status check_name(std::string_view what, std::string_view name) {
   if (name.empty()) return fail(ErrorCode::kInvalid, fmt::format("the {} name is empty", what));
   if (name.size() > kNameLengthMax) {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("the {} name has {} characters, but at most {} are allowed", what, name.size(), kNameLengthMax));
+    return fail(ErrorCode::kInvalid, fmt::format("the {} name has {} characters, but at most {} are allowed", what,
+                                                 name.size(), kNameLengthMax));
   }
   const auto allowed = [](char c) { return is_letter(c) || is_digit(c) || c == '_' || c == '-' || c == '.'; };
   if (const auto bad = std::ranges::find_if_not(name, allowed); bad != name.end()) {
     const auto byte = static_cast<unsigned char>(*bad);
-    const std::string bad_character = byte >= 0x20 && byte < 0x7f ? fmt::format("'{}'", *bad) : fmt::format("byte 0x{:02x}", byte);
+    const std::string bad_character =
+        byte >= 0x20 && byte < 0x7f ? fmt::format("'{}'", *bad) : fmt::format("byte 0x{:02x}", byte);
     return fail(ErrorCode::kInvalid,
-                fmt::format("invalid {} name '{}': {} is not allowed, only letters, digits, '_', '-' and '.' are", what, name, bad_character));
+                fmt::format("invalid {} name '{}': {} is not allowed, only letters, digits, '_', '-' and '.' are", what,
+                            name, bad_character));
   }
   if (!is_letter(name[0]) && !is_digit(name[0]) && name[0] != '_') {
     return fail(ErrorCode::kInvalid,
@@ -41,21 +43,19 @@ Status check_name(std::string_view what, std::string_view name) {
 Status check_label(std::string_view what, std::string_view name, size_t bytes_max) {
   const auto is_control = [](unsigned char c) { return c < 0x20 || c == 0x7f; };
   if (!trim(name).empty() && name.size() <= bytes_max && std::ranges::none_of(name, is_control)) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("invalid {} name: it must have 1 to {} bytes and no control characters", what, bytes_max));
+  return fail(ErrorCode::kInvalid,
+              fmt::format("invalid {} name: it must have 1 to {} bytes and no control characters", what, bytes_max));
 }
 
 Result<std::pair<std::string, std::string>> parse_setting(std::string_view text) {
   const size_t equals = text.find('=');
   if (equals == std::string_view::npos) {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("'{}' is not a setting", text),
-                "Use the form -c name=value.");
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a setting", text), "Use the form -c name=value.");
   }
   const std::string_view name = trim(text.substr(0, equals));
   const auto allowed = [](char c) { return is_letter(c) || is_digit(c) || c == '_' || c == '.'; };
   if (name.empty() || !std::ranges::all_of(name, allowed)) {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("'{}' is not a valid PostgreSQL setting name", name),
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a valid PostgreSQL setting name", name),
                 "Use the form -c name=value.");
   }
   return std::pair(std::string(name), std::string(trim(text.substr(equals + 1))));

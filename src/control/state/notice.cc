@@ -17,7 +17,8 @@ WaitNotice::WaitNotice(std::string what) {
   if (output_to_log || has_notice) return;
   Result<std::thread> started = start_thread([this, what = std::move(what)] {
     MutexLock lock(mutex_);
-    if (!changed_.wait_for(lock, std::chrono::seconds(1), [this]() REQUIRES(mutex_) { return is_done_; })) print_progress("Waiting for {} ...", what);
+    if (!changed_.wait_for(lock, std::chrono::seconds(1), [this]() REQUIRES(mutex_) { return is_done_; }))
+      print_progress("Waiting for {} ...", what);
   });
   if (started) thread_ = std::move(*started);
   has_notice = started.has_value();

@@ -66,7 +66,7 @@ Status change_pgpass(const std::function<std::string(const std::string&)>& chang
   for (int ms = 0; ms < 1000 && ::flock(dir.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK; ++ms)
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   std::string before;
-  if (struct stat status {}; ::lstat(file.c_str(), &status) == 0) {
+  if (struct stat status{}; ::lstat(file.c_str(), &status) == 0) {
     if (!S_ISREG(status.st_mode) || status.st_uid != ::geteuid())
       return fail(ErrorCode::kInvalid, "the password file is not a regular file owned by this user");
     HELIUM_ASSIGN(before, read_text_file(file));

@@ -11,7 +11,9 @@ namespace helium::state {
 
 using UnixMillis = int64_t;  // 0 means never.
 
-inline UnixMillis unix_millis() { return std::chrono::system_clock::now().time_since_epoch() / std::chrono::milliseconds(1); }
+inline UnixMillis unix_millis() {
+  return std::chrono::system_clock::now().time_since_epoch() / std::chrono::milliseconds(1);
+}
 
 // A point in time on two clocks: the wall clock and helium_control's running time. Data is purged only when it is due
 // by both, so a jump of the wall clock destroys nothing.

@@ -20,12 +20,14 @@ struct Table {
       columns += fmt::format(", {}", column);
       placeholders += ", ?";
     });
-    create = fmt::format("CREATE TABLE {} (number INTEGER PRIMARY KEY, revision, tenant{}, UNIQUE (tenant, id))", name, columns);
+    create = fmt::format("CREATE TABLE {} (number INTEGER PRIMARY KEY, revision, tenant{}, UNIQUE (tenant, id))", name,
+                         columns);
     index = fmt::format("CREATE INDEX {0}_by_revision ON {0} (revision)", name);
     // The '+' makes SQLite use the revision index.
     select = fmt::format("SELECT tenant{} FROM {} WHERE revision > ? ORDER BY +number", columns, name);
-    replace = fmt::format("REPLACE INTO {0} VALUES ((SELECT number FROM {0} WHERE tenant = ?2 AND id = ?3), ?1, ?2, ?3{1})", name,
-                          placeholders.substr(3));
+    replace =
+        fmt::format("REPLACE INTO {0} VALUES ((SELECT number FROM {0} WHERE tenant = ?2 AND id = ?3), ?1, ?2, ?3{1})",
+                    name, placeholders.substr(3));
     remove = fmt::format("DELETE FROM {} WHERE tenant = ? AND id = ?", name);
   }
   std::string create, index, select, replace, remove;
@@ -44,7 +46,8 @@ std::vector<SqlValue> row_of(int64_t revision, const TenantId& tenant, const T& 
 template <typename T, typename Act>
 Status for_each_pair(const std::vector<T>& before, const std::vector<T>& after, Act action) {
   size_t next = 0;
-  for (const T& old : before) HELIUM_TRY(action(&old, next < after.size() && after[next].id == old.id ? &after[next++] : nullptr));
+  for (const T& old : before)
+    HELIUM_TRY(action(&old, next < after.size() && after[next].id == old.id ? &after[next++] : nullptr));
   while (next < after.size()) HELIUM_TRY(action(nullptr, &after[next++]));
   return {};
 }
@@ -60,8 +63,10 @@ void copy_state(const ClusterConfig& from, ClusterConfig& to, const std::optiona
     return;
   }
   for (const auto& [tenant, before, after] : differences->timelines) {
-    if (before) *to.find_timeline({tenant, after->id}) = *after;
-    else to.find_tenant(tenant)->timelines.push_back(*after);
+    if (before)
+      *to.find_timeline({tenant, after->id}) = *after;
+    else
+      to.find_tenant(tenant)->timelines.push_back(*after);
   }
 }
 
@@ -69,8 +74,7 @@ void copy_state(const ClusterConfig& from, ClusterConfig& to, const std::optiona
 
 Status StateStore::open(const std::filesystem::path& file, bool may_create) {
   if (std::error_code ignored; !may_create && !std::filesystem::exists(file, ignored))
-    return fail(ErrorCode::kCorrupt,
-                "control.db, which stores the tenants and branches, is missing",
+    return fail(ErrorCode::kCorrupt, "control.db, which stores the tenants and branches, is missing",
                 fmt::format("Restore '{}' from a backup.", file.string()));
   HELIUM_TRY(db_.open(file, may_create));
   return db_.transaction(may_create, [&]() -> Status {
@@ -85,13 +89,14 @@ Status StateStore::open(const std::filesystem::path& file, bool may_create) {
 }
 
 Status StateStore::create_tables() {
-  for (const std::string& sql : std::initializer_list<std::string>{
-           kTenants.create, kTenants.index, kTimelines.create, kTimelines.index,
-           "CREATE TABLE cluster (revision, removal_revision, default_tenant, deletions)",
-           "INSERT INTO cluster VALUES (0, 0, '', '')",
-           "CREATE TABLE documents (number INTEGER PRIMARY KEY AUTOINCREMENT, kind, id, owner, body, UNIQUE (kind, id))",
-           "CREATE INDEX documents_by_owner ON documents (owner, kind)",
-           fmt::format("PRAGMA user_version = {}", kStateFormatVersion)})
+  for (
+      const std::string& sql : std::initializer_list<std::string>{
+          kTenants.create, kTenants.index, kTimelines.create, kTimelines.index,
+          "CREATE TABLE cluster (revision, removal_revision, default_tenant, deletions)",
+          "INSERT INTO cluster VALUES (0, 0, '', '')",
+          "CREATE TABLE documents (number INTEGER PRIMARY KEY AUTOINCREMENT, kind, id, owner, body, UNIQUE (kind, id))",
+          "CREATE INDEX documents_by_owner ON documents (owner, kind)",
+          fmt::format("PRAGMA user_version = {}", kStateFormatVersion)})
     HELIUM_TRY(db_.run(sql));
   return {};
 }
@@ -133,13 +138,16 @@ Status StateStore::read_changes(std::optional<StateChanges>& changes) {
     if (changes) changes->timelines.push_back({id, old ? std::optional(*old) : std::nullopt, read});
     (old ? *old : tenant->timelines.emplace_back()) = std::move(read);
   };
-  if (known == 0) stored_.tenants.clear();
-  else changes.emplace();
+  if (known == 0)
+    stored_.tenants.clear();
+  else
+    changes.emplace();
   if (known != newest) {
     HELIUM_TRY(db_.run(kTenants.select, {known}, read_tenant));
     HELIUM_TRY(db_.run(kTimelines.select, {known}, read_timeline));
   }
-  if (!bad_column.empty()) return fail(ErrorCode::kCorrupt, fmt::format("control.db has an invalid value in column '{}'", bad_column));
+  if (!bad_column.empty())
+    return fail(ErrorCode::kCorrupt, fmt::format("control.db has an invalid value in column '{}'", bad_column));
   revision_ = newest;
   return {};
 }
@@ -149,9 +157,8 @@ Result<StateChanges> StateStore::store(const ClusterConfig& config, const std::v
   HELIUM_TRY(db_.transaction(true, [&]() -> Status {
     int64_t newest = 0;
     HELIUM_TRY(db_.run("SELECT revision FROM cluster", {}, [&](SqlRow row) { newest = row.number(); }));
-    if (newest != revision_) return fail(ErrorCode::kExists,
-                        "another command changed the cluster at the same time",
-                        "Try again.");
+    if (newest != revision_)
+      return fail(ErrorCode::kExists, "another command changed the cluster at the same time", "Try again.");
     HELIUM_TRY(write_documents(documents));
     return write_changes(config, changes);
   }));
@@ -169,35 +176,39 @@ Status StateStore::write_changes(const ClusterConfig& config, StateChanges& chan
     return db_.run(table.remove, {to_string(tenant), to_string(before->id)});
   };
   const std::vector<TimelineConfig> none;
-  HELIUM_TRY(for_each_pair(stored_.tenants, config.tenants, [&](const TenantConfig* old_tenant, const TenantConfig* new_tenant) -> Status {
-    if (old_tenant && new_tenant && *old_tenant == *new_tenant) return {};
-    const TenantId id = (new_tenant ? new_tenant : old_tenant)->id;
-    if (!old_tenant || !new_tenant || row_of(0, id, *old_tenant) != row_of(0, id, *new_tenant)) {
-      changes.tenants.push_back(id);
-      HELIUM_TRY(write(kTenants, id, old_tenant, new_tenant));
-    }
-    if (!config.find_tenant(id)) HELIUM_TRY(db_.run("DELETE FROM documents WHERE owner = ?", {to_string(id)}));
-    return for_each_pair(
-        old_tenant ? old_tenant->timelines : none, new_tenant ? new_tenant->timelines : none,
-        [&](const TimelineConfig* before, const TimelineConfig* after) -> Status {
-          if (before && after && *before == *after) return Status();
-          changes.timelines.push_back(
-              {id, before ? std::optional(*before) : std::nullopt, after ? std::optional(*after) : std::nullopt});
-          if (!after && !config.find_timeline({id, before->id}))
-            HELIUM_TRY(write_documents({{kCatalogKind, to_string(before->id)}, {kRemovedEndpointsKind, to_string(before->id)}}));
-          return write(kTimelines, id, before, after);
-        });
-  }));
-  return db_.run("UPDATE cluster SET revision = ?, removal_revision = max(removal_revision, ?), default_tenant = ?, deletions = ?",
-                 {revision, removal_revision, ColumnWriter::encode(config.default_tenant), ColumnWriter::encode(config.deletions)});
+  HELIUM_TRY(for_each_pair(
+      stored_.tenants, config.tenants, [&](const TenantConfig* old_tenant, const TenantConfig* new_tenant) -> Status {
+        if (old_tenant && new_tenant && *old_tenant == *new_tenant) return {};
+        const TenantId id = (new_tenant ? new_tenant : old_tenant)->id;
+        if (!old_tenant || !new_tenant || row_of(0, id, *old_tenant) != row_of(0, id, *new_tenant)) {
+          changes.tenants.push_back(id);
+          HELIUM_TRY(write(kTenants, id, old_tenant, new_tenant));
+        }
+        if (!config.find_tenant(id)) HELIUM_TRY(db_.run("DELETE FROM documents WHERE owner = ?", {to_string(id)}));
+        return for_each_pair(old_tenant ? old_tenant->timelines : none, new_tenant ? new_tenant->timelines : none,
+                             [&](const TimelineConfig* before, const TimelineConfig* after) -> Status {
+                               if (before && after && *before == *after) return Status();
+                               changes.timelines.push_back({id, before ? std::optional(*before) : std::nullopt,
+                                                            after ? std::optional(*after) : std::nullopt});
+                               if (!after && !config.find_timeline({id, before->id}))
+                                 HELIUM_TRY(write_documents({{kCatalogKind, to_string(before->id)},
+                                                             {kRemovedEndpointsKind, to_string(before->id)}}));
+                               return write(kTimelines, id, before, after);
+                             });
+      }));
+  return db_.run(
+      "UPDATE cluster SET revision = ?, removal_revision = max(removal_revision, ?), default_tenant = ?, deletions = ?",
+      {revision, removal_revision, ColumnWriter::encode(config.default_tenant),
+       ColumnWriter::encode(config.deletions)});
 }
 
 Status StateStore::write_documents(const std::vector<Document>& documents) {
   for (const Document& each : documents) {
-    HELIUM_TRY(each.body.empty()
-                   ? db_.run("DELETE FROM documents WHERE kind = ? AND id = ?", {each.kind, each.id})
-                   : db_.run("INSERT INTO documents VALUES (NULL, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET body = excluded.body",
-                             {each.kind, each.id, each.owner, each.body}));
+    HELIUM_TRY(
+        each.body.empty()
+            ? db_.run("DELETE FROM documents WHERE kind = ? AND id = ?", {each.kind, each.id})
+            : db_.run("INSERT INTO documents VALUES (NULL, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET body = excluded.body",
+                      {each.kind, each.id, each.owner, each.body}));
   }
   return {};
 }
@@ -207,9 +218,9 @@ Result<Bytes> StateStore::image() {
   HELIUM_TRY(db_.transaction(false, [&]() -> Status {
     std::string verdict;
     HELIUM_TRY(db_.run("PRAGMA quick_check(1)", {}, [&](SqlRow row) { verdict = row.text(); }));
-    if (verdict != "ok") return fail(ErrorCode::kCorrupt,
-                        fmt::format("control.db is damaged ({})", verdict),
-                        "Keep your most recent backup.");
+    if (verdict != "ok")
+      return fail(ErrorCode::kCorrupt, fmt::format("control.db is damaged ({})", verdict),
+                  "Keep your most recent backup.");
     HELIUM_ASSIGN(copy, db_.image());
     return {};
   }));
@@ -235,7 +246,8 @@ Result<Document> StateStore::find(const std::string& kind, const std::string& id
   return std::move(found.front());
 }
 
-Result<std::vector<Document>> StateStore::list(const std::string& kind, const std::string& owner, int64_t limit, int64_t below) {
+Result<std::vector<Document>> StateStore::list(const std::string& kind, const std::string& owner, int64_t limit,
+                                               int64_t below) {
   return select("owner = ? AND kind = ? AND number < ? ORDER BY number DESC LIMIT ?", {owner, kind, below, limit});
 }
 

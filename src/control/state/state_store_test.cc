@@ -28,17 +28,29 @@ class StateTest : public testing::Test {
   }
 
   static TimelineConfig full_timeline() {
-    return {random_id<TimelineId>(), "a 'name'", random_id<TimelineId>(), Lsn(1ull << 40), 17, "73", 2, {1, 2, 4}, {4},
-            PendingCreation{false, Lsn(8), true}, "parent", {"br-x", "label", 1, 2, 3, 4, {5, 6}, true, true, true, "{}", "br-y"}, true};
+    return {random_id<TimelineId>(),
+            "a 'name'",
+            random_id<TimelineId>(),
+            Lsn(1ull << 40),
+            17,
+            "73",
+            2,
+            {1, 2, 4},
+            {4},
+            PendingCreation{false, Lsn(8), true},
+            "parent",
+            {"br-x", "label", 1, 2, 3, 4, {5, 6}, true, true, true, "{}", "br-y"},
+            true};
   }
   static Cluster stored_cluster() {
     Cluster cluster = *Cluster::locate();
-    cluster.config.tenants = {{random_id<TenantId>(),
-                               {full_timeline(), {.id = random_id<TimelineId>(), .creation = PendingCreation()}, full_timeline()},
-                               1,
-                               1,
-                               {2, 3},
-                               {"name", 1, 2, {3, 0}, true, "br-x", false, "{}"}}};
+    cluster.config.tenants = {
+        {random_id<TenantId>(),
+         {full_timeline(), {.id = random_id<TimelineId>(), .creation = PendingCreation()}, full_timeline()},
+         1,
+         1,
+         {2, 3},
+         {"name", 1, 2, {3, 0}, true, "br-x", false, "{}"}}};
     cluster.config.default_tenant = cluster.config.tenants[0].id;
     cluster.config.deletions.assign(2, {random_id<TenantId>(), random_id<TimelineId>()});
     EXPECT_TRUE(cluster.store());

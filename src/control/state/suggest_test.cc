@@ -20,7 +20,8 @@ TEST(Suggest, DistanceCountsLettersAndSwaps) {
 }
 
 TEST(Suggest, SimilarWordsComeNearestFirst) {
-  const std::vector<std::string> words{"init", "start", "stop", "tenant", "timeline", "endpoint", "pageserver", "safekeeper"};
+  const std::vector<std::string> words{"init",     "start",    "stop",       "tenant",
+                                       "timeline", "endpoint", "pageserver", "safekeeper"};
   EXPECT_THAT(similar_words("strat", words), ElementsAre("start"));
   EXPECT_THAT(similar_words("endpiont", words), ElementsAre("endpoint"));
   EXPECT_THAT(similar_words("safe", words), ElementsAre("safekeeper"));
@@ -29,7 +30,8 @@ TEST(Suggest, SimilarWordsComeNearestFirst) {
 }
 
 TEST(Suggest, ACommandIsFoundByItsLastWord) {
-  const std::vector<std::string> paths{"start", "timeline branch", "timeline list", "tenant list", "endpoint list", "safekeeper list"};
+  const std::vector<std::string> paths{"start",       "timeline branch", "timeline list",
+                                       "tenant list", "endpoint list",   "safekeeper list"};
   EXPECT_THAT(similar_commands("branch", paths), ElementsAre("timeline branch"));
   EXPECT_THAT(similar_commands("list", paths), ElementsAre("timeline list", "tenant list", "endpoint list"));
 }

@@ -46,9 +46,10 @@ Status compute_fork_sizes(ClusterFiles& files) {
   for (const auto& [file, bytes] : files.rel_bytes) {
     uint32_t& blocks = files.fork_blocks[file.rel];
     if (blocks != uint64_t{file.segno} * pg::kRelSegBlocks || bytes / pg::kBlockSize > pg::kRelSegBlocks) {
-      return fail(ErrorCode::kCorrupt, fmt::format("relation {} has an incomplete or oversized segment file: {} "
-                                                   "blocks precede segment {}, which has {} bytes",
-                                                   file.rel, blocks, file.segno, bytes),
+      return fail(ErrorCode::kCorrupt,
+                  fmt::format("relation {} has an incomplete or oversized segment file: {} "
+                              "blocks precede segment {}, which has {} bytes",
+                              file.rel, blocks, file.segno, bytes),
                   "Restore the relation's files, or remove them if no relation has that file number.");
     }
     blocks += static_cast<uint32_t>(bytes / pg::kBlockSize);
@@ -64,7 +65,8 @@ Status list_transaction_files(const fs::path& data_dir, ClusterFiles& files) {
       const auto segment = pg::parse_slru_path(dir + "/" + name);
       if (!segment || bytes == 0) continue;
       if (bytes % pg::kBlockSize != 0 || bytes / pg::kBlockSize > pg::kSlruSegPages)
-        return fail(ErrorCode::kCorrupt, fmt::format("SLRU segment {} has an invalid size of {} bytes", *segment, bytes),
+        return fail(ErrorCode::kCorrupt,
+                    fmt::format("SLRU segment {} has an invalid size of {} bytes", *segment, bytes),
                     "Restore the file from a backup.");
       files.slru_bytes[*segment] = bytes;
     }
@@ -87,7 +89,8 @@ Result<ClusterFiles> ClusterFiles::list(const fs::path& data_dir, int pg_version
     return list_relation_files(data_dir, dir, files);
   };
   const auto add_tablespace = [&](uint32_t spcnode) -> Status {
-    HELIUM_ASSIGN(const auto databases, list_oids(data_dir / pg::database_dir(spcnode, 0, pg_version, catalog_version)));
+    HELIUM_ASSIGN(const auto databases,
+                  list_oids(data_dir / pg::database_dir(spcnode, 0, pg_version, catalog_version)));
     for (const uint32_t dbnode : databases) HELIUM_TRY(add_database(spcnode, dbnode));
     return {};
   };

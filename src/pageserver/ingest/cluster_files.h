@@ -18,7 +18,7 @@ namespace helium::pageserver {
 struct ClusterFiles {
   static Result<ClusterFiles> list(const std::filesystem::path& data_dir, int pg_version, uint32_t catalog_version);
 
-  std::vector<uint32_t> tablespaces;                                         // Excludes pg_default and pg_global.
+  std::vector<uint32_t> tablespaces;  // Excludes pg_default and pg_global.
   // Database directories by (spcnode, dbnode), including "global".
   std::map<std::pair<uint32_t, uint32_t>, std::filesystem::path> databases;
   std::map<pg::RelFile, uint64_t> rel_bytes;

@@ -28,17 +28,19 @@ Status add_page(layer::ImageImport& import, const Key& key, ByteView page) {
 // Calls `visit` for each page of a file. Zeros after the last whole page come from a failed extension and are ignored,
 // as PostgreSQL ignores them.
 Status for_each_page_of_file(const fs::path& path, uint64_t bytes, ImageProgress& progress,
-                         const std::function<Status(uint32_t, MutableByteView)>& visit) {
+                             const std::function<Status(uint32_t, MutableByteView)>& visit) {
   HELIUM_ASSIGN(const Fd file, open_file(path, O_RDONLY | O_NOFOLLOW));
   Bytes page;
   for (uint64_t at = 0; at < bytes; at += pg::kBlockSize) {
-    if (progress.canceled) return fail(ErrorCode::kCanceled, "the import was canceled, or its tenant was removed from this "
-                                                      "pageserver");
+    if (progress.canceled)
+      return fail(ErrorCode::kCanceled, "the import was canceled, or its tenant was removed from this "
+                                        "pageserver");
     page.resize(std::min<uint64_t>(pg::kBlockSize, bytes - at));
     HELIUM_TRY(pread_exact(file, page, at));
-    if (page.size() == pg::kBlockSize) HELIUM_TRY(visit(static_cast<uint32_t>(at / pg::kBlockSize), page));
-    else if (page != Bytes(page.size())) return fail(ErrorCode::kCorrupt, path.string() + " ends inside a page",
-                                                     "Restore the file from a backup.");
+    if (page.size() == pg::kBlockSize)
+      HELIUM_TRY(visit(static_cast<uint32_t>(at / pg::kBlockSize), page));
+    else if (page != Bytes(page.size()))
+      return fail(ErrorCode::kCorrupt, path.string() + " ends inside a page", "Restore the file from a backup.");
     progress.done_bytes += page.size();
   }
   return {};
@@ -90,17 +92,18 @@ Status ClusterImage::check_page(const pg::RelTag& rel, uint32_t blkno, MutableBy
   const bool has_header = !pg::page_is_new(page) && pg::page_header_valid(page);
   if (!has_header || (data_checksums() && pg::page_stored_checksum(page) != pg::page_checksum(page, blkno))) {
     if (rel.forknum != pg::Fork::kVm) {
-      return fail(ErrorCode::kCorrupt, fmt::format("block {} of relation {} has a wrong {}",
-                                                   blkno, rel, has_header ? "checksum" : "header"),
+      return fail(ErrorCode::kCorrupt,
+                  fmt::format("block {} of relation {} has a wrong {}", blkno, rel, has_header ? "checksum" : "header"),
                   "Repair the source cluster, or import a backup.");
     }
     // PostgreSQL does the same. A visibility map page may be torn, and an empty one is always valid.
     pg::page_init(page, 0);
   }
   if (pg::page_lsn(page) <= end_lsn_) return {};
-  return fail(ErrorCode::kCorrupt, fmt::format("block {} of relation {} has LSN {}, which is later than the end of "
-                                               "WAL at {}",
-                                               blkno, rel, pg::page_lsn(page), end_lsn_),
+  return fail(ErrorCode::kCorrupt,
+              fmt::format("block {} of relation {} has LSN {}, which is later than the end of "
+                          "WAL at {}",
+                          blkno, rel, pg::page_lsn(page), end_lsn_),
               "WAL is missing or was reset. Import a complete backup, or use pg_dump.");
 }
 
@@ -120,9 +123,10 @@ Status ClusterImage::import_relations(layer::ImageImport& import, ImageProgress&
 
 Status ClusterImage::import_slrus(layer::ImageImport& import, ImageProgress& progress) const {
   for (const auto& [segment, bytes] : files_.slru_bytes) {
-    HELIUM_TRY(for_each_page_of_file(data_dir_ / to_string(segment), bytes, progress, [&](uint32_t number, MutableByteView page) {
-      return add_page(import, Key::slru_block(segment, number), page);
-    }));
+    HELIUM_TRY(for_each_page_of_file(data_dir_ / to_string(segment), bytes, progress,
+                                     [&](uint32_t number, MutableByteView page) {
+                                       return add_page(import, Key::slru_block(segment, number), page);
+                                     }));
     const SlruSizeValue size{static_cast<uint32_t>(bytes / pg::kBlockSize)};
     HELIUM_TRY(import.add(Key::slru_size(segment), ValueKind::kData, encode(size)));
   }
@@ -148,13 +152,15 @@ Status ClusterImage::import_dirs(layer::ImageImport& import) const {
 Status ClusterImage::import_transactions(layer::ImageImport& import) const {
   for (const auto& [xid, path] : files_.twophase) {
     HELIUM_ASSIGN(const Bytes state, read_file(path));
-    HELIUM_TRY(import.add(Key::twophase(redo::widen_xid(xid, control_.checkpoint().next_full_xid)), ValueKind::kData, state));
+    HELIUM_TRY(
+        import.add(Key::twophase(redo::widen_xid(xid, control_.checkpoint().next_full_xid)), ValueKind::kData, state));
   }
   HELIUM_ASSIGN(const Bytes file, read_or_empty(data_dir_ / pg::kOriginFile));
   if (file.empty()) return {};
   HELIUM_ASSIGN(const auto origins, pg::decode_origin_file(file));
   for (const pg::OriginProgress& origin : origins)
-    HELIUM_TRY(import.add(Key::repl_origin(origin.origin_id), ValueKind::kData, encode(ReplOriginValue{origin.remote_lsn, end_lsn_})));
+    HELIUM_TRY(import.add(Key::repl_origin(origin.origin_id), ValueKind::kData,
+                          encode(ReplOriginValue{origin.remote_lsn, end_lsn_})));
   return {};
 }
 
@@ -174,10 +180,11 @@ Status ClusterImage::import_into(layer::TimelineStore& store, ImageProgress& pro
   pg::assign_new_identity(control);
   HELIUM_TRY(import->add(Key::control_file(), ValueKind::kData, control.encode()));
   HELIUM_TRY(import->add(Key::checkpoint(), ValueKind::kData, pg::encode_checkpoint(checkpoint, pg_version_)));
-  const WalPosition position{record_start, checkpoint.next_full_xid, checkpoint.next_multi, checkpoint.next_multi_offset, 0};
+  const WalPosition position{record_start, checkpoint.next_full_xid, checkpoint.next_multi,
+                             checkpoint.next_multi_offset, 0};
   HELIUM_TRY(import->add(Key::wal_position(), ValueKind::kData, encode(position)));
-  return import->finish(
-      encode(TimelineMetadata{pg_version_, control.system_identifier(), IngestState{record_start, end_lsn_, checkpoint, {}}}));
+  return import->finish(encode(
+      TimelineMetadata{pg_version_, control.system_identifier(), IngestState{record_start, end_lsn_, checkpoint, {}}}));
 }
 
 }  // namespace helium::pageserver

@@ -44,8 +44,10 @@ std::vector<Timestamp> corrected_times(std::span<const TimedCommit> commits) {
   // After late ingest the next commit with a good time is a much closer upper bound than the arrival.
   Timestamp next_trusted = Timestamp::max();
   for (size_t i = commits.size(); i-- > 0;) {
-    if (times[i] == commits[i].time) next_trusted = times[i];
-    else times[i] = std::min(times[i], next_trusted);
+    if (times[i] == commits[i].time)
+      next_trusted = times[i];
+    else
+      times[i] = std::min(times[i], next_trusted);
   }
   return times;
 }

@@ -12,13 +12,11 @@ Status Counters::apply(const pg::DecodedRecord& record, bool track_commit_timest
     checkpoint_.next_full_xid = redo::advance_next_xid(checkpoint_.next_full_xid, xid);
   });
   switch (static_cast<pg::Rmgr>(record.rmgr)) {
-    case pg::Rmgr::kXlog:
-      return apply_xlog(record);
+    case pg::Rmgr::kXlog: return apply_xlog(record);
     case pg::Rmgr::kXact:
       if (track_commit_timestamp && redo::is_xact_end(record)) return apply_commit_ts(record);
       return {};
-    case pg::Rmgr::kMultixact:
-      return apply_multixact(record);
+    case pg::Rmgr::kMultixact: return apply_multixact(record);
     case pg::Rmgr::kClog:
       if (record.op() == redo::kSlruTruncate) {
         HELIUM_ASSIGN(const auto truncate, redo::parse_slru_truncate(record, pg_version_));
@@ -40,14 +38,14 @@ Status Counters::apply(const pg::DecodedRecord& record, bool track_commit_timest
         checkpoint_.oldest_active_xid = running.oldest_running_xid;
       }
       return {};
-    default:
-      return {};
+    default: return {};
   }
 }
 
 void Counters::apply_header(const pg::DecodedRecord& record) {
   checkpoint_.next_full_xid = redo::advance_next_xid(checkpoint_.next_full_xid, record.xid);
-  if (record.toplevel_xid) checkpoint_.next_full_xid = redo::advance_next_xid(checkpoint_.next_full_xid, *record.toplevel_xid);
+  if (record.toplevel_xid)
+    checkpoint_.next_full_xid = redo::advance_next_xid(checkpoint_.next_full_xid, *record.toplevel_xid);
 }
 
 Status Counters::apply_xlog(const pg::DecodedRecord& record) {
@@ -89,8 +87,7 @@ Status Counters::apply_xlog(const pg::DecodedRecord& record) {
       HELIUM_ASSIGN(checkpoint_.full_page_writes, redo::parse_fpw_change(record));
       return {};
     }
-    default:
-      return {};
+    default: return {};
   }
 }
 

@@ -52,7 +52,8 @@ Ingest::Ingest(std::shared_ptr<layer::TimelineStore> store, const PageReader& re
       pg_version_(reader.pg_version()),
       state_(std::move(state)),
       control_(std::move(control)),
-      auxiliary_key_(pg::auxiliary_key(control_.mock_authentication_nonce(), std::as_bytes(std::span(store_->timeline_id().bytes)))),
+      auxiliary_key_(pg::auxiliary_key(control_.mock_authentication_nonce(),
+                                       std::as_bytes(std::span(store_->timeline_id().bytes)))),
       counters_(state_.checkpoint, pg_version_),
       rel_sizes_(reader),
       slru_sizes_(reader),
@@ -61,8 +62,12 @@ Ingest::Ingest(std::shared_ptr<layer::TimelineStore> store, const PageReader& re
 }
 
 WalPosition Ingest::position() const {
-  return {state_.last_record_start, state_.checkpoint.next_full_xid, state_.checkpoint.next_multi,
-          state_.checkpoint.next_multi_offset, commit_time_, commit_lsn_};
+  return {state_.last_record_start,
+          state_.checkpoint.next_full_xid,
+          state_.checkpoint.next_multi,
+          state_.checkpoint.next_multi_offset,
+          commit_time_,
+          commit_lsn_};
 }
 
 Status Ingest::store_position() {
@@ -80,21 +85,22 @@ Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
   const pg::DecodedRecord& record = decoded_;
   // A branch whose initial state is unknown (see timeline.cc) takes it from its first record. Every compute first
   // writes a shutdown checkpoint, which contains all counters.
-  const bool is_first_checkpoint = !state_.last_record_start.is_valid() && record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) &&
-                        record.op() == redo::kXlogCheckpointShutdown;
+  const bool is_first_checkpoint = !state_.last_record_start.is_valid() &&
+                                   record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) &&
+                                   record.op() == redo::kXlogCheckpointShutdown;
   if (record.prev_lsn != state_.last_record_start && !is_first_checkpoint)
     return fail(ErrorCode::kCorrupt,
                 fmt::format("the WAL record at {} links to a previous record at {}, but the last ingested record "
-                            "starts at {}", view.start_lsn,
-                            record.prev_lsn, state_.last_record_start));
+                            "starts at {}",
+                            view.start_lsn, record.prev_lsn, state_.last_record_start));
   const std::pair last_commit{commit_lsn_, commit_time_};
   auto applied = apply({record, view}, store_position);
   if (!applied) {
     std::tie(commit_lsn_, commit_time_) = last_commit;
     roll_back();
     return fail(std::move(applied).error().context(
-        fmt::format("ingest {} at {} that ends at {}",
-                    pg::record_type_name(record.rmgr, record.info, pg_version_), view.start_lsn, view.end_lsn)));
+        fmt::format("ingest {} at {} that ends at {}", pg::record_type_name(record.rmgr, record.info, pg_version_),
+                    view.start_lsn, view.end_lsn)));
   }
   return {};
 }

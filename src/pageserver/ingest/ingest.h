@@ -69,7 +69,9 @@ class Ingest {
 
   // If the last record was a logical message that falsely claimed to come from the compute, returns why it was
   // rejected. The call clears the value.
-  std::optional<pg::AuxiliaryDecodeStatus> take_rejected_message() { return std::exchange(rejected_message_, std::nullopt); }
+  std::optional<pg::AuxiliaryDecodeStatus> take_rejected_message() {
+    return std::exchange(rejected_message_, std::nullopt);
+  }
 
  private:
   // The record that is being ingested.

@@ -1,5 +1,5 @@
-// Ingests auxiliary files, which the compute sends in logical messages (common/pg/files/auxiliary_file.h). Each file has its own
-// key.
+// Ingests auxiliary files, which the compute sends in logical messages (common/pg/files/auxiliary_file.h). Each file
+// has its own key.
 //
 // Any SQL user can write a logical message. A message that does not come from the compute is ignored and counted. A
 // branch starts without its parent's replication slots and related files, so it ignores those stored up to the branch
@@ -25,9 +25,11 @@ Status Ingest::on_logical_message(const RecordContext& context) {
     return verdict == pg::AuxiliaryDecodeStatus::kValid;
   };
   if (record.prefix == pg::kAuxiliaryPrefix) {
-    if (pg::AuxiliaryMessage message; decode_and_verify(pg::decode_auxiliary_message, message)) return put_auxiliary(context, message);
+    if (pg::AuxiliaryMessage message; decode_and_verify(pg::decode_auxiliary_message, message))
+      return put_auxiliary(context, message);
   } else if (record.prefix == pg::kPageMessagePrefix) {
-    if (pg::PageMessage message; decode_and_verify(pg::decode_page_message, message)) return put_page_from_message(message);
+    if (pg::PageMessage message; decode_and_verify(pg::decode_page_message, message))
+      return put_page_from_message(message);
   }
   return {};
 }
@@ -70,9 +72,10 @@ Status Ingest::put_auxiliary(const RecordContext& context, const pg::AuxiliaryMe
     rejected_message_ = pg::AuxiliaryDecodeStatus::kUnknownName;  // This many hash collisions must be deliberate.
     return {};
   }
-  writer_.put_data(keys.existing ? *keys.existing : *keys.unused,
-                encode(AuxFileValue{context.view.end_lsn, std::string(message.path),
-                                    Bytes(message.content.begin(), message.content.end()), message.offset, message.file_size}));
+  writer_.put_data(
+      keys.existing ? *keys.existing : *keys.unused,
+      encode(AuxFileValue{context.view.end_lsn, std::string(message.path),
+                          Bytes(message.content.begin(), message.content.end()), message.offset, message.file_size}));
   // After the last piece, remove any pieces left from a longer version of the file.
   const bool is_last_piece = message.offset + message.content.size() >= message.file_size;
   return is_last_piece ? drop_auxiliary_pieces(message.path, message.piece_index() + 1) : Status{};

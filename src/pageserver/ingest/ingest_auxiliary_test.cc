@@ -37,7 +37,8 @@ class IngestAuxiliary : public TestTimeline {
                              std::as_bytes(std::span(timeline_->store()->timeline_id().bytes)));
   }
   RecordBuilder message(std::string_view path, std::string_view content) const {
-    return RecordBuilder(pg::Rmgr::kLogicalMsg, 0).main(pg::encode_auxiliary_message({path, false, as_bytes(content)}, key()));
+    return RecordBuilder(pg::Rmgr::kLogicalMsg, 0)
+        .main(pg::encode_auxiliary_message({path, false, as_bytes(content)}, key()));
   }
   // Fetches the files like a compute of protocol version 2, with a limit of three bytes per response. Returns the size
   // of each file that has all its pieces.
@@ -53,7 +54,8 @@ class IngestAuxiliary : public TestTimeline {
       EXPECT_LE(some->pieces.size(), 1u) << "it had enough";
       for (const wire::BootstrapPiece& piece : some->pieces) {
         bytes[piece.path] += piece.content.size();
-        if (!sizes.try_emplace(piece.path, piece.file_size).second && sizes[piece.path] != piece.file_size) sizes[piece.path] = UINT64_MAX;
+        if (!sizes.try_emplace(piece.path, piece.file_size).second && sizes[piece.path] != piece.file_size)
+          sizes[piece.path] = UINT64_MAX;
       }
       cursor = some->next;
     } while (!cursor.empty());
@@ -63,7 +65,8 @@ class IngestAuxiliary : public TestTimeline {
   RecordBuilder piece(std::string_view path, uint64_t index, uint64_t file_size) const {
     const uint64_t offset = index * pg::kAuxiliaryPieceMax;
     const Bytes content(std::min(pg::kAuxiliaryPieceMax, file_size - offset), std::byte{7});
-    return RecordBuilder(pg::Rmgr::kLogicalMsg, 0).main(pg::encode_auxiliary_message({path, false, content, offset, file_size}, key()));
+    return RecordBuilder(pg::Rmgr::kLogicalMsg, 0)
+        .main(pg::encode_auxiliary_message({path, false, content, offset, file_size}, key()));
   }
   RecordBuilder removal(std::string_view path) const {
     return RecordBuilder(pg::Rmgr::kLogicalMsg, 0).main(pg::encode_auxiliary_message({path, true, {}}, key()));
@@ -98,7 +101,8 @@ TEST_F(IngestAuxiliary, AFileInPiecesIsUsedOnlyWhenComplete) {
   EXPECT_EQ(complete_files(*timeline_, lsn), (Sizes{{kSlot, 3}}));
   const Lsn whole = ingest(piece(kSnapshot, 1, kTwo));
   EXPECT_EQ(complete_files(*timeline_, whole), (Sizes{{kSlot, 3}, {kSnapshot, kTwo}}));
-  EXPECT_EQ(build_bootstrap(*timeline_, whole).error().code, ErrorCode::kInvalid) << "an earlier compute takes no pieces";
+  EXPECT_EQ(build_bootstrap(*timeline_, whole).error().code, ErrorCode::kInvalid)
+      << "an earlier compute takes no pieces";
   EXPECT_TRUE(build_bootstrap(*timeline_, whole, false).has_value());
   EXPECT_EQ(build_bootstrap_files(*timeline_, whole, Bytes(18, std::byte{0xFF})).error().code, ErrorCode::kCorrupt);
   EXPECT_EQ(build_bootstrap_files(*timeline_, whole, Bytes(3)).error().code, ErrorCode::kCorrupt);
@@ -159,7 +163,8 @@ TEST_F(IngestAuxiliary, ABranchInheritsTheLatestStatistics) {
   const Lsn started = ingest(checkpoint());
   EXPECT_EQ(files(started), files(stopped));
   ASSERT_TRUE(child->start_ingest().has_value());
-  EXPECT_EQ(files(*child, stopped), (Files{{kStatistics, "counted"}})) << "a branch's first compute begins where they were";
+  EXPECT_EQ(files(*child, stopped), (Files{{kStatistics, "counted"}}))
+      << "a branch's first compute begins where they were";
 }
 
 TEST_F(IngestAuxiliary, ABranchStartsWithoutItsParentsSlots) {

@@ -38,7 +38,7 @@ Status Ingest::copy_database(uint32_t from_spcnode, uint32_t from_dbnode, uint32
   // A directory outside the database's default tablespace has no PG_VERSION, and neither does its copy.
   const bool is_full_database = !dir || dir->kind != layer::ValueKind::kData || is_whole_database(dir->bytes.view());
   writer_.put_data(Key::db_dir(to_spcnode, to_dbnode),
-                encode(is_full_database ? DbDirValue::kWholeDatabase : DbDirValue::kRelationsOnly));
+                   encode(is_full_database ? DbDirValue::kWholeDatabase : DbDirValue::kRelationsOnly));
   if (map && map->kind == layer::ValueKind::kData)
     writer_.put_data(Key::relmap(to_spcnode, to_dbnode), map->bytes.to_bytes());
   ForkCopier copier(reader_, source, source_lsn, writer_);
@@ -85,7 +85,8 @@ Status Ingest::make_database_dir(const pg::RelTag& rel) {
   if (rel.spcnode == pg::kDefaultTablespace || rel.spcnode == pg::kGlobalTablespace) return {};
   const Key key = Key::db_dir(rel.spcnode, rel.dbnode);
   HELIUM_ASSIGN(const auto existing, store_->reader().get_latest(key, Lsn::max()));
-  if (!existing || existing->kind == layer::ValueKind::kTombstone) writer_.put_data(key, encode(DbDirValue::kRelationsOnly));
+  if (!existing || existing->kind == layer::ValueKind::kTombstone)
+    writer_.put_data(key, encode(DbDirValue::kRelationsOnly));
   return {};
 }
 

@@ -64,12 +64,14 @@ pg::Checkpoint without_position_counters(pg::Checkpoint checkpoint) {
 
 bool Ingest::put_checkpoint(const RecordContext& context) {
   const pg::Checkpoint& checkpoint = counters_.checkpoint();
-  const bool other_fields_changed = !stored_checkpoint_ || without_position_counters(checkpoint) != without_position_counters(*stored_checkpoint_);
+  const bool other_fields_changed =
+      !stored_checkpoint_ || without_position_counters(checkpoint) != without_position_counters(*stored_checkpoint_);
   if (other_fields_changed) {
     writer_.put_data(Key::checkpoint(), pg::encode_checkpoint(checkpoint, pg_version_));
     stored_checkpoint_ = checkpoint;
   }
-  return other_fields_changed || redo::is_xact_end(context.record) || is_prepare(context.record) || is_checkpoint(context.record);
+  return other_fields_changed || redo::is_xact_end(context.record) || is_prepare(context.record) ||
+         is_checkpoint(context.record);
 }
 
 void Ingest::put_position(const RecordContext& context) {
@@ -78,9 +80,9 @@ void Ingest::put_position(const RecordContext& context) {
     commit_lsn_ = context.view.end_lsn;
     commit_time_ = redo::xact_end_time(context.record).value_or(commit_time_);
   }
-  writer_.put_data(Key::wal_position(), encode(WalPosition{context.view.start_lsn, checkpoint.next_full_xid,
-                                                         checkpoint.next_multi, checkpoint.next_multi_offset,
-                                                         commit_time_, commit_lsn_, to_pg_time(clock_())}));
+  writer_.put_data(Key::wal_position(),
+                   encode(WalPosition{context.view.start_lsn, checkpoint.next_full_xid, checkpoint.next_multi,
+                                      checkpoint.next_multi_offset, commit_time_, commit_lsn_, to_pg_time(clock_())}));
   stored_position_lsn_ = context.view.end_lsn;
 }
 

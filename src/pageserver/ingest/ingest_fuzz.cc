@@ -34,7 +34,8 @@ std::vector<Bytes> sample_records() {
   redo::Oracle oracle(options);
   CHECK(redo::replay_wal(oracle, redo::testing::recorded_wal("workload_15")).has_value());
   using enum pg::Rmgr;
-  for (const pg::Rmgr rmgr : {kXlog, kXact, kSmgr, kClog, kDbase, kTblspc, kMultixact, kRelmap, kCommitTs, kReplOrigin}) {
+  for (const pg::Rmgr rmgr :
+       {kXlog, kXact, kSmgr, kClog, kDbase, kTblspc, kMultixact, kRelmap, kCommitTs, kReplOrigin}) {
     for (const uint8_t info : {0x00, 0x10, 0x20, 0x30}) {
       for (const Bytes& data : {words({5, 1663}), words({6, 1663, 5, 1663}), words({1, 1663, 5, 16384, 7, 0, 0})})
         samples.push_back(RecordBuilder(rmgr, info, 1000).main(data).build(Lsn()));
@@ -74,7 +75,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   CHECK(::mkdtemp(dir) != nullptr);
   {
     const TenantTimelineId id{{{1}}, {{2}}};
-    const auto store = create_test_root(std::filesystem::path(dir) / "root", id.timeline, layer::StoreOptions::defaults());
+    const auto store =
+        create_test_root(std::filesystem::path(dir) / "root", id.timeline, layer::StoreOptions::defaults());
     const std::shared_ptr<Timeline> timeline = *Timeline::attach(id, store, nullptr, {});
     CHECK(timeline->start_ingest().has_value());
     std::seed_seq seed(data, data + size);

@@ -71,8 +71,8 @@ class IngestOrigins : public TestTimeline {
 
 TEST_F(IngestOrigins, EveryRecordWithProgressAdvancesTheOrigin) {
   EXPECT_EQ(origins(ingest(commit(1001))), Origins{});
-  EXPECT_EQ(origins(ingest(end(0x00, 1002, 1, 0x100))), (Origins{{1, Lsn(0x100)}}));          // commit
-  EXPECT_EQ(origins(ingest(end(0x20, 1003, 1, 0x180))), (Origins{{1, Lsn(0x180)}}));          // abort
+  EXPECT_EQ(origins(ingest(end(0x00, 1002, 1, 0x100))), (Origins{{1, Lsn(0x100)}}));  // commit
+  EXPECT_EQ(origins(ingest(end(0x20, 1003, 1, 0x180))), (Origins{{1, Lsn(0x180)}}));  // abort
   EXPECT_EQ(origins(ingest(prepare(1004, 2, 0x200))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x200)}}));
   EXPECT_EQ(origins(ingest(prepare(1005, 0, 0x900))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x200)}})) << "from nowhere";
   EXPECT_EQ(origins(ingest(end(0x30, 1004, 2, 0x280, true))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x280)}}));
@@ -85,7 +85,8 @@ TEST_F(IngestOrigins, EveryRecordWithProgressAdvancesTheOrigin) {
   EXPECT_EQ(origins(ingest(set(1, 0x80, false))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x300)}}));
   EXPECT_EQ(origins(ingest(set(1, 0x80, true))), (Origins{{1, Lsn(0x80)}, {2, Lsn(0x300)}}));
   EXPECT_EQ(origins(ingest(drop(1))), (Origins{{2, Lsn(0x300)}}));
-  EXPECT_EQ(origins(ingest(set(1, 0x10, false))), (Origins{{1, Lsn(0x10)}, {2, Lsn(0x300)}})) << "its number comes back";
+  EXPECT_EQ(origins(ingest(set(1, 0x10, false))), (Origins{{1, Lsn(0x10)}, {2, Lsn(0x300)}}))
+      << "its number comes back";
   EXPECT_EQ(origins(before), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x300)}})) << "what was stays";
 }
 

@@ -18,7 +18,8 @@ class IngestPages : public TestTimeline {
     message.page.fill(std::byte{fill});
     pg::set_page_lsn(message.page, Lsn(1));
     const TimelineId& id = signer != nullptr ? *signer : root_id_.timeline;
-    const auto key = pg::auxiliary_key(test_control_file().mock_authentication_nonce(), std::as_bytes(std::span(id.bytes)));
+    const auto key =
+        pg::auxiliary_key(test_control_file().mock_authentication_nonce(), std::as_bytes(std::span(id.bytes)));
     return RecordBuilder(pg::Rmgr::kLogicalMsg, 0).main(pg::encode_page_message(message, key).view());
   }
   int64_t blocks_with_free_space(uint32_t blkno, Lsn at) const {

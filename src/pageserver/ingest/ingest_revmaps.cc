@@ -30,7 +30,8 @@ constexpr size_t kContentEnd = pg::kBlockSize - redo::kBrinSpecialSize;
 }  // namespace
 
 Result<bool> Ingest::fill_copied_revmap(const pg::BlockRef& ref, MutableByteView page) {
-  if (ref.rel.forknum != pg::Fork::kMain || !redo::is_brin_revmap_page(page) || redo::has_brin_revmap_entries(page)) return true;
+  if (ref.rel.forknum != pg::Fork::kMain || !redo::is_brin_revmap_page(page) || redo::has_brin_revmap_entries(page))
+    return true;
   Bytes logged(pg::kBlockSize);
   HELIUM_TRY(pg::restore_image(*ref.image, logged));
   const Lsn source_lsn = pg::page_lsn(logged);
@@ -55,7 +56,8 @@ Result<bool> Ingest::fill_copied_revmap(const pg::BlockRef& ref, MutableByteView
       continue;
     }
     if (!redo::is_brin_revmap_page(source->view()) || pg::page_lsn(source->view()) != source_lsn) continue;
-    std::ranges::copy(source->view().first(kContentEnd).subspan(pg::kPageHeaderSize), page.begin() + pg::kPageHeaderSize);
+    std::ranges::copy(source->view().first(kContentEnd).subspan(pg::kPageHeaderSize),
+                      page.begin() + pg::kPageHeaderSize);
     return true;
   }
   return is_complete;

@@ -11,7 +11,7 @@ using layer::Key;
 namespace {
 // COMMIT_TS_XACTS_PER_PAGE. An entry is a timestamp and an origin.
 constexpr uint32_t kCommitTsPerPage = pg::kBlockSize / 10;
-}
+}  // namespace
 
 Status Ingest::put_slru_effects(const RecordContext& context) {
   Status status;

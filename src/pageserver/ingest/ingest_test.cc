@@ -53,7 +53,8 @@ TEST_F(IngestRecords, ARefusedPageWithManyRecordsIsReadByItself) {
   Lsn lsn;
   for (const uint32_t blkno : {0u, 1u, 2u}) ingest(full_page(kRel, blkno, 9));
   for (size_t i = 0; i < layer::kBatchedVersionsMax; ++i)
-    lsn = ingest(RecordBuilder(pg::Rmgr::kHeap, 0x00, 1001).block(0, kRel, 1, false, Bytes(16)).main(Bytes(3, std::byte{1})));
+    lsn = ingest(
+        RecordBuilder(pg::Rmgr::kHeap, 0x00, 1001).block(0, kRel, 1, false, Bytes(16)).main(Bytes(3, std::byte{1})));
   const layer::BlockQuery blocks[] = {{layer::Key::rel_block(kRel, 1), Lsn()}, {layer::Key::rel_block(kRel, 2), Lsn()}};
   const PageReader& reader = timeline_->reader();
   for (const char* where : {"in memory", "in a file"}) {
@@ -214,7 +215,8 @@ std::vector<std::string> tablespace_part(const Timeline& timeline, Lsn lsn) {
   for (const wire::BootstrapFile& file : reply->files) {
     if (!file.path.starts_with("pg_tblspc")) continue;
     std::string text = file.path;
-    if (S_ISLNK(file.mode)) text += " -> " + std::string(reinterpret_cast<const char*>(file.content.data()), file.content.size());
+    if (S_ISLNK(file.mode))
+      text += " -> " + std::string(reinterpret_cast<const char*>(file.content.data()), file.content.size());
     all.push_back(text);
   }
   std::sort(all.begin(), all.end());
@@ -248,13 +250,14 @@ TEST_F(IngestRecords, TablespacesAndTheirDirectoriesAreCreatedAndDropped) {
   ingest(RecordBuilder(pg::Rmgr::kDbase, 0x00).main(words({6, 16401, 5, 1663})));
   const Lsn copied = ingest(RecordBuilder(pg::Rmgr::kDbase, 0x00).main(words({6, 16400, 5, 16400})));
   EXPECT_EQ(tablespace_part(*timeline_, copied),
-            (Lines{"pg_tblspc/16400 -> /mnt/fast", far, far + "/5", far + "/6", near, near + "/6", near + "/6/PG_VERSION",
-                   near + "/6/pg_filenode.map"}));
+            (Lines{"pg_tblspc/16400 -> /mnt/fast", far, far + "/5", far + "/6", near, near + "/6",
+                   near + "/6/PG_VERSION", near + "/6/pg_filenode.map"}));
   EXPECT_EQ(fill_of({16400, 6, 700, pg::Fork::kMain}, 0, copied), 4);
   // ALTER DATABASE SET TABLESPACE logs a copy with the same database OID, and then a drop of the old directory.
   ingest(RecordBuilder(pg::Rmgr::kDbase, 0x00).main(words({6, 1663, 6, 16401})));
   const Lsn moved = ingest(RecordBuilder(pg::Rmgr::kDbase, 0x20).main(words({6, 1, 16401})));
-  EXPECT_EQ(tablespace_part(*timeline_, moved), (Lines{"pg_tblspc/16400 -> /mnt/fast", far, far + "/5", far + "/6", near}));
+  EXPECT_EQ(tablespace_part(*timeline_, moved),
+            (Lines{"pg_tblspc/16400 -> /mnt/fast", far, far + "/5", far + "/6", near}));
   // Drop the database in both tablespaces, then drop the tablespaces.
   const Lsn dropped = ingest(RecordBuilder(pg::Rmgr::kDbase, 0x20).main(words({6, 2, 1663, 16400})));
   EXPECT_EQ(tablespace_part(*timeline_, dropped), (Lines{"pg_tblspc/16400 -> /mnt/fast", far, far + "/5", near}));
@@ -284,15 +287,13 @@ TEST_F(IngestRecords, AnOnlineCheckpointRaisesCountersAndAShutdownCheckpointSets
   pg::Checkpoint checkpoint = test_control_file().checkpoint();
   checkpoint.next_full_xid = 1500;
   checkpoint.next_oid = 99999;
-  const Lsn online =
-      ingest(RecordBuilder(pg::Rmgr::kXlog, 0x10).main(pg::encode_checkpoint(checkpoint, 15)));
+  const Lsn online = ingest(RecordBuilder(pg::Rmgr::kXlog, 0x10).main(pg::encode_checkpoint(checkpoint, 15)));
   EXPECT_EQ(timeline_->start_point(online)->checkpoint.next_full_xid, 2001u);
   EXPECT_NE(timeline_->start_point(online)->checkpoint.next_oid, 99999u) << "nextOid is NEXTOID's";
   const Lsn next_oid = ingest(RecordBuilder(pg::Rmgr::kXlog, 0x30).main(words({24576})));
   EXPECT_EQ(timeline_->start_point(next_oid)->checkpoint.next_oid, 24576u);
   checkpoint.next_full_xid = 3000;
-  const Lsn shutdown =
-      ingest(RecordBuilder(pg::Rmgr::kXlog, 0x00).main(pg::encode_checkpoint(checkpoint, 15)));
+  const Lsn shutdown = ingest(RecordBuilder(pg::Rmgr::kXlog, 0x00).main(pg::encode_checkpoint(checkpoint, 15)));
   EXPECT_EQ(timeline_->start_point(shutdown)->checkpoint, checkpoint);
 }
 
@@ -499,12 +500,14 @@ TEST_F(IngestRecords, ASafekeeperWhoseLastTermDiedBeforeOlderWalWasCommittedIsWa
   const Lsn first = ingest(commit(1001));
   EXPECT_EQ(timeline_->announce_history({{1, kStart}, {4, first}}), true);
   EXPECT_EQ(timeline_->announce_history({{1, kStart}, {3, kStart}}, kStart), false);
-  EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {3, kStart}}, first).has_value()) << "term 3 has committed WAL";
+  EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {3, kStart}}, first).has_value())
+      << "term 3 has committed WAL";
   // A safekeeper that does not know term 4 replaces the stored history with a shorter one. Term 3 still counts as
   // lagging.
   EXPECT_EQ(timeline_->announce_history({{1, kStart}}, first), true);
   EXPECT_EQ(timeline_->announce_history({{1, kStart}, {3, kStart}}, kStart), false);
-  EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {2, kStart}, {3, first}}).has_value()) << "term 2 has committed WAL";
+  EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {2, kStart}, {3, first}}).has_value())
+      << "term 2 has committed WAL";
 }
 
 // Safekeepers trim the start of a term history once the pageserver has WAL of the first remaining term.
@@ -514,10 +517,12 @@ TEST_F(IngestRecords, AHistoryThatBeginsLaterAgreesWhereItIsProven) {
   ASSERT_TRUE(timeline_->announce_history({{1, kStart}, {3, first}}).has_value());
   const Lsn second = ingest(commit(1002));
   EXPECT_TRUE(*timeline_->announce_history({{3, first}, {4, second}}));
-  EXPECT_TRUE(*timeline_->announce_history({{1, kStart}, {3, first}, {4, second}})) << "another safekeeper still tells of it";
+  EXPECT_TRUE(*timeline_->announce_history({{1, kStart}, {3, first}, {4, second}}))
+      << "another safekeeper still tells of it";
   EXPECT_TRUE(timeline_->check_history({{3, first}}, second).has_value());
   EXPECT_FALSE(timeline_->announce_history({{5, first}}).has_value()) << "we have WAL that it says nothing of";
-  EXPECT_TRUE(*timeline_->announce_history({{5, Lsn(second.bytes() + 8)}})) << "what it has forgotten is final, and we hold a part of it";
+  EXPECT_TRUE(*timeline_->announce_history({{5, Lsn(second.bytes() + 8)}}))
+      << "what it has forgotten is final, and we hold a part of it";
 }
 
 // A rebuild ingests from the timeline's start, using a stream whose term history begins later. It must be able to

@@ -32,14 +32,16 @@ struct User {
 
 Result<User> unprivileged_user() {
   std::vector<std::string> names;
-  if (const char* configured = getenv("HELIUM_PG_USER"); configured && *configured) names = {configured};
-  else names = {"postgres", "nobody"};
+  if (const char* configured = getenv("HELIUM_PG_USER"); configured && *configured)
+    names = {configured};
+  else
+    names = {"postgres", "nobody"};
   for (const std::string& name : names)
     if (const passwd* entry = getpwnam(name.c_str()); entry && entry->pw_uid != 0)
       return User{name, entry->pw_uid, entry->pw_gid};
   return fail(ErrorCode::kNotFound,
-              "could not run initdb: PostgreSQL does not run as root, and there is no unprivileged user " + names.front() +
-                  " to run it as",
+              "could not run initdb: PostgreSQL does not run as root, and there is no unprivileged user " +
+                  names.front() + " to run it as",
               "Set HELIUM_PG_USER to the name of an unprivileged user.");
 }
 
@@ -110,8 +112,17 @@ Status run_initdb(const fs::path& bin_dir, const char* checksum_option, const fs
   if (user && chown(dir.path().c_str(), user->uid, user->gid) != 0)
     return fail_errno("change the owner of " + dir.path().string() + " to " + user->name, errno);
   const fs::path cluster = dir.path() / "cluster";
-  std::vector<std::string> arguments{(bin_dir / "initdb").string(), "-D", cluster.string(), "-U", "cloud_admin",
-                                     "--auth=trust", "-E", "UTF8", "--locale=C.UTF-8", "--no-sync", "--no-instructions"};
+  std::vector<std::string> arguments{(bin_dir / "initdb").string(),
+                                     "-D",
+                                     cluster.string(),
+                                     "-U",
+                                     "cloud_admin",
+                                     "--auth=trust",
+                                     "-E",
+                                     "UTF8",
+                                     "--locale=C.UTF-8",
+                                     "--no-sync",
+                                     "--no-instructions"};
   if (checksum_option) arguments.push_back(checksum_option);
   HELIUM_TRY(run_program(arguments, user));
   std::error_code error;
@@ -135,8 +146,10 @@ Result<fs::path> cached_initdb(const fs::path& cache_dir, const fs::path& bin_di
   HELIUM_ASSIGN(const std::string version, run_program({(bin_dir / "initdb").string(), "--version"}, std::nullopt));
   std::string cache_key;
   for (const char c : version.substr(0, version.find('\n')))
-    if (isalnum(static_cast<unsigned char>(c)) || c == '.') cache_key += c;
-    else if (!cache_key.empty() && cache_key.back() != '_') cache_key += '_';
+    if (isalnum(static_cast<unsigned char>(c)) || c == '.')
+      cache_key += c;
+    else if (!cache_key.empty() && cache_key.back() != '_')
+      cache_key += '_';
   cache_key += "-cloud_admin-UTF8-C.UTF-8";
   // Set only to override the default, because older versions have no option for "off".
   const char* checksum_option = nullptr;
@@ -160,10 +173,11 @@ Result<fs::path> cached_initdb(const fs::path& cache_dir, const fs::path& bin_di
   fs::rename(partial, cached_dir, error);
   if (error) return fail(ErrorCode::kIo, "publish " + cached_dir.string() + ": " + error.message());
   HELIUM_TRY(sync_dir(cache_dir));
-  log::info("initdb finished, cached the new cluster", {{"path", cached_dir.string()},
-                                  {"ms", std::chrono::duration_cast<std::chrono::milliseconds>(
-                                             std::chrono::steady_clock::now() - started)
-                                             .count()}});
+  log::info(
+      "initdb finished, cached the new cluster",
+      {{"path", cached_dir.string()},
+       {"ms",
+        std::chrono::duration_cast<std::chrono::milliseconds>(std::chrono::steady_clock::now() - started).count()}});
   return cached_dir;
 }
 

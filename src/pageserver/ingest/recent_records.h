@@ -19,8 +19,10 @@ class RecentRecords {
 
   // Adds a record. End LSNs must be added in ascending order.
   void add(Lsn end_lsn, const WalPosition& position) {
-    if (records_.size() < kCapacity) records_.push_back({end_lsn, position});
-    else records_[oldest_++ % kCapacity] = {end_lsn, position};
+    if (records_.size() < kCapacity)
+      records_.push_back({end_lsn, position});
+    else
+      records_[oldest_++ % kCapacity] = {end_lsn, position};
   }
 
   // Returns the position of the record that ends exactly at `end_lsn`, if it is remembered.

@@ -23,12 +23,13 @@ Error not_a_record_end_error(Lsn lsn) {
 // Returns true if a record ends at `lsn`. Returns false if this safekeeper's committed WAL ends earlier, and raises
 // `committed` to that end.
 Result<bool> query_record_end(const HostPort& safekeeper, const TenantTimelineId& timeline, int pg_version, Lsn lsn,
-                                RecordEndClock::time_point deadline, Lsn& committed) {
+                              RecordEndClock::time_point deadline, Lsn& committed) {
   const auto remaining_time = [&] {
     return std::max(std::chrono::ceil<Timeout>(deadline - RecordEndClock::now()), Timeout(1));
   };
-  HELIUM_ASSIGN(const std::unique_ptr<WalFeed> feed,
-                WalFeed::connect(safekeeper, timeline, lsn, std::min<Timeout>(remaining_time(), std::chrono::seconds(2))));
+  HELIUM_ASSIGN(
+      const std::unique_ptr<WalFeed> feed,
+      WalFeed::connect(safekeeper, timeline, lsn, std::min<Timeout>(remaining_time(), std::chrono::seconds(2))));
   pg::WalStreamDecoder decoder(lsn, pg_version);
   while (true) {
     HELIUM_ASSIGN(const auto event, feed->next(remaining_time()));
@@ -41,15 +42,18 @@ Result<bool> query_record_end(const HostPort& safekeeper, const TenantTimelineId
       committed = std::max(committed, keepalive->commit_lsn);
       if (keepalive->commit_lsn <= lsn) return keepalive->commit_lsn == lsn;
     }
-    if (RecordEndClock::now() >= deadline) return fail(ErrorCode::kTimeout, to_string(safekeeper) + " did not send enough WAL before the timeout");
+    if (RecordEndClock::now() >= deadline)
+      return fail(ErrorCode::kTimeout, to_string(safekeeper) + " did not send enough WAL before the timeout");
   }
 }
 
 }  // namespace
 
-Status check_record_end(const std::vector<HostPort>& safekeepers, const TenantTimelineId& timeline, int pg_version, Lsn lsn) {
+Status check_record_end(const std::vector<HostPort>& safekeepers, const TenantTimelineId& timeline, int pg_version,
+                        Lsn lsn) {
   const uint32_t page_offset = pg::wal_page_offset(lsn);
-  if (lsn.bytes() % 8 != 0 || (page_offset > 0 && page_offset <= pg::wal_page_header_size(lsn))) return fail(not_a_record_end_error(lsn));
+  if (lsn.bytes() % 8 != 0 || (page_offset > 0 && page_offset <= pg::wal_page_header_size(lsn)))
+    return fail(not_a_record_end_error(lsn));
   const auto deadline = RecordEndClock::now() + kRecordEndTimeout;
   Lsn committed;
   std::string error = "no safekeeper is known";
@@ -66,10 +70,12 @@ Status check_record_end(const std::vector<HostPort>& safekeepers, const TenantTi
   } while (!safekeepers.empty() && RecordEndClock::now() < deadline);
   if (committed.is_valid())
     return fail(ErrorCode::kLsnInFuture, fmt::format("LSN {} is beyond the end of timeline {}, whose committed WAL "
-                                                     "ends at {}", lsn,
-                                                     timeline.timeline, committed));
-  return fail(ErrorCode::kUnavailable, fmt::format("no safekeeper could confirm that a WAL record of timeline {} "
-                                                   "ends at {} ({})", timeline.timeline, lsn, error),
+                                                     "ends at {}",
+                                                     lsn, timeline.timeline, committed));
+  return fail(ErrorCode::kUnavailable,
+              fmt::format("no safekeeper could confirm that a WAL record of timeline {} "
+                          "ends at {} ({})",
+                          timeline.timeline, lsn, error),
               "Try again, or name safekeepers that have the timeline's WAL.");
 }
 

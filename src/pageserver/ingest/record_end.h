@@ -21,6 +21,7 @@ namespace helium::pageserver {
 
 inline constexpr std::chrono::seconds kRecordEndTimeout{5};
 
-Status check_record_end(const std::vector<HostPort>& safekeepers, const TenantTimelineId& timeline, int pg_version, Lsn lsn);
+Status check_record_end(const std::vector<HostPort>& safekeepers, const TenantTimelineId& timeline, int pg_version,
+                        Lsn lsn);
 
 }  // namespace helium::pageserver

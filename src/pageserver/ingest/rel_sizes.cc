@@ -37,7 +37,8 @@ void RelSizes::update(const pg::RelTag& rel, std::optional<RelSizeValue> size) {
 Result<bool> RelSizes::extend_to_include(const pg::RelTag& rel, uint32_t blkno, RecordWriter& writer) {
   // This fast path avoids the copies that get() makes.
   if (const Fork* fork = forks_.find(rel); fork && fork->size && blkno < fork->size->nblocks) return false;
-  if (blkno == UINT32_MAX) return fail(ErrorCode::kCorrupt, "invalid block number 4294967295 in relation " + to_string(rel));
+  if (blkno == UINT32_MAX)
+    return fail(ErrorCode::kCorrupt, "invalid block number 4294967295 in relation " + to_string(rel));
   HELIUM_ASSIGN(const auto existing, get(rel));
   RelSizeValue size = existing.value_or(RelSizeValue{});
   if (existing && blkno < size.nblocks) return false;
@@ -88,7 +89,8 @@ uint64_t slru_id(const pg::SlruSegment& segment) { return uint64_t(segment.kind)
 }  // namespace
 
 Result<bool> SlruSizes::extend_to_include(const pg::SlruSegment& segment, uint32_t page, RecordWriter& writer) {
-  if (page >= pg::kSlruSegPages) return fail(ErrorCode::kCorrupt, "page number is out of range for SLRU segment " + to_string(segment));
+  if (page >= pg::kSlruSegPages)
+    return fail(ErrorCode::kCorrupt, "page number is out of range for SLRU segment " + to_string(segment));
   uint32_t* existing = npages_.find(slru_id(segment));
   if (existing == nullptr) {
     HELIUM_ASSIGN(const auto stored, reader_.slru_size(segment, record_end_lsn_));

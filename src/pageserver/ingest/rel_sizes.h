@@ -17,7 +17,9 @@
 
 namespace helium::pageserver {
 
-inline pg::RelTag with_fork(const pg::RelTag& rel, pg::Fork fork) { return {rel.spcnode, rel.dbnode, rel.relnode, fork}; }
+inline pg::RelTag with_fork(const pg::RelTag& rel, pg::Fork fork) {
+  return {rel.spcnode, rel.dbnode, rel.relnode, fork};
+}
 
 class RelSizes {
  public:

@@ -10,7 +10,8 @@ ImageImport::ImageImport(StoreWriter& writer) : writer_(writer), start_lsn_(writ
 Status ImageImport::add(const Key& key, ValueKind kind, ByteView bytes) {
   HELIUM_TRY(check_put({key, kind, true, bytes}));
   if (kind == ValueKind::kRecord || kind == ValueKind::kTombstone) {
-    return fail(ErrorCode::kInvalid, "could not import " + to_string(key) + ": a " + to_string(kind) + " is not an image");
+    return fail(ErrorCode::kInvalid,
+                "could not import " + to_string(key) + ": a " + to_string(kind) + " is not an image");
   }
   if (key.is_block()) HELIUM_TRY(spill_if_full(key));
   images_[key] = {start_lsn_, kind, true, SharedBytes::copy_of(bytes)};
@@ -22,7 +23,8 @@ Status ImageImport::finish(Bytes metadata) {
   HELIUM_TRY(writer_.check_importable());
   for (const KeyPartition& partition : layout_.partitions) {
     const Key& start = partition.keys.start;
-    if (!start.is_block() || start == blocks_of_kind(start).first_unwritten) HELIUM_TRY(write(unspilled_, partition.keys));
+    if (!start.is_block() || start == blocks_of_kind(start).first_unwritten)
+      HELIUM_TRY(write(unspilled_, partition.keys));
   }
   for (LayerOutput* output : {&slru_blocks_.spilled, &rel_blocks_.spilled, &unspilled_}) {
     HELIUM_TRY(output->finish());
@@ -44,13 +46,17 @@ LayerRange ImageImport::image_range(const KeyRange& keys) const {
 }
 
 LayerOutput ImageImport::new_output() const {
-  return {*writer_.state_.layer_context(), image_range(KeyRange::all()), kHighCompression, writer_.options_.limits.partition_bytes, writer_.stopping_};
+  return {*writer_.state_.layer_context(), image_range(KeyRange::all()), kHighCompression,
+          writer_.options_.limits.partition_bytes, writer_.stopping_};
 }
 
 Status ImageImport::spill_if_full(const Key& key) {
   Blocks& blocks = blocks_of_kind(key);
-  if (key < blocks.first_unwritten) return fail(ErrorCode::kInvalid, "could not import " + to_string(key) + ": blocks are not in ascending order");
-  if (++blocks.blocks_in_memory * kPageBytes <= writer_.options_.limits.partition_bytes || key == blocks.first_unwritten) return {};
+  if (key < blocks.first_unwritten)
+    return fail(ErrorCode::kInvalid, "could not import " + to_string(key) + ": blocks are not in ascending order");
+  if (++blocks.blocks_in_memory * kPageBytes <= writer_.options_.limits.partition_bytes ||
+      key == blocks.first_unwritten)
+    return {};
   HELIUM_TRY(write(blocks.spilled, {blocks.first_unwritten, key}));
   layout_.split(key, nullptr);
   blocks.first_unwritten = key;

@@ -19,8 +19,8 @@ bool LiveBlocks::contains(const Key& key) const {
 
 uint64_t LiveBlocks::count(const KeyRange& keys) const {
   uint64_t blocks = 0;
-  for (auto run = std::ranges::upper_bound(runs_, keys.start, {}, &KeyRange::end); run != runs_.end() && run->start < keys.end;
-       ++run) {
+  for (auto run = std::ranges::upper_bound(runs_, keys.start, {}, &KeyRange::end);
+       run != runs_.end() && run->start < keys.end; ++run) {
     const KeyRange overlap = run->intersect(keys);
     blocks += overlap.end.blkno() - overlap.start.blkno();
   }

@@ -15,12 +15,13 @@ namespace helium::layer {
 inline constexpr uint64_t kPageBytes = 8192;
 
 // The set of blocks that exist at one LSN. Blocks have no tombstones, so the sizes of forks and SLRU segments determine
-// which blocks are live. A block that is created again never depends on its earlier versions (docs/internals/invariants.md, 17).
+// which blocks are live. A block that is created again never depends on its earlier versions
+// (docs/internals/invariants.md, 17).
 class LiveBlocks {
  public:
   void add(const KeyRange& blocks);  // Adds the blocks of one fork or segment. Ranges must be added in ascending order.
 
-  bool contains(const Key& key) const;  // always true for keys other than blocks and zero ranges
+  bool contains(const Key& key) const;         // always true for keys other than blocks and zero ranges
   uint64_t count(const KeyRange& keys) const;  // returns the number of live blocks in the range
 
  private:

@@ -45,13 +45,9 @@ Key Key::slru_block(const pg::SlruSegment& segment, uint32_t page) {
   return {KeyKind::kSlruBlock, static_cast<uint32_t>(segment.kind), segment.segno, 0, 0, page};
 }
 
-pg::RelTag Key::rel() const {
-  return pg::RelTag{field(1), field(5), field(9), static_cast<pg::Fork>(bytes_[13])};
-}
+pg::RelTag Key::rel() const { return pg::RelTag{field(1), field(5), field(9), static_cast<pg::Fork>(bytes_[13])}; }
 
-pg::SlruSegment Key::slru_segment() const {
-  return pg::SlruSegment{static_cast<pg::SlruKind>(field(1)), field(5)};
-}
+pg::SlruSegment Key::slru_segment() const { return pg::SlruSegment{static_cast<pg::SlruKind>(field(1)), field(5)}; }
 
 Key Key::next() const {
   Key key = *this;
@@ -77,7 +73,8 @@ std::string to_string(const Key& key) {
   };
   const auto segment = [&] {
     const pg::SlruSegment slru = key.slru_segment();
-    static constexpr const char* kSlruDirs[] = {"pg_xact", "pg_multixact/members", "pg_multixact/offsets", "pg_commit_ts"};
+    static constexpr const char* kSlruDirs[] = {"pg_xact", "pg_multixact/members", "pg_multixact/offsets",
+                                                "pg_commit_ts"};
     const auto kind = static_cast<uint32_t>(slru.kind);
     return fmt::format("{}/{:04X}", kind < 4 ? kSlruDirs[kind] : "slru", slru.segno);
   };

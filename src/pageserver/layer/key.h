@@ -52,7 +52,7 @@ struct KeyRange;
 
 class Key {
  public:
-  constexpr Key() = default;  // the smallest key; no factory function below returns it
+  constexpr Key() = default;              // the smallest key; no factory function below returns it
   static Key from_bytes(ByteView bytes);  // exactly kKeySize bytes
   static Key max();                       // greater than every key that a factory function returns
 
@@ -76,20 +76,24 @@ class Key {
   bool is_block() const { return kind() == KeyKind::kRelBlock || kind() == KeyKind::kSlruBlock; }
   ByteView view() const { return std::as_bytes(std::span(bytes_)); }
   // Accessors for the fields. Each is meaningful only for the kinds listed next to it.
-  pg::RelTag rel() const;               // kRelSize, kRelZeroRange, kRelBlock; a forknum above 3 is returned unchanged
+  pg::RelTag rel() const;                // kRelSize, kRelZeroRange, kRelBlock; a forknum above 3 is returned unchanged
   pg::SlruSegment slru_segment() const;  // kSlruSize, kSlruBlock
   uint32_t spcnode() const { return field(1); }  // kDbDir, kRelmap, kRel…
   uint32_t dbnode() const { return field(5); }   // the same kinds as spcnode()
   uint32_t blkno() const { return field(14); }   // kRelBlock, kSlruBlock (page), kRelZeroRange (first block)
-  uint64_t number() const { return uint64_t{field(1)} << 32 | field(5); }  // kTwophase (xid), kAuxFile (hash), kReplOrigin
-  uint8_t slot() const { return bytes_[13]; }    // kAuxFile
+  uint64_t number() const {
+    return uint64_t{field(1)} << 32 | field(5);
+  }                                            // kTwophase (xid), kAuxFile (hash), kReplOrigin
+  uint8_t slot() const { return bytes_[13]; }  // kAuxFile
 
   // Returns the smallest key greater than this one. Precondition: this key is not Key::max().
   Key next() const;
   // Key filters on disk depend on this hash function, so it must never change.
   uint64_t hash() const { return mix(mix(word(0) + 0x9E3779B97F4A7C15u) ^ (word(8) + tail() * 0xC2B2AE3D27D4EB4Fu)); }
 
-  friend bool operator==(const Key& x, const Key& y) { return x.tail() == y.tail() && x.word(8) == y.word(8) && x.word(0) == y.word(0); }
+  friend bool operator==(const Key& x, const Key& y) {
+    return x.tail() == y.tail() && x.word(8) == y.word(8) && x.word(0) == y.word(0);
+  }
   friend std::strong_ordering operator<=>(const Key& x, const Key& y) {
     if (x.word(0) != y.word(0)) return __builtin_bswap64(x.word(0)) <=> __builtin_bswap64(y.word(0));
     if (x.word(8) != y.word(8)) return __builtin_bswap64(x.word(8)) <=> __builtin_bswap64(y.word(8));
@@ -129,14 +133,14 @@ struct KeyRange {
   Key end;
 
   static KeyRange all();
-  static KeyRange all_of(KeyKind kind);                              // all db_dirs, all two-phase files, …
-  static KeyRange rel_sizes(uint32_t spcnode, uint32_t dbnode);      // all forks of all relations of a database
+  static KeyRange all_of(KeyKind kind);                          // all db_dirs, all two-phase files, …
+  static KeyRange rel_sizes(uint32_t spcnode, uint32_t dbnode);  // all forks of all relations of a database
   static KeyRange rel_sizes(uint32_t spcnode, uint32_t dbnode, uint32_t relnode);  // all forks of one relation
-  static KeyRange rel_blocks(const pg::RelTag& rel);                 // one fork
+  static KeyRange rel_blocks(const pg::RelTag& rel);                               // one fork
   static KeyRange rel_blocks(const pg::RelTag& rel, uint32_t from_blkno, uint32_t to_blkno);  // half-open
-  static KeyRange rel_blocks(uint32_t spcnode, uint32_t dbnode);     // all blocks of a database
-  static KeyRange rel_zero_ranges(const pg::RelTag& rel);            // one fork
-  static KeyRange slru_sizes(pg::SlruKind kind);                     // all segments of a kind
+  static KeyRange rel_blocks(uint32_t spcnode, uint32_t dbnode);  // all blocks of a database
+  static KeyRange rel_zero_ranges(const pg::RelTag& rel);         // one fork
+  static KeyRange slru_sizes(pg::SlruKind kind);                  // all segments of a kind
   static KeyRange slru_blocks(const pg::SlruSegment& segment);
 
   bool contains(const Key& key) const { return start <= key && key < end; }

@@ -58,7 +58,8 @@ TEST(Key, RangesContainOnlyTheirOwnKeys) {
   EXPECT_TRUE(KeyRange::all_of(KeyKind::kReplOrigin).contains(Key::repl_origin(65535)));
   EXPECT_FALSE(KeyRange::all_of(KeyKind::kReplOrigin).contains(Key::db_dir(0, 0)));
   EXPECT_TRUE(KeyRange::slru_sizes(pg::SlruKind::kClog).contains(Key::slru_size({pg::SlruKind::kClog, UINT32_MAX})));
-  EXPECT_FALSE(KeyRange::slru_sizes(pg::SlruKind::kClog).contains(Key::slru_size({pg::SlruKind::kMultixactMembers, 0})));
+  EXPECT_FALSE(
+      KeyRange::slru_sizes(pg::SlruKind::kClog).contains(Key::slru_size({pg::SlruKind::kMultixactMembers, 0})));
   EXPECT_TRUE(KeyRange::slru_blocks({pg::SlruKind::kClog, 2}).contains(Key::slru_block({pg::SlruKind::kClog, 2}, 31)));
   EXPECT_FALSE(KeyRange::slru_blocks({pg::SlruKind::kClog, 2}).contains(Key::slru_block({pg::SlruKind::kClog, 3}, 0)));
   EXPECT_TRUE(KeyRange::rel_zero_ranges(kRel).contains(Key::rel_zero_range(kRel, 12)));
@@ -66,9 +67,7 @@ TEST(Key, RangesContainOnlyTheirOwnKeys) {
 }
 
 // The hash determines the bit positions in key filters on disk, so it is compared with a golden value.
-TEST(Key, TheHashNeverChanges) {
-  EXPECT_EQ(Key::rel_block(kRel, 77).hash(), 0x10B035B0E19B0FA1u);
-}
+TEST(Key, TheHashNeverChanges) { EXPECT_EQ(Key::rel_block(kRel, 77).hash(), 0x10B035B0E19B0FA1u); }
 
 TEST(BlockCache, IsBoundedAndDropsTheLeastRecentlyUsed) {
   BlockCache cache(1 << 20);

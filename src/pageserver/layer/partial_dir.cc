@@ -8,7 +8,9 @@ constexpr std::string_view kPartialSuffix = ".partial";
 }
 
 PartialDir::PartialDir(Disk& disk, std::filesystem::path final_path)
-    : disk_(disk), final_path_(std::move(final_path)), partial_path_(final_path_.string() + std::string(kPartialSuffix)) {}
+    : disk_(disk),
+      final_path_(std::move(final_path)),
+      partial_path_(final_path_.string() + std::string(kPartialSuffix)) {}
 
 PartialDir::~PartialDir() {
   if (keep_) return;
@@ -18,7 +20,8 @@ PartialDir::~PartialDir() {
 
 Status PartialDir::publish() {
   // Check first, because rename() would silently replace an empty directory.
-  if (disk_.exists(final_path_)) return fail(ErrorCode::kExists, "directory '" + final_path_.string() + "' already exists", "Move it away.");
+  if (disk_.exists(final_path_))
+    return fail(ErrorCode::kExists, "directory '" + final_path_.string() + "' already exists", "Move it away.");
   HELIUM_TRY(disk_.rename(partial_path_, final_path_));
   published_ = true;
   return disk_.sync_dir(final_path_.parent_path());
@@ -30,7 +33,8 @@ std::string PartialDir::final_name_of(const std::string& name) {
 
 void PartialDir::remove(Disk& disk, const std::filesystem::path& dir) {
   log::info("removing a directory left by an unfinished creation or deletion", {{"path", dir.string()}});
-  if (const Status removed = disk.remove_tree(dir); !removed) log::warn("could not remove a leftover directory", {{"error", removed.error()}});
+  if (const Status removed = disk.remove_tree(dir); !removed)
+    log::warn("could not remove a leftover directory", {{"error", removed.error()}});
 }
 
 std::string missing_file_message(const std::filesystem::path& file) {

@@ -1,5 +1,5 @@
-// While a ReadTierLimit exists, layer reads on the current thread do not wait for any storage tier slower than the given
-// one.
+// While a ReadTierLimit exists, layer reads on the current thread do not wait for any storage tier slower than the
+// given one.
 //
 // A read that needs a slower tier fails with kUnavailable, and was_exceeded() then returns true. The caller must
 // discard the result and retry on a thread that may wait longer. Without a limit, reads use any tier. Limits cannot be

@@ -124,7 +124,8 @@ StoreStats TimelineStore::stats() const {
     for (size_t i = 1; i < partition.top_deltas_begin(); ++i) {
       const LayoutEntry& shadowed = partition.stack[i - 1];
       if (shadowed.weight > 0)
-        stats.history_bytes += static_cast<uint64_t>(1.0 * shadowed.layer->file_size * shadowed.weight / shadowed.layer->weight);
+        stats.history_bytes +=
+            static_cast<uint64_t>(1.0 * shadowed.layer->file_size * shadowed.weight / shadowed.layer->weight);
     }
   }
   stats.flushes = writer_.flushes();

@@ -55,7 +55,7 @@ class TimelineStore;
 
 struct CreateOptions {
   TimelineId timeline_id;  // stored in the index; the index of a branch refers to its ancestor by this id
-  Lsn start_lsn;                            // all later writes are after this LSN; equals ancestor_lsn for a branch
+  Lsn start_lsn;           // all later writes are after this LSN; equals ancestor_lsn for a branch
   std::shared_ptr<TimelineStore> ancestor;  // null for a root timeline
   Lsn ancestor_lsn;                         // the branch sees the ancestor up to and including this LSN
   Bytes metadata;                           // opaque bytes of the caller, returned by metadata()
@@ -64,21 +64,21 @@ struct CreateOptions {
 
 // The sizes of a store in bytes, and its counters since it was opened.
 struct StoreStats {
-  uint64_t open_bytes = 0;       // memory of the open layer
-  uint64_t frozen_bytes = 0;     // memory of frozen layers
+  uint64_t open_bytes = 0;    // memory of the open layer
+  uint64_t frozen_bytes = 0;  // memory of frozen layers
   size_t frozen_layers = 0;
   size_t delta_layers = 0;
   size_t image_layers = 0;
   size_t level0_layers = 0;
   uint64_t layer_file_bytes = 0;
-  uint64_t resident_bytes = 0;   // the part of layer_file_bytes that is on the local disk
-  uint64_t not_uploaded_bytes = 0;   // the part of layer_file_bytes that is not known to be in the object store
-  uint64_t history_bytes = 0;    // the estimated part of layer_file_bytes below images, needed only for old LSNs
-  uint64_t flushes = 0;          // delta layers written
-  uint64_t flush_errors = 0;     // attempts that failed and are retried
-  uint64_t hot_images = 0;       // page images created during flushes
-  uint64_t layers_visited = 0;   // layer files that reads searched after the key range and the filter matched
-  uint64_t filter_skips = 0;     // layer files that reads skipped because of the key filter
+  uint64_t resident_bytes = 0;      // the part of layer_file_bytes that is on the local disk
+  uint64_t not_uploaded_bytes = 0;  // the part of layer_file_bytes that is not known to be in the object store
+  uint64_t history_bytes = 0;       // the estimated part of layer_file_bytes below images, needed only for old LSNs
+  uint64_t flushes = 0;             // delta layers written
+  uint64_t flush_errors = 0;        // attempts that failed and are retried
+  uint64_t hot_images = 0;          // page images created during flushes
+  uint64_t layers_visited = 0;      // layer files that reads searched after the key range and the filter matched
+  uint64_t filter_skips = 0;        // layer files that reads skipped because of the key filter
 };
 
 class TimelineStore {
@@ -127,7 +127,9 @@ class TimelineStore {
   const TimelineId& timeline_id() const { return timeline_id_; }
   Lsn start_lsn() const { return start_lsn_; }  // where the timeline's own WAL starts
   Lsn first_lsn() const { return first_lsn_; }  // where its own history starts; before start_lsn() if it was promoted
-  Lsn branch_point_lsn() const { return branch_point_lsn_; }  // its branch point, also after a promotion; 0 if it never was a branch
+  Lsn branch_point_lsn() const {
+    return branch_point_lsn_;
+  }  // its branch point, also after a promotion; 0 if it never was a branch
   std::shared_ptr<TimelineStore> ancestor() const { return ancestor_; }  // null for a root timeline
   Lsn ancestor_lsn() const { return ancestor_ ? start_lsn_ : Lsn(); }
   // Data up to this LSN survives a crash.

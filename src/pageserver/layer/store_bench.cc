@@ -80,9 +80,10 @@ void measure(const std::filesystem::path& dir) {
     uint64_t versions = 0;
     start = CpuClock::now();
     const uint64_t reads = 300'000;
-    for (uint64_t i = 0; i < reads; ++i) versions += created->reader().get_versions(block_key(random() % kKeys), last)->size();
-    fmt::print("get_versions from memory: {:.2f} us (CPU), {:.1f} versions each\n", (CpuClock::now() - start) / reads * 1e6,
-               static_cast<double>(versions) / reads);
+    for (uint64_t i = 0; i < reads; ++i)
+      versions += created->reader().get_versions(block_key(random() % kKeys), last)->size();
+    fmt::print("get_versions from memory: {:.2f} us (CPU), {:.1f} versions each\n",
+               (CpuClock::now() - start) / reads * 1e6, static_cast<double>(versions) / reads);
     start = Clock::now();
     must(created->writer().freeze(last, {}));
     must(created->writer().flush_and_wait());
@@ -97,8 +98,8 @@ void measure(const std::filesystem::path& dir) {
     const double start = Clock::now();
     const uint64_t count = 1'000'000;
     const Lsn last = write_records(*created, Lsn(1000), count, true);
-    fmt::print("sustained with 16 MB layers flushed in the background: {:.0f} puts/s (wall), {} layers\n", count / (Clock::now() - start),
-               created->stats().delta_layers + created->stats().frozen_layers);
+    fmt::print("sustained with 16 MB layers flushed in the background: {:.0f} puts/s (wall), {} layers\n",
+               count / (Clock::now() - start), created->stats().delta_layers + created->stats().frozen_layers);
     must(created->writer().freeze(last, {}));
     must(created->writer().flush_and_wait());
   }
@@ -114,9 +115,10 @@ void measure(const std::filesystem::path& dir) {
     }
     options.store.block_cache = std::make_shared<BlockCache>(512 << 20);
     double start = CpuClock::now();
-    auto opened = *TimelineStore::open(dir / "layers", [](const TimelineId&) -> Result<std::shared_ptr<TimelineStore>> {
-      return fail(ErrorCode::kNotFound, "");
-    }, options.store);
+    auto opened = *TimelineStore::open(
+        dir / "layers",
+        [](const TimelineId&) -> Result<std::shared_ptr<TimelineStore>> { return fail(ErrorCode::kNotFound, ""); },
+        options.store);
     fmt::print("open with {} layers: {:.2f} ms (CPU), block cache {} bytes afterwards\n", opened->stats().delta_layers,
                (CpuClock::now() - start) * 1e3, options.store.block_cache->stats().bytes);
     for (const char* state : {"cold", "warm"}) {
@@ -125,13 +127,15 @@ void measure(const std::filesystem::path& dir) {
       const uint64_t misses = options.store.block_cache->stats().misses;
       start = CpuClock::now();
       const uint64_t reads = 3000;
-      for (uint64_t i = 0; i < reads; ++i) (void)opened->reader().get_versions(block_key(random() % kKeys), last).value();
+      for (uint64_t i = 0; i < reads; ++i)
+        (void)opened->reader().get_versions(block_key(random() % kKeys), last).value();
       const double reading = CpuClock::now() - start;
       const StoreStats after = opened->stats();
-      fmt::print("get_versions from files, {}: {:.1f} us (CPU); {:.1f} layers read, {:.1f} skipped by the filter, {:.1f} block loads each\n",
-                 state, reading / reads * 1e6, static_cast<double>(after.layers_visited - before.layers_visited) / reads,
-                 static_cast<double>(after.filter_skips - before.filter_skips) / reads,
-                 static_cast<double>(options.store.block_cache->stats().misses - misses) / reads);
+      fmt::print(
+          "get_versions from files, {}: {:.1f} us (CPU); {:.1f} layers read, {:.1f} skipped by the filter, {:.1f} block loads each\n",
+          state, reading / reads * 1e6, static_cast<double>(after.layers_visited - before.layers_visited) / reads,
+          static_cast<double>(after.filter_skips - before.filter_skips) / reads,
+          static_cast<double>(options.store.block_cache->stats().misses - misses) / reads);
     }
     std::vector<double> times;
     for (int i = 0; i < 21; ++i) {

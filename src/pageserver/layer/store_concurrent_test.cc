@@ -85,7 +85,7 @@ TEST(StoreConcurrent, ReadersFollowWholeChainsWhileLayersMove) {
         if (random() % 500 == 0) {
           size_t keys = 0;
           ASSERT_TRUE(is_ok(store->reader().scan_latest(KeyRange::rel_blocks(1663, 5), Lsn(kConcurrentStart + newest),
-                                               [&](const Key&, const Version&) { return ++keys > 0; })));
+                                                        [&](const Key&, const Version&) { return ++keys > 0; })));
           ASSERT_EQ(keys, std::min(newest, kPeriod));
         }
       }

@@ -108,8 +108,10 @@ TEST_F(StoreJobs, ReadsStayCorrectAndBoundedUnderADiskBudgetAndSpaceIsReclaimed)
       for (size_t i = 0; !stop.stop_requested(); i += 97) ASSERT_TRUE(reads(i % (written_ + 1)));
     });
     for (size_t end = 20; end <= wal_.size(); end += 20) write_upto(end);
-    ASSERT_TRUE(
-        eventually([&] { return store_->remote().remote_consistent_lsn() == wal_.back().lsn && options_.disk_budget->used_bytes() <= 100'000; }));
+    ASSERT_TRUE(eventually([&] {
+      return store_->remote().remote_consistent_lsn() == wal_.back().lsn &&
+             options_.disk_budget->used_bytes() <= 100'000;
+    }));
   }
   EXPECT_TRUE(reads(100));
   EXPECT_GT(options_.disk_budget->fetched_bytes(), 0u);
@@ -208,8 +210,8 @@ TEST_F(StoreJobs, ALateTombstoneOfTheEarlierOwnerDeletesNothing) {
   start();
   restart();
   ASSERT_TRUE(is_ok(TenantStore(dir_.path(), options_, "b").attach(TenantStore::AttachMode::kTakeOver)));
-  ASSERT_TRUE(is_ok(
-      objects_->put(options_.remote->index_key(store_->timeline_id(), {1, RemoteObjects::kTombstone}), {}, PutMode::kIfAbsent)));
+  ASSERT_TRUE(is_ok(objects_->put(options_.remote->index_key(store_->timeline_id(), {1, RemoteObjects::kTombstone}), {},
+                                  PutMode::kIfAbsent)));
   EXPECT_FALSE(options_.remote->list()->at(store_->timeline_id()).is_deleted());
 }
 
@@ -335,7 +337,8 @@ TEST_F(StoreJobs, ALayerRemovedAfterTheListingDoesNotFailTheAttach) {
   ASSERT_TRUE(is_ok(tenant_->reopen(branch(2)->timeline_id(), std::nullopt)));
   int asked = 0;
   objects_->before = [&](MemoryStore::Operation operation, std::string_view) -> Status {
-    return operation == MemoryStore::Operation::kSize && ++asked == 1 ? fail(ErrorCode::kNotFound, "removed meanwhile") : Status();
+    return operation == MemoryStore::Operation::kSize && ++asked == 1 ? fail(ErrorCode::kNotFound, "removed meanwhile")
+                                                                      : Status();
   };
   EXPECT_TRUE(is_ok(tenant_->attach(TenantStore::AttachMode::kOnlyIfOwner)));
   objects_->before = nullptr;
@@ -353,7 +356,8 @@ TEST_F(StoreJobs, LongEachFlippedBitOfALayerIsRepairedOrReportedWithTheFileName)
   for (size_t bit = 0; bit < 8 * good.size(); bit += kSanitized ? 101 : 1) {
     Bytes bad = good;
     bad[bit / 8] ^= std::byte(1u << bit % 8);
-    ASSERT_TRUE(real_disk()->replace_file(dir_.path() / "timelines" / to_string(store_->timeline_id()) / "layers" / name, bad));
+    ASSERT_TRUE(
+        real_disk()->replace_file(dir_.path() / "timelines" / to_string(store_->timeline_id()) / "layers" / name, bad));
     ASSERT_TRUE(objects_->put(key, bad, PutMode::kReplace));
     restart();
     reader_ = std::make_unique<model::ToyReader>(*store_, model::Bug::kNone, [] { return true; });

@@ -18,7 +18,7 @@ namespace helium::layer {
 
 class BlockCache;    // pageserver/layer/files/block_cache.h
 class DiskBudget;    // pageserver/layer/files/layer_bytes.h
-class RateLimiter;          // pageserver/layer/compaction/rate_limiter.h
+class RateLimiter;   // pageserver/layer/compaction/rate_limiter.h
 class RemoteTenant;  // pageserver/layer/remote/remote_tenant.h
 class VersionCache;  // pageserver/layer/files/version_cache.h
 struct Scheduler;    // pageserver/layer/compaction/scheduler.h
@@ -26,15 +26,15 @@ struct Scheduler;    // pageserver/layer/compaction/scheduler.h
 // Thresholds for compaction jobs. Once jobs have caught up, a read searches at most level0_files - 1 + deltas + 1 files
 // of a timeline. While they lag, it searches at most level0_files_max + 2 * deltas + 1.
 struct CompactionLimits {
-  size_t level0_files = 4;           // level 0 is compacted into the partitions when it has this many files
-  size_t level0_files_max = 9;       // flushes wait while level 0 has this many files
-  size_t max_deltas = 4;                 // more deltas than this above a partition's newest image are merged
+  size_t level0_files = 4;      // level 0 is compacted into the partitions when it has this many files
+  size_t level0_files_max = 9;  // flushes wait while level 0 has this many files
+  size_t max_deltas = 4;        // more deltas than this above a partition's newest image are merged
   // The target size of a partition and of a layer file. An entry of twice this size splits its partition.
   // HELIUM_LAYER_COLUMN_BYTES overrides the default.
   uint64_t partition_bytes = 64 << 20;
-  uint64_t job_bytes = 256 << 20;    // how much of level 0 one job compacts
-  uint64_t min_gain_bytes = 1 << 20;     // no data is rewritten for a smaller gain
-  uint32_t max_chain_records = 64;       // a chain of this many records of a block in one file ends with an image
+  uint64_t job_bytes = 256 << 20;     // how much of level 0 one job compacts
+  uint64_t min_gain_bytes = 1 << 20;  // no data is rewritten for a smaller gain
+  uint32_t max_chain_records = 64;    // a chain of this many records of a block in one file ends with an image
   // A read through this many ancestors counts as one deep read, and through twice as many as two.
   size_t deep_ancestors = 8;
   // A branch gets its own images after this many deep reads, if there was also one for each of its blocks.
@@ -53,7 +53,7 @@ struct StoreCounters {
 struct StoreOptions {
   // should_freeze() is true from this size on. HELIUM_LAYER_FREEZE_BYTES overrides the default.
   uint64_t freeze_bytes = 64 << 20;
-  size_t max_frozen_layers = 4;      // freeze() waits while this many layers are not flushed yet
+  size_t max_frozen_layers = 4;       // freeze() waits while this many layers are not flushed yet
   uint64_t extent_bytes = 256 << 10;  // the unit of fetches from the object store
   CompactionLimits limits;
   std::shared_ptr<BlockCache> block_cache;

@@ -1,5 +1,5 @@
-// TimelineStore::stop_and_build_root_index() builds one index from a branch's own layers and the parts of its ancestors' layers that it
-// sees.
+// TimelineStore::stop_and_build_root_index() builds one index from a branch's own layers and the parts of its
+// ancestors' layers that it sees.
 //
 // No layer is rewritten or read in full. The ancestors' files are linked or copied under new names, and their entries
 // are truncated at the branch point.
@@ -19,7 +19,8 @@ struct AncestorView {
 
 // Gives the branch the ancestor's layers under new ids, and adds them to `files` under those ids. New ids ensure that a
 // delayed removal of an earlier attempt's leftovers cannot delete them.
-Status adopt_layers(AncestorView& ancestor, const LayerContext& layer_context, LayerMap::Files& files, const std::atomic<bool>& canceled) {
+Status adopt_layers(AncestorView& ancestor, const LayerContext& layer_context, LayerMap::Files& files,
+                    const std::atomic<bool>& canceled) {
   std::unordered_map<uint64_t, uint64_t> ids;
   for (const LayerDesc& layer : ancestor.layout.layers()) {
     if (canceled) return fail(ErrorCode::kCanceled, "promotion was canceled because the timeline is stopping");
@@ -55,8 +56,10 @@ std::vector<LsnAndTime> merged_leases(const std::vector<AncestorView>& lineage) 
     for (const LsnAndTime& lease : view.map->index.leases) {
       if (lease.lsn > view.upto_lsn) continue;
       const auto existing = std::ranges::find(merged, lease.lsn, &LsnAndTime::lsn);
-      if (existing == merged.end()) merged.push_back(lease);
-      else existing->time = std::max(existing->time, lease.time);
+      if (existing == merged.end())
+        merged.push_back(lease);
+      else
+        existing->time = std::max(existing->time, lease.time);
     }
   }
   return merged;
@@ -67,7 +70,8 @@ std::vector<LsnAndTime> merged_leases(const std::vector<AncestorView>& lineage) 
 Retention merged_retention(const std::vector<AncestorView>& lineage) {
   Retention merged;
   for (const AncestorView& view : lineage) {
-    if (merged.cutoff_lsn.is_valid() || (view.map->index.ancestor && view.upto_lsn <= view.map->index.start_lsn)) continue;
+    if (merged.cutoff_lsn.is_valid() || (view.map->index.ancestor && view.upto_lsn <= view.map->index.start_lsn))
+      continue;
     merged.cutoff_lsn = std::min(view.map->index.retention.cutoff_lsn, view.upto_lsn);
   }
   for (const LsnAndTime& lease : merged_leases(lineage)) merged.points.push_back({lease.lsn});
@@ -96,11 +100,13 @@ Result<TimelineIndex> TimelineStore::stop_and_build_root_index() {
   CHECK(ancestor_ != nullptr);
   std::vector<AncestorView> lineage;  // the branch itself (added once it is stopped), then its ancestors
   Lsn upto_lsn = start_lsn_;
-  for (TimelineStore* ancestor_store = ancestor_.get(); ancestor_store != nullptr; ancestor_store = ancestor_store->ancestor_.get()) {
+  for (TimelineStore* ancestor_store = ancestor_.get(); ancestor_store != nullptr;
+       ancestor_store = ancestor_store->ancestor_.get()) {
     if (ancestor_store->disk_consistent_lsn() < upto_lsn || compactor_.interpreter() == nullptr) {
-      return fail(ErrorCode::kUnavailable,
-                  "ancestor timeline " + to_string(ancestor_store->timeline_id_) + " has not reached the branch point yet",
-                  "Try again later.");
+      return fail(
+          ErrorCode::kUnavailable,
+          "ancestor timeline " + to_string(ancestor_store->timeline_id_) + " has not reached the branch point yet",
+          "Try again later.");
     }
     lineage.push_back({ancestor_store->state_->map(), upto_lsn, ancestor_store->history_.branch_points()});
     upto_lsn = std::min(upto_lsn, ancestor_store->start_lsn_);
@@ -121,7 +127,8 @@ Result<TimelineIndex> TimelineStore::stop_and_build_root_index() {
   root.inherited_lsn = lineage.back().map->index.first_lsn();
   root.leases = merged_leases(lineage);
   root.retention = merged_retention(lineage);
-  if (root.retention.cutoff_lsn.is_valid()) HELIUM_TRY(history_.add_copy_sources(root.retention, root, *compactor_.interpreter()));
+  if (root.retention.cutoff_lsn.is_valid())
+    HELIUM_TRY(history_.add_copy_sources(root.retention, root, *compactor_.interpreter()));
   root.samples = merged_samples(lineage, root.retention.cutoff_lsn);
   return root;
 }

@@ -33,7 +33,9 @@ struct Timeline {
 class World {
  public:
   explicit World(uint64_t seed, CacheBug bug = CacheBug::kNone)
-      : random_(seed), cache_(std::make_shared<BlockCache>(1 << 20)), versions_(std::make_shared<PlantedVersionCache>(bug)) {
+      : random_(seed),
+        cache_(std::make_shared<BlockCache>(1 << 20)),
+        versions_(std::make_shared<PlantedVersionCache>(bug)) {
     for (uint32_t i = 0; i < 12; ++i) {
       keys_.push_back(Key::rel_block(test_rel(1 + i / 4), i % 4));
       keys_.push_back(Key::rel_size(test_rel(1 + i)));
@@ -81,7 +83,8 @@ class World {
     const std::vector<BlockHistory> histories = timeline.store->reader().get_blocks(blocks, at).value();
     for (size_t i = 0; i < blocks.size(); ++i) {
       const Bytes page = page_of(contents(histories.at(i).versions.value()));
-      if (page != page_of(timeline.model->chain(blocks[i].key, at))) return to_string(blocks[i].key) + " at " + to_string(at);
+      if (page != page_of(timeline.model->chain(blocks[i].key, at)))
+        return to_string(blocks[i].key) + " at " + to_string(at);
       timeline.store->reader().cache_page(histories[i], SharedBytes::copy_of(page));
     }
     return "";

@@ -37,7 +37,9 @@ class StoreRead : public ::testing::Test {
     const auto latest = store.reader().get_latest(key_, Lsn(lsn)).value();
     return latest ? std::string(as_text(latest->bytes)) : "";
   }
-  static void flush(TimelineStore& store, uint64_t lsn) { ASSERT_TRUE(store.writer().freeze(Lsn(lsn), {}) && store.writer().flush_and_wait()); }
+  static void flush(TimelineStore& store, uint64_t lsn) {
+    ASSERT_TRUE(store.writer().freeze(Lsn(lsn), {}) && store.writer().flush_and_wait());
+  }
   // Writes 30 pages into one file, three per data block.
   std::vector<BlockQuery> write_pages() {
     std::vector<BlockQuery> blocks;
@@ -80,7 +82,8 @@ TEST_F(StoreRead, OfAScanOnlyTheLastBlockStaysInTheCache) {
 
 TEST_F(StoreRead, DamageInACoalescedReadAffectsOnlyItsBlock) {
   const auto blocks = write_pages();
-  std::fstream(std::filesystem::directory_iterator(dir_.path() / "1/layers")->path()).seekp(kLayerHeaderSize + 20) << "damage";
+  std::fstream(std::filesystem::directory_iterator(dir_.path() / "1/layers")->path()).seekp(kLayerHeaderSize + 20)
+      << "damage";
   const auto histories = *root_->reader().get_blocks(blocks, Lsn(110));
   for (size_t i = 0; i < 30; ++i) EXPECT_EQ(histories.at(i).versions.has_value(), i >= 3) << i;
 }
@@ -125,7 +128,8 @@ TEST_F(StoreRead, EmptyAncestorsDoNotCountTowardsDeepReads) {
   EXPECT_EQ(read(*leaf, 130), "in between");
   EXPECT_EQ(read(*leaf, 125), "the root's");
   EXPECT_EQ(read(*create(leaf, 125), 125), "the root's") << "a branch point in what its ancestor inherits";
-  for (int pass = 0; pass < 40; ++pass) ASSERT_EQ(leaf->reader().get_blocks(blocks, Lsn(140))->at(0).versions->size(), 1u);
+  for (int pass = 0; pass < 40; ++pass)
+    ASSERT_EQ(leaf->reader().get_blocks(blocks, Lsn(140))->at(0).versions->size(), 1u);
   const TestInterpreter zeros([](const Key&, Lsn) { return Bytes(kPageBytes); });
   leaf->set_interpreter(&zeros);
   EXPECT_EQ(leaf->compactor().run_job({}), false) << "it needs no copy of the database";

@@ -39,8 +39,9 @@ StoreReader::StoreReader(const StoreState& state, const StoreOptions& options, c
 const StoreReader* StoreReader::find_source(const StoreReader* ancestor) const {
   const auto has_data = [&](const StoreReader& store) {
     if (!store.has_ancestor_ || store.start_lsn_ < start_lsn_) return true;
-    return std::ranges::any_of(store.state_.map()->index.layout.partitions,
-                               [&](const KeyPartition& partition) { return !entries_for(partition.stack, start_lsn_).empty(); });
+    return std::ranges::any_of(store.state_.map()->index.layout.partitions, [&](const KeyPartition& partition) {
+      return !entries_for(partition.stack, start_lsn_).empty();
+    });
   };
   const StoreReader* source = ancestor;
   while (source != nullptr && !has_data(*source)) source = source->source_;
@@ -49,14 +50,16 @@ const StoreReader* StoreReader::find_source(const StoreReader* ancestor) const {
 
 // Uses the cache entries of the first store in the ancestry whose own history includes `at`, because that store decides
 // whether `at` is retained.
-Result<CacheTicket> StoreReader::read(std::span<KeyRead> keys, Lsn at, Until until, bool use_version_cache, Caching caching) const {
+Result<CacheTicket> StoreReader::read(std::span<KeyRead> keys, Lsn at, Until until, bool use_version_cache,
+                                      Caching caching) const {
   VectoredRead read(keys, until, caching);
   CacheTicket ticket;
   size_t ancestors = 0;
   for (const StoreReader* store = this;; store = store->source_, ++ancestors) {
     if (store->has_ancestor_ && at < store->start_lsn_) continue;
     const uint64_t cache_id = store->state_.cache_id();
-    const Lsn settled_before = store->state_.settled_lsn();  // loaded before the snapshot, so that the snapshot includes it
+    const Lsn settled_before =
+        store->state_.settled_lsn();  // loaded before the snapshot, so that the snapshot includes it
     const std::shared_ptr<const StoreSnapshot> snapshot = store->state_.snapshot();
     const Lsn settled_lsn = std::max(settled_before, snapshot->map->index.disk_consistent_lsn);
     if (std::exchange(use_version_cache, false)) {
@@ -79,12 +82,14 @@ Result<CacheTicket> StoreReader::read(std::span<KeyRead> keys, Lsn at, Until unt
 void StoreReader::count_reads(std::span<const KeyRead> keys, size_t ancestors) const {
   auto& by_files = options_.counters->reads_by_files;
   for (const KeyRead& key : keys) {
-    by_files[std::min<size_t>(key.files_visited + key.files_skipped, by_files.size() - 1)].fetch_add(1, std::memory_order_relaxed);
+    by_files[std::min<size_t>(key.files_visited + key.files_skipped, by_files.size() - 1)].fetch_add(
+        1, std::memory_order_relaxed);
     if (key.files_visited > 0) layers_visited_.fetch_add(key.files_visited, std::memory_order_relaxed);
     if (key.files_skipped > 0) filter_skips_.fetch_add(key.files_skipped, std::memory_order_relaxed);
   }
   const uint64_t new_deep_reads = keys.size() * (ancestors / options_.limits.deep_ancestors);
-  if (new_deep_reads > 0 && (deep_reads_ += new_deep_reads) % options_.limits.deep_reads < new_deep_reads) on_deep_reads_();
+  if (new_deep_reads > 0 && (deep_reads_ += new_deep_reads) % options_.limits.deep_reads < new_deep_reads)
+    on_deep_reads_();
 }
 
 Result<std::vector<BlockHistory>> StoreReader::get_blocks(std::span<const BlockQuery> blocks, Lsn at) const {
@@ -94,7 +99,8 @@ Result<std::vector<BlockHistory>> StoreReader::get_blocks(std::span<const BlockQ
     CHECK(block.key.is_block());
     keys.emplace_back(block.key, block.after).found.reserve(4);
   }
-  const Caching caching = std::ranges::all_of(blocks, &BlockQuery::is_sequential_scan) ? Caching::kBypass : Caching::kInsert;
+  const Caching caching =
+      std::ranges::all_of(blocks, &BlockQuery::is_sequential_scan) ? Caching::kBypass : Caching::kInsert;
   const bool use_version_cache = std::ranges::all_of(blocks, &BlockQuery::use_version_cache);
   HELIUM_ASSIGN(const CacheTicket ticket, read(keys, at, Until::kWillInit, use_version_cache, caching));
   std::vector<BlockHistory> histories;
@@ -102,8 +108,10 @@ Result<std::vector<BlockHistory>> StoreReader::get_blocks(std::span<const BlockQ
   for (KeyRead& key : keys) {
     const bool is_cached = finish_from_cache(*options_.version_cache, ticket, key);
     const bool is_settled = !key.found.empty() && key.found.front().lsn <= ticket.checked_lsn;
-    if (key.status) histories.push_back({key.key, std::move(key.found), !is_cached && is_settled ? ticket : CacheTicket()});
-    else histories.push_back({key.key, fail(std::move(key.status).error()), {}, key.is_deferred});
+    if (key.status)
+      histories.push_back({key.key, std::move(key.found), !is_cached && is_settled ? ticket : CacheTicket()});
+    else
+      histories.push_back({key.key, fail(std::move(key.status).error()), {}, key.is_deferred});
   }
   return histories;
 }
@@ -111,18 +119,21 @@ Result<std::vector<BlockHistory>> StoreReader::get_blocks(std::span<const BlockQ
 void StoreReader::cache_page(const BlockHistory& history, SharedBytes page) const {
   if (!history.ticket) return;
   const Lsn lsn = history.versions->front().lsn;
-  options_.version_cache->insert(history.ticket.store_id, history.key,
-                            {lsn, history.ticket.checked_lsn, Version{lsn, ValueKind::kImage, true, std::move(page)}});
+  options_.version_cache->insert(
+      history.ticket.store_id, history.key,
+      {lsn, history.ticket.checked_lsn, Version{lsn, ValueKind::kImage, true, std::move(page)}});
 }
 
 Result<std::optional<Version>> StoreReader::get_latest(const Key& key, Lsn at) const {
   KeyRead key_read(key, Lsn());
-  HELIUM_ASSIGN(const CacheTicket ticket, read({&key_read, 1}, at, Until::kFirst, !key.is_block() && !is_writable_after_settle(key)));
+  HELIUM_ASSIGN(const CacheTicket ticket,
+                read({&key_read, 1}, at, Until::kFirst, !key.is_block() && !is_writable_after_settle(key)));
   HELIUM_TRY(key_read.status);
   const bool may_cache = !finish_from_cache(*options_.version_cache, ticket, key_read) && ticket;
   if (key_read.found.empty()) {
     // Absence is cached for this LSN only. The key may have existed earlier, because an image keeps no tombstone.
-    if (may_cache) options_.version_cache->insert(ticket.store_id, key, {ticket.checked_lsn, ticket.checked_lsn, std::nullopt});
+    if (may_cache)
+      options_.version_cache->insert(ticket.store_id, key, {ticket.checked_lsn, ticket.checked_lsn, std::nullopt});
     return std::nullopt;
   }
   Version& newest = key_read.found.front();

@@ -23,8 +23,8 @@ struct KeyRead;  // pageserver/layer/files/vectored_read.h
 
 // One block that get_blocks() should read.
 struct BlockQuery {
-  Key key;    // must satisfy is_block()
-  Lsn after;  // versions at or before this LSN are ignored
+  Key key;                        // must satisfy is_block()
+  Lsn after;                      // versions at or before this LSN are ignored
   bool use_version_cache = true;  // if false for any block, the whole call bypasses the version cache
   // If this is true for all blocks of a call, the call evicts almost nothing from the block cache.
   bool is_sequential_scan = false;
@@ -65,8 +65,8 @@ class StoreReader {
   // Like get_versions(), but for many blocks, preferably in ascending order. It takes one snapshot of each timeline,
   // visits each file once, and combines disk reads. A page in the version cache is returned as one image instead of the
   // versions that it was built from.
-  // A retryable error (is_retryable()) fails the whole call. Any other error affects only its block. If several blocks are
-  // read, a block with too many versions is deferred (BlockHistory::is_deferred).
+  // A retryable error (is_retryable()) fails the whole call. Any other error affects only its block. If several blocks
+  // are read, a block with too many versions is deferred (BlockHistory::is_deferred).
   Result<std::vector<BlockHistory>> get_blocks(std::span<const BlockQuery> blocks, Lsn at) const;
   // Puts the page that was reconstructed from `history` into the version cache. `page` must not keep a larger buffer
   // alive.
@@ -82,8 +82,7 @@ class StoreReader {
   // Calls `visit` for each key in the range, in ascending order, with its newest version <= at. For a block key, that
   // version may be a record. Keys whose newest version is a tombstone are skipped, so a tombstone of a branch hides the
   // ancestor's value. `visit` returns false to stop early, and may call the store.
-  Status scan_latest(const KeyRange& range, Lsn at,
-                             const std::function<bool(const Key&, const Version&)>& visit) const;
+  Status scan_latest(const KeyRange& range, Lsn at, const std::function<bool(const Key&, const Version&)>& visit) const;
 
   // The number of keys that were read through many ancestors, weighted by the number of ancestors.
   uint64_t deep_reads() const { return deep_reads_; }

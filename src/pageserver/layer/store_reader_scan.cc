@@ -118,26 +118,31 @@ struct ScanCursors {
       if (!entry.layer || keys.empty()) continue;
       ++files;
       HELIUM_TRY(add(std::make_unique<FileScanCursor>(map.file_of(entry), keys.end, entry.covers.floor_lsn(),
-                                                  std::min(max_lsn, entry.covers.last_lsn())),
+                                                      std::min(max_lsn, entry.covers.last_lsn())),
                      keys.start));
     }
     return !entries.empty() && entries.front().covers.is_image();
   }
 
   // Adds the layers of one timeline. Appends to `open` the key ranges that must also be read from the ancestor.
-  Status add(const StoreSnapshot& snapshot, const KeyRange& range, Lsn max_lsn, std::vector<KeyRange>& unresolved_ranges) {
+  Status add(const StoreSnapshot& snapshot, const KeyRange& range, Lsn max_lsn,
+             std::vector<KeyRange>& unresolved_ranges) {
     const TimelineIndex& index = snapshot.map->index;
     HELIUM_TRY(check_retained(index, index.retention, range, max_lsn));
     HELIUM_TRY(add(std::make_unique<MemScanCursor>(snapshot.open, range.end, max_lsn), range.start));
-    for (const auto& layer : snapshot.frozen) HELIUM_TRY(add(std::make_unique<MemScanCursor>(layer, range.end, max_lsn), range.start));
+    for (const auto& layer : snapshot.frozen)
+      HELIUM_TRY(add(std::make_unique<MemScanCursor>(layer, range.end, max_lsn), range.start));
     HELIUM_TRY(add(*snapshot.map, index.layout.level0, range, max_lsn));
     const std::vector<KeyPartition>& partitions = index.layout.partitions;
-    for (size_t c = index.layout.partition_of(range.start); c < partitions.size() && partitions[c].keys.start < range.end; ++c) {
+    for (size_t c = index.layout.partition_of(range.start);
+         c < partitions.size() && partitions[c].keys.start < range.end; ++c) {
       HELIUM_ASSIGN(const bool has_image, add(*snapshot.map, partitions[c].stack, range, max_lsn));
       if (has_image) continue;
       const KeyRange keys = partitions[c].keys.intersect(range);
-      if (!unresolved_ranges.empty() && unresolved_ranges.back().end == keys.start) unresolved_ranges.back().end = keys.end;
-      else unresolved_ranges.push_back(keys);
+      if (!unresolved_ranges.empty() && unresolved_ranges.back().end == keys.start)
+        unresolved_ranges.back().end = keys.end;
+      else
+        unresolved_ranges.push_back(keys);
     }
     return {};
   }
@@ -146,14 +151,15 @@ struct ScanCursors {
 }  // namespace
 
 Status StoreReader::scan_latest(const KeyRange& range, Lsn at,
-                              const std::function<bool(const Key&, const Version&)>& visit) const {
+                                const std::function<bool(const Key&, const Version&)>& visit) const {
   // The LSN is capped at each branch point, so all visible versions of an ancestor are older than those of its branch.
   // The newest version of a key is therefore simply the one with the highest LSN.
   ScanCursors found;
   std::vector<KeyRange> unresolved_ranges(range.empty() ? 0 : 1, range);
   for (const StoreReader* store = this; store != nullptr && !unresolved_ranges.empty(); store = store->source_) {
     const std::shared_ptr<const StoreSnapshot> snapshot = store->state_.snapshot();
-    for (const KeyRange& keys : std::exchange(unresolved_ranges, {})) HELIUM_TRY(found.add(*snapshot, keys, at, unresolved_ranges));
+    for (const KeyRange& keys : std::exchange(unresolved_ranges, {}))
+      HELIUM_TRY(found.add(*snapshot, keys, at, unresolved_ranges));
     at = std::min(at, store->start_lsn_);
   }
   layers_visited_.fetch_add(found.files, std::memory_order_relaxed);

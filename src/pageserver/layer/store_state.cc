@@ -17,7 +17,8 @@ StoreState::StoreState(const std::filesystem::path& dir, const StoreOptions& opt
     : index_path_(dir / "index"),
       clock_(options.clock),
       layer_context_(std::make_shared<LayerContext>(LayerContext{
-          options.disk, dir / "layers", options.block_cache, options.disk_budget, options.remote ? options.remote->store() : nullptr,
+          options.disk, dir / "layers", options.block_cache, options.disk_budget,
+          options.remote ? options.remote->store() : nullptr,
           options.remote ? options.remote->layer_prefix(timeline) : "", options.extent_bytes, options.random})) {}
 
 Result<std::unique_ptr<StoreState>> StoreState::open(const std::filesystem::path& dir, const StoreOptions& options,
@@ -26,8 +27,10 @@ Result<std::unique_ptr<StoreState>> StoreState::open(const std::filesystem::path
   const MutexLock publish_lock(state->publish_mutex_);
   HELIUM_ASSIGN(LayerMap::Files files, state->open_files(index));
   const MutexLock snapshot_lock(state->snapshot_mutex_);
-  state->snapshot_ = std::make_shared<const StoreSnapshot>(StoreSnapshot{
-      std::make_shared<MemLayer>(), {}, std::make_shared<const LayerMap>(LayerMap{std::move(index), std::move(files)})});
+  state->snapshot_ = std::make_shared<const StoreSnapshot>(
+      StoreSnapshot{std::make_shared<MemLayer>(),
+                    {},
+                    std::make_shared<const LayerMap>(LayerMap{std::move(index), std::move(files)})});
   return state;
 }
 
@@ -46,8 +49,10 @@ Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
   bool has_all_layers = true;
   for (const LayerDesc& layer : index.layout.layers()) {
     const auto found = sizes.extract(layer_name(layer));
-    const auto& file = files[layer.identity()] = std::make_shared<const LayerFile>(layer_context_, layer, !found.empty());
-    if ((found && found.mapped() == layer.file_size) || (layer_context_->store && index.version.generation > 0)) continue;
+    const auto& file = files[layer.identity()] =
+        std::make_shared<const LayerFile>(layer_context_, layer, !found.empty());
+    if ((found && found.mapped() == layer.file_size) || (layer_context_->store && index.version.generation > 0))
+      continue;
     has_all_layers = false;
     log::error(found ? "layer file has the wrong size, reads that need it will fail"
                      : "layer file is missing, reads that need it will fail",
@@ -67,7 +72,8 @@ Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
   // A killed process may have renamed its index into place without syncing the directory. Sync it now, because the
   // previous index references files that are about to be removed, and because without an object store we report this
   // index as durable.
-  if (!leftovers_.empty() || !layer_context_->store) HELIUM_TRY(disk.sync_dir(std::filesystem::path(index_path_).parent_path()));
+  if (!leftovers_.empty() || !layer_context_->store)
+    HELIUM_TRY(disk.sync_dir(std::filesystem::path(index_path_).parent_path()));
   branch_point_lsn_ = index.branch_point_lsn();
   remove_leftovers(index.disk_consistent_lsn);
   return files;
@@ -119,8 +125,9 @@ Status StoreState::publish(const std::function<void(TimelineIndex&)>& change, co
 
   for (const LayerDesc& layer : index.layout.layers()) {
     const auto existing = previous->files.find(layer.identity());
-    next->files[layer.identity()] =
-        existing != previous->files.end() ? existing->second : std::make_shared<const LayerFile>(layer_context_, layer, true);
+    next->files[layer.identity()] = existing != previous->files.end()
+                                        ? existing->second
+                                        : std::make_shared<const LayerFile>(layer_context_, layer, true);
   }
   for (const auto& [identity, file] : previous->files) {
     if (!next->files.contains(identity)) file->bytes().retire();

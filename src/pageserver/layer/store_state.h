@@ -81,7 +81,8 @@ class StoreState {
   Mutex publish_mutex_;
   // Files left by an earlier run.
   std::vector<LayerDesc> leftovers_ GUARDED_BY(publish_mutex_);
-  std::vector<LayerDesc> maybe_referenced_ GUARDED_BY(publish_mutex_);   // layers that an index whose write failed may reference
+  std::vector<LayerDesc> maybe_referenced_
+      GUARDED_BY(publish_mutex_);  // layers that an index whose write failed may reference
   // A leftover layer that starts at or before this LSN comes from a promotion, whatever its end LSN is.
   Lsn branch_point_lsn_ GUARDED_BY(publish_mutex_);
   bool is_closed_ GUARDED_BY(publish_mutex_) = false;

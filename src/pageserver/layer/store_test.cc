@@ -40,7 +40,9 @@ CreateOptions branch_options(uint8_t id, std::shared_ptr<TimelineStore> ancestor
   return options;
 }
 
-Put record(const Key& key, ByteView bytes, bool will_init = false) { return {key, ValueKind::kRecord, will_init, bytes}; }
+Put record(const Key& key, ByteView bytes, bool will_init = false) {
+  return {key, ValueKind::kRecord, will_init, bytes};
+}
 Put data(const Key& key, ByteView bytes) { return {key, ValueKind::kData, true, bytes}; }
 Put tombstone(const Key& key) { return {key, ValueKind::kTombstone, true, {}}; }
 
@@ -150,7 +152,8 @@ TEST(Store, AReopenedStoreResumesAtItsDiskConsistentLsn) {
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), data(key, as_bytes("kept")))));
     ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(115), bytes_of("at 115"))));
     ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
-    ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(118), bytes_of("at 118"))));  // nothing was written, so only the index changes
+    ASSERT_TRUE(
+        is_ok(store->writer().freeze(Lsn(118), bytes_of("at 118"))));  // nothing was written, so only the index changes
     ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
     EXPECT_EQ(store->stats().delta_layers, 1u);
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(120), data(key, as_bytes("lost")))));
@@ -189,10 +192,11 @@ TEST(Store, BranchesOfBranchesFallThroughAndTombstonesHide) {
 
   const auto keys_at = [](const TimelineStore& store, Lsn at) {
     std::vector<std::string> found;
-    EXPECT_TRUE(is_ok(store.reader().scan_latest(KeyRange::rel_sizes(1663, 5), at, [&](const Key&, const Version& version) {
-      found.push_back(text_of(version));
-      return true;
-    })));
+    EXPECT_TRUE(
+        is_ok(store.reader().scan_latest(KeyRange::rel_sizes(1663, 5), at, [&](const Key&, const Version& version) {
+          found.push_back(text_of(version));
+          return true;
+        })));
     return found;
   };
   EXPECT_EQ(keys_at(*child, Lsn(134)), (std::vector<std::string>{"a110", "b120"}));
@@ -219,7 +223,8 @@ TEST(Store, AnImageIsMadeOfALongChainWhileFlushing) {
   const TimelineStore* reader = store.get();
   const TestInterpreter interpreter([&](const Key& key, Lsn lsn) -> Result<Bytes> {
     if (key == refused) return fail(ErrorCode::kRedo, "does not fit");
-    HELIUM_ASSIGN(const auto versions, reader->reader().get_versions(key, lsn));  // the interpreter may read from the store
+    HELIUM_ASSIGN(const auto versions,
+                  reader->reader().get_versions(key, lsn));  // the interpreter may read from the store
     return Bytes(8192, static_cast<std::byte>(versions.size()));
   });
   store->set_interpreter(&interpreter);
@@ -290,7 +295,8 @@ TEST(Store, ALargeImportIsWrittenOnePartitionAtATime) {
   ASSERT_TRUE(is_ok(import->add(Key::checkpoint(), ValueKind::kData, as_bytes("last"))));
   ASSERT_TRUE(is_ok(import->finish({})));
   EXPECT_EQ(store->stats().image_layers, 4u);
-  for (uint32_t i = 0; i < 35; ++i) EXPECT_EQ((*store->reader().get_latest(block(i), Lsn(100)))->bytes.data()[0], static_cast<std::byte>(i));
+  for (uint32_t i = 0; i < 35; ++i)
+    EXPECT_EQ((*store->reader().get_latest(block(i), Lsn(100)))->bytes.data()[0], static_cast<std::byte>(i));
   EXPECT_EQ(text_of(**store->reader().get_latest(Key::checkpoint(), Lsn(100))), "last");
 }
 
@@ -387,7 +393,9 @@ TEST(Store, ADamagedLayerFailsOnlyTheReadsThatNeedIt) {
 TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHidesOlderKeys) {
   const TemporaryDir directory;
   const auto dir = directory.path() / "t";
-  { auto store = *TimelineStore::create(dir, root_options(Lsn(5))); }
+  {
+    auto store = *TimelineStore::create(dir, root_options(Lsn(5)));
+  }
   const Key kept = Key::rel_block(test_rel(1), 0);
   const Key dropped = Key::rel_block(test_rel(1), 1);
   TimelineIndex index = *decode_timeline_index(*real_disk()->read_all(dir / "index"));
@@ -399,14 +407,18 @@ TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHidesOlderKeys) {
       ASSERT_TRUE(is_ok(writer->add(position, kind, will_init, as_bytes("value"))));
     }
     const LayerDesc layer{range, writer->finish()->file_size};
-    if (range.is_image()) return index.layout.insert({{range.kind, index.layout.partitions.back().keys, range.lsns}, layer});
+    if (range.is_image())
+      return index.layout.insert({{range.kind, index.layout.partitions.back().keys, range.lsns}, layer});
     index.layout.insert({{range.kind, range.keys, LsnRange(range.lsns.start(), Lsn(31))}, layer});
     index.layout.insert({{range.kind, range.keys, LsnRange(Lsn(31), range.lsns.end())}, layer});
   };
   constexpr auto kRecord = ValueKind::kRecord;
-  add_layer({LayerKind::kDelta, {kept, dropped.next()}, LsnRange(Lsn(6), Lsn(101))},
-            {{{kept, Lsn(10)}, kRecord}, {{kept, Lsn(20)}, kRecord}, {{kept, Lsn(30)}, kRecord}, {{kept, Lsn(40)}, kRecord},
-             {{dropped, Lsn(10)}, kRecord}, {{dropped, Lsn(20)}, kRecord}});
+  add_layer({LayerKind::kDelta, {kept, dropped.next()}, LsnRange(Lsn(6), Lsn(101))}, {{{kept, Lsn(10)}, kRecord},
+                                                                                      {{kept, Lsn(20)}, kRecord},
+                                                                                      {{kept, Lsn(30)}, kRecord},
+                                                                                      {{kept, Lsn(40)}, kRecord},
+                                                                                      {{dropped, Lsn(10)}, kRecord},
+                                                                                      {{dropped, Lsn(20)}, kRecord}});
   add_layer({LayerKind::kImage, KeyRange::all(), LsnRange(Lsn(30), Lsn(31))}, {{{kept, Lsn(30)}, ValueKind::kImage}});
   ASSERT_TRUE(is_ok(real_disk()->replace_file(dir / "index", encode_timeline_index(index))));
 
@@ -427,7 +439,8 @@ TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHidesOlderKeys) {
   EXPECT_EQ(store->reader().list_versions(kept, Lsn(), Lsn(50))->size(), 2u);
   const auto scanned = [&](Lsn at) {
     size_t keys = 0;
-    EXPECT_TRUE(is_ok(store->reader().scan_latest(KeyRange::all(), at, [&](const Key&, const Version&) { return ++keys > 0; })));
+    EXPECT_TRUE(is_ok(
+        store->reader().scan_latest(KeyRange::all(), at, [&](const Key&, const Version&) { return ++keys > 0; })));
     return keys;
   };
   EXPECT_EQ(scanned(Lsn(29)), 2u);
@@ -448,7 +461,8 @@ TEST(Store, OfUnlistedFilesOnlyCrashLeftoversAreRemoved) {
     std::ofstream(path) << "half a layer";
     return path;
   };
-  const auto unpublished = stray(LayerKind::kDelta, Lsn(119), Lsn(126)), not_taken_again = stray(LayerKind::kDelta, Lsn(121), Lsn(130));
+  const auto unpublished = stray(LayerKind::kDelta, Lsn(119), Lsn(126)),
+             not_taken_again = stray(LayerKind::kDelta, Lsn(121), Lsn(130));
   // The WAL of these layers will not be ingested again. They can exist if an administrator restored an older index or
   // copied the index of another timeline.
   const auto older = stray(LayerKind::kDelta, Lsn(112), Lsn(121)), image = stray(LayerKind::kImage, Lsn(120), Lsn(121)),
@@ -466,7 +480,8 @@ TEST(Store, OfUnlistedFilesOnlyCrashLeftoversAreRemoved) {
 // An administrator who lost the index restores an older copy. The correct index may be found later.
 TEST(Store, AnOlderIndexRemovesNoLayerThatALaterOneLists) {
   const TemporaryDir directory;
-  const std::filesystem::path dir = directory.path() / "t", copy = directory.path() / "copy", last = directory.path() / "last";
+  const std::filesystem::path dir = directory.path() / "t", copy = directory.path() / "copy",
+                              last = directory.path() / "last";
   const Key key = Key::checkpoint();
   {
     auto store = *TimelineStore::create(dir, root_options());

@@ -10,12 +10,15 @@ namespace helium::layer {
 Status check_put(const Put& put) {
   const auto kind = static_cast<uint8_t>(put.kind);
   if (kind < static_cast<uint8_t>(ValueKind::kImage) || kind > static_cast<uint8_t>(ValueKind::kData)) {
-    return fail(ErrorCode::kInvalid, fmt::format("could not write {}: unknown value kind {}", to_string(put.key), kind));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("could not write {}: unknown value kind {}", to_string(put.key), kind));
   }
   if (!put.will_init && put.kind != ValueKind::kRecord) {
-    return fail(ErrorCode::kInvalid, fmt::format("could not write {}: a value of kind {} must have will_init set", to_string(put.key), to_string(put.kind)));
+    return fail(ErrorCode::kInvalid, fmt::format("could not write {}: a value of kind {} must have will_init set",
+                                                 to_string(put.key), to_string(put.kind)));
   }
-  if (put.bytes.size() > kValueSizeMax) return fail(ErrorCode::kInvalid, fmt::format("could not write {}: the value is too large", to_string(put.key)));
+  if (put.bytes.size() > kValueSizeMax)
+    return fail(ErrorCode::kInvalid, fmt::format("could not write {}: the value is too large", to_string(put.key)));
   if (!(put.key < Key::max())) return fail(ErrorCode::kInvalid, "could not write a value: the maximum key is reserved");
   return {};
 }
@@ -46,11 +49,14 @@ Status StoreWriter::write(Lsn lsn, std::span<const Put> puts) {
   for (const Put& put : puts) HELIUM_TRY(check_put(put));
   const MutexLock lock(write_mutex_);
   if (lsn < last_write_lsn_ || lsn <= frozen_lsn_ || lsn == Lsn::max()) {
-    return fail(ErrorCode::kInvalid, fmt::format("could not write at LSN {}: the last write was at {} and the last freeze at {}",
-                                                 to_string(lsn), to_string(last_write_lsn_), to_string(frozen_lsn_)));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("could not write at LSN {}: the last write was at {} and the last freeze at {}",
+                            to_string(lsn), to_string(last_write_lsn_), to_string(frozen_lsn_)));
   }
   if (lsn <= state_.settled_lsn() && !std::ranges::all_of(puts, is_writable_after_settle, &Put::key))
-    return fail(ErrorCode::kInvalid, fmt::format("could not write at LSN {}: the writes at that LSN were already declared complete", to_string(lsn)));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("could not write at LSN {}: the writes at that LSN were already declared complete",
+                            to_string(lsn)));
   last_write_lsn_ = lsn;
   settle(Lsn(lsn.bytes() - 1));
   open_layer_->put(lsn, puts);
@@ -87,16 +93,15 @@ bool StoreWriter::freeze_would_wait() const {
 Status StoreWriter::freeze(Lsn last_record_lsn, Bytes metadata) {
   const MutexLock write_lock(write_mutex_);
   if (last_record_lsn < last_write_lsn_ || last_record_lsn < frozen_lsn_ || last_record_lsn == Lsn::max()) {
-    return fail(ErrorCode::kInvalid, fmt::format("could not freeze at LSN {}: the last write was at {} and the last freeze at {}",
-                                                 to_string(last_record_lsn), to_string(last_write_lsn_),
-                                                 to_string(frozen_lsn_)));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("could not freeze at LSN {}: the last write was at {} and the last freeze at {}",
+                            to_string(last_record_lsn), to_string(last_write_lsn_), to_string(frozen_lsn_)));
   }
   MutexLock lock(queue_mutex_);
   const std::shared_ptr<MemLayer> open = state_.snapshot()->open;
   if (open->empty() && last_record_lsn == frozen_lsn_ && metadata == queued_metadata_) return {};
-  queue_changed_.wait(lock, [this]() REQUIRES(queue_mutex_) {
-    return queue_.size() < options_.max_frozen_layers || stopping_;
-  });
+  queue_changed_.wait(
+      lock, [this]() REQUIRES(queue_mutex_) { return queue_.size() < options_.max_frozen_layers || stopping_; });
   if (stopping_) return fail(ErrorCode::kCanceled, "could not freeze the open layer: the timeline is stopping");
 
   FlushItem item;
@@ -173,14 +178,16 @@ Status StoreWriter::flush(FlushItem& item) {
 }
 
 Result<LayoutEntry> StoreWriter::write_level0(const FlushItem& item) {
-  const LayerRange range{LayerKind::kDelta, {MemLayer::Iterator(*item.layer).key(), item.layer->last_key().next()}, item.lsns};
+  const LayerRange range{
+      LayerKind::kDelta, {MemLayer::Iterator(*item.layer).key(), item.layer->last_key().next()}, item.lsns};
   LayerOutput output(*state_.layer_context(), range, kFastCompression, UINT64_MAX, stopping_);
   const Retention retain_all;
-  VersionFilter filter({retain_all, compactor_.interpreter(), options_.limits.max_chain_records, range.last_lsn()}, output);
+  VersionFilter filter({retain_all, compactor_.interpreter(), options_.limits.max_chain_records, range.last_lsn()},
+                       output);
   output.begin(range);
   HELIUM_TRY(item.layer->for_each([&](const Key& key, const MemLayer::Entry& entry) {
     return filter.add(key, {entry.lsn, entry.kind, entry.will_init, {nullptr, entry.value()}},
-                     entry.shared ? reinterpret_cast<uintptr_t>(entry.data) : 0);
+                      entry.shared ? reinterpret_cast<uintptr_t>(entry.data) : 0);
   }));
   HELIUM_TRY(filter.finish());
   HELIUM_TRY(output.end());

@@ -49,7 +49,7 @@ class StoreWriter {
 
   // Returns true if the open layer has reached freeze_bytes.
   bool should_freeze() const;
-  uint64_t open_bytes() const;  // 0 if nothing was written since the last freeze
+  uint64_t open_bytes() const;    // 0 if nothing was written since the last freeze
   uint64_t memory_bytes() const;  // the open and the frozen layers together
 
   // Makes the open layer immutable and has it flushed in the background. Once it is durable, disk_consistent_lsn() is

@@ -9,14 +9,16 @@
 namespace helium::layer {
 namespace {
 
-constexpr uint64_t kAwaitedUploadBytesMax = 512 << 20;  // the most bytes of an ancestor's upload that a creation waits for
+constexpr uint64_t kAwaitedUploadBytesMax = 512
+                                            << 20;  // the most bytes of an ancestor's upload that a creation waits for
 
 // Orders the timelines so that each comes after its ancestor, unless they form a cycle.
 std::vector<TimelineId> ancestors_first(std::map<TimelineId, std::optional<TimelineId>> ancestors) {
   std::vector<TimelineId> order;
   while (!ancestors.empty()) {
     std::vector<TimelineId> lineage;
-    for (auto next = ancestors.extract(ancestors.begin()); next; next = ancestors.extract(next.mapped().value_or(TimelineId()))) {
+    for (auto next = ancestors.extract(ancestors.begin()); next;
+         next = ancestors.extract(next.mapped().value_or(TimelineId()))) {
       lineage.push_back(next.key());
     }
     order.insert(order.end(), lineage.rbegin(), lineage.rend());
@@ -44,8 +46,10 @@ std::optional<TenantStore::Member> TenantStore::find(const TimelineId& id) const
 
 void TenantStore::put(Member member) {
   const MutexLock lock(mutex_);
-  if (member.former_ancestor.is_valid()) promotions_.insert(member.id);
-  else promotions_.erase(member.id);
+  if (member.former_ancestor.is_valid())
+    promotions_.insert(member.id);
+  else
+    promotions_.erase(member.id);
   std::swap(members_[member.id], member);
 }
 
@@ -98,13 +102,15 @@ Status TenantStore::load() {
 TenantStore::Member TenantStore::open(const TimelineId& id, const Result<TimelineIndex>& index) const {
   Member member{.id = id, .may_hide_branch_point = true};
   if (!index) {
-    member.broken_reason = index.error().code == ErrorCode::kNotFound ? missing_file_message(dir_of(id) / "index") : index.error().message;
+    member.broken_reason =
+        index.error().code == ErrorCode::kNotFound ? missing_file_message(dir_of(id) / "index") : index.error().message;
     // so that no index from the object store replaces it
     if (index.error().code == ErrorCode::kTooNew) member.loaded_version.generation = UINT32_MAX;
     return member;
   }
   if (index->timeline_id != id) {
-    member.broken_reason = "'" + (dir_of(id) / "index").string() + "' belongs to another timeline, " + to_string(index->timeline_id);
+    member.broken_reason =
+        "'" + (dir_of(id) / "index").string() + "' belongs to another timeline, " + to_string(index->timeline_id);
     return member;
   }
   member.loaded_version = index->version;
@@ -119,8 +125,10 @@ TenantStore::Member TenantStore::open(const TimelineId& id, const Result<Timelin
     return fail(ErrorCode::kNotFound, "ancestor timeline " + to_string(ancestor_id) + " is missing or broken");
   };
   auto store = TimelineStore::open(dir_of(id), resolve, options_);
-  if (store) member.store = std::move(*store);
-  else member.broken_reason = store.error().message;
+  if (store)
+    member.store = std::move(*store);
+  else
+    member.broken_reason = store.error().message;
   return member;
 }
 
@@ -138,7 +146,8 @@ Status TenantStore::reopen(const TimelineId& id, std::optional<Bytes> metadata) 
 
 // --- creating and deleting ---
 
-Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create, const std::function<Status(TimelineStore&)>& fill,
+Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
+                                                           const std::function<Status(TimelineStore&)>& fill,
                                                            const ShouldRetry& should_retry) {
   HELIUM_TRY(check_attached());
   HELIUM_TRY(check_no_promotion());
@@ -148,11 +157,11 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
     const MutexLock lock(mutex_);
     if (members_.contains(id)) return fail(ErrorCode::kExists, "timeline " + to_string(id) + " already exists");
     if (removals_.contains(id) || tombstones_.contains(id)) {
-      return fail(ErrorCode::kInvalid,
-                  "timeline " + to_string(id) + " was deleted, or its creation failed",
+      return fail(ErrorCode::kInvalid, "timeline " + to_string(id) + " was deleted, or its creation failed",
                   "Create the timeline with a new id.");
     }
-    if (!being_created_.insert(id).second) return fail(ErrorCode::kExists, "timeline " + to_string(id) + " is being created");
+    if (!being_created_.insert(id).second)
+      return fail(ErrorCode::kExists, "timeline " + to_string(id) + " is being created");
   }
   create.store = options_;
   const auto create_locally = [&]() -> Result<std::shared_ptr<TimelineStore>> {
@@ -163,10 +172,12 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
       if (fill) HELIUM_TRY(fill(*store));
     }
     HELIUM_TRY(dir.publish());
-    HELIUM_ASSIGN(auto store, TimelineStore::open(dir_of(id), [&](const TimelineId&) { return create.ancestor; }, options_));
+    HELIUM_ASSIGN(auto store,
+                  TimelineStore::open(dir_of(id), [&](const TimelineId&) { return create.ancestor; }, options_));
     dir.keep();
     if (options_.remote) store->remote().begin_uploads({}, 0);
-    put({id, create.ancestor ? std::optional(create.ancestor->timeline_id()) : std::nullopt, store, "", store->index()->version});
+    put({id, create.ancestor ? std::optional(create.ancestor->timeline_id()) : std::nullopt, store, "",
+         store->index()->version});
     return store;
   };
   Result<std::shared_ptr<TimelineStore>> store = create_locally();
@@ -191,12 +202,15 @@ Status TenantStore::upload_ancestors(const CreateOptions& create) {
   if (!options_.remote) return {};
   bool may_hold_branch_point = true;
   for (auto ancestor = create.ancestor; ancestor; ancestor = ancestor->ancestor()) {
-    const bool is_uploaded = (may_hold_branch_point ? ancestor->remote().remote_consistent_lsn() : ancestor->remote().uploaded_lsn()).is_valid();
+    const bool is_uploaded =
+        (may_hold_branch_point ? ancestor->remote().remote_consistent_lsn() : ancestor->remote().uploaded_lsn())
+            .is_valid();
     may_hold_branch_point = may_hold_branch_point && create.ancestor_lsn < ancestor->start_lsn();
     if (is_uploaded) continue;
     if (const uint64_t bytes = ancestor->stats().not_uploaded_bytes; bytes > kAwaitedUploadBytesMax) {
-      return fail(ErrorCode::kUnavailable, "timeline " + to_string(ancestor->timeline_id()) + " must first upload " +
-                                               format_size(bytes) + " to the object store",
+      return fail(ErrorCode::kUnavailable,
+                  "timeline " + to_string(ancestor->timeline_id()) + " must first upload " + format_size(bytes) +
+                      " to the object store",
                   "Try again later.");
     }
     HELIUM_TRY(ancestor->remote().upload());
@@ -212,28 +226,36 @@ Status TenantStore::remove(const TimelineId& id) {
   if (member && member->store) HELIUM_TRY(check_no_promotion(id));
   {
     const MutexLock lock(mutex_);
-    const bool has_remote_objects = tombstones_.contains(id) || (without_index_.contains(id) && !being_created_.contains(id));
+    const bool has_remote_objects =
+        tombstones_.contains(id) || (without_index_.contains(id) && !being_created_.contains(id));
     if (has_remote_objects && !member) removals_[id];
-    if (!member) return removals_.contains(id) ? Status() : fail(ErrorCode::kNotFound, "timeline " + to_string(id) + " does not exist");
+    if (!member)
+      return removals_.contains(id) ? Status()
+                                    : fail(ErrorCode::kNotFound, "timeline " + to_string(id) + " does not exist");
     for (const auto& [other_id, other] : members_) {
-      if (other_id == id || (other.ancestor_id != id && (other.ancestor_id || !other.may_hide_branch_point || member->may_hide_branch_point))) continue;
-      return fail(ErrorCode::kExists, "timeline " + to_string(other_id) + (other.ancestor_id ? " is" : " is broken and may be") +
-                                          " a branch of timeline " + to_string(id),
+      if (other_id == id || (other.ancestor_id != id &&
+                             (other.ancestor_id || !other.may_hide_branch_point || member->may_hide_branch_point)))
+        continue;
+      return fail(ErrorCode::kExists,
+                  "timeline " + to_string(other_id) + (other.ancestor_id ? " is" : " is broken and may be") +
+                      " a branch of timeline " + to_string(id),
                   "Delete timeline " + to_string(other_id) + " first.");
     }
   }
   if (options_.remote) HELIUM_TRY(options_.remote->confirm_ownership());
   if (member->store) member->store->stop();
   Status marked = mark_deleted(id);
-  if (find(id)) (void)reopen(id, std::nullopt);
-  else unreadable_.erase(id);
+  if (find(id))
+    (void)reopen(id, std::nullopt);
+  else
+    unreadable_.erase(id);
   return marked;
 }
 
 Status TenantStore::mark_deleted(const TimelineId& id) {
   Disk& disk = *options_.disk;
   HELIUM_TRY(disk.exists(dir_of(id)) ? disk.rename(dir_of(id), dir_of(id, kDeletedSuffix))
-                                        : disk.make_dir(dir_of(id, kDeletedSuffix)));
+                                     : disk.make_dir(dir_of(id, kDeletedSuffix)));
   {
     const MutexLock lock(mutex_);
     promotions_.erase(id);
@@ -260,7 +282,8 @@ Status TenantStore::finish_removals(const std::function<Status(const TimelineId&
     if (options_.remote) HELIUM_TRY(options_.remote->remove_timeline(id));
     if (on_removal) HELIUM_TRY(on_removal(id));
     HELIUM_TRY(options_.disk->remove_tree(dir_of(id, kDeletedSuffix)));
-    if (const auto ancestor = find(ancestor_id.value_or(TimelineId())); ancestor && ancestor->store) ancestor->store->history().release_branch_point(id);
+    if (const auto ancestor = find(ancestor_id.value_or(TimelineId())); ancestor && ancestor->store)
+      ancestor->store->history().release_branch_point(id);
     log::info("timeline deleted", {{"timeline", id}});
     const MutexLock lock(mutex_);
     removals_.erase(id);
@@ -278,9 +301,10 @@ Status TenantStore::check_gc_allowed() const {
                 "Try again later.");
   for (const auto& [id, member] : members_) {
     if (!member.may_hide_branch_point) continue;
-    return fail(ErrorCode::kCorrupt,
-                "could not delete old history because timeline " + to_string(id) + " is broken: " + member.broken_reason,
-                "Repair or delete that timeline.");
+    return fail(
+        ErrorCode::kCorrupt,
+        "could not delete old history because timeline " + to_string(id) + " is broken: " + member.broken_reason,
+        "Repair or delete that timeline.");
   }
   return {};
 }

@@ -35,10 +35,10 @@ class TenantStore {
     TimelineId id;
     std::optional<TimelineId> ancestor_id;
     std::shared_ptr<TimelineStore> store;  // null if the timeline is broken
-    std::string broken_reason;  // the reason why the timeline is broken, or empty
-    IndexVersion loaded_version;       // the version of the index that was loaded from the disk
-    bool may_hide_branch_point = false;  // the timeline may have a branch point that is not being held
-    TimelineId former_ancestor;  // set while the timeline is being promoted
+    std::string broken_reason;             // the reason why the timeline is broken, or empty
+    IndexVersion loaded_version;           // the version of the index that was loaded from the disk
+    bool may_hide_branch_point = false;    // the timeline may have a branch point that is not being held
+    TimelineId former_ancestor;            // set while the timeline is being promoted
   };
 
   // `owner` identifies this pageserver in claims. It must stay the same across restarts.
@@ -46,8 +46,8 @@ class TenantStore {
       : dir_(std::move(dir)), options_(std::move(options)), owner_(std::move(owner)) {}
   ~TenantStore() { stop(); }
 
-  Status load();  // reads the index of each timeline, but no layer
-  void stop();    // stops the stores of all timelines
+  Status load();                        // reads the index of each timeline, but no layer
+  void stop();                          // stops the stores of all timelines
   std::vector<Member> members() const;  // ancestors first
 
   // Whether attach() may take the tenant over from another pageserver.
@@ -55,7 +55,7 @@ class TenantStore {
   // Claims the tenant in the object store. If that has newer indexes than the disk, all stores are stopped and loaded
   // again, even if the call then fails.
   Status attach(AttachMode mode);
-  Status check_attached() const;  // always succeeds without an object store
+  Status check_attached() const;                     // always succeeds without an object store
   bool was_deleted() const { return was_deleted_; }  // true if attach() found that the tenant was deleted
   const std::shared_ptr<RemoteTenant>& remote() const { return options_.remote; }
 
@@ -64,7 +64,8 @@ class TenantStore {
   // store fails, and may sleep first.
   // Errors: kExists, and kInvalid if a timeline with this id was deleted.
   using ShouldRetry = std::function<bool(const Error&)>;
-  Result<std::shared_ptr<TimelineStore>> create(CreateOptions create, const std::function<Status(TimelineStore&)>& fill = {},
+  Result<std::shared_ptr<TimelineStore>> create(CreateOptions create,
+                                                const std::function<Status(TimelineStore&)>& fill = {},
                                                 const ShouldRetry& should_retry = {});
   // Stops the timeline's store and makes the deletion durable on the local disk. May be repeated.
   // Errors: kNotFound, and kExists if the timeline has branches.
@@ -81,8 +82,9 @@ class TenantStore {
   Status promote(const TimelineId& id, const OnReplaced& on_replaced);
   // Completes interrupted promotions, including those of earlier runs.
   Status finish_promotions(const OnReplaced& on_replaced);
-  // Fails while a promotion is unfinished, because no timeline may be created and no cutoff may advance then. If `timeline_id`
-  // is given, it fails only if that timeline is the promoted branch or its former ancestor, which must not be deleted.
+  // Fails while a promotion is unfinished, because no timeline may be created and no cutoff may advance then. If
+  // `timeline_id` is given, it fails only if that timeline is the promoted branch or its former ancestor, which must
+  // not be deleted.
   Status check_no_promotion(std::optional<TimelineId> timeline_id = std::nullopt) const;
   // Stops the timeline's store and opens it again. If `metadata` is given, the timeline is reset to the empty state
   // that create() produced. The caller must then reopen the timeline's branches too.

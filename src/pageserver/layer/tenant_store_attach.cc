@@ -45,10 +45,12 @@ Status TenantStore::attach(AttachMode mode) {
   for (const Member& member : members()) {
     if (!member.store) continue;
     const RemoteObjects& remote_objects = listing[member.id];
-    if (remote_objects.newest() != member.loaded_version) HELIUM_TRY(make_names_durable(remote, member.id, remote_objects));
+    if (remote_objects.newest() != member.loaded_version)
+      HELIUM_TRY(make_names_durable(remote, member.id, remote_objects));
     member.store->remote().begin_uploads(remote_objects, remove_not_before_);
     // Upload an index before the timeline is used, because a tombstone from the earlier owner may still be in flight.
-    const Status uploaded = remove_not_before_ != 0 && !remote_objects.indexes.empty() ? member.store->remote().upload() : Status();
+    const Status uploaded =
+        remove_not_before_ != 0 && !remote_objects.indexes.empty() ? member.store->remote().upload() : Status();
     if (!uploaded && uploaded.error().code != ErrorCode::kCorrupt) return uploaded;
   }
   is_attached_ = true;
@@ -60,7 +62,8 @@ Status TenantStore::attach(AttachMode mode) {
 Status TenantStore::record_handover_period(bool with_earlier_owner) {
   const std::filesystem::path path = dir_ / "shared_until";
   const UnixSeconds now = options_.clock();
-  if (with_earlier_owner) HELIUM_TRY(options_.disk->replace_file(path, as_bytes(std::to_string(now + kHandoverPeriod))));
+  if (with_earlier_owner)
+    HELIUM_TRY(options_.disk->replace_file(path, as_bytes(std::to_string(now + kHandoverPeriod))));
   const UnixSeconds until = std::atoll(std::string(as_text(options_.disk->read_all(path).value_or(Bytes()))).c_str());
   if (with_earlier_owner || until > now) remove_not_before_ = now + kHandoverPeriod;
   return {};
@@ -77,7 +80,8 @@ Status TenantStore::claim(AttachMode mode) {
   if (has_other_owner) {
     // Abandon the deletions that we did not finish while we owned the tenant. Other owners may have kept using those
     // timelines.
-    for (const auto& [id, ancestor_id] : pending_removals()) HELIUM_TRY(options_.disk->remove_tree(dir_of(id, kDeletedSuffix)));
+    for (const auto& [id, ancestor_id] : pending_removals())
+      HELIUM_TRY(options_.disk->remove_tree(dir_of(id, kDeletedSuffix)));
     HELIUM_TRY(options_.disk->sync_dir(dir_ / "timelines"));
     const MutexLock lock(mutex_);
     removals_.clear();
@@ -92,8 +96,8 @@ Status TenantStore::claim(AttachMode mode) {
   }
   if (newest.generation == 0 && generation > 0 && remote_only_bytes > 0) {
     return fail(ErrorCode::kUnavailable,
-                "the tenant is not in object store " + remote.store()->describe() + ", and " + format_size(remote_only_bytes) +
-                    " of its layers exist only in the previous object store",
+                "the tenant is not in object store " + remote.store()->describe() + ", and " +
+                    format_size(remote_only_bytes) + " of its layers exist only in the previous object store",
                 "Configure the previous object store again, or copy its contents to the new one.");
   }
   if (generation > newest.generation && mode == AttachMode::kOnlyIfOwner) {
@@ -114,8 +118,11 @@ Status TenantStore::download_newer_indexes(const Listing& listing) {
   bool must_load = std::exchange(was_interrupted_, true);
   for (const auto& [id, remote_objects] : listing) {
     const std::optional<Member> local = find(id);
-    const bool has_own_generation = local && local->store && remote_objects.newest().generation == options_.remote->generation();
-    if (removals.contains(id) || unreadable_.contains(id) || has_own_generation || (local && remote_objects.newest() <= local->loaded_version)) continue;
+    const bool has_own_generation =
+        local && local->store && remote_objects.newest().generation == options_.remote->generation();
+    if (removals.contains(id) || unreadable_.contains(id) || has_own_generation ||
+        (local && remote_objects.newest() <= local->loaded_version))
+      continue;
     // This is an unfinished creation, or the interrupted first upload from another disk, which may come back.
     if (remote_objects.indexes.empty()) {
       const MutexLock lock(mutex_);
@@ -131,17 +138,21 @@ Status TenantStore::download_newer_indexes(const Listing& listing) {
     }
     Result<TimelineIndex> index = options_.remote->get_index(id, remote_objects.newest());
     const ErrorCode code = index ? ErrorCode() : index.error().code;
-    if (index) newer_indexes.push_back(std::move(*index));
+    if (index)
+      newer_indexes.push_back(std::move(*index));
     else if (code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kTooNew)
       unreadable_.emplace(id, index.error());
-    else return fail(std::move(index).error());
+    else
+      return fail(std::move(index).error());
     must_load = true;
   }
   if (must_load) stop();
   Status status;
   for (size_t i = 0; i < newer_indexes.size() && status; ++i) status = put_local_index(newer_indexes[i]);
   for (size_t i = 0; i < deleted.size() && status; ++i) status = mark_deleted(deleted[i]);
-  if (!newer_indexes.empty()) log::info("downloaded timeline indexes from the object store", {{"path", dir_.string()}, {"timelines", newer_indexes.size()}});
+  if (!newer_indexes.empty())
+    log::info("downloaded timeline indexes from the object store",
+              {{"path", dir_.string()}, {"timelines", newer_indexes.size()}});
   if (must_load) HELIUM_TRY(load());
   was_interrupted_ = false;
   return status;

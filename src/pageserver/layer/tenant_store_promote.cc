@@ -22,16 +22,18 @@ using Member = TenantStore::Member;
 Status check_no_broken_timeline(const std::vector<Member>& members) {
   for (const Member& member : members) {
     if (member.store) continue;
-    return fail(ErrorCode::kCorrupt,
-                "could not promote a branch because timeline " + to_string(member.id) + " is broken: " + member.broken_reason,
-                "Repair or delete that timeline.");
+    return fail(
+        ErrorCode::kCorrupt,
+        "could not promote a branch because timeline " + to_string(member.id) + " is broken: " + member.broken_reason,
+        "Repair or delete that timeline.");
   }
   return {};
 }
 
 // Returns the timelines that become branches of `root`. They branched off the former ancestor no later than `root` did,
 // and `root` retains every LSN that they and their own branches read there.
-std::set<TimelineId> siblings_to_reparent(const TimelineIndex& root, const TimelineId& former, const std::vector<Member>& members) {
+std::set<TimelineId> siblings_to_reparent(const TimelineIndex& root, const TimelineId& former,
+                                          const std::vector<Member>& members) {
   std::set<TimelineId> siblings;
   // for each timeline: the follower that it reads through, and the LSN
   std::map<TimelineId, std::pair<TimelineId, Lsn>> reads;
@@ -40,7 +42,8 @@ std::set<TimelineId> siblings_to_reparent(const TimelineIndex& root, const Timel
     const Lsn start_lsn = member.store->start_lsn();
     if (const auto ancestor = reads.find(*member.ancestor_id); ancestor != reads.end()) {
       reads[member.id] = {ancestor->second.first, std::min(ancestor->second.second, start_lsn)};
-    } else if (start_lsn <= root.start_lsn && (member.ancestor_id == former || member.ancestor_id == root.timeline_id)) {
+    } else if (start_lsn <= root.start_lsn &&
+               (member.ancestor_id == former || member.ancestor_id == root.timeline_id)) {
       reads[member.id] = {member.id, start_lsn};
       siblings.insert(member.id);
     }
@@ -82,7 +85,8 @@ Status TenantStore::promote(const TimelineId& id, const OnReplaced& on_replaced)
 // Uploads all timelines that the promotion affects. This gives the branch an index version of this run, and makes a
 // timeline that cannot upload fail the promotion before it starts.
 Status TenantStore::upload_affected_timelines(const Member& branch) {
-  for (auto ancestor = branch.store->ancestor(); ancestor; ancestor = ancestor->ancestor()) HELIUM_TRY(ancestor->remote().upload());
+  for (auto ancestor = branch.store->ancestor(); ancestor; ancestor = ancestor->ancestor())
+    HELIUM_TRY(ancestor->remote().upload());
   for (const Member& member : members()) {
     if (member.ancestor_id == branch.ancestor_id && member.store->start_lsn() <= branch.store->start_lsn())
       HELIUM_TRY(member.store->remote().upload());
@@ -102,8 +106,7 @@ Status TenantStore::check_no_promotion(std::optional<TimelineId> timeline_id) co
   const MutexLock lock(mutex_);
   for (const TimelineId& id : promotions_) {
     if (timeline_id && timeline_id != id && timeline_id != members_.at(id).former_ancestor) continue;
-    return fail(ErrorCode::kUnavailable,
-                "timeline " + to_string(id) + " is being promoted",
+    return fail(ErrorCode::kUnavailable, "timeline " + to_string(id) + " is being promoted",
                 "Try again later. To see what the promotion is waiting for, run it again.");
   }
   return {};

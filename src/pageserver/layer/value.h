@@ -69,6 +69,8 @@ struct Version {
 
 // Returns true if a read error is retryable, which means that it does not concern the value itself. The object store is
 // unavailable, or the store is stopping.
-inline bool is_retryable(const Error& error) { return error.code == ErrorCode::kUnavailable || error.code == ErrorCode::kCanceled; }
+inline bool is_retryable(const Error& error) {
+  return error.code == ErrorCode::kUnavailable || error.code == ErrorCode::kCanceled;
+}
 
 }  // namespace helium::layer

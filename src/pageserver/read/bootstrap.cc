@@ -32,26 +32,25 @@ struct BootstrapBuilder {
   uint32_t catalog_version;
   wire::BootstrapReply& reply;
 
-  void add_file(std::string path, Bytes content) {
-    reply.files.push_back({std::move(path), 0600, std::move(content)});
-  }
+  void add_file(std::string path, Bytes content) { reply.files.push_back({std::move(path), 0600, std::move(content)}); }
 
   Status add_databases() {
     const std::string version = std::to_string(timeline.pg_version()) + "\n";
     add_file("PG_VERSION", text_bytes(version));
-    return timeline.store()->reader().scan_latest(KeyRange::all_of(KeyKind::kDbDir), lsn, [&](const Key& key, const Version& value) {
-      const std::string dir =
-          database_dir(key.spcnode(), key.dbnode(), timeline.pg_version(), catalog_version);
-      reply.dirs.push_back(dir);
-      if (key.dbnode() == 0) {
-        // A tablespace without a location is in place: it has a directory and no symbolic link.
-        if (!value.bytes.view().empty())
-          reply.files.push_back({fmt::format("pg_tblspc/{}", key.spcnode()), S_IFLNK | 0777, value.bytes.to_bytes()});
-      } else if (is_whole_database(value.bytes.view())) {
-        add_file(dir + "/PG_VERSION", text_bytes(version));
-      }
-      return true;
-    });
+    return timeline.store()->reader().scan_latest(
+        KeyRange::all_of(KeyKind::kDbDir), lsn, [&](const Key& key, const Version& value) {
+          const std::string dir = database_dir(key.spcnode(), key.dbnode(), timeline.pg_version(), catalog_version);
+          reply.dirs.push_back(dir);
+          if (key.dbnode() == 0) {
+            // A tablespace without a location is in place: it has a directory and no symbolic link.
+            if (!value.bytes.view().empty())
+              reply.files.push_back(
+                  {fmt::format("pg_tblspc/{}", key.spcnode()), S_IFLNK | 0777, value.bytes.to_bytes()});
+          } else if (is_whole_database(value.bytes.view())) {
+            add_file(dir + "/PG_VERSION", text_bytes(version));
+          }
+          return true;
+        });
   }
 
   Status add_relation_maps() {
@@ -72,7 +71,8 @@ struct BootstrapBuilder {
     HELIUM_TRY(timeline.store()->reader().scan_latest(
         KeyRange::all_of(KeyKind::kReplOrigin), lsn, [&](const Key& key, const Version& version) {
           const auto value = decode_repl_origin(version.bytes.view());
-          if (!value) status = fail(value.error());
+          if (!value)
+            status = fail(value.error());
           else if (value->local_lsn > timeline.birth_lsn())
             origins.push_back({static_cast<uint16_t>(key.number()), value->remote_lsn});
           return status.has_value();
@@ -91,8 +91,9 @@ struct BootstrapBuilder {
       for (wire::BootstrapPiece& piece : batch.pieces) {
         total += piece.content.size();
         if (piece.file_size != piece.content.size() || total > kFilesTotalMax)
-          return fail(ErrorCode::kInvalid, "the timeline's two-phase and auxiliary files are too large for a "
-                                           "compute of an earlier release",
+          return fail(ErrorCode::kInvalid,
+                      "the timeline's two-phase and auxiliary files are too large for a "
+                      "compute of an earlier release",
                       "Start the endpoint with the same Helium release as the pageserver.");
         reply.files.push_back({std::move(piece.path), piece.mode, std::move(piece.content)});
       }
@@ -113,8 +114,8 @@ struct BootstrapBuilder {
 Result<std::optional<wire::BootstrapPiece>> auxiliary_piece(const Timeline& timeline, ByteView stored) {
   HELIUM_ASSIGN(AuxFileValue value, decode_aux_file(stored));
   const pg::AuxiliaryKind kind = pg::auxiliary_kind(value.path);
-  const bool is_inherited =
-      kind == pg::AuxiliaryKind::kStatistics || value.path == pg::kHotBlocksFile || value.path == pg::kAdminPasswordFile;
+  const bool is_inherited = kind == pg::AuxiliaryKind::kStatistics || value.path == pg::kHotBlocksFile ||
+                            value.path == pg::kAdminPasswordFile;
   const Lsn valid_from = is_inherited ? Lsn() : timeline.birth_lsn();
   if (kind == pg::AuxiliaryKind::kNone || value.local_lsn <= valid_from) return std::nullopt;
   const uint64_t file_size = value.file_size != 0 ? value.file_size : value.content.size();
@@ -145,7 +146,8 @@ Result<wire::BootstrapFilesReply> build_bootstrap_files(const Timeline& timeline
     std::optional<wire::BootstrapPiece> piece;
     if (key.kind() == KeyKind::kTwophase) {
       Bytes content = version.bytes.to_bytes();
-      piece = {"pg_twophase/" + redo::twophase_file_name(key.number(), timeline.pg_version()), 0600, 0, content.size(), {}};
+      piece = {
+          "pg_twophase/" + redo::twophase_file_name(key.number(), timeline.pg_version()), 0600, 0, content.size(), {}};
       piece->content = std::move(content);
     } else {
       auto decoded_piece = auxiliary_piece(timeline, version.bytes.view());

@@ -26,7 +26,8 @@ RelSizeValue ForkCopier::copy(const PageReader::RelFork& source, const pg::RelTa
   const Result<CopiedFrom> shortened = shorten(source, target, *size.copied_from);
   if (shortened) size.copied_from = *shortened;
   // Otherwise every further fork would also wait for the object store.
-  else is_store_unavailable_ = is_retryable(shortened.error());
+  else
+    is_store_unavailable_ = is_retryable(shortened.error());
   return size;
 }
 

@@ -1,8 +1,8 @@
 // HotPages counts the records of each page since its last full version, to bound the number that a read must replay.
 //
 // The layer store creates images when it flushes, but a busy page (a counter row, the newest clog page) can get a
-// hundred thousand records before that. Ingest therefore stores an image in place of every kMaxChainLength-th record. A page on
-// which redo fails keeps its records (rule 20).
+// hundred thousand records before that. Ingest therefore stores an image in place of every kMaxChainLength-th record. A
+// page on which redo fails keeps its records (rule 20).
 //
 // A page is identified by a tag, which is 24 bits of its key's hash, so that counting touches one CPU cache line. In
 // the rare case of a collision, two pages share a count. That changes when an image is stored, but no page content.

@@ -26,7 +26,11 @@ Result<Lsn> first_lsn_beyond(Lsn low, Lsn high, const Predicate& is_beyond) {
 class TimeSearch {
  public:
   TimeSearch(const Timeline& timeline, Timestamp time)
-      : timeline_(timeline), store_(*timeline.store()), time_(time), now_(timeline.now()), oldest_lsn_(timeline.oldest_lsn()) {}
+      : timeline_(timeline),
+        store_(*timeline.store()),
+        time_(time),
+        now_(timeline.now()),
+        oldest_lsn_(timeline.oldest_lsn()) {}
 
   Result<Lsn> run() const {
     const Lsn end = timeline_.readable_lsn();
@@ -47,7 +51,8 @@ class TimeSearch {
     }
     if (count == 0) return search_without_commits(Lsn(commits.front().end_lsn.bytes() - 1));
     const Lsn commit_lsn = commits[count - 1].end_lsn;
-    return commit_lsn >= oldest_lsn_ || is_inherited_and_retained(commit_lsn) ? Result<Lsn>(commit_lsn) : oldest_retained_lsn();
+    return commit_lsn >= oldest_lsn_ || is_inherited_and_retained(commit_lsn) ? Result<Lsn>(commit_lsn)
+                                                                              : oldest_retained_lsn();
   }
 
  private:
@@ -77,7 +82,8 @@ class TimeSearch {
       // Only the commit's own position records its arrival time. The arrival of a later position is an upper bound.
       const Result<StoredPosition> commit_position = commit_lsn == found->lsn ? found : position_at(commit_lsn);
       if (!commit_position && !is_expired(commit_position)) return fail(commit_position.error());
-      commits.push_back({commit_lsn, from_pg_time(found->value.time), from_pg_time((commit_position ? commit_position : found)->value.arrival)});
+      commits.push_back({commit_lsn, from_pg_time(found->value.time),
+                         from_pg_time((commit_position ? commit_position : found)->value.arrival)});
       lsn = Lsn(commit_lsn.bytes() - 1);
     }
     std::ranges::reverse(commits);
@@ -116,12 +122,13 @@ class TimeSearch {
 
   std::unexpected<Error> too_old_error(Timestamp oldest_time) const {
     const bool is_branch_point = timeline_.ancestor() && oldest_lsn_ == timeline_.start_lsn();
-    return fail(ErrorCode::kLsnTooOld,
-                fmt::format("{} is older than the retained history of timeline {}, which begins at {} ({})",
-                            format_timestamp(time_), timeline_.id().timeline, format_timestamp(oldest_time), oldest_lsn_),
-                is_branch_point ? "To go further back, use the branch's ancestor. After a restore, that is the backup "
-                                  "branch."
-                                : "");
+    return fail(
+        ErrorCode::kLsnTooOld,
+        fmt::format("{} is older than the retained history of timeline {}, which begins at {} ({})",
+                    format_timestamp(time_), timeline_.id().timeline, format_timestamp(oldest_time), oldest_lsn_),
+        is_branch_point ? "To go further back, use the branch's ancestor. After a restore, that is the backup "
+                          "branch."
+                        : "");
   }
 
   // --- WAL before the first commit, and WAL that earlier versions ingested ---
@@ -155,7 +162,8 @@ class TimeSearch {
   // Searches up to `end`, where no position names a commit. A transaction ended wherever the highest time rises.
   Result<Lsn> search_without_commits(Lsn end) const {
     HELIUM_ASSIGN(const auto time_at_oldest, highest_time_at(oldest_lsn_, oldest_lsn_));
-    HELIUM_ASSIGN(const Timestamp oldest_time, time_at_oldest ? Result<Timestamp>(time_at_oldest->time) : checkpoint_time_at(oldest_lsn_));
+    HELIUM_ASSIGN(const Timestamp oldest_time,
+                  time_at_oldest ? Result<Timestamp>(time_at_oldest->time) : checkpoint_time_at(oldest_lsn_));
     if (time_ < oldest_time) return too_old_error(oldest_time);
     const auto first_later_than = [&](Timestamp time, Lsn high) {
       Lsn floor = oldest_lsn_;

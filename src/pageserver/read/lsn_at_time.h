@@ -13,8 +13,8 @@ namespace helium::pageserver {
 // Searches the WAL that is readable now. Before a branch's first commit the result is the last commit that the branch
 // inherited, which may lie before its start. If the commit has expired, the result is the oldest retained LSN, which
 // has the same commits.
-// Returns kLsnTooOld if the time precedes the retained history, and kUnavailable while Timeline::has_inherited_data() is
-// false.
+// Returns kLsnTooOld if the time precedes the retained history, and kUnavailable while Timeline::has_inherited_data()
+// is false.
 Result<Lsn> lsn_at_time(const Timeline& timeline, Timestamp time);
 
 }  // namespace helium::pageserver

@@ -136,9 +136,12 @@ TEST_P(OneWrongClock, ChangesTheMeaningOfNoOtherCommitsTime) {
         // If the wrong commit is next to the requested time, it may be impossible to determine on which side it
         // belongs.
         const bool is_known = !is_late && std::abs(error) > 60;
-        if (i == problem && !is_known) EXPECT_TRUE(found == ends[i] || found == (i > 0 ? ends[i - 1] : kStart));
-        else if (i + 1 == problem && !is_known) EXPECT_TRUE(found == ends[i] || found == ends[problem]);
-        else EXPECT_EQ(found, ends[i]);
+        if (i == problem && !is_known)
+          EXPECT_TRUE(found == ends[i] || found == (i > 0 ? ends[i - 1] : kStart));
+        else if (i + 1 == problem && !is_known)
+          EXPECT_TRUE(found == ends[i] || found == ends[problem]);
+        else
+          EXPECT_EQ(found, ends[i]);
       }
     }
   }

@@ -49,7 +49,8 @@ void LsnWaiters::expire(Clock::time_point now, const std::string& reason) {
     }
   }
   for (auto& [lsn, callback] : expired)
-    callback(fail(ErrorCode::kTimeout, "timed out waiting for WAL up to " + to_string(lsn) + ": the ingested WAL ends at " + to_string(reached) +
+    callback(fail(ErrorCode::kTimeout, "timed out waiting for WAL up to " + to_string(lsn) +
+                                           ": the ingested WAL ends at " + to_string(reached) +
                                            (reason.empty() ? "" : " (" + reason + ")")));
 }
 
@@ -78,8 +79,7 @@ void LsnWaiters::close() {
     demand_.notify_one();
     waiters.swap(waiters_);
   }
-  for (auto& [lsn, waiter] : waiters)
-    waiter.callback(fail(ErrorCode::kCanceled, "the timeline is being closed"));
+  for (auto& [lsn, waiter] : waiters) waiter.callback(fail(ErrorCode::kCanceled, "the timeline is being closed"));
 }
 
 }  // namespace helium::pageserver

@@ -35,8 +35,8 @@ class LsnWaiters {
   Lsn max_awaited_lsn() const;
   // Signals demand for the newest WAL without adding a waiter. The caller polls for the WAL.
   void signal_demand();
-  // Blocks the WAL receiver until there is a waiter or signal_demand() was called, and then returns true. Returns false at the
-  // deadline or after close().
+  // Blocks the WAL receiver until there is a waiter or signal_demand() was called, and then returns true. Returns false
+  // at the deadline or after close().
   bool wait_for_demand(Clock::time_point deadline);
 
  private:

@@ -49,8 +49,9 @@ void Oracle::check(const PageReader& reader, const pg::DecodedRecord& record, Ls
     MutexLock lock(mutex_);
     if (!first_lsn_) first_lsn_ = Lsn(record_end_lsn.bytes() - 1);
     const Lsn first_lsn = *first_lsn_;
-    copied_maps_.track_record(record, reader.pg_version(), record_end_lsn,
-                      [&](const redo::MapPage& page) { return existed_at(reader, page, first_lsn, record_end_lsn); });
+    copied_maps_.track_record(record, reader.pg_version(), record_end_lsn, [&](const redo::MapPage& page) {
+      return existed_at(reader, page, first_lsn, record_end_lsn);
+    });
   }
   for (const pg::BlockRef& ref : record.blocks) {
     if (ref.rel.forknum == pg::Fork::kFsm || !redo::redo_is_native(record.rmgr)) continue;
@@ -90,8 +91,7 @@ Result<std::string> Oracle::compare(const PageReader& reader, const pg::DecodedR
     copied_maps_.copy_unknown_bits({ref.rel, ref.blkno}, ours, image);
   }
   if (ref.rel.forknum == pg::Fork::kVm) return compare_vm(image, ours);
-  for (Bytes* page : {&ours, &image})
-    HELIUM_TRY(redo::mask_page(record.rmgr, record.info, ref.rel, ref.blkno, *page));
+  for (Bytes* page : {&ours, &image}) HELIUM_TRY(redo::mask_page(record.rmgr, record.info, ref.rel, ref.blkno, *page));
   const auto at = redo::compare_pages(image, ours);
   if (!at) return std::string();
   return fmt::format("byte {}: image {:02x}, redo {:02x}", *at, static_cast<unsigned>(image[*at]),

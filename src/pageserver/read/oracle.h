@@ -5,9 +5,9 @@
 // A comparison counts only if redo really ran. Helium must implement the resource manager, and the image must be for
 // checking only, because an image that is applied or replaces redo would be compared with itself.
 //
-// Pages are masked as in common/redo/oracle/mask.h. On a visibility map page, Helium's bits must be a superset of the image's,
-// because up to PostgreSQL 15.18 a bit may be cleared in memory before its record is written. Bits that CREATE DATABASE
-// copied outside of WAL are ignored (common/redo/copied_maps.h).
+// Pages are masked as in common/redo/oracle/mask.h. On a visibility map page, Helium's bits must be a superset of the
+// image's, because up to PostgreSQL 15.18 a bit may be cleared in memory before its record is written. Bits that CREATE
+// DATABASE copied outside of WAL are ignored (common/redo/copied_maps.h).
 //
 // Thread safe, but records must be checked one at a time.
 
@@ -36,13 +36,13 @@ class Oracle {
   struct Count {
     uint64_t compared = 0;     // The number of pages compared.
     uint64_t differences = 0;  // Compared pages that differ, including the refused ones.
-    uint64_t failed = 0;      // Differences where redo or storage returned an error instead of a page.
+    uint64_t failed = 0;       // Differences where redo or storage returned an error instead of a page.
     uint64_t unchecked = 0;    // Pages that had no image, or only an image that redo applies.
     std::string first_difference;
   };
   struct Difference {
-    std::string type;    // For example "HEAP/INSERT".
-    std::string location;    // For example "1663/5/16384 blk 7".
+    std::string type;      // For example "HEAP/INSERT".
+    std::string location;  // For example "1663/5/16384 blk 7".
     Lsn record_end_lsn;
     std::string detail;  // For example "byte 8184: image 01, redo 00", or the error message.
   };

@@ -39,7 +39,8 @@ class PageserverOracle : public TestTimeline {
   // Returns the page that redo produces for an insert into an empty page.
   Bytes right_page() {
     const pg::RelTag scratch{1663, 5, 999, pg::Fork::kMain};
-    const Lsn end = ingest(RecordBuilder(pg::Rmgr::kHeap, kInsertInit, 700).block(0, scratch, 0, true, tuple()).main(insert_at(1)));
+    const Lsn end =
+        ingest(RecordBuilder(pg::Rmgr::kHeap, kInsertInit, 700).block(0, scratch, 0, true, tuple()).main(insert_at(1)));
     auto page = timeline_->reader().get_rel_page(scratch, 0, end);
     EXPECT_TRUE(page.has_value()) << page.error().message;
     return page ? page->to_bytes() : Bytes();
@@ -97,7 +98,9 @@ class PageserverOracle : public TestTimeline {
 
 TEST_F(PageserverOracle, APageLikeItsImageIsNoDifference) {
   const Bytes page = right_page();
-  check(RecordBuilder(pg::Rmgr::kHeap, kInsertInit, 700).checked_block(0, kRel, 0, true, tuple(), page).main(insert_at(1)));
+  check(RecordBuilder(pg::Rmgr::kHeap, kInsertInit, 700)
+            .checked_block(0, kRel, 0, true, tuple(), page)
+            .main(insert_at(1)));
   const auto counts = oracle_->counts().at("HEAP/INSERT+INIT");
   EXPECT_EQ(counts.compared, 1u);
   EXPECT_EQ(counts.differences, 0u) << counts.first_difference;
@@ -109,7 +112,9 @@ TEST_F(PageserverOracle, AWrongByteInTheImageIsNamed) {
   const auto at = std::ranges::find(page, std::byte{'d'}) - page.begin();
   ASSERT_LT(static_cast<size_t>(at), page.size());
   page[at] = std::byte{'D'};
-  check(RecordBuilder(pg::Rmgr::kHeap, kInsertInit, 700).checked_block(0, kRel, 0, true, tuple(), page).main(insert_at(1)));
+  check(RecordBuilder(pg::Rmgr::kHeap, kInsertInit, 700)
+            .checked_block(0, kRel, 0, true, tuple(), page)
+            .main(insert_at(1)));
   ASSERT_EQ(oracle_->differences().size(), 1u);
   const Oracle::Difference difference = oracle_->differences()[0];
   EXPECT_EQ(difference.type, "HEAP/INSERT+INIT");
@@ -122,7 +127,9 @@ TEST_F(PageserverOracle, AWrongByteInTheImageIsNamed) {
 
 TEST_F(PageserverOracle, ARedoFailureIsADifferenceWithItsError) {
   const Bytes page = right_page();
-  check(RecordBuilder(pg::Rmgr::kHeap, kInsertInit, 700).checked_block(0, kRel, 0, true, tuple(), page).main(insert_at(300)));
+  check(RecordBuilder(pg::Rmgr::kHeap, kInsertInit, 700)
+            .checked_block(0, kRel, 0, true, tuple(), page)
+            .main(insert_at(300)));
   ASSERT_EQ(oracle_->differences().size(), 1u);
   EXPECT_NE(oracle_->differences()[0].detail.find("300"), std::string::npos) << oracle_->differences()[0].detail;
   EXPECT_EQ(oracle_->counts().at("HEAP/INSERT+INIT").failed, 1u);

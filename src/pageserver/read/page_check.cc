@@ -60,7 +60,8 @@ std::string PageCheck::find_page_problem(const pg::RelTag& rel, uint32_t blkno, 
     return marked ? "the page is empty but is marked all-visible in the visibility map" : "";
   }
   if (!pg::page_header_valid(page)) return "the page header is invalid";
-  if (pg::page_lsn(page) > at_) return fmt::format("the page's LSN {} is later than the LSN at which it was read", pg::page_lsn(page));
+  if (pg::page_lsn(page) > at_)
+    return fmt::format("the page's LSN {} is later than the LSN at which it was read", pg::page_lsn(page));
   if (marked && (pg::page_flags(page) & pg::kPdAllVisible) == 0)
     return "the page is marked all-visible in the visibility map but lacks PD_ALL_VISIBLE";
   return "";
@@ -87,7 +88,8 @@ bool PageCheck::is_marked_all_visible(const pg::RelTag& rel, uint32_t blkno) {
 }
 
 Status PageCheck::report_progress() {
-  if (done_++ % kProgressPages == 0 && !progress_(done_, total_)) return fail(ErrorCode::kCanceled, "the page check was canceled");
+  if (done_++ % kProgressPages == 0 && !progress_(done_, total_))
+    return fail(ErrorCode::kCanceled, "the page check was canceled");
   return {};
 }
 

@@ -50,7 +50,8 @@ TEST_F(PageChecks, TheCheckBypassesTheVersionCache) {
   put(kRel, 0, empty_page(0x4000));  // PostgreSQL has no such flag.
   const layer::BlockQuery block{layer::Key::rel_block(kRel, 0), Lsn()};
   const Lsn end = timeline_->last_record_lsn();
-  timeline_->store()->reader().cache_page(timeline_->store()->reader().get_blocks({&block, 1}, end)->front(), layer::SharedBytes::copy_of(empty_page()));
+  timeline_->store()->reader().cache_page(timeline_->store()->reader().get_blocks({&block, 1}, end)->front(),
+                                          layer::SharedBytes::copy_of(empty_page()));
   ASSERT_EQ(timeline_->reader().get_rel_page(kRel, 0, end)->to_bytes(), empty_page());
   EXPECT_EQ(look().differences, 1u);
 }
@@ -63,7 +64,8 @@ TEST_F(PageChecks, AnAllVisibleBitWithoutThePageFlagIsADifference) {
   const PageFindings found = look();
   ASSERT_EQ(found.differences, 1u);
   EXPECT_EQ(found.first_differences[0].location, "1663/5/16384 blk 5");
-  EXPECT_EQ(found.first_differences[0].detail, "the page is marked all-visible in the visibility map but lacks PD_ALL_VISIBLE");
+  EXPECT_EQ(found.first_differences[0].detail,
+            "the page is marked all-visible in the visibility map but lacks PD_ALL_VISIBLE");
 }
 
 TEST_F(PageChecks, AnImpossibleHeaderAndAPageThatRedoRefusesAreDifferences) {
@@ -76,7 +78,8 @@ TEST_F(PageChecks, AnImpossibleHeaderAndAPageThatRedoRefusesAreDifferences) {
   EXPECT_EQ(found.first_differences[0].location, "1663/5/16384 blk 1");
   EXPECT_EQ(found.first_differences[0].detail, "the page header is invalid");
   EXPECT_EQ(found.first_differences[1].location, "1663/5/16384 blk 2");
-  EXPECT_NE(found.first_differences[1].detail.find("HEAP/INSERT"), std::string::npos) << found.first_differences[1].detail;
+  EXPECT_NE(found.first_differences[1].detail.find("HEAP/INSERT"), std::string::npos)
+      << found.first_differences[1].detail;
 }
 
 TEST_F(PageChecks, CanBeCanceled) {

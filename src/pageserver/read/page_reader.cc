@@ -30,19 +30,24 @@ SharedBytes zero_page() {
 Result<SharedBytes> page_from_version(const Version& version) {
   if (version.kind == ValueKind::kZeroPage) return zero_page();
   if (version.kind != ValueKind::kImage)
-    return fail(ErrorCode::kCorrupt, fmt::format("unexpected value kind {} in the history of a page", to_string(version.kind)));
+    return fail(ErrorCode::kCorrupt,
+                fmt::format("unexpected value kind {} in the history of a page", to_string(version.kind)));
   if (version.bytes.size() == pg::kBlockSize) return version.bytes;
-  return fail(ErrorCode::kCorrupt, fmt::format("page image has an invalid size of {} bytes at {}", version.bytes.size(), version.lsn));
+  return fail(ErrorCode::kCorrupt,
+              fmt::format("page image has an invalid size of {} bytes at {}", version.bytes.size(), version.lsn));
 }
 
 // Returns the base page, which is either the oldest version itself or the page to which that version applies.
-Result<SharedBytes> base_page(std::span<const Version> versions, const std::function<Result<SharedBytes>()>& read_base) {
+Result<SharedBytes> base_page(std::span<const Version> versions,
+                              const std::function<Result<SharedBytes>()>& read_base) {
   if (!versions.empty() && versions.back().kind != ValueKind::kRecord) return page_from_version(versions.back());
   if (!versions.empty() && versions.back().will_init) return zero_page();
   if (read_base) return read_base();
-  return fail(ErrorCode::kCorrupt, versions.empty() ? "storage has no version of this block, although it is within "
-                                                      "the size of its fork"
-                                                    : fmt::format("the page's history begins at {} without a base image", versions.back().lsn));
+  return fail(ErrorCode::kCorrupt,
+              versions.empty()
+                  ? "storage has no version of this block, although it is within "
+                    "the size of its fork"
+                  : fmt::format("the page's history begins at {} without a base image", versions.back().lsn));
 }
 
 }  // namespace
@@ -68,12 +73,13 @@ Result<SharedBytes> PageReader::get_rel_page(const pg::RelTag& rel, uint32_t blk
   return read_rel_page(rel, blkno, {at});
 }
 
-Result<SharedBytes> PageReader::get_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno, Lsn at) const {
+Result<SharedBytes> PageReader::get_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno,
+                                             Lsn at) const {
   return read_rel_page(rel, size, blkno, {at});
 }
 
-Status PageReader::get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, Lsn at,
-                                 const PageConsumer& consume) const {
+Status PageReader::get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos,
+                                 Lsn at, const PageConsumer& consume) const {
   const bool is_scan = blknos.size() >= kScanRequestBlocks && size.nblocks >= kScanForkBlocks;
   return read_rel_pages(rel, size, blknos, {.at = at, .is_scan = is_scan}, consume);
 }
@@ -106,14 +112,16 @@ Result<SharedBytes> PageReader::read_rel_page(const pg::RelTag& rel, uint32_t bl
 Result<SharedBytes> PageReader::read_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno,
                                               const ReadOptions& options) const {
   Result<SharedBytes> result;
-  HELIUM_TRY(read_rel_pages(rel, size, {&blkno, 1}, options, [&](uint32_t, Result<SharedBytes> page) { result = std::move(page); }));
+  HELIUM_TRY(read_rel_pages(rel, size, {&blkno, 1}, options,
+                            [&](uint32_t, Result<SharedBytes> page) { result = std::move(page); }));
   return result;
 }
 
 Status PageReader::read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos,
                                   const ReadOptions& options, const PageConsumer& consume) const {
   std::vector<HistoryFloor> floors(blknos.size());
-  for (size_t i = 0; i < blknos.size() && size.copied_from; ++i) floors[i] = floor_of_copy(rel, *size.copied_from, blknos[i], options);
+  for (size_t i = 0; i < blknos.size() && size.copied_from; ++i)
+    floors[i] = floor_of_copy(rel, *size.copied_from, blknos[i], options);
   if (size.has_zero_ranges) HELIUM_TRY(apply_zero_ranges(rel, blknos, options.at, floors));
   std::vector<layer::BlockQuery> queries;
   queries.reserve(blknos.size());
@@ -141,8 +149,8 @@ Status PageReader::read_rel_pages(const pg::RelTag& rel, const RelSizeValue& siz
   return {};
 }
 
-PageReader::HistoryFloor PageReader::floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno,
-                                            ReadOptions options) const {
+PageReader::HistoryFloor PageReader::floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from,
+                                                   uint32_t blkno, ReadOptions options) const {
   if (blkno >= from.nblocks) return {};
   return {from.floor_lsn(), [=, this] { return read_source_page(rel, from, blkno, options); }, true};
 }
@@ -155,11 +163,13 @@ Result<SharedBytes> PageReader::read_source_page(const pg::RelTag& rel, RelSizeV
     const pg::RelTag source{from.spcnode, from.dbnode, rel.relnode, rel.forknum};
     if (from.lsn >= options.at)
       return fail(ErrorCode::kCorrupt, fmt::format("a database copy read at {} has an invalid source: {} at {} is "
-                                                   "not older than the copy", options.at, source, from.lsn));
+                                                   "not older than the copy",
+                                                   options.at, source, from.lsn));
     options.at = from.lsn;
     HELIUM_ASSIGN(const auto size, rel_size(source, options.at));
     if (!size || blkno >= size->nblocks)
-      return fail(ErrorCode::kCorrupt, fmt::format("the block is missing in {} at {}, the source of a database copy", source, options.at));
+      return fail(ErrorCode::kCorrupt,
+                  fmt::format("the block is missing in {} at {}, the source of a database copy", source, options.at));
     floor = size->copied_from ? floor_of_copy(source, *size->copied_from, blkno, options) : HistoryFloor();
     if (size->has_zero_ranges) HELIUM_TRY(apply_zero_ranges(source, {&blkno, 1}, options.at, {&floor, 1}));
     const layer::BlockQuery query{Key::rel_block(source, blkno), floor.after_lsn, options.reads_cache, options.is_scan};
@@ -180,24 +190,26 @@ Result<SharedBytes> PageReader::read_source_page(const pg::RelTag& rel, RelSizeV
 }
 
 Status PageReader::apply_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at,
-                                        std::span<HistoryFloor> floors) const {
+                                     std::span<HistoryFloor> floors) const {
   Status decoded;
-  HELIUM_TRY(store_->reader().scan_latest(KeyRange::rel_zero_ranges(rel), at, [&](const Key& key, const Version& version) {
-    auto range = decode_zero_range(version.bytes);
-    if (!range) {
-      decoded = fail(std::move(range).error());
-      return false;
-    }
-    for (size_t i = 0; i < blknos.size(); ++i) {
-      if (key.blkno() <= blknos[i] && blknos[i] < range->end && version.lsn > floors[i].after_lsn)
-        floors[i] = {Lsn(version.lsn.bytes() - 1), zero_page};
-    }
-    return true;
-  }));
+  HELIUM_TRY(
+      store_->reader().scan_latest(KeyRange::rel_zero_ranges(rel), at, [&](const Key& key, const Version& version) {
+        auto range = decode_zero_range(version.bytes);
+        if (!range) {
+          decoded = fail(std::move(range).error());
+          return false;
+        }
+        for (size_t i = 0; i < blknos.size(); ++i) {
+          if (key.blkno() <= blknos[i] && blknos[i] < range->end && version.lsn > floors[i].after_lsn)
+            floors[i] = {Lsn(version.lsn.bytes() - 1), zero_page};
+        }
+        return true;
+      }));
   return decoded;
 }
 
-Result<SharedBytes> PageReader::read_slru_page(const pg::SlruSegment& segment, uint32_t page, const ReadOptions& options) const {
+Result<SharedBytes> PageReader::read_slru_page(const pg::SlruSegment& segment, uint32_t page,
+                                               const ReadOptions& options) const {
   HELIUM_ASSIGN(const auto npages, slru_size(segment, options.at));
   const auto context = [&](Error error) {
     return fail(std::move(error).context(fmt::format("get page {} page {} at {}", segment, page, options.at)));
@@ -211,7 +223,8 @@ Result<SharedBytes> PageReader::read_slru_page(const pg::SlruSegment& segment, u
   return reconstructed;
 }
 
-Result<SharedBytes> PageReader::reconstruct(const layer::BlockHistory& history, const HistoryFloor& floor, const ReadOptions& options) const {
+Result<SharedBytes> PageReader::reconstruct(const layer::BlockHistory& history, const HistoryFloor& floor,
+                                            const ReadOptions& options) const {
   if (!history.versions) return fail(history.versions.error());
   std::span<const Version> records = *history.versions;
   HELIUM_ASSIGN(SharedBytes base, base_page(records, floor.base));
@@ -233,11 +246,12 @@ Status PageReader::replay(const Key& key, std::span<const Version> records, Muta
   for (auto version = records.rbegin(); version != records.rend(); ++version) {
     if (auto decoded = pg::decode_record(version->bytes, pg_version_, record); !decoded)
       return fail(std::move(decoded).error().context(fmt::format("record that ends at {}", version->lsn)));
-    Status status = key.kind() == layer::KeyKind::kRelBlock ? redo_rel(record, version->lsn, key.rel(), key.blkno(), page)
-                                                          : redo_slru(record, version->lsn, key.slru_segment(), key.blkno(), page);
+    Status status = key.kind() == layer::KeyKind::kRelBlock
+                        ? redo_rel(record, version->lsn, key.rel(), key.blkno(), page)
+                        : redo_slru(record, version->lsn, key.slru_segment(), key.blkno(), page);
     if (!status)
-      return fail(std::move(status).error().context(
-          fmt::format("redo {} that ends at {}", pg::record_type_name(record.rmgr, record.info, pg_version_), version->lsn)));
+      return fail(std::move(status).error().context(fmt::format(
+          "redo {} that ends at {}", pg::record_type_name(record.rmgr, record.info, pg_version_), version->lsn)));
   }
   return {};
 }
@@ -256,8 +270,8 @@ Status PageReader::redo_rel(const pg::DecodedRecord& record, Lsn lsn, const pg::
     if (ref.rel != rel || ref.blkno != blkno) continue;
     HELIUM_TRY(redo::redo_block_in_place(record, ref, context, page));
     // Ingest stores an XLOG full-page image as a record only if it could not complete the page (ingest_revmaps.cc).
-    if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) && rel.forknum == pg::Fork::kMain && redo::is_brin_revmap_page(page) &&
-        !redo::has_brin_revmap_entries(page))
+    if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) && rel.forknum == pg::Fork::kMain &&
+        redo::is_brin_revmap_page(page) && !redo::has_brin_revmap_entries(page))
       return fail(ErrorCode::kRedo, "a BRIN revmap page was copied from a page that cannot be read",
                   "Run REINDEX on the index.");
     return {};

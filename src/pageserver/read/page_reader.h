@@ -50,8 +50,8 @@ class PageReader {
   Result<layer::SharedBytes> get_slru_page(const pg::SlruSegment& segment, uint32_t page, Lsn at) const;
 
   // get_rel_pages() reads several pages with one vectored read. It passes each page to `consume` as soon as it is
-  // reconstructed, in the order of `blknos`. A retryable error (is_retryable()), or an error that concerns the whole fork,
-  // fails the call. Any other error is passed to `consume` for its page.
+  // reconstructed, in the order of `blknos`. A retryable error (is_retryable()), or an error that concerns the whole
+  // fork, fails the call. Any other error is passed to `consume` for its page.
   using PageConsumer = std::function<void(uint32_t blkno, Result<layer::SharedBytes> page)>;
   Status get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, Lsn at,
                        const PageConsumer& consume) const;
@@ -97,16 +97,22 @@ class PageReader {
 
   Result<layer::SharedBytes> read_page(const layer::Key& key, const ReadOptions& options) const;
   Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, uint32_t blkno, const ReadOptions& options) const;
-  Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno, const ReadOptions& options) const;
-  Status read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, const ReadOptions& options,
-                        const PageConsumer& consume) const;
-  Result<layer::SharedBytes> read_slru_page(const pg::SlruSegment& segment, uint32_t page, const ReadOptions& options) const;
-  HistoryFloor floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno, ReadOptions options) const;
-  // Reads a block of the fork that `rel` was copied from. It follows a chain of copies of any length, without recursion.
+  Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno,
+                                           const ReadOptions& options) const;
+  Status read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos,
+                        const ReadOptions& options, const PageConsumer& consume) const;
+  Result<layer::SharedBytes> read_slru_page(const pg::SlruSegment& segment, uint32_t page,
+                                            const ReadOptions& options) const;
+  HistoryFloor floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno,
+                             ReadOptions options) const;
+  // Reads a block of the fork that `rel` was copied from. It follows a chain of copies of any length, without
+  // recursion.
   Result<layer::SharedBytes> read_source_page(const pg::RelTag& rel, RelSizeValue::CopiedFrom from, uint32_t blkno,
                                               ReadOptions options) const;
-  Status apply_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at, std::span<HistoryFloor> floors) const;
-  Result<layer::SharedBytes> reconstruct(const layer::BlockHistory& history, const HistoryFloor& floor, const ReadOptions& options) const;
+  Status apply_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at,
+                           std::span<HistoryFloor> floors) const;
+  Result<layer::SharedBytes> reconstruct(const layer::BlockHistory& history, const HistoryFloor& floor,
+                                         const ReadOptions& options) const;
   Status replay(const layer::Key& key, std::span<const layer::Version> records, MutableByteView page) const;
   Status redo_rel(const pg::DecodedRecord& record, Lsn lsn, const pg::RelTag& rel, uint32_t blkno,
                   MutableByteView page) const;
@@ -120,7 +126,8 @@ class PageReader {
   const std::shared_ptr<Metrics> metrics_;  // May be null.
 
   mutable Mutex hints_mutex_;
-  mutable Lsn hints_version_ GUARDED_BY(hints_mutex_);     // The LSN of the control file version from which hints_value_ was read.
+  mutable Lsn hints_version_
+      GUARDED_BY(hints_mutex_);  // The LSN of the control file version from which hints_value_ was read.
   mutable bool hints_value_ GUARDED_BY(hints_mutex_) = false;
 };
 

@@ -19,20 +19,22 @@ Result<bool> is_zeroed_at(const layer::TimelineStore& store, const Key& key, Lsn
   return version && version->lsn == lsn && version->kind == ValueKind::kZeroPage;
 }
 
-// Describes what is wrong with a size that went from `size_before` to `size_after` in a record that touches blocks up to `last`.
-// Returns an empty string if the size is valid.
+// Describes what is wrong with a size that went from `size_before` to `size_after` in a record that touches blocks up
+// to `last`. Returns an empty string if the size is valid.
 std::string find_size_problem(uint32_t size_before, uint32_t size_after, uint32_t last, const char* unit) {
   if (size_after < std::max(size_before, last + 1))
-    return fmt::format("the size was {} {} before a record that touches number {}, and is only {} after it", size_before, unit, last, size_after);
+    return fmt::format("the size was {} {} before a record that touches number {}, and is only {} after it",
+                       size_before, unit, last, size_after);
   return "";
 }
 
 Result<bool> has_zero_range_over(const PageReader& reader, const pg::RelTag& rel, uint32_t blkno, Lsn end) {
   bool found = false;
-  HELIUM_TRY(reader.store().reader().scan_latest(KeyRange::rel_zero_ranges(rel), end, [&](const Key& key, const Version& version) {
-    found = found || (version.lsn == end && key.blkno() <= blkno);
-    return !found && key.blkno() <= blkno;
-  }));
+  HELIUM_TRY(reader.store().reader().scan_latest(KeyRange::rel_zero_ranges(rel), end,
+                                                 [&](const Key& key, const Version& version) {
+                                                   found = found || (version.lsn == end && key.blkno() <= blkno);
+                                                   return !found && key.blkno() <= blkno;
+                                                 }));
   return found;
 }
 
@@ -59,7 +61,8 @@ Status check_slru_segment(const PageReader& reader, const pg::SlruSegment& segme
   HELIUM_ASSIGN(const auto earlier, reader.slru_size(segment, before));
   const uint32_t size_before = earlier.value_or(0);
   std::string problem = find_size_problem(size_before, current.value_or(0), last, "pages");
-  if (problem.empty() && size_before > 0 && size_before - 1 != last) {  // A record may zero the page that it references.
+  if (problem.empty() && size_before > 0 &&
+      size_before - 1 != last) {  // A record may zero the page that it references.
     HELIUM_ASSIGN(const bool zeroed, is_zeroed_at(reader.store(), Key::slru_block(segment, size_before - 1), end));
     if (zeroed) problem = fmt::format("page {} existed before the record, and is zeroed after it", size_before - 1);
   }
@@ -69,7 +72,8 @@ Status check_slru_segment(const PageReader& reader, const pg::SlruSegment& segme
 
 }  // namespace
 
-Result<std::vector<SizeFinding>> check_sizes(const PageReader& reader, const pg::DecodedRecord& record, Lsn before, Lsn end) {
+Result<std::vector<SizeFinding>> check_sizes(const PageReader& reader, const pg::DecodedRecord& record, Lsn before,
+                                             Lsn end) {
   std::vector<SizeFinding> findings;
   // These records may shrink forks and never extend them.
   for (const pg::Rmgr shrinking_rmgr : {pg::Rmgr::kSmgr, pg::Rmgr::kDbase, pg::Rmgr::kTblspc})
@@ -89,7 +93,8 @@ Result<std::vector<SizeFinding>> check_sizes(const PageReader& reader, const pg:
     uint32_t& last = segments[effect.segment];
     last = std::max(last, effect.page_in_segment);
   }));
-  for (const auto& [segment, last] : segments) HELIUM_TRY(check_slru_segment(reader, segment, last, before, end, findings));
+  for (const auto& [segment, last] : segments)
+    HELIUM_TRY(check_slru_segment(reader, segment, last, before, end, findings));
   return findings;
 }
 

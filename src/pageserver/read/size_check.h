@@ -18,11 +18,12 @@
 namespace helium::pageserver {
 
 struct SizeFinding {
-  std::string location;    // For example "1663/5/16384" or "pg_xact/0000".
-  std::string detail;  // For example "block 811 existed before the record, and is zeroed after it".
+  std::string location;  // For example "1663/5/16384" or "pg_xact/0000".
+  std::string detail;    // For example "block 811 existed before the record, and is zeroed after it".
 };
 
 // Checks the record that ends at `end`. `before` is the end of the previous record.
-Result<std::vector<SizeFinding>> check_sizes(const PageReader& reader, const pg::DecodedRecord& record, Lsn before, Lsn end);
+Result<std::vector<SizeFinding>> check_sizes(const PageReader& reader, const pg::DecodedRecord& record, Lsn before,
+                                             Lsn end);
 
 }  // namespace helium::pageserver

@@ -51,7 +51,8 @@ Bytes encode(const RelSizeValue& value) {
   ByteWriter out;
   out.u32(value.nblocks);
   out.u8((value.has_zero_ranges ? kHasZeroRanges : 0) | (value.copied_from ? kIsCopy : 0) |
-         (value.created_or_truncated_lsn.is_valid() ? kHasCreatedOrTruncatedLsn : 0) | (counts_copies ? kCountsCopies : 0));
+         (value.created_or_truncated_lsn.is_valid() ? kHasCreatedOrTruncatedLsn : 0) |
+         (counts_copies ? kCountsCopies : 0));
   if (value.copied_from) {
     out.u32(value.copied_from->spcnode);
     out.u32(value.copied_from->dbnode);
@@ -66,9 +67,7 @@ Bytes encode(const RelSizeValue& value) {
   return out.take();
 }
 
-Bytes encode(DbDirValue value) {
-  return value == DbDirValue::kWholeDatabase ? Bytes{} : Bytes{std::byte{1}};
-}
+Bytes encode(DbDirValue value) { return value == DbDirValue::kWholeDatabase ? Bytes{} : Bytes{std::byte{1}}; }
 
 bool is_whole_database(ByteView bytes) { return bytes.empty(); }
 
@@ -87,7 +86,8 @@ Result<RelSizeValue> decode_rel_size(ByteView bytes) {
     value.copied_from = from;
   }
   if (flags & kHasCreatedOrTruncatedLsn) value.created_or_truncated_lsn = in.lsn();
-  int known_flags = kHasZeroRanges | kIsCopy | (value.created_or_truncated_lsn.is_valid() ? kHasCreatedOrTruncatedLsn : 0);
+  int known_flags =
+      kHasZeroRanges | kIsCopy | (value.created_or_truncated_lsn.is_valid() ? kHasCreatedOrTruncatedLsn : 0);
   if (value.copied_from && (flags & kCountsCopies)) {
     value.copied_from->copied_lsn = in.lsn();
     value.copied_from->copies = in.u32();
@@ -225,14 +225,13 @@ Bytes encode(const TimelineMetadata& value) {
 Result<TimelineMetadata> decode_timeline_metadata(ByteView bytes) {
   ByteReader in(bytes);
   if (const uint16_t version = in.u16(); !in.failed() && version != kMetadataVersion)
-    return fail(ErrorCode::kTooNew, "timeline metadata has format version " + std::to_string(version) + ", but this release supports only version " +
-                                        std::to_string(kMetadataVersion));
+    return fail(ErrorCode::kTooNew, "timeline metadata has format version " + std::to_string(version) +
+                                        ", but this release supports only version " + std::to_string(kMetadataVersion));
   TimelineMetadata value;
   value.pg_version = in.u16();
   value.system_identifier = in.u64();
   const uint8_t has_state = in.u8();
-  if (in.failed() || has_state > 1 || !is_supported_pg_version(value.pg_version))
-    return malformed("timeline metadata");
+  if (in.failed() || has_state > 1 || !is_supported_pg_version(value.pg_version)) return malformed("timeline metadata");
   if (has_state) {
     HELIUM_ASSIGN(value.state, get_ingest_state(in, value.pg_version));
   }

@@ -29,7 +29,7 @@ struct RelSizeValue {
     Lsn lsn;
     uint32_t nblocks = 0;
     // Earlier releases did not store the next two fields. Both are zero in that case.
-    Lsn copied_lsn{};     // When the copy was made. It is later than `lsn` if the chain was shortened (copy_chain.h).
+    Lsn copied_lsn{};  // When the copy was made. It is later than `lsn` if the chain was shortened (copy_chain.h).
     // The number of consecutive copies since the chain began or was last shortened, including this one.
     uint32_t copies = 0;
 
@@ -98,14 +98,14 @@ Result<AuxFileValue> decode_aux_file(ByteView bytes);
 // The value of the wal_position key: the state that a compute needs to start exactly at the version's LSN (rule 13),
 // and the times associated with that LSN.
 struct WalPosition {
-  Lsn record_start;            // The start of the record that ends at the version's LSN.
+  Lsn record_start;  // The start of the record that ends at the version's LSN.
   uint64_t next_full_xid = 0;
   uint32_t next_multi = 0;
   uint32_t next_multi_offset = 0;
   // The time in the commit record that ends at `commit_lsn`. Earlier releases stored no commit_lsn, and this field then
   // holds the highest time of all commits and aborts so far, or 0 if that is unknown.
   int64_t time = 0;
-  Lsn commit_lsn{};     // The end of the last commit up to this position. Invalid if none is known.
+  Lsn commit_lsn{};  // The end of the last commit up to this position. Invalid if none is known.
   // When the pageserver stored this position, by its own clock. It is 0 in values from earlier releases.
   int64_t arrival = 0;
   friend bool operator==(const WalPosition&, const WalPosition&) = default;

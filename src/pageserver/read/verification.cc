@@ -25,7 +25,8 @@ Lsn first_verifiable_lsn(const Timeline& timeline) { return std::max(timeline.st
 // Returns a record end at or before `lsn`.
 Result<Lsn> record_end_before(const Timeline& timeline, Lsn lsn) {
   if (lsn < timeline.start_lsn())
-    return fail(ErrorCode::kLsnTooOld, fmt::format("LSN {} is before the timeline's start at {}", lsn, timeline.start_lsn()),
+    return fail(ErrorCode::kLsnTooOld,
+                fmt::format("LSN {} is before the timeline's start at {}", lsn, timeline.start_lsn()),
                 timeline.ancestor() ? "Verify its ancestor instead." : "");
   HELIUM_ASSIGN(const auto position, timeline.store()->reader().get_latest(layer::Key::wal_position(), lsn));
   return std::max(position ? position->lsn : Lsn(), first_verifiable_lsn(timeline));
@@ -79,7 +80,9 @@ void Verification::run() {
   if (status && request_.pages) status = check_pages();
   MutexLock lock(mutex_);
   using Phase = VerifyState::Phase;
-  state_.phase = status ? Phase::kDone : status.error().code == ErrorCode::kCanceled ? Phase::kCanceled : Phase::kFailed;
+  state_.phase = status                                        ? Phase::kDone
+                 : status.error().code == ErrorCode::kCanceled ? Phase::kCanceled
+                                                               : Phase::kFailed;
   if (!status) state_.error = status.error().full_text();
   log::info("verification ended", {{"timeline", to_string(timeline_->id())}, {"error", state_.error}});
 }
@@ -92,7 +95,7 @@ Status Verification::check_records() {
   }
   if (at >= to_lsn_) return {};
   Status status = fail(ErrorCode::kUnavailable, "no safekeeper with this timeline's WAL is known",
-                     "Check that the safekeepers are running.");
+                       "Check that the safekeepers are running.");
   // Each attempt resumes where the previous one ended. A source is retried as long as it makes progress.
   for (size_t i = 0; i < sources_.size() && at < to_lsn_;) {
     const Lsn before = at;
@@ -117,7 +120,8 @@ Status Verification::read_from(const HostPort& source, Lsn& at) {
     const auto now = Clock::now();
     if (!event) {
       if (event.error().code != ErrorCode::kTimeout) return fail(std::move(event).error());
-      if (now - last_event > kReceiveTimeout) return fail(ErrorCode::kTimeout, to_string(source) + " stopped responding");
+      if (now - last_event > kReceiveTimeout)
+        return fail(ErrorCode::kTimeout, to_string(source) + " stopped responding");
       continue;
     }
     last_event = now;
@@ -125,7 +129,8 @@ Status Verification::read_from(const HostPort& source, Lsn& at) {
       history = std::move(announced->entries);
     } else if (const auto* wal = std::get_if<WalFeed::Wal>(&*event)) {
       if (wal->start != decoder.fed_lsn())
-        return fail(ErrorCode::kCorrupt, fmt::format("received WAL starting at {}, expected {}", wal->start, decoder.fed_lsn()));
+        return fail(ErrorCode::kCorrupt,
+                    fmt::format("received WAL starting at {}, expected {}", wal->start, decoder.fed_lsn()));
       HELIUM_TRY(timeline_->check_history(history, std::min(wal->start + wal->bytes.size(), to_lsn_)));
       decoder.feed(wal->bytes);
       while (at < to_lsn_) {
@@ -187,8 +192,10 @@ Status Verifications::start(const TenantTimelineId& id, const VerifyRequest& req
   const auto history_pin = entry.timeline->pin_history();
   const Lsn end = entry.timeline->readable_lsn();
   const Lsn to = pg::as_record_end(request.to_lsn.value_or(end));
-  if (to > end) return fail(ErrorCode::kLsnInFuture, fmt::format("LSN {} is beyond the end of the timeline at {}", to, end));
-  HELIUM_ASSIGN(const Lsn from, record_end_before(*entry.timeline, request.from_lsn.value_or(first_verifiable_lsn(*entry.timeline))));
+  if (to > end)
+    return fail(ErrorCode::kLsnInFuture, fmt::format("LSN {} is beyond the end of the timeline at {}", to, end));
+  HELIUM_ASSIGN(const Lsn from,
+                record_end_before(*entry.timeline, request.from_lsn.value_or(first_verifiable_lsn(*entry.timeline))));
   if (from > to) return fail(ErrorCode::kInvalid, fmt::format("the LSN range from {} to {} is empty", from, to));
 
   std::shared_ptr<Verification> previous;  // Declared first, so that it is destroyed after the lock is released.
@@ -197,8 +204,8 @@ Status Verifications::start(const TenantTimelineId& id, const VerifyRequest& req
   if (previous && previous->is_running())
     return fail(ErrorCode::kExists, "a verification of this timeline is already running",
                 "Wait until it ends, or cancel it with a DELETE request.");
-  verifications_[id] =
-      std::make_shared<Verification>(entry.timeline, entry.wal_sources(request.safekeepers), request, from, to, metrics_);
+  verifications_[id] = std::make_shared<Verification>(entry.timeline, entry.wal_sources(request.safekeepers), request,
+                                                      from, to, metrics_);
   return {};
 }
 

@@ -32,7 +32,7 @@ namespace helium::pageserver {
 struct VerifyRequest {
   // Rounded down to a WAL position. The default is the start of the timeline's retained WAL.
   std::optional<Lsn> from_lsn;
-  std::optional<Lsn> to_lsn;    // The default is last_record_lsn.
+  std::optional<Lsn> to_lsn;  // The default is last_record_lsn.
   bool records = true;
   bool pages = true;
   std::vector<HostPort> safekeepers;  // Safekeepers with the WAL, in addition to those known from the broker.
@@ -51,7 +51,7 @@ struct VerifyState {
   std::vector<Oracle::Difference> record_differences;
   uint64_t size_differences = 0;
   std::vector<Oracle::Difference> first_size_differences;  // At most Oracle::kMaxReportedDifferences entries.
-  PageFindings pages;  // Filled in when the pages phase ends.
+  PageFindings pages;                                      // Filled in when the pages phase ends.
 };
 
 class Verification {

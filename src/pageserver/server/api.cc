@@ -37,12 +37,9 @@ json to_api_json(const TimelineEntry& entry) {
   info["latest_term"] = timeline.fence().latest_term();
   info["wal_source"] = entry.receiver->source();
   info["ingest_error"] = timeline.ingest_error();
-  info["layers"] = {{"open_bytes", stats.open_bytes},
-                    {"frozen", stats.frozen_layers},
-                    {"level0", stats.level0_layers},
-                    {"delta", stats.delta_layers},
-                    {"image", stats.image_layers},
-                    {"file_bytes", stats.layer_file_bytes},
+  info["layers"] = {{"open_bytes", stats.open_bytes},    {"frozen", stats.frozen_layers},
+                    {"level0", stats.level0_layers},     {"delta", stats.delta_layers},
+                    {"image", stats.image_layers},       {"file_bytes", stats.layer_file_bytes},
                     {"flush_errors", stats.flush_errors}};
   return info;
 }
@@ -78,7 +75,8 @@ Result<std::vector<HostPort>> parse_safekeepers(const json& list) {
   if (!list.is_array()) return fail(ErrorCode::kInvalid, "safekeepers must be an array of \"HOST:PORT\" strings");
   std::vector<HostPort> safekeepers;
   for (const json& address : list) {
-    if (!address.is_string()) return fail(ErrorCode::kInvalid, "each element of safekeepers must be a \"HOST:PORT\" string");
+    if (!address.is_string())
+      return fail(ErrorCode::kInvalid, "each element of safekeepers must be a \"HOST:PORT\" string");
     HELIUM_ASSIGN(HostPort safekeeper, parse_host_port(address.get<std::string>()));
     safekeepers.push_back(std::move(safekeeper));
   }
@@ -156,7 +154,8 @@ Result<json> rebuild(Tenants& tenants, const http::Request& request) {
   if (!request.body.empty()) {
     HELIUM_ASSIGN(const json body, parse_body(request));
     for (const auto& [name, value] : body.items()) {
-      if (name != "safekeepers") return fail(ErrorCode::kInvalid, fmt::format("unknown field '{}': the only field is safekeepers", name));
+      if (name != "safekeepers")
+        return fail(ErrorCode::kInvalid, fmt::format("unknown field '{}': the only field is safekeepers", name));
       HELIUM_ASSIGN(safekeepers, parse_safekeepers(value));
     }
   }
@@ -212,10 +211,10 @@ const char* phase_name(VerifyState::Phase phase) {
 
 json to_api_json(const VerifyState& state) {
   json response = {{"state", phase_name(state.phase)},
-                 {"from_lsn", to_string(state.from_lsn)},
-                 {"to_lsn", to_string(state.to_lsn)},
-                 {"done", state.done},
-                 {"all", state.total}};
+                   {"from_lsn", to_string(state.from_lsn)},
+                   {"to_lsn", to_string(state.to_lsn)},
+                   {"done", state.done},
+                   {"all", state.total}};
   if (!state.error.empty()) response["error"] = state.error;
   json first_differences = json::array();
   uint64_t differences = 0;
@@ -230,9 +229,9 @@ json to_api_json(const VerifyState& state) {
     for (const auto& difference_list : {state.first_size_differences, state.record_differences})
       for (const Oracle::Difference& difference : difference_list)
         first_differences.push_back({{"what", difference.location},
-                         {"lsn", to_string(difference.record_end_lsn)},
-                         {"record", difference.type},
-                         {"detail", difference.detail}});
+                                     {"lsn", to_string(difference.record_end_lsn)},
+                                     {"record", difference.type},
+                                     {"detail", difference.detail}});
   }
   if (state.request.pages) {
     const PageFindings& findings = state.pages;
@@ -242,11 +241,12 @@ json to_api_json(const VerifyState& state) {
       if (fork != static_cast<size_t>(pg::Fork::kFsm)) forks[kForks[fork]] = findings.pages[fork];
     for (const auto& [dir, pages] : findings.slru_pages) slru[dir] = pages;
     differences += findings.differences;
-    response["pages"] = {{"forks", findings.forks},           {"by_fork", forks},       {"zero", findings.zero_pages},
-                       {"slru", slru},                   {"map_bits", findings.map_bits},
-                       {"differences", findings.differences}};
+    response["pages"] = {{"forks", findings.forks},       {"by_fork", forks},
+                         {"zero", findings.zero_pages},   {"slru", slru},
+                         {"map_bits", findings.map_bits}, {"differences", findings.differences}};
     for (const PageFindings::Difference& difference : findings.first_differences)
-      first_differences.push_back({{"what", difference.location}, {"lsn", to_string(state.to_lsn)}, {"detail", difference.detail}});
+      first_differences.push_back(
+          {{"what", difference.location}, {"lsn", to_string(state.to_lsn)}, {"detail", difference.detail}});
   }
   response["differences"] = differences;
   response["first_differences"] = first_differences;
@@ -268,7 +268,8 @@ Result<VerifyRequest> parse_verify_request(const http::Request& request) {
       HELIUM_ASSIGN(parsed.safekeepers, parse_safekeepers(value));
     } else {
       return fail(ErrorCode::kInvalid, fmt::format("unknown field '{}': expected from_lsn, to_lsn, records, pages "
-                                                   "or safekeepers", name));
+                                                   "or safekeepers",
+                                                   name));
     }
   }
   return parsed;
@@ -305,12 +306,14 @@ void add_routes(http::Server& server, Tenants& tenants, Verifications& verificat
     for (const auto& tenant : tenants.tenants()) list.push_back(to_api_json(*tenant));
     return json_response(200, list);
   });
-  server.route("POST", "/v1/tenant",
-               [&tenants](const http::Request& request) { return json_response(create_tenant(tenants, request), 201); });
+  server.route("POST", "/v1/tenant", [&tenants](const http::Request& request) {
+    return json_response(create_tenant(tenants, request), 201);
+  });
   server.route("GET", "/v1/tenant/:tenant_id/timeline",
                [&tenants](const http::Request& request) { return json_response(list_timelines(tenants, request)); });
-  server.route("POST", "/v1/tenant/:tenant_id/timeline",
-               [&tenants](const http::Request& request) { return json_response(create_timeline(tenants, request), 201); });
+  server.route("POST", "/v1/tenant/:tenant_id/timeline", [&tenants](const http::Request& request) {
+    return json_response(create_timeline(tenants, request), 201);
+  });
   server.route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id",
                [&tenants](const http::Request& request) { return json_response(show_timeline(tenants, request)); });
   server.route("PUT", "/v1/tenant/:tenant_id/timeline/:timeline_id/checkpoint",
@@ -326,8 +329,9 @@ void add_routes(http::Server& server, Tenants& tenants, Verifications& verificat
   server.route("POST", kVerifyPath, [&verifications](const http::Request& request) {
     return json_response(start_verification(verifications, request), 202);
   });
-  server.route("GET", kVerifyPath,
-               [&verifications](const http::Request& request) { return json_response(show_verification(verifications, request)); });
+  server.route("GET", kVerifyPath, [&verifications](const http::Request& request) {
+    return json_response(show_verification(verifications, request));
+  });
   server.route("DELETE", kVerifyPath, [&verifications](const http::Request& request) {
     return json_response(cancel_verification(verifications, request), 202);
   });

@@ -1,4 +1,5 @@
-// The pageserver's HTTP management API, modeled on Neon's. docs/reference/pageserver-api.md lists all routes and fields.
+// The pageserver's HTTP management API, modeled on Neon's. docs/reference/pageserver-api.md lists all routes and
+// fields.
 //
 //   GET|POST /v1/tenant                              list, create
 //   GET|POST /v1/tenant/:tenant/timeline             list, create (root or branch)

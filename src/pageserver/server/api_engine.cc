@@ -1,4 +1,5 @@
-// The management API routes for history retention, disk space and the tenant lifecycle (docs/reference/pageserver-api.md).
+// The management API routes for history retention, disk space and the tenant lifecycle
+// (docs/reference/pageserver-api.md).
 
 #include "pageserver/server/api_support.h"
 #include "pageserver/read/lsn_at_time.h"
@@ -60,15 +61,16 @@ Result<json> promote(Tenants& tenants, const http::Request& request) {
 
 Result<json> lsn_by_timestamp(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));
-  if (!request.query.contains("timestamp")) return fail(ErrorCode::kInvalid, "the query parameter 'timestamp' is missing",
-                                                        "Add it, for example ?timestamp=2026-11-22T06:00:00Z.");
+  if (!request.query.contains("timestamp"))
+    return fail(ErrorCode::kInvalid, "the query parameter 'timestamp' is missing",
+                "Add it, for example ?timestamp=2026-11-22T06:00:00Z.");
   HELIUM_ASSIGN(const Timestamp time, parse_timestamp(request.query.at("timestamp")));
   HELIUM_ASSIGN(const Lsn lsn, lsn_at_time(*timeline, time));
   return json{{"lsn", to_string(lsn)}};
 }
 
-// Returns a position at or before `requested_lsn` at which a compute can also start later. A record end that is known only in
-// memory does not qualify.
+// Returns a position at or before `requested_lsn` at which a compute can also start later. A record end that is known
+// only in memory does not qualify.
 Result<Lsn> durable_position(Timeline& timeline, Lsn requested_lsn) {
   HELIUM_ASSIGN(const Timeline::BranchPoint point, timeline.branch_point(requested_lsn, Timeline::Rounding::kDown));
   HELIUM_ASSIGN(const auto stored, timeline.store()->reader().get_latest(layer::Key::wal_position(), point.lsn));
@@ -80,7 +82,8 @@ Result<Lsn> durable_position(Timeline& timeline, Lsn requested_lsn) {
 Status lease_durably(const std::function<Status()>& store_lease) {
   static std::atomic<int> waiting = 0;
   const Status granted =
-      ++waiting <= 2 ? store_lease() : fail(ErrorCode::kUnavailable, "too many lease requests are waiting for the object store");
+      ++waiting <= 2 ? store_lease()
+                     : fail(ErrorCode::kUnavailable, "too many lease requests are waiting for the object store");
   --waiting;
   return granted;
 }
@@ -95,7 +98,8 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
   // can lag behind an LSN that was already leased.
   if (const Lsn end = timeline->readable_lsn(); pg::as_record_end(requested_lsn) > end) {
     if (!is_standby || !timeline->has_inherited_data())
-      return fail(ErrorCode::kUnavailable, "the pageserver has ingested WAL only up to " + to_string(end) + ", not up to " + text);
+      return fail(ErrorCode::kUnavailable,
+                  "the pageserver has ingested WAL only up to " + to_string(end) + ", not up to " + text);
     requested_lsn = end;
   }
   // The GC cutoff stops at a standby's lease, so that lease is always rounded to a record end, even in a renewal.
@@ -146,7 +150,8 @@ Result<json> show_retained_wal(Tenants& tenants, const http::Request& request) {
     HELIUM_ASSIGN(content, WalDir(*store, timeline->id()).list());
     HELIUM_ASSIGN(need, oldest_required_wal(*timeline));
   }
-  return json{{"wal_bytes", content.bytes}, {"wal_needed_from_lsn", to_string(need.from_lsn)}, {"wal_held_by", need.needed_by}};
+  return json{
+      {"wal_bytes", content.bytes}, {"wal_needed_from_lsn", to_string(need.from_lsn)}, {"wal_held_by", need.needed_by}};
 }
 
 // Advances the GC cutoff by the system clock instead of HistoryClock. An explicit request confirms that clock.
@@ -166,9 +171,11 @@ Result<json> compact(Tenants& tenants, const http::Request& request) {
   for (const auto& [name, text] : request.query) {
     if (name != "upto_lsn" && name != "images_upto_lsn")
       return fail(ErrorCode::kInvalid, "unknown query parameter: expected upto_lsn or images_upto_lsn");
-    HELIUM_ASSIGN((name == "upto_lsn" ? compaction_request.compact_upto_lsn : compaction_request.image_upto_lsn), parse_lsn(text));
+    HELIUM_ASSIGN((name == "upto_lsn" ? compaction_request.compact_upto_lsn : compaction_request.image_upto_lsn),
+                  parse_lsn(text));
   }
-  compaction_request.compact_upto_lsn = std::max(compaction_request.compact_upto_lsn, compaction_request.image_upto_lsn);
+  compaction_request.compact_upto_lsn =
+      std::max(compaction_request.compact_upto_lsn, compaction_request.image_upto_lsn);
   bool more = true;
   for (const auto until = Clock::now() + std::chrono::seconds(1); more && Clock::now() < until;) {
     HELIUM_ASSIGN(more, timeline->store()->compactor().run_job(compaction_request));
@@ -185,8 +192,8 @@ Status evict(Timeline& timeline) {
 }
 
 Status archive(Timeline& timeline) {
-  if (timeline.fence().has_primary()) return fail(ErrorCode::kExists, "cannot archive the timeline while a compute uses it",
-                                                  "Stop its endpoint first.");
+  if (timeline.fence().has_primary())
+    return fail(ErrorCode::kExists, "cannot archive the timeline while a compute uses it", "Stop its endpoint first.");
   HELIUM_TRY(timeline.checkpoint());
   return timeline.store()->remote().archive();
 }
@@ -206,10 +213,12 @@ Result<json> move_layers(Tenants& tenants, const http::Request& request) {
 }  // namespace
 
 void add_engine_routes(http::Server& server, Tenants& tenants) {
-  const auto route = [&](std::string_view method, const char* path, Result<json> (*handle)(Tenants&, const http::Request&),
+  const auto route = [&](std::string_view method, const char* path,
+                         Result<json> (*handle)(Tenants&, const http::Request&),
                          auth::Action action = auth::Action::kManage) {
-    server.route(method, std::string("/v1/tenant/:tenant_id") + path,
-                 [&tenants, handle](const http::Request& request) { return json_response(handle(tenants, request)); }, action);
+    server.route(
+        method, std::string("/v1/tenant/:tenant_id") + path,
+        [&tenants, handle](const http::Request& request) { return json_response(handle(tenants, request)); }, action);
   };
   route("DELETE", "", run_tenants_operation<&Tenants::delete_tenant>);
   route("POST", "/attach", run_tenants_operation<&Tenants::attach_tenant>);

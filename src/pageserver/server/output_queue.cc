@@ -39,7 +39,8 @@ bool OutputQueue::push(Bytes frame) {
 
 bool OutputQueue::push_copy(ByteView frames) {
   const MutexLock lock(mutex_);
-  if (frames_.empty() && !closed_ && !finishing_) frames = frames.subspan(send_nonblocking(socket_, {frames}).value_or(0));
+  if (frames_.empty() && !closed_ && !finishing_)
+    frames = frames.subspan(send_nonblocking(socket_, {frames}).value_or(0));
   return !frames.empty() && push_locked(Bytes(frames.begin(), frames.end()));
 }
 

@@ -26,8 +26,7 @@ class OutputQueue {
   static constexpr size_t kMaxBytes = 16 << 20;
   static constexpr std::chrono::seconds kTimeout{10};
 
-  explicit OutputQueue(Fd socket, Clock::duration timeout = kTimeout)
-      : socket_(std::move(socket)), timeout_(timeout) {}
+  explicit OutputQueue(Fd socket, Clock::duration timeout = kTimeout) : socket_(std::move(socket)), timeout_(timeout) {}
 
   const Fd& socket() const { return socket_; }
 

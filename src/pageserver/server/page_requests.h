@@ -21,7 +21,7 @@ Result<Bytes> handle_list_rels(const Timeline& timeline, const wire::ListRelsReq
 struct GetPagesResult {
   Bytes frame;
   uint32_t redo_failed = 0;  // The number of pages on which redo failed.
-  uint32_t failed = 0;        // The number of pages that failed for other reasons.
+  uint32_t failed = 0;       // The number of pages that failed for other reasons.
 };
 // An error that concerns only one page is encoded in the response, in place of that page.
 Result<GetPagesResult> handle_get_pages(const Timeline& timeline, const wire::GetPagesRequest& request, Lsn lsn);

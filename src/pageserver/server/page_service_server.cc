@@ -64,9 +64,7 @@ struct PageServiceServer::Connection {
     output.close();
   }
 
-  bool is_superseded() const {
-    return hello.primary && hello.term > 0 && timeline->fence().latest_term() > hello.term;
-  }
+  bool is_superseded() const { return hello.primary && hello.term > 0 && timeline->fence().latest_term() > hello.term; }
   // Returns true if the timeline was closed, for example for a rebuild. The client then reconnects to the new timeline.
   bool is_timeline_closed() const { return timeline->is_closed(); }
   Status check_history() const {
@@ -82,7 +80,8 @@ struct PageServiceServer::Connection {
   }
   Error closed_error() const {
     return {ErrorCode::kUnavailable, fmt::format("timeline {} was closed on the pageserver, and the client must "
-                                                 "reconnect", hello.timeline.timeline)};
+                                                 "reconnect",
+                                                 hello.timeline.timeline)};
   }
   Error fenced_error() const {
     return {ErrorCode::kFenced, fmt::format("term {} of timeline {} was superseded by term {}", hello.term,
@@ -94,7 +93,7 @@ struct PageServiceServer::Request {
   ClientMessage message;
   Clock::time_point arrived = Clock::now();
   Clock::duration waited{};  // The time spent waiting for WAL.
-  Status wait_status{};             // The result of waiting for WAL.
+  Status wait_status{};      // The result of waiting for WAL.
 };
 
 // A request that was handed to a thread pool. Destroying the job lets the connection's thread accept another request.
@@ -155,7 +154,7 @@ void PageServiceServer::accept_loop() {
     }
     backoff.succeeded("page service");
     if (connections_.size() >= kMaxConnections) continue;  // This closes the socket.
-    enable_keepalive(*socket);  // A vanished compute must not count as a primary forever.
+    enable_keepalive(*socket);                             // A vanished compute must not count as a primary forever.
     auto connection = std::make_shared<Connection>(std::move(*socket), timeout_);
     auto thread = start_thread([this, connection] {
       metrics_->count_connection(1);
@@ -188,7 +187,8 @@ Metrics::Request kind_of(const ClientMessage& message) {
   if (std::holds_alternative<wire::GetPagesRequest>(message)) return Metrics::Request::kGetPages;
   if (std::holds_alternative<wire::RelInfoRequest>(message)) return Metrics::Request::kRelInfo;
   if (std::holds_alternative<wire::ListRelsRequest>(message)) return Metrics::Request::kListRels;
-  return std::holds_alternative<wire::ListSlruRequest>(message) ? Metrics::Request::kListSlru : Metrics::Request::kBootstrap;
+  return std::holds_alternative<wire::ListSlruRequest>(message) ? Metrics::Request::kListSlru
+                                                                : Metrics::Request::kBootstrap;
 }
 
 bool is_list(const ClientMessage& message) {
@@ -203,8 +203,10 @@ bool can_serve_inline(const ClientMessage& message) {
 uint64_t request_id_of(const ClientMessage& message) {
   return std::visit(
       [](const auto& m) -> uint64_t {
-        if constexpr (requires { m.request_id; }) return m.request_id;
-        else return 0;
+        if constexpr (requires { m.request_id; })
+          return m.request_id;
+        else
+          return 0;
       },
       message);
 }
@@ -221,9 +223,12 @@ size_t max_response_bytes(const ClientMessage& message) {
 Lsn needed_lsn(const ClientMessage& message) {
   return std::visit(
       [](const auto& m) -> Lsn {
-        if constexpr (requires { m.at; }) return m.at.not_modified_since;
-        else if constexpr (requires { m.wal_source; } || requires { m.cursor; }) return m.lsn;
-        else return Lsn();
+        if constexpr (requires { m.at; })
+          return m.at.not_modified_since;
+        else if constexpr (requires { m.wal_source; } || requires { m.cursor; })
+          return m.lsn;
+        else
+          return Lsn();
       },
       message);
 }
@@ -246,7 +251,8 @@ void PageServiceServer::serve(const std::shared_ptr<Connection>& connection) {
     return;
   }
   while (true) {
-    if (!connection->input.has_next() || connection->pending_output.size() >= kMaxPendingOutputBytes) flush_pending_output(connection);
+    if (!connection->input.has_next() || connection->pending_output.size() >= kMaxPendingOutputBytes)
+      flush_pending_output(connection);
     auto message = connection->input.next();
     if (!message) {
       flush_pending_output(connection);
@@ -280,8 +286,8 @@ Status PageServiceServer::handshake(const std::shared_ptr<Connection>& connectio
   // other computes.
   if (const uint64_t latest_term = connection->timeline->fence().latest_term();
       !caller.claims && hello->term > latest_term && hello->term - latest_term > wire::kHelloTermStep) {
-    return fail(ErrorCode::kInvalid, fmt::format("term {} is implausibly high: the latest term of timeline {} is {}", hello->term,
-                                                 hello->timeline.timeline, latest_term));
+    return fail(ErrorCode::kInvalid, fmt::format("term {} is implausibly high: the latest term of timeline {} is {}",
+                                                 hello->term, hello->timeline.timeline, latest_term));
   }
   HELIUM_TRY(connection->check_history());
   if (hello->primary) {
@@ -310,14 +316,18 @@ void PageServiceServer::on_request(const std::shared_ptr<Connection>& connection
   const uint64_t id = request_id_of(message);
   Request request{std::move(message)};
   std::optional<Bytes> frames;
-  if (id == 0) frames = encode_error_reply(0, {ErrorCode::kInvalid, "the request id must not be 0"});
-  else if (Status allowed = connection->check_may_serve(); !allowed) frames = encode_error_reply(id, std::move(allowed).error());
+  if (id == 0)
+    frames = encode_error_reply(0, {ErrorCode::kInvalid, "the request id must not be 0"});
+  else if (Status allowed = connection->check_may_serve(); !allowed)
+    frames = encode_error_reply(id, std::move(allowed).error());
   else if (const auto* progress = std::get_if<wire::ProgressRequest>(&request.message))
     frames = encode(handle_progress(tenants_, *connection->timeline, *progress));
   else if (can_serve_inline(request.message) && needed_lsn(request.message) <= connection->timeline->readable_lsn())
     frames = try_serve_inline(*connection, request);
-  if (frames) connection->pending_output.insert(connection->pending_output.end(), frames->begin(), frames->end());
-  else dispatch_to_pool(connection, std::move(request));
+  if (frames)
+    connection->pending_output.insert(connection->pending_output.end(), frames->begin(), frames->end());
+  else
+    dispatch_to_pool(connection, std::move(request));
 }
 
 std::optional<Bytes> PageServiceServer::try_serve_inline(const Connection& connection, const Request& request) {
@@ -337,43 +347,53 @@ void PageServiceServer::dispatch_to_pool(const std::shared_ptr<Connection>& conn
   job->response_bytes = response_bytes;
   job->request = std::move(request);
   if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&job->request.message))
-    if (const auto source = parse_host_port(bootstrap->wal_source); source && auth::is_safekeeper_address(bootstrap->wal_source))
+    if (const auto source = parse_host_port(bootstrap->wal_source);
+        source && auth::is_safekeeper_address(bootstrap->wal_source))
       tenants_.hint_source(connection->hello.timeline, *source, bootstrap->lsn);
   const auto wait_start = Clock::now();
-  connection->timeline->when_readable(needed_lsn(job->request.message), wait_start + kWalWaitTimeout, [this, job, wait_start](Status wait) {
-    job->request.waited = Clock::now() - wait_start;
-    job->request.wait_status = std::move(wait);
-    submit(is_list(job->request.message) ? list_pool_ : read_pool_, job, layer::ReadTier::kDisk);
-  });
+  connection->timeline->when_readable(
+      needed_lsn(job->request.message), wait_start + kWalWaitTimeout, [this, job, wait_start](Status wait) {
+        job->request.waited = Clock::now() - wait_start;
+        job->request.wait_status = std::move(wait);
+        submit(is_list(job->request.message) ? list_pool_ : read_pool_, job, layer::ReadTier::kDisk);
+      });
 }
 
 void PageServiceServer::submit(TenantThreadPool& pool, const std::shared_ptr<Job>& job, layer::ReadTier tier) {
   pool.submit(job->connection->hello.timeline.tenant, [this, job, tier] {
     if (job->connection->output.closed()) return;
-    if (auto frames = build_response(*job->connection, job->request, tier)) send(job->connection, std::move(*frames));
-    else submit(is_list(job->request.message) ? remote_list_pool_ : remote_read_pool_, job, layer::ReadTier::kObjectStore);
+    if (auto frames = build_response(*job->connection, job->request, tier))
+      send(job->connection, std::move(*frames));
+    else
+      submit(is_list(job->request.message) ? remote_list_pool_ : remote_read_pool_, job, layer::ReadTier::kObjectStore);
   });
 }
 
-Result<Bytes> PageServiceServer::execute_request(const Connection& connection, const ClientMessage& message, Lsn oldest_lsn,
-                                      const layer::ReadTierLimit& limit, bool& has_failed_pages) {
+Result<Bytes> PageServiceServer::execute_request(const Connection& connection, const ClientMessage& message,
+                                                 Lsn oldest_lsn, const layer::ReadTierLimit& limit,
+                                                 bool& has_failed_pages) {
   const Timeline& timeline = *connection.timeline;
   // The GC cutoff may overtake a primary's request. Reading at the cutoff is then correct, because the primary could
   // have sent the request a moment later with a later LSN.
   const auto lsn_of = [&](const auto& request) {
-    return std::min(std::max(request.at.read_lsn, connection.hello.primary ? oldest_lsn : Lsn()), timeline.readable_lsn());
+    return std::min(std::max(request.at.read_lsn, connection.hello.primary ? oldest_lsn : Lsn()),
+                    timeline.readable_lsn());
   };
   if (const auto* pages = std::get_if<wire::GetPagesRequest>(&message)) {
     auto result = handle_get_pages(timeline, *pages, lsn_of(*pages));
     if (!limit.was_exceeded())
-      metrics_->count_pages(pages->blknos.size(), result ? result->redo_failed : 0, result ? result->failed : pages->blknos.size());
+      metrics_->count_pages(pages->blknos.size(), result ? result->redo_failed : 0,
+                            result ? result->failed : pages->blknos.size());
     if (!result) return fail(std::move(result).error());
     has_failed_pages = result->failed > 0;
     return std::move(result->frame);
   }
-  if (const auto* info = std::get_if<wire::RelInfoRequest>(&message)) return handle_rel_info(timeline, *info, lsn_of(*info));
-  if (const auto* rels = std::get_if<wire::ListRelsRequest>(&message)) return handle_list_rels(timeline, *rels, lsn_of(*rels));
-  if (const auto* slru = std::get_if<wire::ListSlruRequest>(&message)) return handle_list_slru(timeline, *slru, lsn_of(*slru));
+  if (const auto* info = std::get_if<wire::RelInfoRequest>(&message))
+    return handle_rel_info(timeline, *info, lsn_of(*info));
+  if (const auto* rels = std::get_if<wire::ListRelsRequest>(&message))
+    return handle_list_rels(timeline, *rels, lsn_of(*rels));
+  if (const auto* slru = std::get_if<wire::ListSlruRequest>(&message))
+    return handle_list_slru(timeline, *slru, lsn_of(*slru));
   if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&message)) {
     if (connection.hello.primary) {
       if (const auto tenant = tenants_.tenant(timeline.id().tenant)) HELIUM_TRY((*tenant)->check_primary_may_start());
@@ -381,11 +401,13 @@ Result<Bytes> PageServiceServer::execute_request(const Connection& connection, c
     }
     return handle_bootstrap(timeline, *bootstrap, connection.hello.version < 2);
   }
-  if (const auto* files = std::get_if<wire::BootstrapFilesRequest>(&message)) return handle_bootstrap_files(timeline, *files);
+  if (const auto* files = std::get_if<wire::BootstrapFilesRequest>(&message))
+    return handle_bootstrap_files(timeline, *files);
   return fail(ErrorCode::kInvalid, "unexpected Hello message after the handshake");
 }
 
-std::optional<Bytes> PageServiceServer::build_response(const Connection& connection, const Request& request, layer::ReadTier tier) {
+std::optional<Bytes> PageServiceServer::build_response(const Connection& connection, const Request& request,
+                                                       layer::ReadTier tier) {
   const layer::TimelineStore& store = *connection.timeline->store();
   layer::ReadTierLimit limit(tier);
   bool has_failed_pages = false;
@@ -436,7 +458,8 @@ void PageServiceServer::close_obsolete_connections() {
   {
     MutexLock lock(mutex_);
     for (const auto& connection : connections_)
-      if (connection->is_established && !connection->ended && (connection->is_superseded() || connection->is_timeline_closed()))
+      if (connection->is_established && !connection->ended &&
+          (connection->is_superseded() || connection->is_timeline_closed()))
         obsolete.push_back(connection);
   }
   for (const auto& connection : obsolete) {

@@ -2,8 +2,8 @@
 //
 // Each connection has a thread that reads requests. That thread serves small requests that need only memory, and sends
 // the responses to requests that arrived together with one system call. Other requests go to a thread pool
-// (tenant_thread_pool.h). One pool serves pages and sizes, and one serves lists and bootstraps. Each has a second pool for
-// requests that turn out to need the object store. A request that waits for WAL occupies no thread. Responses may
+// (tenant_thread_pool.h). One pool serves pages and sizes, and one serves lists and bootstraps. Each has a second pool
+// for requests that turn out to need the object store. A request that waits for WAL occupies no thread. Responses may
 // therefore be out of order.
 //
 // Workers never wait for a socket. Responses go through the connection's queue (output_queue.h), and a request is
@@ -69,8 +69,8 @@ class PageServiceServer {
   // Tries to serve a request from memory on the connection's thread. Returns nothing if that is not possible, or if too
   // many connections of the tenant are already doing so.
   std::optional<Bytes> try_serve_inline(const Connection& connection, const Request& request);
-  Result<Bytes> execute_request(const Connection& connection, const wire::ClientMessage& message, Lsn oldest_lsn, const layer::ReadTierLimit& limit,
-                     bool& has_failed_pages);
+  Result<Bytes> execute_request(const Connection& connection, const wire::ClientMessage& message, Lsn oldest_lsn,
+                                const layer::ReadTierLimit& limit, bool& has_failed_pages);
   // Closes the connections of superseded terms and of closed timelines, and joins the threads of finished connections.
   void sweep_loop();
   void close_obsolete_connections();
@@ -80,7 +80,8 @@ class PageServiceServer {
   const Clock::duration timeout_;
   // At least 4, because reads also wait for the disk.
   const size_t reads_per_tenant_ = std::max(4u, std::thread::hardware_concurrency());
-  TenantThreadPool read_pool_{2 * reads_per_tenant_, reads_per_tenant_}, list_pool_{4, 2}, remote_read_pool_{64, 8}, remote_list_pool_{8, 2};
+  TenantThreadPool read_pool_{2 * reads_per_tenant_, reads_per_tenant_}, list_pool_{4, 2}, remote_read_pool_{64, 8},
+      remote_list_pool_{8, 2};
   // The number of connections in try_serve_inline(), indexed by one byte of the tenant id.
   std::array<std::atomic<size_t>, 256> inline_requests_{};
   OutputSender sender_;

@@ -31,12 +31,14 @@ using wire::ServerMessage;
 
 class Client {
  public:
-  Client(uint16_t port, const TenantTimelineId& id, uint64_t term, const ClusterIdentity& cluster = {}) : socket_(*tcp_connect({"127.0.0.1", port}, std::chrono::seconds(5))) {
+  Client(uint16_t port, const TenantTimelineId& id, uint64_t term, const ClusterIdentity& cluster = {})
+      : socket_(*tcp_connect({"127.0.0.1", port}, std::chrono::seconds(5))) {
     set_recv_timeout(socket_, std::chrono::seconds(10));
     if (cluster.is_known()) send(wire::encode(wire::ClusterName{cluster}));
     send(wire::encode(wire::Hello{id, term, term > 0}));
   }
-  Client(uint16_t port, const wire::Hello& hello) : socket_(*tcp_connect({"127.0.0.1", port}, std::chrono::seconds(5))) {
+  Client(uint16_t port, const wire::Hello& hello)
+      : socket_(*tcp_connect({"127.0.0.1", port}, std::chrono::seconds(5))) {
     set_recv_timeout(socket_, std::chrono::seconds(10));
     send(wire::encode(hello));
   }
@@ -129,7 +131,7 @@ class PageService : public TestTimeline {
 };
 
 TEST_F(PageService, ATwoPhaseFileLargerThanAFrameComesInParts) {
-  Bytes state(wire::kMaxFrameLength + 8);  // The size for about 17 million subtransactions.
+  Bytes state(wire::kMaxFrameLength + 8);   // The size for about 17 million subtransactions.
   store<uint32_t>(state.data() + 8, 1002);  // The transaction's xid.
   const Lsn lsn = ingest(RecordBuilder(pg::Rmgr::kXact, 0x10, 1002).main(state));
   Client client(server_->port(), id_, 0);
@@ -430,14 +432,16 @@ class SlowPageService : public ColdPageService {
   void SetUp() override {
     objects_ = std::make_shared<MemoryStore>();
     objects_->before = [this](MemoryStore::Operation operation, std::string_view key) {
-      return hang_if(store_hangs_ && operation == MemoryStore::Operation::kGet && key.contains(to_string(id_.timeline)));
+      return hang_if(store_hangs_ && operation == MemoryStore::Operation::kGet &&
+                     key.contains(to_string(id_.timeline)));
     };
     disk_->before_read([this] { return hang_if(disk_hangs_); });
     ColdPageService::SetUp();
     const TenantsOptions options = tenants_->options();
     close();
     ASSERT_TRUE(Tenant::make_dir(options, other_.tenant).has_value());
-    create_test_root(Tenant::dir(options, other_.tenant) / "timelines" / to_string(other_.timeline), other_.timeline, store_options_);
+    create_test_root(Tenant::dir(options, other_.tenant) / "timelines" / to_string(other_.timeline), other_.timeline,
+                     store_options_);
     open();
   }
   void TearDown() override {
@@ -562,7 +566,8 @@ TEST_F(PageService, ADamagedTimelineIsBrokenAndSoAreItsBranchesAndNoOther) {
   ASSERT_TRUE(tenants_->find({id_.tenant, branch}).has_value());
   EXPECT_EQ(tenants_->list_timelines(id_.tenant)->size(), 2u) << "and nothing of the crashed creation";
   close();
-  const fs::path index = dir_ / "ps" / "tenants" / to_string(id_.tenant) / "timelines" / to_string(id_.timeline) / "index";
+  const fs::path index =
+      dir_ / "ps" / "tenants" / to_string(id_.tenant) / "timelines" / to_string(id_.timeline) / "index";
   Bytes bytes = *read_file(index);
   bytes[bytes.size() / 2] ^= std::byte{1};
   ASSERT_TRUE(write_durable(index, bytes).has_value());

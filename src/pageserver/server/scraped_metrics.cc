@@ -23,7 +23,8 @@ struct MetricsBuilder {
     if (known != families.end()) return known->metric.emplace_back();
     return families.emplace_back(prometheus::MetricFamily{std::string(name), help, type, {{}}}).metric.back();
   }
-  void add_value(std::string_view name, const char* help, uint64_t add_value, std::vector<ClientMetric::Label> labels = {}) {
+  void add_value(std::string_view name, const char* help, uint64_t add_value,
+                 std::vector<ClientMetric::Label> labels = {}) {
     ClientMetric& metric = add(name, help, name.ends_with("_total") ? MetricType::Counter : MetricType::Gauge);
     metric.counter.value = metric.gauge.value = static_cast<double>(add_value);
     metric.label = std::move(labels);
@@ -36,23 +37,30 @@ struct MetricsBuilder {
       const uint64_t count = counts[n];
       add_histogram.sample_count += count;
       add_histogram.sample_sum += static_cast<double>(n * count);
-      if (n + 1 == counts.size()) add_histogram.bucket.push_back({add_histogram.sample_count, std::numeric_limits<double>::infinity()});
-      else if (n <= 18 || std::has_single_bit(n)) add_histogram.bucket.push_back({add_histogram.sample_count, static_cast<double>(n)});
+      if (n + 1 == counts.size())
+        add_histogram.bucket.push_back({add_histogram.sample_count, std::numeric_limits<double>::infinity()});
+      else if (n <= 18 || std::has_single_bit(n))
+        add_histogram.bucket.push_back({add_histogram.sample_count, static_cast<double>(n)});
     }
   }
 
   void add_timeline_metrics(const Timeline& add_timeline_metrics) {
     const layer::StoreStats stats = add_timeline_metrics.store()->stats();
     const std::vector<ClientMetric::Label> labels = {{"tenant_id", to_string(add_timeline_metrics.id().tenant)},
-                                                 {"timeline_id", to_string(add_timeline_metrics.id().timeline)}};
-    add_value("pageserver_last_record_lsn", "End LSN of the last ingested record, in bytes", add_timeline_metrics.last_record_lsn().bytes(), labels);
-    add_value("pageserver_disk_consistent_lsn", "LSN up to which data is durable on the local disk, in bytes", add_timeline_metrics.disk_consistent_lsn().bytes(), labels);
+                                                     {"timeline_id", to_string(add_timeline_metrics.id().timeline)}};
+    add_value("pageserver_last_record_lsn", "End LSN of the last ingested record, in bytes",
+              add_timeline_metrics.last_record_lsn().bytes(), labels);
+    add_value("pageserver_disk_consistent_lsn", "LSN up to which data is durable on the local disk, in bytes",
+              add_timeline_metrics.disk_consistent_lsn().bytes(), labels);
     add_value("pageserver_remote_consistent_lsn", "LSN up to which data is uploaded to the object store, in bytes",
-          add_timeline_metrics.store()->remote().uploaded_lsn().bytes(), labels);
-    add_value("pageserver_oldest_lsn", "Oldest LSN within the retention period, in bytes", add_timeline_metrics.oldest_lsn().bytes(), labels);
+              add_timeline_metrics.store()->remote().uploaded_lsn().bytes(), labels);
+    add_value("pageserver_oldest_lsn", "Oldest LSN within the retention period, in bytes",
+              add_timeline_metrics.oldest_lsn().bytes(), labels);
     add_value("pageserver_open_layer_bytes", "Memory used by the open in-memory layer", stats.open_bytes, labels);
-    add_value("pageserver_frozen_layers", "Frozen in-memory layers that wait to be flushed", stats.frozen_layers, labels);
-    add_value("pageserver_level0_layers", "Level 0 delta layer files, which wait for compaction", stats.level0_layers, labels);
+    add_value("pageserver_frozen_layers", "Frozen in-memory layers that wait to be flushed", stats.frozen_layers,
+              labels);
+    add_value("pageserver_level0_layers", "Level 0 delta layer files, which wait for compaction", stats.level0_layers,
+              labels);
     add_value("pageserver_delta_layers", "Delta layer files", stats.delta_layers, labels);
     add_value("pageserver_image_layers", "Image layer files", stats.image_layers, labels);
     add_value("pageserver_layer_file_bytes", "Size of all layer files", stats.layer_file_bytes, labels);
@@ -68,12 +76,15 @@ struct MetricsBuilder {
     if (const auto& metrics = options.timeline.metrics)
       add_histogram("pageserver_read_records", "WAL records replayed per page read", metrics->pages_by_records());
     add_value("pageserver_flushed_bytes_total", "Bytes of layer files written by flushes", counters.flushed_bytes);
-    add_value("pageserver_compacted_bytes_total", "Bytes of layer files written by compaction jobs", counters.compacted_bytes);
+    add_value("pageserver_compacted_bytes_total", "Bytes of layer files written by compaction jobs",
+              counters.compacted_bytes);
     add_value("pageserver_jobs_total", "Compaction jobs completed", counters.jobs);
     add_value("pageserver_job_errors_total", "Compaction jobs that failed", counters.job_errors);
-    add_value("pageserver_uploaded_bytes_total", "Bytes of layer files uploaded to the object store", counters.uploaded_bytes);
+    add_value("pageserver_uploaded_bytes_total", "Bytes of layer files uploaded to the object store",
+              counters.uploaded_bytes);
     add_value("pageserver_upload_errors_total", "Uploads to the object store that failed", counters.upload_errors);
-    add_value("pageserver_fetched_bytes_total", "Bytes of layer files downloaded from the object store", budget.fetched_bytes());
+    add_value("pageserver_fetched_bytes_total", "Bytes of layer files downloaded from the object store",
+              budget.fetched_bytes());
     add_value("pageserver_evictions_total", "Layer files evicted from the local disk", budget.evictions());
     add_value("pageserver_resident_bytes", "Bytes of layer files on the local disk", budget.used_bytes());
   }
@@ -87,14 +98,17 @@ void append_scraped_metrics(const Tenants& tenants, std::vector<prometheus::Metr
   for (const auto& tenant : tenants.tenants()) {
     if (!tenant->check_active()) ++(tenant->is_broken() ? broken_tenants : unattached_tenants);
     for (const TimelineEntry& entry : tenant->timelines()) {
-      if (entry.timeline) builder.add_timeline_metrics(*entry.timeline);
-      else ++broken_timelines;
+      if (entry.timeline)
+        builder.add_timeline_metrics(*entry.timeline);
+      else
+        ++broken_timelines;
     }
   }
   builder.add_value("pageserver_broken_tenants", "Tenants that could not be loaded", broken_tenants);
-  builder.add_value("pageserver_unattached_tenants", "Tenants that wait for the object store, or that another pageserver "
-                                                "has taken over",
-               unattached_tenants);
+  builder.add_value("pageserver_unattached_tenants",
+                    "Tenants that wait for the object store, or that another pageserver "
+                    "has taken over",
+                    unattached_tenants);
   builder.add_value("pageserver_broken_timelines", "Timelines that could not be loaded", broken_timelines);
   builder.add_process_metrics(tenants.options());
 }

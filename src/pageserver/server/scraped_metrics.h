@@ -1,5 +1,5 @@
-// Metrics that are collected from tenants, stores and caches at each scrape. docs/reference/metrics.md lists their names and
-// meanings.
+// Metrics that are collected from tenants, stores and caches at each scrape. docs/reference/metrics.md lists their
+// names and meanings.
 
 #pragma once
 

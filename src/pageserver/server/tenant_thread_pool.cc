@@ -5,7 +5,8 @@
 
 namespace helium::pageserver {
 
-TenantThreadPool::TenantThreadPool(size_t threads, size_t threads_per_tenant) : threads_max_(threads), threads_per_tenant_(threads_per_tenant) {
+TenantThreadPool::TenantThreadPool(size_t threads, size_t threads_per_tenant)
+    : threads_max_(threads), threads_per_tenant_(threads_per_tenant) {
   threads_.emplace_back([this] { run(); });
 }
 
@@ -22,8 +23,10 @@ void TenantThreadPool::submit(const TenantId& tenant, Task work) {
 
 void TenantThreadPool::update_ready_locked(Queues::iterator queue) {
   auto& [waiting, running, is_ready] = queue->second;
-  if (waiting.empty() && running == 0) queues_.erase(queue);
-  else if (!waiting.empty() && running < threads_per_tenant_ && !std::exchange(is_ready, true)) ready_queues_.push_back(queue);
+  if (waiting.empty() && running == 0)
+    queues_.erase(queue);
+  else if (!waiting.empty() && running < threads_per_tenant_ && !std::exchange(is_ready, true))
+    ready_queues_.push_back(queue);
 }
 
 void TenantThreadPool::run() {

@@ -42,8 +42,9 @@ class TenantThreadPool {
   const size_t threads_max_, threads_per_tenant_;
   Mutex mutex_;
   CondVar ready_;
-  Queues queues_ GUARDED_BY(mutex_);                      // One queue for each tenant with waiting or running tasks.
-  std::deque<Queues::iterator> ready_queues_ GUARDED_BY(mutex_);  // The queues that may start a task now, in serving order.
+  Queues queues_ GUARDED_BY(mutex_);  // One queue for each tenant with waiting or running tasks.
+  std::deque<Queues::iterator> ready_queues_
+      GUARDED_BY(mutex_);  // The queues that may start a task now, in serving order.
   size_t running_ GUARDED_BY(mutex_) = 0;
   bool stopping_ GUARDED_BY(mutex_) = false;
   std::vector<std::thread> threads_ GUARDED_BY(mutex_);

@@ -13,7 +13,7 @@ namespace {
 
 // Returns "" if the directory is not on a real file system, as in unit tests.
 std::string current_attach_stamp(const std::filesystem::path& tenant_dir) {
-  struct stat marker {};
+  struct stat marker{};
   if (::stat((tenant_dir / "tenant").c_str(), &marker) != 0) return "";
   std::string boot_id;
   std::ifstream("/proc/sys/kernel/random/boot_id") >> boot_id;

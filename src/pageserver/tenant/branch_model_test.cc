@@ -24,7 +24,8 @@ struct BranchRun {
 BranchRun run_branch_schedule(uint64_t seed, BranchModel::InjectedBug bug = BranchModel::InjectedBug::kNone) {
   BranchModel model(seed, bug);
   for (int i = 0; i < kSteps; ++i)
-    if (auto mismatch = model.step(); !mismatch.empty()) return {"step " + std::to_string(i) + ": " + mismatch, model.waits()};
+    if (auto mismatch = model.step(); !mismatch.empty())
+      return {"step " + std::to_string(i) + ": " + mismatch, model.waits()};
   auto mismatch = model.ingest_all_and_check();
   if (mismatch.empty()) mismatch = model.verify_sizes();
   return {mismatch.empty() ? mismatch : "at the end: " + mismatch, model.waits()};
@@ -48,7 +49,8 @@ TEST(BranchModel, BranchesMatchTheirWalAcrossCrashes) {
 }
 
 TEST(BranchModel, AChildAheadOfItsParentIsFound) {
-  EXPECT_NE(run_branch_schedule(kSeedOfAChildAheadOfItsParent, BranchModel::InjectedBug::kChildBeforeParent).mismatch, "");
+  EXPECT_NE(run_branch_schedule(kSeedOfAChildAheadOfItsParent, BranchModel::InjectedBug::kChildBeforeParent).mismatch,
+            "");
   EXPECT_EQ(run_branch_schedule(kSeedOfAChildAheadOfItsParent).mismatch, "");
 }
 

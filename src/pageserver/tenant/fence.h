@@ -36,7 +36,8 @@ class Fence {
   void update(const auto& work) {
     const MutexLock lock(mutex_);
     work();
-    latest_term_.store(std::max(history_term_, primaries_.empty() ? 0 : *primaries_.rbegin()), std::memory_order_release);
+    latest_term_.store(std::max(history_term_, primaries_.empty() ? 0 : *primaries_.rbegin()),
+                       std::memory_order_release);
   }
 
   std::atomic<uint64_t> latest_term_{0};

@@ -16,14 +16,16 @@ layer::UnixSeconds HistoryClock::read(layer::UnixSeconds system_time, TimeSource
     last_ = saved_ > 0 ? std::clamp(system_time, saved_, saved_ + kMaxJumpSeconds) : system_time;
     last_at_ = now;
     if (last_ < system_time) {
-      log::info("the system clock jumped forward since the last run, history will expire gradually", {{"seconds", system_time - last_}});
+      log::info("the system clock jumped forward since the last run, history will expire gradually",
+                {{"seconds", system_time - last_}});
       saved_ = last_;  // Do not save the jump immediately, or the jumps of repeated restarts would add up.
     }
   }
   const auto elapsed = std::chrono::floor<std::chrono::seconds>(now - last_at_);
   last_at_ += elapsed;
   last_ = std::clamp(system_time, last_, last_ + 2 * elapsed.count());
-  if (last_ - saved_ >= kSaveIntervalSeconds && disk_.replace_file(file_, as_bytes(std::to_string(last_) + "\n"))) saved_ = last_;
+  if (last_ - saved_ >= kSaveIntervalSeconds && disk_.replace_file(file_, as_bytes(std::to_string(last_) + "\n")))
+    saved_ = last_;
   return std::min(last_, system_time);
 }
 

@@ -13,13 +13,16 @@ namespace {
 constexpr int kMaxConcurrentImports = 4;  // Each import holds the pages of one key partition in memory.
 
 Error unknown_import(const TenantTimelineId& id) {
-  return {ErrorCode::kNotFound, fmt::format("no import of timeline {} was started since the pageserver started", id.timeline)};
+  return {ErrorCode::kNotFound,
+          fmt::format("no import of timeline {} was started since the pageserver started", id.timeline)};
 }
 
 json describe_import(const Imports::State& state) {
-  json response = {{"state", !state.outcome ? "running" : *state.outcome ? "done" : "failed"},
-                 {"done_bytes", state.done_bytes},
-                 {"all_bytes", state.total_bytes}};
+  json response = {{"state", !state.outcome   ? "running"
+                             : *state.outcome ? "done"
+                                              : "failed"},
+                   {"done_bytes", state.done_bytes},
+                   {"all_bytes", state.total_bytes}};
   if (state.outcome && !*state.outcome) response["error"] = state.outcome->error().full_text();
   return response;
 }
@@ -42,14 +45,17 @@ Status Imports::start(const TenantTimelineId& id) {
   HELIUM_ASSIGN(const auto tenant, tenants_.tenant(id.tenant));
   const MutexLock lock(mutex_);
   if (is_stopped_) return fail(ErrorCode::kUnavailable, "the pageserver is stopping");
-  if (imports_.contains(id)) return fail(ErrorCode::kExists, fmt::format("an import of timeline {} was already started", id.timeline));
-  if (std::ranges::count_if(imports_, [](const auto& each) { return !each.second->has_ended; }) >= kMaxConcurrentImports)
+  if (imports_.contains(id))
+    return fail(ErrorCode::kExists, fmt::format("an import of timeline {} was already started", id.timeline));
+  if (std::ranges::count_if(imports_, [](const auto& each) { return !each.second->has_ended; }) >=
+      kMaxConcurrentImports)
     return fail(ErrorCode::kUnavailable, fmt::format("too many imports: {} are already running", kMaxConcurrentImports),
                 "Try again later.");
   auto added = std::make_shared<Import>();
   NewTimeline request;
   request.id = id.timeline;
-  request.import_from = tenants_.options().data_dir / "imports" / fmt::format("{}-{}", id.tenant, id.timeline) / "pgdata";
+  request.import_from =
+      tenants_.options().data_dir / "imports" / fmt::format("{}-{}", id.tenant, id.timeline) / "pgdata";
   request.progress = &added->progress;
   const auto work = [tenant, request, self = added.get()] {
     self->outcome = tenant->import_timeline(request);
@@ -87,11 +93,13 @@ void Imports::stop() {
 }
 
 void add_import_routes(http::Server& server, Imports& imports) {
-  const auto route = [&](std::string_view method, int status, std::function<Result<json>(const TenantTimelineId&)> handle) {
-    server.route(method, "/v1/tenant/:tenant_id/timeline/:timeline_id/import", [status, handle](const http::Request& request) {
-      const Result<TenantTimelineId> id = parse_path_ids(request);
-      return id ? json_response(handle(*id), status) : http::error_response(id.error());
-    });
+  const auto route = [&](std::string_view method, int status,
+                         std::function<Result<json>(const TenantTimelineId&)> handle) {
+    server.route(method, "/v1/tenant/:tenant_id/timeline/:timeline_id/import",
+                 [status, handle](const http::Request& request) {
+                   const Result<TenantTimelineId> id = parse_path_ids(request);
+                   return id ? json_response(handle(*id), status) : http::error_response(id.error());
+                 });
   };
   route("POST", 202, [&imports](const TenantTimelineId& id) -> Result<json> {
     HELIUM_TRY(imports.start(id));

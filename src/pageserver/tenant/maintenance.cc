@@ -17,8 +17,10 @@ Status confirm_unreported_uploads(const Tenant& tenant) {
   for (const TimelineEntry& entry : tenant.timelines()) {
     if (!entry.timeline) continue;
     layer::TimelineStore& store = *entry.timeline->store();
-    const bool is_inherited = !store.remote().remote_consistent_lsn().is_valid() && store.remote().uploaded_lsn() == store.disk_consistent_lsn();
-    if (is_inherited && entry.receiver->would_report(store.remote().uploaded_lsn())) HELIUM_TRY(store.remote().upload());
+    const bool is_inherited = !store.remote().remote_consistent_lsn().is_valid() &&
+                              store.remote().uploaded_lsn() == store.disk_consistent_lsn();
+    if (is_inherited && entry.receiver->would_report(store.remote().uploaded_lsn()))
+      HELIUM_TRY(store.remote().upload());
   }
   return {};
 }
@@ -64,7 +66,8 @@ void Maintenance::maintain_tenants() {
   }
   log_if_changed(TenantId(), tenants_.discover());
   for (const auto& tenant : tenants_.tenants())
-    if (const Status status = maintain_tenant(*tenant, history_now); !status || history_now) log_if_changed(tenant->id(), status);
+    if (const Status status = maintain_tenant(*tenant, history_now); !status || history_now)
+      log_if_changed(tenant->id(), status);
   const MutexLock lock(mutex_);
   first_round_done_ = true;
   changed_.notify_all();
@@ -86,7 +89,8 @@ Status Maintenance::maintain_tenant(Tenant& tenant, std::optional<layer::UnixSec
 }
 
 void Maintenance::log_if_changed(const TenantId& tenant, const Status& status) {
-  if (status || status.error().code == ErrorCode::kCanceled) errors_.erase(tenant);
+  if (status || status.error().code == ErrorCode::kCanceled)
+    errors_.erase(tenant);
   else if (std::exchange(errors_[tenant], status.error().code) != status.error().code)
     log::warn("tenant maintenance failed, retrying",
               {{"tenant", tenant.is_valid() ? to_string(tenant) : "all"}, {"error", status.error()}});

@@ -10,14 +10,16 @@
 
 namespace helium::pageserver {
 
-inline wire::ProgressReply handle_progress(const Tenants& tenants, Timeline& timeline, const wire::ProgressRequest& request) {
+inline wire::ProgressReply handle_progress(const Tenants& tenants, Timeline& timeline,
+                                           const wire::ProgressRequest& request) {
   wire::ProgressReply reply{.request_id = request.request_id};
   if (const auto tenant = tenants.tenant(timeline.id().tenant); tenant && (*tenant)->check_active())
     reply.uploaded_lsn = timeline.store()->remote().uploaded_lsn();
   reply.flushed_lsn = timeline.disk_consistent_lsn();
   reply.received_lsn = std::max(timeline.last_record_lsn(), reply.flushed_lsn);
   if (reply.received_lsn - reply.flushed_lsn > request.max_unflushed_bytes) timeline.request_flush();
-  if (const auto source = parse_host_port(request.safekeeper); source && auth::is_safekeeper_address(request.safekeeper))
+  if (const auto source = parse_host_port(request.safekeeper);
+      source && auth::is_safekeeper_address(request.safekeeper))
     tenants.hint_source(timeline.id(), *source, request.commit_lsn);
   // The request comes from the compute's cache, whose evictions wait for ingest, and not from its throttle.
   if (!request.commit_lsn.is_valid()) timeline.signal_demand();

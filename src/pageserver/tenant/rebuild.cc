@@ -37,7 +37,8 @@ Result<std::vector<TimelineEntry>> Tenant::subtree(const TimelineId& root) const
   HELIUM_ASSIGN(entries[0], find_entry(root));
   for (size_t i = 0; i < entries.size(); ++i) {
     if (!entries[i].timeline)
-      return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is broken: {}", entries[i].id.timeline, entries[i].broken_reason));
+      return fail(ErrorCode::kUnavailable,
+                  fmt::format("timeline {} is broken: {}", entries[i].id.timeline, entries[i].broken_reason));
     for (const TimelineEntry& entry : all)
       if (entry.ancestor_id == entries[i].id.timeline) entries.push_back(entry);
   }
@@ -49,29 +50,36 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
   HELIUM_ASSIGN(const std::vector<TimelineEntry> checked, subtree(id));
   if (!checked.front().ancestor_id)
     return fail(ErrorCode::kInvalid, fmt::format("cannot rebuild timeline {}: it is not a branch, so it has no "
-                                                 "ancestor to start from", id));
+                                                 "ancestor to start from",
+                                                 id));
   std::vector<std::shared_ptr<void>> history_pins;
   for (const TimelineEntry& entry : checked) history_pins.push_back(entry.timeline->pin_history());
   HELIUM_TRY(check_wal_not_expired(options_.object_store.get(), checked));
   for (const TimelineEntry& entry : checked)
-    if (has_own_wal(*entry.timeline)) HELIUM_TRY(check_stored_wal(entry.wal_sources(safekeepers), *entry.timeline, canceled));
+    if (has_own_wal(*entry.timeline))
+      HELIUM_TRY(check_stored_wal(entry.wal_sources(safekeepers), *entry.timeline, canceled));
 
   HELIUM_ASSIGN(const auto exclusive_lock, lock_tree());
   HELIUM_ASSIGN(const std::vector<TimelineEntry> entries, subtree(id));
   HELIUM_TRY(check_wal_not_expired(options_.object_store.get(), entries));
   // WAL that was ingested after the check came from a safekeeper, which still has it.
   for (const TimelineEntry& entry : entries)
-    if (std::ranges::count(checked, entry.timeline, &TimelineEntry::timeline) == 0 || entry.timeline->fence().has_primary())
-      return fail(ErrorCode::kUnavailable, fmt::format("cannot rebuild timeline {}: a compute uses it, or it was "
-                                                      "created during the rebuild", entry.id.timeline),
+    if (std::ranges::count(checked, entry.timeline, &TimelineEntry::timeline) == 0 ||
+        entry.timeline->fence().has_primary())
+      return fail(ErrorCode::kUnavailable,
+                  fmt::format("cannot rebuild timeline {}: a compute uses it, or it was "
+                              "created during the rebuild",
+                              entry.id.timeline),
                   "Nothing was changed. Stop its endpoints and try again.");
   for (const TimelineEntry& entry : entries) entry.timeline->close();
   // After a disk error, the remaining timelines are reopened unchanged.
   Status status;
   std::vector<TimelineId> ids;
   for (const TimelineEntry& entry : entries) {
-    Status reopened = stores_.reopen(entry.id.timeline, status ? std::optional(metadata_at_start(*entry.timeline)) : std::nullopt);
-    if (!reopened) status = fail(std::move(reopened).error().context("rebuild timeline " + to_string(entry.id.timeline)));
+    Status reopened =
+        stores_.reopen(entry.id.timeline, status ? std::optional(metadata_at_start(*entry.timeline)) : std::nullopt);
+    if (!reopened)
+      status = fail(std::move(reopened).error().context("rebuild timeline " + to_string(entry.id.timeline)));
     if (status)
       log::info("timeline was reset to ingest its WAL again",
                 {{"timeline", to_string(entry.id)}, {"before", entry.timeline->last_record_lsn()}});

@@ -49,7 +49,8 @@ class Rebuild : public TestTimeline {
     middle_ = wal_.add(smgr_create({1663, 5, 20000, pg::Fork::kMain}));  // No WAL position is stored here by default.
     end_ = wal_.add(commit(1003));
     safekeeper_.set_wal(branch_lsn_, wal_.bytes);
-    const auto made = tenants_->create_timeline(root_id_.tenant, {.id = kid_.timeline, .ancestor_id = root_id_.timeline});
+    const auto made =
+        tenants_->create_timeline(root_id_.tenant, {.id = kid_.timeline, .ancestor_id = root_id_.timeline});
     ASSERT_TRUE(made.has_value()) << made.error().message;
     ASSERT_EQ((*made)->start_lsn(), branch_lsn_);
   }

@@ -53,7 +53,8 @@ Status Tenant::make_dir(const TenantsOptions& options, const TenantId& id) {
 
 // --- Lifecycle ---
 
-Tenant::Tenant(const TenantId& id, const TenantsOptions& options, AttachMode attach_mode, std::function<void(const TimelineEntry&)> on_added)
+Tenant::Tenant(const TenantId& id, const TenantsOptions& options, AttachMode attach_mode,
+               std::function<void(const TimelineEntry&)> on_added)
     : id_(id),
       options_(options),
       on_added_(std::move(on_added)),
@@ -76,7 +77,8 @@ Status Tenant::load() {
     if (!options_.store.disk->exists(needed)) return fail(ErrorCode::kCorrupt, layer::missing_file_message(needed));
   HELIUM_ASSIGN(const Bytes content, options_.store.disk->read_all(marker));
   if (as_text(content) != kTenantMarker)
-    return fail(ErrorCode::kCorrupt, "'" + marker.string() + "' is damaged, or was written by a later version of Helium");
+    return fail(ErrorCode::kCorrupt,
+                "'" + marker.string() + "' is damaged, or was written by a later version of Helium");
   HELIUM_TRY(stores_.load());
   sync_timelines_with_stores();
   return {};
@@ -114,8 +116,10 @@ void Tenant::sync_timelines_with_stores() {
       continue;
     }
     const auto ancestor = current.find(member.ancestor_id.value_or(TimelineId()));
-    const TimelineEntry& entry = current[member.id] = open_entry(member, ancestor == current.end() ? nullptr : ancestor->second.timeline);
-    if (entry.timeline) added.push_back(entry);
+    const TimelineEntry& entry = current[member.id] =
+        open_entry(member, ancestor == current.end() ? nullptr : ancestor->second.timeline);
+    if (entry.timeline)
+      added.push_back(entry);
     else if (entry.broken_reason != before.broken_reason)
       log::error("could not load timeline", {{"timeline", to_string(entry.id)}, {"error", entry.broken_reason}});
   }
@@ -129,9 +133,11 @@ void Tenant::sync_timelines_with_stores() {
 }
 
 Status Tenant::check_active() const {
-  if (!broken_reason_.empty()) return fail(ErrorCode::kCorrupt, fmt::format("tenant {} is broken: {}", id_, broken_reason_));
+  if (!broken_reason_.empty())
+    return fail(ErrorCode::kCorrupt, fmt::format("tenant {} is broken: {}", id_, broken_reason_));
   HELIUM_TRY(stores_.check_attached());
-  if (is_closed_) return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is being closed on this pageserver", id_));
+  if (is_closed_)
+    return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is being closed on this pageserver", id_));
   return {};
 }
 
@@ -198,7 +204,8 @@ Status Tenant::load_config() {
   const MutexLock lock(mutex_);
   config_ = stored ? apply_config_changes({}, as_text(*stored)) : fail(stored.error());
   if (!config_)
-    config_ = fail(ErrorCode::kCorrupt, "no history expires until the tenant's settings are set again: " + config_.error().message);
+    config_ = fail(ErrorCode::kCorrupt,
+                   "no history expires until the tenant's settings are set again: " + config_.error().message);
   return config_ ? Status() : fail(config_.error());
 }
 
@@ -224,17 +231,20 @@ Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& 
     const std::string name = layer_name(desc);
     const auto object = remote_objects.layers.find(name);
     const bool is_stored = object != remote_objects.layers.end() && object->second == desc.file_size;
-    if (!is_stored && options_.store.disk->exists(layers / name)) return local_only_error("layer " + name + " of timeline");
+    if (!is_stored && options_.store.disk->exists(layers / name))
+      return local_only_error("layer " + name + " of timeline");
   }
   return {};
 }
 
 Status Tenant::check_all_in_store() const {
-  if (!stores_.remote()) return fail(ErrorCode::kExists, "there is no object store, so the pageserver's disk has the "
-                                                      "only copy of the tenant");
+  if (!stores_.remote())
+    return fail(ErrorCode::kExists, "there is no object store, so the pageserver's disk has the "
+                                    "only copy of the tenant");
   const std::vector<TimelineEntry> entries = timelines();
   HELIUM_ASSIGN(auto remote_objects, stores_.remote()->list());
-  for (const TimelineEntry& entry : entries) HELIUM_TRY(check_in_store(entry.id.timeline, remote_objects[entry.id.timeline]));
+  for (const TimelineEntry& entry : entries)
+    HELIUM_TRY(check_in_store(entry.id.timeline, remote_objects[entry.id.timeline]));
   return {};
 }
 
@@ -277,7 +287,8 @@ void Tenant::stop() {
     entry.receiver->stop();
     // Data that is not flushed can be ingested again from the WAL.
     if (auto status = entry.timeline->checkpoint(); !status)
-      log::info("could not flush timeline while stopping its tenant", {{"timeline", to_string(entry.id)}, {"error", status.error()}});
+      log::info("could not flush timeline while stopping its tenant",
+                {{"timeline", to_string(entry.id)}, {"error", status.error()}});
   }
   close();
 }
@@ -312,7 +323,8 @@ Result<TimelineEntry> Tenant::find_entry(const TimelineId& id) const {
 
 Result<std::shared_ptr<Timeline>> Tenant::find(const TimelineId& id) const {
   HELIUM_ASSIGN(const TimelineEntry entry, find_entry(id));
-  if (!entry.timeline) return fail(ErrorCode::kCorrupt, fmt::format("timeline {} is broken: {}", id, entry.broken_reason));
+  if (!entry.timeline)
+    return fail(ErrorCode::kCorrupt, fmt::format("timeline {} is broken: {}", id, entry.broken_reason));
   if (entry.timeline->is_closed())
     return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is closed on this pageserver", id));
   return entry.timeline;
@@ -366,8 +378,9 @@ Status Tenant::delete_timeline(const TimelineId& id) {
 Status Tenant::finish_deletions() {
   return stores_.finish_removals([&](const TimelineId& timeline) {
     wal_expiry_.invalidate(timeline);
-    return options_.object_store ? layer::remove_objects(*options_.object_store, wal_prefix(id_) + to_string(timeline) + "/")
-                                 : Status();
+    return options_.object_store
+               ? layer::remove_objects(*options_.object_store, wal_prefix(id_) + to_string(timeline) + "/")
+               : Status();
   });
 }
 

@@ -4,8 +4,8 @@
 // tenant.cc implements loading, attaching, deletion and history retention. timeline_creation.cc creates roots and
 // branches, and rebuild.cc rebuilds branches.
 //
-// The file <datadir>/tenants/<tenant>/tenant marks that the tenant exists. pageserver/layer/tenant_store.h describes the other
-// files in that directory.
+// The file <datadir>/tenants/<tenant>/tenant marks that the tenant exists. pageserver/layer/tenant_store.h describes
+// the other files in that directory.
 //
 // When a store is replaced, because the object store had a later index or by a rebuild, its Timeline is replaced too.
 // Connections to the old Timeline are closed, and the clients reconnect. Errors are those of TenantStore. Thread safe.
@@ -65,7 +65,7 @@ struct NewTimeline {
   std::vector<HostPort> safekeepers;
   // If set, a root is created from this cleanly stopped cluster instead of by initdb.
   std::filesystem::path import_from = {};
-  ImageProgress* progress = nullptr;       // Optional. Receives the progress of creating a root.
+  ImageProgress* progress = nullptr;  // Optional. Receives the progress of creating a root.
 };
 
 class Tenant {
@@ -78,7 +78,8 @@ class Tenant {
 
   // Loads the tenant from the local disk. `on_added` is called for each timeline once it can be found. `options` must
   // outlive the tenant.
-  Tenant(const TenantId& id, const TenantsOptions& options, AttachMode attach_mode, std::function<void(const TimelineEntry&)> on_added);
+  Tenant(const TenantId& id, const TenantsOptions& options, AttachMode attach_mode,
+         std::function<void(const TimelineEntry&)> on_added);
   ~Tenant() { close(); }
 
   const TenantId& id() const { return id_; }
@@ -153,8 +154,8 @@ class Tenant {
   Result<TenantConfig> config() const;
   // Changes and saves the settings that the JSON object names. Returns all settings.
   Result<TenantConfig> change_config(std::string_view json_text);
-  // Advances the GC cutoffs to the start of the retention period at `now`, and expires old WAL. Processes all timelines,
-  // or just `only_timeline`. Continues after an error and returns the first one.
+  // Advances the GC cutoffs to the start of the retention period at `now`, and expires old WAL. Processes all
+  // timelines, or just `only_timeline`. Continues after an error and returns the first one.
   Status expire_history(layer::UnixSeconds now, std::optional<TimelineId> only_timeline = std::nullopt);
 
  private:
@@ -174,7 +175,8 @@ class Tenant {
   Status expire_wal(const Timeline& timeline);
   Status check_in_store(const TimelineId& id, const layer::RemoteObjects& remote_objects) const;
   Result<std::shared_ptr<layer::TimelineStore>> create_root(const NewTimeline& request);
-  Result<std::shared_ptr<layer::TimelineStore>> create_branch(const NewTimeline& request, const TimelineEntry& ancestor);
+  Result<std::shared_ptr<layer::TimelineStore>> create_branch(const NewTimeline& request,
+                                                              const TimelineEntry& ancestor);
   Result<std::vector<TimelineEntry>> subtree(const TimelineId& root) const;
 
   const TenantId id_;
@@ -203,8 +205,8 @@ class Tenant {
   mutable Mutex mutex_;  // Only held briefly.
   std::map<TimelineId, TimelineEntry> timelines_ GUARDED_BY(mutex_);
   std::string attach_error_ GUARDED_BY(mutex_);
-  Result<TenantConfig> config_ GUARDED_BY(mutex_) = fail(ErrorCode::kUnavailable, "the tenant's settings are not loaded yet",
-                                                         "Try again.");
+  Result<TenantConfig> config_ GUARDED_BY(mutex_) =
+      fail(ErrorCode::kUnavailable, "the tenant's settings are not loaded yet", "Try again.");
 };
 
 }  // namespace helium::pageserver

@@ -25,6 +25,7 @@ std::string encode(const TenantConfig& config);
 Result<TenantConfig> apply_config_changes(TenantConfig config, std::string_view json_text);
 
 // Returns the LSN at which the retained history starts, which is one of the samples or 0.
-Lsn retention_start_lsn(const TenantConfig& config, const std::vector<layer::LsnAndTime>& samples, layer::UnixSeconds now);
+Lsn retention_start_lsn(const TenantConfig& config, const std::vector<layer::LsnAndTime>& samples,
+                        layer::UnixSeconds now);
 
 }  // namespace helium::pageserver

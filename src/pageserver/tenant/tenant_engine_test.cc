@@ -22,7 +22,8 @@ class Window : public TestTimeline {
   void forget_all() {
     ASSERT_TRUE(timeline_->checkpoint().has_value());
     ASSERT_TRUE(timeline_->store()->history().advance_gc_cutoff(timeline_->last_record_lsn(), 0).has_value());
-    for (Result<bool> more = true; *more;) ASSERT_TRUE((more = timeline_->store()->compactor().run_job({Lsn::max(), Lsn::max()})).has_value());
+    for (Result<bool> more = true; *more;)
+      ASSERT_TRUE((more = timeline_->store()->compactor().run_job({Lsn::max(), Lsn::max()})).has_value());
   }
 };
 
@@ -102,7 +103,8 @@ TEST_F(Window, AClockThatJumpsAheadCostsADayAtMost) {
   HistoryClock running(*real_disk(), dir_ / "clock");
   EXPECT_EQ(running.read(kNow, start), kNow);
   EXPECT_EQ(running.read(kWrong, start + std::chrono::seconds(60)), kNow + 120);
-  for (int life = 0; life < 3; ++life) EXPECT_EQ(HistoryClock(*real_disk(), dir_ / "clock").read(kWrong, start), kNow + 86'400);
+  for (int life = 0; life < 3; ++life)
+    EXPECT_EQ(HistoryClock(*real_disk(), dir_ / "clock").read(kWrong, start), kNow + 86'400);
   EXPECT_EQ(HistoryClock(*real_disk(), dir_ / "clock").read(kNow + 500, start), kNow + 500);
 }
 
@@ -130,7 +132,8 @@ class Owners : public TestTimeline {
     return *Tenants::open(options_);
   }
   void use(Tenants& tenants) {
-    ASSERT_TRUE(eventually([&] { return tenants.find(root_id_) && (is_away_ || (*tenants.tenant(tenant_))->config()); }));
+    ASSERT_TRUE(
+        eventually([&] { return tenants.find(root_id_) && (is_away_ || (*tenants.tenant(tenant_))->config()); }));
     timeline_ = *tenants.find(root_id_);
     ASSERT_TRUE(timeline_->start_ingest().has_value());
   }
@@ -201,8 +204,10 @@ class ExpiringWal : public Owners {
     store<uint32_t>(file.data() + 84, persistent ? 0 : 1);
     store(file.data() + 96, pg::wal_segment_start(segno).bytes() + 800);
     store(file.data() + 4, crc32c(ByteView(file).subspan(8)));
-    const auto key = pg::auxiliary_key(test_control_file().mock_authentication_nonce(), std::as_bytes(std::span(root_id_.timeline.bytes)));
-    ingest(RecordBuilder(pg::Rmgr::kLogicalMsg, 0).main(pg::encode_auxiliary_message({"pg_replslot/" + name + "/state", false, file}, key)));
+    const auto key = pg::auxiliary_key(test_control_file().mock_authentication_nonce(),
+                                       std::as_bytes(std::span(root_id_.timeline.bytes)));
+    ingest(RecordBuilder(pg::Rmgr::kLogicalMsg, 0)
+               .main(pg::encode_auxiliary_message({"pg_replslot/" + name + "/state", false, file}, key)));
   }
   Status collect(Tenants& tenants) {
     HELIUM_TRY(timeline_->checkpoint());
@@ -233,7 +238,9 @@ TEST_F(ExpiringWal, ASlotBeingCreatedRetainsWalWhileItsComputeRuns) {
 
 TEST_F(ExpiringWal, ALogCanBeginInTheRetainedWalAndLaterRunsSkipTheStore) {
   offload(3, false);
-  on_wal_ = [](auto operation) { return operation == MemoryStore::Operation::kRemove ? fail(ErrorCode::kIo, "no") : Status(); };
+  on_wal_ = [](auto operation) {
+    return operation == MemoryStore::Operation::kRemove ? fail(ErrorCode::kIo, "no") : Status();
+  };
   EXPECT_FALSE(collect(*a_).has_value());
   on_wal_ = {};
   EXPECT_EQ(after_gc(), (Segments{2, 3}));
@@ -245,7 +252,9 @@ TEST_F(ExpiringWal, ALogCanBeginInTheRetainedWalAndLaterRunsSkipTheStore) {
 
 TEST_F(ExpiringWal, AnOwnerThatIsFencedAtTheLastMomentLeavesItToTheNext) {
   const auto b = start("b");
-  on_wal_ = [&](auto operation) { return operation == MemoryStore::Operation::kPut ? b->attach_tenant(tenant_) : Status(); };
+  on_wal_ = [&](auto operation) {
+    return operation == MemoryStore::Operation::kPut ? b->attach_tenant(tenant_) : Status();
+  };
   EXPECT_EQ(collect(*a_).error().code, ErrorCode::kFenced);
   on_wal_ = {};
   EXPECT_EQ(wal_.list()->segments, (Segments{1, 2, 3}));
@@ -280,7 +289,8 @@ TEST_F(Owners, AnUnreadableIndexStopsAllHistoryExpiry) {
   const NewTimeline branch = a_branch();
   ASSERT_TRUE(a->create_timeline(tenant_, branch).has_value());
   ASSERT_TRUE(a->detach_tenant(tenant_).has_value());
-  const std::string key = objects_->list("tenants/" + to_string(tenant_) + "/index/" + to_string(branch.id))->back().key;
+  const std::string key =
+      objects_->list("tenants/" + to_string(tenant_) + "/index/" + to_string(branch.id))->back().key;
   ASSERT_TRUE(objects_->put(key, Bytes(200), PutMode::kReplace).has_value());
   ASSERT_TRUE(a->attach_tenant(tenant_).has_value());
   const auto tenant = *a->tenant(tenant_);

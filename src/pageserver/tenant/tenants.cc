@@ -21,8 +21,8 @@ Result<std::unique_ptr<Tenants>> Tenants::open(TenantsOptions options) {
   tenants->maintenance_ = std::make_unique<Maintenance>(*tenants);
   if (tenants->options_.broker) {
     tenants->broker_ = std::make_unique<broker::BrokerClient>(*tenants->options_.broker);
-    tenants->broker_->subscribe(std::nullopt,
-                                [raw = tenants.get()](const broker::TimelineProgress& progress) { raw->on_progress(progress); });
+    tenants->broker_->subscribe(
+        std::nullopt, [raw = tenants.get()](const broker::TimelineProgress& progress) { raw->on_progress(progress); });
   }
   return tenants;
 }
@@ -46,7 +46,8 @@ Status Tenants::load() {
     if (!id) continue;
     if (name == to_string(*id))
       HELIUM_TRY(add(*id));
-    else if (layer::PartialDir::final_name_of(name) == to_string(*id) || name == (to_string(*id) += layer::kDeletedSuffix))
+    else if (layer::PartialDir::final_name_of(name) == to_string(*id) ||
+             name == (to_string(*id) += layer::kDeletedSuffix))
       layer::PartialDir::remove(disk, root / name);
   }
   return {};
@@ -59,7 +60,8 @@ Result<std::shared_ptr<Tenant>> Tenants::add(const TenantId& id, Tenant::AttachM
   const auto before = tenant(id);
   if (before) (*before)->stop();
   if (!options_.store.disk->exists(Tenant::dir(options_, id))) HELIUM_TRY(Tenant::make_dir(options_, id));
-  auto added = std::make_shared<Tenant>(id, options_, attach_mode, [this](const TimelineEntry& entry) { replay_broker_updates(entry); });
+  auto added = std::make_shared<Tenant>(id, options_, attach_mode,
+                                        [this](const TimelineEntry& entry) { replay_broker_updates(entry); });
   const MutexLock lock(mutex_);
   return tenants_[id] = std::move(added);
 }
@@ -128,7 +130,8 @@ Status Tenants::forget_tenant(const TenantId& id) {
   const auto known = tenant(id);
   if (!known) return {};
   HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
-  if (claim.generation == 0) return fail(ErrorCode::kUnavailable, fmt::format("the object store has no claim for tenant {}", id));
+  if (claim.generation == 0)
+    return fail(ErrorCode::kUnavailable, fmt::format("the object store has no claim for tenant {}", id));
   if (claim.owner == options_.owner)
     return fail(ErrorCode::kExists, fmt::format("no other pageserver has taken over tenant {}", id),
                 "Attach it to another pageserver first.");
@@ -176,8 +179,7 @@ Result<std::shared_ptr<Tenant>> Tenants::tenant(const TenantId& id) const {
   const MutexLock lock(mutex_);
   if (const auto found = tenants_.find(id); found != tenants_.end()) return found->second;
   if (has_discovered_)
-    return fail(ErrorCode::kNotFound,
-                fmt::format("there is no tenant {} on this pageserver", id),
+    return fail(ErrorCode::kNotFound, fmt::format("there is no tenant {} on this pageserver", id),
                 "If the tenant is detached, run 'helium tenant attach'.");
   return fail(ErrorCode::kUnavailable,
               fmt::format("tenant {} is not on the pageserver's disk, and the object store has not responded yet", id),
@@ -220,8 +222,7 @@ Result<std::vector<TimelineEntry>> Tenants::list_timelines(const TenantId& id) c
 Result<std::vector<TimelineId>> Tenants::rebuild(const TenantTimelineId& id, const std::vector<HostPort>& safekeepers) {
   const MutexLock rebuild_lock(rebuild_mutex_, std::try_to_lock);
   if (!rebuild_lock.owns_lock())
-    return fail(ErrorCode::kExists,
-                "another rebuild is still running",
+    return fail(ErrorCode::kExists, "another rebuild is still running",
                 "A rebuild continues even if its client has disconnected. Try again when it has ended.");
   HELIUM_ASSIGN(const auto found, tenant(id.tenant));
   return found->rebuild(id.timeline, safekeepers, rebuilds_canceled_);
@@ -239,7 +240,8 @@ void Tenants::on_progress(const broker::TimelineProgress& progress) {
   {
     const MutexLock lock(mutex_);
     const auto key = std::make_pair(progress.id, progress.safekeeper_id);
-    if (broker_updates_.size() < kMaxSavedBrokerUpdates || broker_updates_.contains(key)) broker_updates_[key] = {*address, progress.commit_lsn, progress.remote_consistent_lsn};
+    if (broker_updates_.size() < kMaxSavedBrokerUpdates || broker_updates_.contains(key))
+      broker_updates_[key] = {*address, progress.commit_lsn, progress.remote_consistent_lsn};
   }
   if (const auto entry = find_entry(progress.id); entry && entry->receiver)
     entry->receiver->on_progress(*address, progress.commit_lsn, progress.remote_consistent_lsn);
@@ -247,8 +249,10 @@ void Tenants::on_progress(const broker::TimelineProgress& progress) {
 
 void Tenants::replay_broker_updates(const TimelineEntry& entry) const {
   const MutexLock lock(mutex_);
-  for (auto update = broker_updates_.lower_bound({entry.id, 0}); update != broker_updates_.end() && update->first.first == entry.id; ++update)
-    entry.receiver->on_progress(update->second.safekeeper, update->second.commit_lsn, update->second.remote_consistent_lsn);
+  for (auto update = broker_updates_.lower_bound({entry.id, 0});
+       update != broker_updates_.end() && update->first.first == entry.id; ++update)
+    entry.receiver->on_progress(update->second.safekeeper, update->second.commit_lsn,
+                                update->second.remote_consistent_lsn);
 }
 
 }  // namespace helium::pageserver

@@ -62,7 +62,9 @@ class Tenants {
  private:
   explicit Tenants(TenantsOptions options);
   Status load();
-  Result<std::shared_ptr<Tenant>> add(const TenantId& id, Tenant::AttachMode attach_mode = Tenant::AttachMode::kOnlyIfOwner) REQUIRES(lifecycle_mutex_);
+  Result<std::shared_ptr<Tenant>> add(const TenantId& id,
+                                      Tenant::AttachMode attach_mode = Tenant::AttachMode::kOnlyIfOwner)
+      REQUIRES(lifecycle_mutex_);
   Status release_ownership(Tenant& tenant, std::string_view successor) REQUIRES(lifecycle_mutex_);
   Status remove(const TenantId& id) REQUIRES(lifecycle_mutex_);
   Result<layer::Claim> read_newest_claim(const TenantId& id) const;

@@ -99,9 +99,7 @@ TEST_F(Loading, AMissingTenantFileIsNamedAndAllTimelinesStay) {
   EXPECT_EQ(tenant_error(root_id_.tenant), "");
 }
 
-TEST_F(Loading, AMissingTimelinesDirectoryIsReported) {
-  expect_missing(tenant() / "timelines");
-}
+TEST_F(Loading, AMissingTimelinesDirectoryIsReported) { expect_missing(tenant() / "timelines"); }
 
 TEST_F(Loading, ATenantOfALaterVersionIsLeftAlone) {
   tenants_.reset();
@@ -137,7 +135,8 @@ TEST_F(Loading, ACreationThatFailsLeavesNothingAndTouchesNothing) {
   const fs::path dir = tenant() / "timelines" / to_string(branch);
   fs::create_directories(dir);  // The directory appears while the pageserver is running.
   std::ofstream(dir / "file") << "x";
-  EXPECT_FALSE(tenants_->create_timeline(root_id_.tenant, {.id = branch, .ancestor_id = root_id_.timeline}).has_value());
+  EXPECT_FALSE(
+      tenants_->create_timeline(root_id_.tenant, {.id = branch, .ancestor_id = root_id_.timeline}).has_value());
   EXPECT_TRUE(fs::exists(dir / "file"));
   EXPECT_FALSE(fs::exists(dir.string() + ".partial"));
   fs::remove_all(dir);

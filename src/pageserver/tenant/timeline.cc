@@ -20,7 +20,7 @@ namespace {
 constexpr std::chrono::milliseconds kFlushPollInterval{10};  // The polling interval while the disk is too slow or full.
 constexpr size_t kBatchRecords = 64, kBatchBytes = 256 << 10;
 constexpr layer::UnixSeconds kStandbyLeaseSaveInterval = 60;
-}
+}  // namespace
 
 Result<std::shared_ptr<Timeline>> Timeline::attach(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> store,
                                                    std::shared_ptr<Timeline> ancestor, TimelineOptions options) {
@@ -36,8 +36,8 @@ Result<std::shared_ptr<Timeline>> Timeline::attach(TenantTimelineId id, std::sha
   return timeline;
 }
 
-Timeline::Timeline(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> store,
-                   std::shared_ptr<Timeline> ancestor, TimelineMetadata metadata, TimelineOptions options)
+Timeline::Timeline(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> store, std::shared_ptr<Timeline> ancestor,
+                   TimelineMetadata metadata, TimelineOptions options)
     : id_(id),
       metadata_(std::move(metadata)),
       options_(std::move(options)),
@@ -49,7 +49,8 @@ Timeline::Timeline(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> st
       last_record_lsn_((metadata_.state ? metadata_.state->last_record_lsn : store_->start_lsn()).bytes()) {
   standby_leases_ = store_->index()->standby_leases;
   if (!metadata_.state) return;
-  last_start_point_ = StartPoint{metadata_.state->last_record_lsn, metadata_.state->last_record_start, metadata_.state->checkpoint};
+  last_start_point_ =
+      StartPoint{metadata_.state->last_record_lsn, metadata_.state->last_record_start, metadata_.state->checkpoint};
   history_ = metadata_.state->history;
   if (!history_.empty()) fence_.observe_history_term(history_.back().term);
 }
@@ -87,7 +88,8 @@ Result<bool> Timeline::data_checksums() const {
 // Each level must query its ancestor only once, or a lagging chain would take 2^depth steps.
 Lsn Timeline::readable_lsn() const {
   if (ancestor_ && !has_inherited_data_.load(std::memory_order_acquire)) {
-    if (const Lsn ancestor_readable_lsn = ancestor_->readable_lsn(); ancestor_readable_lsn < ancestor_lsn()) return ancestor_readable_lsn;
+    if (const Lsn ancestor_readable_lsn = ancestor_->readable_lsn(); ancestor_readable_lsn < ancestor_lsn())
+      return ancestor_readable_lsn;
     has_inherited_data_.store(true, std::memory_order_release);
   }
   return last_record_lsn();
@@ -175,16 +177,19 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
   lsn = normalized(lsn);
   HELIUM_ASSIGN(const bool is_inherited, is_last_inherited_commit(lsn));
   if (lsn < store_->first_lsn() && !is_inherited)
-    return fail(ErrorCode::kLsnTooOld, fmt::format("LSN {} is before the start of timeline {} at {}", lsn, id_.timeline, store_->first_lsn()),
+    return fail(ErrorCode::kLsnTooOld,
+                fmt::format("LSN {} is before the start of timeline {} at {}", lsn, id_.timeline, store_->first_lsn()),
                 ancestor_ ? "Branch from its ancestor instead." : "");
   if (!has_inherited_data()) {
     {
       MutexLock lock(progress_mutex_);
-      if (rounding == Rounding::kExact && last_start_point_ && last_start_point_->lsn == lsn) return BranchPoint{lsn, last_start_point_};
+      if (rounding == Rounding::kExact && last_start_point_ && last_start_point_->lsn == lsn)
+        return BranchPoint{lsn, last_start_point_};
     }
     // Other positions that are already ingested can be resolved only with the ancestor's data, and ingest will not pass
     // them again.
-    if (rounding == Rounding::kDown || (lsn > start_lsn() && lsn <= last_record_lsn())) return fail(ancestor_lag_error());
+    if (rounding == Rounding::kDown || (lsn > start_lsn() && lsn <= last_record_lsn()))
+      return fail(ancestor_lag_error());
   }
   if (lsn > readable_lsn()) {
     if (rounding == Rounding::kDown)
@@ -198,7 +203,8 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
   if (exact_start.error().code != ErrorCode::kInvalid) return fail(std::move(exact_start).error());
   HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(Key::wal_position(), lsn));
   if (!stored)
-    return fail(ErrorCode::kLsnTooOld, fmt::format("timeline {} has no stored WAL position at or before {}", id_.timeline, lsn));
+    return fail(ErrorCode::kLsnTooOld,
+                fmt::format("timeline {} has no stored WAL position at or before {}", id_.timeline, lsn));
   HELIUM_ASSIGN(StartPoint start, start_point(stored->lsn));
   return BranchPoint{start.lsn, start};
 }
@@ -213,17 +219,21 @@ void Timeline::request_position(Lsn lsn) {
 void Timeline::cancel_position_request(Lsn lsn) {
   if (ancestor_ && lsn <= ancestor_lsn()) return ancestor_->cancel_position_request(lsn);
   MutexLock lock(progress_mutex_);
-  if (const auto found = requested_positions_.find(lsn); found != requested_positions_.end()) requested_positions_.erase(found);
+  if (const auto found = requested_positions_.find(lsn); found != requested_positions_.end())
+    requested_positions_.erase(found);
 }
 
 Status Timeline::advance_gc_cutoff(Lsn cutoff_lsn, layer::UnixSeconds now) {
   MutexLock lock(gc_mutex_);
   if (history_pins_.use_count() > 1)
-    return fail(ErrorCode::kUnavailable, fmt::format("cannot advance the GC cutoff of timeline {} while it is being "
-                                                     "verified or rebuilt", id_.timeline),
+    return fail(ErrorCode::kUnavailable,
+                fmt::format("cannot advance the GC cutoff of timeline {} while it is being "
+                            "verified or rebuilt",
+                            id_.timeline),
                 "Try again later.");
   if (std::erase_if(standby_leases_, [&](const auto& each) { return each.second.time < now; }) > 0)
-    HELIUM_TRY(store_->update_index([&](layer::TimelineIndex& index) REQUIRES(gc_mutex_) { index.standby_leases = standby_leases_; }));
+    HELIUM_TRY(store_->update_index([&](layer::TimelineIndex& index)
+                                        REQUIRES(gc_mutex_) { index.standby_leases = standby_leases_; }));
   for (const auto& [name, lease] : standby_leases_) cutoff_lsn = std::min(cutoff_lsn, lease.lsn);
   return store_->history().advance_gc_cutoff(cutoff_lsn, now);
 }
@@ -233,31 +243,32 @@ Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTi
   // threads.
   MutexLock lock(gc_mutex_, std::defer_lock);
   for (int waited_ms = 0; !lock.try_lock(); ++waited_ms) {
-    if (waited_ms == 50) return fail(ErrorCode::kUnavailable, "the timeline's GC cutoff is being advanced",
-                                     "Try again.");
+    if (waited_ms == 50)
+      return fail(ErrorCode::kUnavailable, "the timeline's GC cutoff is being advanced", "Try again.");
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }
   if (lease.lsn < store_->gc_cutoff_lsn())
     return fail(ErrorCode::kLsnTooOld, fmt::format("LSN {} is older than the retained history of timeline {}, which "
-                                                   "begins at {}", lease.lsn,
-                                                   id_.timeline, store_->gc_cutoff_lsn()));
+                                                   "begins at {}",
+                                                   lease.lsn, id_.timeline, store_->gc_cutoff_lsn()));
   constexpr size_t kStandbysMax = 1000, kNameMax = 100;
   if (name.size() > kNameMax || (standby_leases_.size() >= kStandbysMax && !standby_leases_.contains(name)))
     return fail(ErrorCode::kInvalid,
                 fmt::format("too many standbys or name too long: a timeline allows {} standbys, with names of up to "
-                            "{} bytes", kStandbysMax, kNameMax));
+                            "{} bytes",
+                            kStandbysMax, kNameMax));
   standby_leases_[name] = lease;
 
   const auto index = store_->index();
   const auto saved = index->standby_leases.find(name);
   const bool is_unprotected = saved == index->standby_leases.end() || lease.lsn < saved->second.lsn;
   if (!is_unprotected && std::abs(lease.time - saved->second.time) < kStandbyLeaseSaveInterval) return false;
-  const Status status = store_->update_index([&](layer::TimelineIndex& next) REQUIRES(gc_mutex_) { next.standby_leases = standby_leases_; });
+  const Status status = store_->update_index([&](layer::TimelineIndex& next)
+                                                 REQUIRES(gc_mutex_) { next.standby_leases = standby_leases_; });
   // On a full disk the lease still holds in memory, and the next renewal saves it. If the timeline is closed, the
   // client must retry with its successor.
   if (!status && status.error().code == ErrorCode::kCanceled)
-    return fail(ErrorCode::kUnavailable, "the timeline is being closed",
-                "Try again.");
+    return fail(ErrorCode::kUnavailable, "the timeline is being closed", "Try again.");
   return status && is_unprotected;
 }
 
@@ -386,7 +397,8 @@ Result<bool> Timeline::announce_history(const TermHistory& history, Lsn commit_l
   if (fit == HistoryMatch::kLags) return false;
   if (fit == HistoryMatch::kPruned)
     return fail(ErrorCode::kCorrupt, fmt::format("the safekeeper's term history {} has no term in common with the "
-                                                 "pageserver's history {}, whose WAL is ingested up to {}", to_string(history), to_string(ingested), ingested_lsn));
+                                                 "pageserver's history {}, whose WAL is ingested up to {}",
+                                                 to_string(history), to_string(ingested), ingested_lsn));
   if (fit == HistoryMatch::kDisagrees)
     return fail(ErrorCode::kCorrupt, fmt::format("the safekeeper's term history {} disagrees with the pageserver's "
                                                  "history {} before {}",
@@ -423,7 +435,8 @@ Lsn Timeline::known_commit_lsn() const {
 
 Error Timeline::history_conflict_error(const std::string& conflict) const {
   return {.code = ErrorCode::kExists,
-          .message = fmt::format("the safekeepers of timeline {} were put back to an earlier state: {}", id_.timeline, conflict),
+          .message = fmt::format("the safekeepers of timeline {} were put back to an earlier state: {}", id_.timeline,
+                                 conflict),
           .hint = fmt::format("Restore their newest directories, or stop the branch's endpoints and continue from the "
                               "pageserver's data with 'helium timeline restore BRANCH --lsn {}'. 'helium doctor' shows "
                               "what that would lose.",
@@ -433,15 +446,17 @@ Error Timeline::history_conflict_error(const std::string& conflict) const {
 Status Timeline::check_primary_start(Lsn start_lsn) const {
   const Lsn committed = known_commit_lsn();
   if (committed <= start_lsn) return {};
-  return fail(history_conflict_error(fmt::format("their WAL ends at {}, but WAL up to {} was committed", start_lsn, committed)));
+  return fail(history_conflict_error(
+      fmt::format("their WAL ends at {}, but WAL up to {} was committed", start_lsn, committed)));
 }
 
 Result<bool> Timeline::check_primary_history(const TermHistory& elected) const {
   MutexLock lock(progress_mutex_);
   const wire::PrimaryHistoryMatch fit = wire::compare_primary_history(history_, last_record_lsn(), elected);
   if (fit != wire::PrimaryHistoryMatch::kConflicts) return fit == wire::PrimaryHistoryMatch::kSame;
-  return fail(history_conflict_error(fmt::format("their term {} starts at {}, but the pageserver has WAL of another history up to {}",
-                                           elected.back().term, elected.back().lsn, last_record_lsn())));
+  return fail(history_conflict_error(
+      fmt::format("their term {} starts at {}, but the pageserver has WAL of another history up to {}",
+                  elected.back().term, elected.back().lsn, last_record_lsn())));
 }
 
 void Timeline::set_ingest_error(std::string reason) {
@@ -513,7 +528,8 @@ Status Timeline::checkpoint() {
         break;
       }
     }
-    HELIUM_TRY(store_->writer().flush_and_wait());  // Flush instead of polling, so that a full disk is reported as an error.
+    HELIUM_TRY(
+        store_->writer().flush_and_wait());  // Flush instead of polling, so that a full disk is reported as an error.
   }
   return store_->writer().flush_and_wait();
 }

@@ -7,11 +7,12 @@
 //
 // An ancestor can lag behind the branch point in two cases. A branch may be created at an LSN that the ancestor has not
 // ingested yet. The ancestor then stores a WAL position at exactly that record end. Also, after a crash the ancestor
-// may restart before the branch point while the branch restarts after it. Until has_inherited_data() is true, the branch
-// ingests no WAL and serves no reads beyond the ancestor's position. Once true, has_inherited_data() stays true until the
-// process exits.
+// may restart before the branch point while the branch restarts after it. Until has_inherited_data() is true, the
+// branch ingests no WAL and serves no reads beyond the ancestor's position. Once true, has_inherited_data() stays true
+// until the process exits.
 //
-// PostgreSQL has two LSNs for a position at the end of a WAL page, and both are accepted (common/pg/wal/wal_position.h).
+// PostgreSQL has two LSNs for a position at the end of a WAL page, and both are accepted
+// (common/pg/wal/wal_position.h).
 //
 // Data up to disk_consistent_lsn() survives a crash. Later WAL is fetched again from a safekeeper.
 //
@@ -43,8 +44,8 @@ namespace helium::pageserver {
 class Metrics;
 
 struct TimelineOptions {
-  uint64_t checkpoint_distance_bytes = 64 << 20;               // The open layer is frozen when it reaches this size.
-  std::chrono::milliseconds checkpoint_timeout{10 * 60'000};   // The open layer is also frozen at this age.
+  uint64_t checkpoint_distance_bytes = 64 << 20;              // The open layer is frozen when it reaches this size.
+  std::chrono::milliseconds checkpoint_timeout{10 * 60'000};  // The open layer is also frozen at this age.
   bool check_redo = false;
   std::shared_ptr<Metrics> metrics;
   // The pageserver's clock, against which the times of commits are checked.
@@ -131,7 +132,8 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
 
   // --- WAL ingest (one thread at a time) ---
 
-  // Prepares ingest and returns the LSN from which WAL is needed. Returns kUnavailable while has_inherited_data() is false.
+  // Prepares ingest and returns the LSN from which WAL is needed. Returns kUnavailable while has_inherited_data() is
+  // false.
   Result<Lsn> start_ingest();
   // Ingests one record and makes it visible to readers. start_ingest() must have succeeded.
   Status ingest(const pg::WalRecordView& record);
@@ -155,9 +157,9 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // Checks that a primary that was elected at `start_lsn` lacks no committed WAL. Returns kExists with recovery
   // instructions if it does.
   Status check_primary_start(Lsn start_lsn) const;
-  // Checks that all ingested WAL is part of the log of a primary with the history `elected` (common/wire/primary_history.h).
-  // Returns true if the result is final, and kExists with recovery instructions on a conflict. It is thread safe and
-  // never waits for ingest.
+  // Checks that all ingested WAL is part of the log of a primary with the history `elected`
+  // (common/wire/primary_history.h). Returns true if the result is final, and kExists with recovery instructions on a
+  // conflict. It is thread safe and never waits for ingest.
   Result<bool> check_primary_history(const TermHistory& elected) const;
 
   void set_ingest_error(std::string reason);  // An empty string clears the error.
@@ -209,8 +211,8 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Result<bool> is_last_inherited_commit(Lsn lsn) const;
   Result<pg::Checkpoint> checkpoint_at(Lsn lsn, const WalPosition& position) const;
   using NextRecord = std::function<Result<std::optional<pg::WalRecordView>>()>;
-  // Ingests one batch. Returns false if `next` has no more records. `upcoming_wal` is the WAL of those records, if available,
-  // for prefetching.
+  // Ingests one batch. Returns false if `next` has no more records. `upcoming_wal` is the WAL of those records, if
+  // available, for prefetching.
   Result<bool> ingest_batch(const NextRecord& next, ByteView upcoming_wal = {});
   Status ingest_locked(const pg::WalRecordView& record, Lsn first_requested_lsn) REQUIRES(ingest_mutex_);
   void publish_locked(std::span<const std::pair<Lsn, WalPosition>> records) REQUIRES(ingest_mutex_);
@@ -252,8 +254,8 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
 
   mutable std::atomic<int> data_checksums_{-1};  // -1 until it is first read.
 
-  mutable Mutex progress_mutex_;  // Only held briefly.
-  std::optional<StartPoint> last_start_point_ GUARDED_BY(progress_mutex_);   // The start point at last_record_lsn.
+  mutable Mutex progress_mutex_;                                            // Only held briefly.
+  std::optional<StartPoint> last_start_point_ GUARDED_BY(progress_mutex_);  // The start point at last_record_lsn.
   RecentRecords recent_ GUARDED_BY(progress_mutex_);
   std::multiset<Lsn> requested_positions_ GUARDED_BY(progress_mutex_);
   Lsn noted_commit_lsn_ GUARDED_BY(progress_mutex_);

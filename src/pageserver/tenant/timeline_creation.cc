@@ -26,8 +26,8 @@ Status check_matches_ancestor(const NewTimeline& request, const Timeline& ancest
   HELIUM_ASSIGN(const bool data_checksums, ancestor.data_checksums());
   if (*request.data_checksums == data_checksums) return {};
   return fail(ErrorCode::kInvalid, fmt::format("a branch of timeline {} must have data checksums {} like its "
-                                               "ancestor", *request.ancestor_id,
-                                               data_checksums ? "on" : "off"));
+                                               "ancestor",
+                                               *request.ancestor_id, data_checksums ? "on" : "off"));
 }
 
 Result<ClusterImage> initdb_image(const NewTimeline& request, const TenantsOptions& options) {
@@ -51,9 +51,11 @@ Result<ClusterImage> initdb_image(const NewTimeline& request, const TenantsOptio
 layer::TenantStore::ShouldRetry upload_retry_policy(const NewTimeline& request) {
   if (request.import_from.empty()) return {};
   return [&request, retries = 0](const Error& error) mutable {
-    const bool is_final = error.code == ErrorCode::kFenced || error.code == ErrorCode::kCanceled || error.code == ErrorCode::kCorrupt;
+    const bool is_final =
+        error.code == ErrorCode::kFenced || error.code == ErrorCode::kCanceled || error.code == ErrorCode::kCorrupt;
     if (is_final || request.progress->canceled || ++retries > kImportRetries) return false;
-    if (retries == 1) log::warn("import could not upload to the object store, retrying", {{"timeline", request.id}, {"error", error}});
+    if (retries == 1)
+      log::warn("import could not upload to the object store, retrying", {{"timeline", request.id}, {"error", error}});
     std::this_thread::sleep_for(std::chrono::seconds(1));
     return true;
   };
@@ -108,13 +110,14 @@ Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& req
 }
 
 Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_root(const NewTimeline& request) {
-  HELIUM_ASSIGN(const ClusterImage image,
-                request.import_from.empty() ? initdb_image(request, options_) : ClusterImage::open(request.import_from));
+  HELIUM_ASSIGN(const ClusterImage image, request.import_from.empty() ? initdb_image(request, options_)
+                                                                      : ClusterImage::open(request.import_from));
   ImageProgress unused_progress;
   const auto fill = [&](layer::TimelineStore& store) {
     return image.import_into(store, request.progress ? *request.progress : unused_progress);
   };
-  HELIUM_ASSIGN(auto store, stores_.create({.timeline_id = request.id, .start_lsn = image.end_lsn()}, fill, upload_retry_policy(request)));
+  HELIUM_ASSIGN(auto store, stores_.create({.timeline_id = request.id, .start_lsn = image.end_lsn()}, fill,
+                                           upload_retry_policy(request)));
   log::info("timeline created", {{"timeline", to_string(TenantTimelineId{id_, request.id})},
                                  {"pg_version", image.pg_version()},
                                  {"data_checksums", image.data_checksums()},
@@ -122,16 +125,20 @@ Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_root(const NewTimel
   return store;
 }
 
-Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_branch(const NewTimeline& request, const TimelineEntry& entry) {
+Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_branch(const NewTimeline& request,
+                                                                    const TimelineEntry& entry) {
   Timeline& ancestor = *entry.timeline;
   HELIUM_TRY(check_matches_ancestor(request, ancestor));
   if (!request.ancestor_start_lsn && !ancestor.has_inherited_data()) return fail(ancestor.ancestor_lag_error());
   const Lsn requested_lsn = request.ancestor_start_lsn.value_or(ancestor.readable_lsn());
-  HELIUM_ASSIGN(const Timeline::BranchPoint point,
-                ancestor.branch_point(requested_lsn, request.exact ? Timeline::Rounding::kExact : Timeline::Rounding::kDown));
+  HELIUM_ASSIGN(
+      const Timeline::BranchPoint point,
+      ancestor.branch_point(requested_lsn, request.exact ? Timeline::Rounding::kExact : Timeline::Rounding::kDown));
   // A branch point that the ancestor has not ingested yet must be a record end, or the branch could never start.
   if (!point.start && point.lsn != ancestor.start_lsn()) {
-    if (auto ends = check_record_end(entry.wal_sources(request.safekeepers), entry.id, ancestor.pg_version(), point.lsn); !ends) {
+    if (auto ends =
+            check_record_end(entry.wal_sources(request.safekeepers), entry.id, ancestor.pg_version(), point.lsn);
+        !ends) {
       ancestor.cancel_position_request(point.lsn);
       return fail(std::move(ends).error());
     }

@@ -59,7 +59,8 @@ TEST_F(Branches, ABranchAheadOfItsAncestorWaitsForIt) {
   EXPECT_EQ(child->start_ingest().error().code, ErrorCode::kUnavailable);
 
   bool reached = false;
-  child->when_readable(middle, Clock::now() + std::chrono::seconds(60), [&](Status status) { reached = status.has_value(); });
+  child->when_readable(middle, Clock::now() + std::chrono::seconds(60),
+                       [&](Status status) { reached = status.has_value(); });
   EXPECT_FALSE(reached);
   EXPECT_EQ(ingest(next), middle);
   EXPECT_TRUE(reached);
@@ -86,7 +87,8 @@ TEST_F(Branches, ALongLaggingChainRespondsImmediately) {
   EXPECT_EQ(leaf->start_ingest().error().code, ErrorCode::kUnavailable);
   EXPECT_NE(leaf->ingest_error(), "");
   bool reached = false;
-  leaf->when_readable(ahead, Clock::now() + std::chrono::hours(1), [&](Status status) { reached = status.has_value(); });
+  leaf->when_readable(ahead, Clock::now() + std::chrono::hours(1),
+                      [&](Status status) { reached = status.has_value(); });
   EXPECT_FALSE(reached);
   EXPECT_EQ(ingest(next), ahead);
   EXPECT_TRUE(reached);
@@ -154,7 +156,8 @@ TEST_F(Branches, AfterACrashABranchWithAStateWaitsForItsAncestor) {
   root.reset();
   const auto open = [&](const char* name, const std::shared_ptr<Timeline>& ancestor, const TenantTimelineId& id) {
     auto store = layer::TimelineStore::open(
-        dir_ / name, [&](const TimelineId&) -> Result<std::shared_ptr<layer::TimelineStore>> { return ancestor->store(); });
+        dir_ / name,
+        [&](const TimelineId&) -> Result<std::shared_ptr<layer::TimelineStore>> { return ancestor->store(); });
     return *Timeline::attach(id, *store, ancestor, options());
   };
   root = open("root", nullptr, root_id_);
@@ -167,10 +170,12 @@ TEST_F(Branches, AfterACrashABranchWithAStateWaitsForItsAncestor) {
   EXPECT_NE(child->ingest_error(), "");
   EXPECT_EQ(child->branch_point(point, Timeline::Rounding::kDown).error().code, ErrorCode::kUnavailable);
   EXPECT_EQ(child->branch_point(childs_end, Timeline::Rounding::kExact)->lsn, childs_end) << "its own end is known";
-  const auto grandchild = branch(child, Timeline::BranchPoint{childs_end, child->start_point(childs_end).value()}, "grandchild");
+  const auto grandchild =
+      branch(child, Timeline::BranchPoint{childs_end, child->start_point(childs_end).value()}, "grandchild");
   EXPECT_EQ(grandchild->start_ingest().error().code, ErrorCode::kUnavailable) << "ancestors of ancestors count";
   bool reached = false;
-  grandchild->when_readable(childs_end, Clock::now() + std::chrono::seconds(60), [&](Status status) { reached = status.has_value(); });
+  grandchild->when_readable(childs_end, Clock::now() + std::chrono::seconds(60),
+                            [&](Status status) { reached = status.has_value(); });
   EXPECT_FALSE(reached);
 
   timeline_ = root;
@@ -272,7 +277,8 @@ TEST_F(ColdDisk, ABranchAtTheEndOfTheRecordThatIsBeingIngestedCanStart) {
   });
   auto ingesting = std::async(std::launch::async, [&] { return ingest(next); });
   ASSERT_EQ(begun.get_future().wait_for(std::chrono::seconds(60)), std::future_status::ready);
-  auto pending_call = std::async(std::launch::async, [&] { return timeline_->branch_point(end, Timeline::Rounding::kExact); });
+  auto pending_call =
+      std::async(std::launch::async, [&] { return timeline_->branch_point(end, Timeline::Rounding::kExact); });
   pending_call.wait_for(std::chrono::milliseconds(200));  // branch_point() either returns or waits for the record.
   go_on.set_value();
   ASSERT_EQ(ingesting.get(), end);
@@ -307,7 +313,8 @@ TEST(LsnWaiters, EachCallbackRunsOnce) {
   waiters.add(Lsn(10), far, [&](Status status) { ready += status.has_value(); });
   EXPECT_EQ(ready, 1);
   waiters.add(Lsn(20), far, [&](Status status) { ready += status.has_value(); });
-  waiters.add(Lsn(30), Clock::now(), [&](Status status) { late += !status && status.error().code == ErrorCode::kTimeout; });
+  waiters.add(Lsn(30), Clock::now(),
+              [&](Status status) { late += !status && status.error().code == ErrorCode::kTimeout; });
   waiters.add(Lsn(40), far, [&](Status status) { closed += !status && status.error().code == ErrorCode::kCanceled; });
   EXPECT_EQ(waiters.max_awaited_lsn(), Lsn(40));
   waiters.advance(Lsn(25));
@@ -400,7 +407,8 @@ TEST_F(Batches, ARequestedPositionIsStoredAndRecordsBeforeAnErrorRemain) {
   wal.add(commit(1001));  // Its prev link is wrong.
   timeline_->request_position(ends[70]);
   bool was_woken = false;
-  timeline_->when_readable(ends.back(), Clock::time_point::max(), [&](Status waited) { was_woken = waited.has_value(); });
+  timeline_->when_readable(ends.back(), Clock::time_point::max(),
+                           [&](Status waited) { was_woken = waited.has_value(); });
   pg::WalStreamDecoder decoder(kStart, 15);
   decoder.feed(wal.bytes);
   EXPECT_EQ(timeline_->ingest_all(decoder).error().code, ErrorCode::kCorrupt);

@@ -36,7 +36,8 @@ class BranchModel {
     kChildBeforeParent,
   };
 
-  explicit BranchModel(uint64_t seed, InjectedBug plant = InjectedBug::kNone, layer::CacheBug cache_bug = layer::CacheBug::kNone)
+  explicit BranchModel(uint64_t seed, InjectedBug plant = InjectedBug::kNone,
+                       layer::CacheBug cache_bug = layer::CacheBug::kNone)
       : bug_(plant), random_(seed), versions_(std::make_shared<layer::PlantedVersionCache>(cache_bug)) {
     char dir[] = "/tmp/helium-branches-XXXXXX";
     CHECK(mkdtemp(dir) != nullptr);
@@ -65,7 +66,8 @@ class BranchModel {
     Branch& branch = *branches_[pick(branches_.size())];
     if (!branch.live->has_inherited_data()) return "";
     layer::TimelineStore& store = *branch.live->store();
-    if (const Status done = pick(2) == 0 ? store.history().advance_gc_cutoff(store.disk_consistent_lsn(), 0) : Status(); !done)
+    if (const Status done = pick(2) == 0 ? store.history().advance_gc_cutoff(store.disk_consistent_lsn(), 0) : Status();
+        !done)
       return done.error().message;
     if (auto wrong = checkpoint(branch); !wrong.empty()) return wrong;
     const layer::CompactionRequest order{Lsn::max(), pick(2) == 0 ? Lsn::max() : Lsn()};
@@ -78,7 +80,8 @@ class BranchModel {
   std::string ingest_all_and_check() {
     for (const auto& branch : branches_) {  // Ancestors come first.
       if (auto wrong = ingest(*branch, SIZE_MAX); !wrong.empty()) return wrong;
-      if (branch->live->last_record_lsn() != branch->end_lsn()) return describe(*branch) + " did not ingest all of its WAL";
+      if (branch->live->last_record_lsn() != branch->end_lsn())
+        return describe(*branch) + " did not ingest all of its WAL";
     }
     for (const auto& branch : branches_)
       for (int i = 0; i < 8; ++i)
@@ -91,9 +94,12 @@ class BranchModel {
     for (const auto& branch : branches_) {
       Lsn before = branch->start_lsn;
       for (const Record& record : branch->wal) {
-        const auto found = check_sizes(branch->live->reader(), *pg::decode_record(record.bytes, 15), before, record.end);
+        const auto found =
+            check_sizes(branch->live->reader(), *pg::decode_record(record.bytes, 15), before, record.end);
         if (!found) return describe(*branch) + ": " + found.error().message;
-        if (!found->empty()) return describe(*branch) + " at " + to_string(record.end) + ": " + (*found)[0].location + " " + (*found)[0].detail;
+        if (!found->empty())
+          return describe(*branch) + " at " + to_string(record.end) + ": " + (*found)[0].location + " " +
+                 (*found)[0].detail;
         before = record.end;
       }
     }
@@ -197,7 +203,8 @@ class BranchModel {
     if (branch.ancestor != nullptr && branch.wal.empty()) {  // Every compute first writes a shutdown checkpoint.
       pg::Checkpoint checkpoint = test_control_file().checkpoint();
       checkpoint.next_full_xid = state.next_xid;
-      return append(branch, RecordBuilder(pg::Rmgr::kXlog, 0x00).main(pg::encode_checkpoint(checkpoint, 15)), std::move(state));
+      return append(branch, RecordBuilder(pg::Rmgr::kXlog, 0x00).main(pg::encode_checkpoint(checkpoint, 15)),
+                    std::move(state));
     }
     const uint32_t relnode = 16384 + static_cast<uint32_t>(pick(kRels));
     const pg::RelTag rel = rel_of(relnode);
@@ -216,9 +223,9 @@ class BranchModel {
     if (choice < 62 && found != state.rels.end()) {
       const auto nblocks = static_cast<uint32_t>(pick(found->second.size() + 1));
       found->second.resize(nblocks);
-      return append(branch, RecordBuilder(pg::Rmgr::kSmgr, 0x20)
-                                .main(words({nblocks, rel.spcnode, rel.dbnode, rel.relnode, 7})),
-                    std::move(state));
+      return append(
+          branch, RecordBuilder(pg::Rmgr::kSmgr, 0x20).main(words({nblocks, rel.spcnode, rel.dbnode, rel.relnode, 7})),
+          std::move(state));
     }
     const auto xid = static_cast<uint32_t>(state.next_xid + pick(pick(4) == 0 ? 3 * kXidsPerClogPage : 20));
     if (xid / kXidsPerClogPage >= kClogPages) return "";
@@ -274,7 +281,8 @@ class BranchModel {
   }
 
   std::string checkpoint(Branch& branch) {
-    if (const auto done = branch.live->checkpoint(); !done) return describe(branch) + " checkpoint: " + done.error().message;
+    if (const auto done = branch.live->checkpoint(); !done)
+      return describe(branch) + " checkpoint: " + done.error().message;
     return "";
   }
 
@@ -284,7 +292,8 @@ class BranchModel {
     const bool at_end = pick(2) == 0;
     const auto rounding = at_end || pick(2) == 0 ? Timeline::Rounding::kExact : Timeline::Rounding::kDown;
     const size_t ends = parent.states.size();
-    const Lsn requested_lsn = at_end ? parent.end_lsn() : std::next(parent.states.begin(), static_cast<ptrdiff_t>(pick(ends)))->first;
+    const Lsn requested_lsn =
+        at_end ? parent.end_lsn() : std::next(parent.states.begin(), static_cast<ptrdiff_t>(pick(ends)))->first;
     const auto point = parent.live->branch_point(requested_lsn, rounding);
     if (!point) {
       if (point.error().code == ErrorCode::kLsnTooOld && is_expired(parent, Lsn(requested_lsn.bytes() - 1))) return "";
@@ -302,10 +311,12 @@ class BranchModel {
     child->start_record = owner->start_record;
     for (const Record& record : owner->wal)
       if (record.end <= point->lsn) child->start_record = record.start;
-    if (!owner->states.contains(point->lsn)) return describe(parent) + " rounded the branch point to an LSN at which no record ends";
+    if (!owner->states.contains(point->lsn))
+      return describe(parent) + " rounded the branch point to an LSN at which no record ends";
     child->states[point->lsn] = owner->states.at(point->lsn);
     TimelineMetadata metadata{15, parent.live->system_identifier(), std::nullopt};
-    if (point->start) metadata.state = IngestState{point->start->record_start, point->lsn, point->start->checkpoint, {}};
+    if (point->start)
+      metadata.state = IngestState{point->start->record_start, point->lsn, point->start->checkpoint, {}};
     layer::CreateOptions create;
     create.timeline_id = child->id.timeline;
     create.start_lsn = create.ancestor_lsn = point->lsn;
@@ -328,12 +339,15 @@ class BranchModel {
     for (const auto& branch : branches_) {
       auto store = layer::TimelineStore::open(
           branch->dir,
-          [&](const TimelineId&) -> Result<std::shared_ptr<layer::TimelineStore>> { return branch->ancestor->live->store(); },
+          [&](const TimelineId&) -> Result<std::shared_ptr<layer::TimelineStore>> {
+            return branch->ancestor->live->store();
+          },
           store_options());
       if (!store) return describe(*branch) + " could not be opened: " + store.error().message;
       std::shared_ptr<Timeline> ancestor = branch->ancestor != nullptr ? branch->ancestor->live : nullptr;
       // A timeline that is attached without its ancestor does not wait for it.
-      if (bug_ == InjectedBug::kChildBeforeParent && decode_timeline_metadata((*store)->metadata())->state) ancestor = nullptr;
+      if (bug_ == InjectedBug::kChildBeforeParent && decode_timeline_metadata((*store)->metadata())->state)
+        ancestor = nullptr;
       branch->live = *Timeline::attach(branch->id, std::move(*store), std::move(ancestor), {});
     }
     return "";
@@ -350,7 +364,8 @@ class BranchModel {
   }
 
   static bool is_expired(const Branch& branch, Lsn at) {
-    if (branch.ancestor != nullptr && at <= branch.start_lsn) return at < branch.start_lsn && is_expired(*branch.ancestor, at);
+    if (branch.ancestor != nullptr && at <= branch.start_lsn)
+      return at < branch.start_lsn && is_expired(*branch.ancestor, at);
     return at < branch.live->store()->gc_cutoff_lsn();
   }
 
@@ -381,12 +396,14 @@ class BranchModel {
       std::iota(blknos.begin(), blknos.end(), 0);
       std::map<uint32_t, Result<layer::SharedBytes>> pages;
       const auto keep = [&](uint32_t blkno, Result<layer::SharedBytes> page) { pages[blkno] = std::move(page); };
-      if (const Status read = reader.get_rel_pages(rel_of(relnode), **size, blknos, at, keep); !read) return where + read.error().message;
+      if (const Status read = reader.get_rel_pages(rel_of(relnode), **size, blknos, at, keep); !read)
+        return where + read.error().message;
       for (const uint32_t blkno : blknos) {
         const auto& page = pages.at(blkno);
         if (!page) return where + page.error().message;
         if (page->view().back() != std::byte{rel->second[blkno]})
-          return where + "block " + std::to_string(blkno) + " of relation " + std::to_string(relnode) + " is not what was written";
+          return where + "block " + std::to_string(blkno) + " of relation " + std::to_string(relnode) +
+                 " is not what was written";
       }
     }
     return check_commits(reader, expected, where, at);
@@ -397,7 +414,8 @@ class BranchModel {
     for (const uint32_t xid : expected.committed) {
       const uint32_t number = xid / kXidsPerClogPage;
       if (!pages.contains(number)) {
-        auto page = reader.get_slru_page({pg::SlruKind::kClog, number / pg::kSlruSegPages}, number % pg::kSlruSegPages, at);
+        auto page =
+            reader.get_slru_page({pg::SlruKind::kClog, number / pg::kSlruSegPages}, number % pg::kSlruSegPages, at);
         if (!page) return where + page.error().message;
         pages.emplace(number, std::move(*page));
       }

@@ -24,14 +24,15 @@ bool eventually(Condition condition) {
   return false;
 }
 
-// Streams the WAL that set_wal() gave it to any client, and reports all of it as committed. After set_silent(true), it sends
-// neither WAL nor keepalives.
+// Streams the WAL that set_wal() gave it to any client, and reports all of it as committed. After set_silent(true), it
+// sends neither WAL nor keepalives.
 class FakeSafekeeper {
  public:
   FakeSafekeeper() : listener_(*tcp_listen({"127.0.0.1", 0})), port_(local_port(listener_)) {
     acceptor_ = std::thread([this] {
       while (Result<Fd> fd = tcp_accept(listener_))
-        connections_.emplace_back([this, socket = std::make_shared<walclient::PgSocket>(std::move(*fd))] { (void)serve(*socket); });
+        connections_.emplace_back(
+            [this, socket = std::make_shared<walclient::PgSocket>(std::move(*fd))] { (void)serve(*socket); });
     });
   }
   ~FakeSafekeeper() {
@@ -77,7 +78,8 @@ class FakeSafekeeper {
       const MutexLock lock(mutex_);
       const Lsn commit = start_ + wal_.size();
       if (next < commit)
-        HELIUM_TRY(socket.send_copy_data({wire::encode_wal_data_header(next, commit, 0), ByteView(wal_).subspan(next - start_)}));
+        HELIUM_TRY(socket.send_copy_data(
+            {wire::encode_wal_data_header(next, commit, 0), ByteView(wal_).subspan(next - start_)}));
       else
         HELIUM_TRY(socket.send_copy_data({wire::encode_keepalive({commit}, 0)}));
       next = std::max(next, commit);

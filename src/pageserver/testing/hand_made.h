@@ -55,8 +55,8 @@ class RecordBuilder {
     headers_.u8(static_cast<uint8_t>(rel.forknum) | 0x10);
     headers_.u16(0);
     headers_.u16(static_cast<uint16_t>(page.size()));
-    headers_.u16(0);     // hole_offset
-    headers_.u8(0x02);   // BKPIMAGE_APPLY
+    headers_.u16(0);    // hole_offset
+    headers_.u8(0x02);  // BKPIMAGE_APPLY
     add_block_location(rel, blkno);
     data_.raw(page);
     return *this;
@@ -102,8 +102,7 @@ class RecordBuilder {
     out.raw(data_.view());
     out.raw(main_);
     out.patch_u32(0, static_cast<uint32_t>(out.size()));
-    const uint32_t crc =
-        Crc32c().add(out.view().subspan(24)).add(out.view().first(20)).value();
+    const uint32_t crc = Crc32c().add(out.view().subspan(24)).add(out.view().first(20)).value();
     out.patch_u32(20, crc);
     return out.take();
   }

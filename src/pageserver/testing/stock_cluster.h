@@ -32,10 +32,12 @@ class StockCluster {
     port_ = local_port(*listener);
     listener->reset();
     std::filesystem::copy(data_dir, dir_ / "data", std::filesystem::copy_options::recursive);
-    write(dir_ / "data" / "postgresql.auto.conf",
-          "listen_addresses='127.0.0.1'\nunix_socket_directories=''\nport=" + std::to_string(port_) +
-              "\nfsync=off\nshared_buffers=32MB\nwal_keep_size=4GB\nmax_wal_size=8GB\nwal_recycle=off\nlock_timeout=10s\n"
-              "checkpoint_timeout=1h\nlogging_collector=off\n" + settings);
+    write(
+        dir_ / "data" / "postgresql.auto.conf",
+        "listen_addresses='127.0.0.1'\nunix_socket_directories=''\nport=" + std::to_string(port_) +
+            "\nfsync=off\nshared_buffers=32MB\nwal_keep_size=4GB\nmax_wal_size=8GB\nwal_recycle=off\nlock_timeout=10s\n"
+            "checkpoint_timeout=1h\nlogging_collector=off\n" +
+            settings);
     shell("chown -R postgres " + dir_.string() + " 2>/dev/null; chmod 700 " + (dir_ / "data").string(), false);
   }
   ~StockCluster() {
@@ -45,8 +47,8 @@ class StockCluster {
   }
 
   void start() {
-    pg_shell(std::string(kBinDir) + "/pg_ctl -w -t 60 -D " + data_dir().string() + " -l " +
-             (dir_ / "log").string() + " start");
+    pg_shell(std::string(kBinDir) + "/pg_ctl -w -t 60 -D " + data_dir().string() + " -l " + (dir_ / "log").string() +
+             " start");
     running_ = true;
   }
   void stop(const std::string& mode = "fast") {

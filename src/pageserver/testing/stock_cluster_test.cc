@@ -191,19 +191,22 @@ class StockClusterTest : public testing::Test {
     const std::string rows = stock.sql(
         "select (select oid from pg_database where datname = current_database()), pg_relation_filenode(c.oid), relkind, "
         "coalesce(amname, '-') from pg_class c left join pg_am a on a.oid = c.relam "
-        "where pg_relation_filenode(c.oid) is not null", database);
+        "where pg_relation_filenode(c.oid) is not null",
+        database);
     size_t at = 0;
     while (at < rows.size()) {
       const size_t end = std::min(rows.find('\n', at), rows.size());
       char relkind = 0, am[64] = "";
       unsigned db = 0, node = 0;
       if (sscanf(rows.substr(at, end - at).c_str(), "%u|%u|%c|%63s", &db, &node, &relkind, am) == 4) {
-        const std::map<std::string, pg::Rmgr> by_am = {{"btree", pg::Rmgr::kBtree}, {"hash", pg::Rmgr::kHash},
-                                                       {"gin", pg::Rmgr::kGin},     {"gist", pg::Rmgr::kGist},
+        const std::map<std::string, pg::Rmgr> by_am = {{"btree", pg::Rmgr::kBtree},   {"hash", pg::Rmgr::kHash},
+                                                       {"gin", pg::Rmgr::kGin},       {"gist", pg::Rmgr::kGist},
                                                        {"spgist", pg::Rmgr::kSpgist}, {"brin", pg::Rmgr::kBrin}};
         pg::Rmgr rmgr = pg::Rmgr::kHeap;
-        if (relkind == 'S') rmgr = pg::Rmgr::kSeq;
-        else if (const auto found = by_am.find(am); found != by_am.end()) rmgr = found->second;
+        if (relkind == 'S')
+          rmgr = pg::Rmgr::kSeq;
+        else if (const auto found = by_am.find(am); found != by_am.end())
+          rmgr = found->second;
         kinds_[{db, node}].rmgr = static_cast<uint8_t>(rmgr);
         kinds_[{0, node}].rmgr = static_cast<uint8_t>(rmgr);
       }
@@ -258,7 +261,8 @@ class StockClusterTest : public testing::Test {
     std::vector<std::string> dirs = {"global"};
     for (const std::string& database : databases(data_dir)) dirs.push_back("base/" + database);
     for (const std::string& dir : dirs)
-      for (const auto& entry : fs::directory_iterator(data_dir / dir)) files.push_back(dir + "/" + entry.path().filename().string());
+      for (const auto& entry : fs::directory_iterator(data_dir / dir))
+        files.push_back(dir + "/" + entry.path().filename().string());
     return files;
   }
 
@@ -285,7 +289,8 @@ class StockClusterTest : public testing::Test {
       for (uint32_t blkno = 0; blkno < stock_blocks; ++blkno) {
         const ByteView postgres_page = ByteView(content).subspan(blkno * pg::kBlockSize, pg::kBlockSize);
         if (blkno >= size->nblocks) {  // The block was added by extension and never logged.
-          EXPECT_TRUE(is_unlogged_page(file->rel, postgres_page)) << name << " blk " << blkno << " is beyond the pageserver's end of the fork";
+          EXPECT_TRUE(is_unlogged_page(file->rel, postgres_page))
+              << name << " blk " << blkno << " is beyond the pageserver's end of the fork";
           continue;
         }
         ++blocks;
@@ -297,7 +302,8 @@ class StockClusterTest : public testing::Test {
     EXPECT_GT(blocks, 5000u);
     for (const std::string& database : databases(data_dir)) {
       const auto rels = timeline.reader().list_rels(pg::kDefaultTablespace, std::stoul(database), lsn);
-      for (const auto& fork : *rels) EXPECT_TRUE(seen.contains(fork.rel)) << to_string(fork.rel) << " exists only in storage";
+      for (const auto& fork : *rels)
+        EXPECT_TRUE(seen.contains(fork.rel)) << to_string(fork.rel) << " exists only in storage";
     }
   }
 
@@ -314,7 +320,8 @@ class StockClusterTest : public testing::Test {
     return std::all_of(page.begin() + 24, page.end(), [](std::byte b) { return b == std::byte{0}; });
   }
 
-  std::string compare_block(const Timeline& timeline, const pg::RelTag& rel, uint32_t blkno, Lsn lsn, ByteView postgres_page) {
+  std::string compare_block(const Timeline& timeline, const pg::RelTag& rel, uint32_t blkno, Lsn lsn,
+                            ByteView postgres_page) {
     auto page = timeline.reader().get_rel_page(rel, blkno, lsn);
     if (!page) return page.error().message;
     Bytes reconstructed = page->to_bytes();
@@ -324,7 +331,8 @@ class StockClusterTest : public testing::Test {
       // CREATE DATABASE with strategy WAL_LOG logs map pages as standard pages, so their content is in the hole and not
       // in the WAL. PostgreSQL itself loses those bits in a crash. The next VACUUM restores them.
       if (!at || (is_unlogged_page(rel, reconstructed) && rel.dbnode == by_wal_)) return {};
-      return fmt::format("map byte {}: ours {:02x} stock {:02x}", *at + 24, (unsigned)reconstructed[*at + 24], (unsigned)stock[*at + 24]);
+      return fmt::format("map byte {}: ours {:02x} stock {:02x}", *at + 24, (unsigned)reconstructed[*at + 24],
+                         (unsigned)stock[*at + 24]);
     }
     const auto kind = kinds_.find({rel.dbnode, rel.relnode});
     const uint8_t rmgr = kind == kinds_.end() ? static_cast<uint8_t>(pg::Rmgr::kHeap) : kind->second.rmgr;
@@ -339,8 +347,9 @@ class StockClusterTest : public testing::Test {
       if (auto masked = redo::mask_page(rmgr, 0, rel, blkno, *copy); !masked) return masked.error().message;
     const auto at = redo::compare_pages(reconstructed, stock);
     if (!at) return {};
-    return fmt::format("byte {} ours {:02x} stock {:02x} (rmgr {}, our lsn {}, stock lsn {})", *at, (unsigned)reconstructed[*at],
-                       (unsigned)stock[*at], rmgr, pg::page_lsn(*page), pg::page_lsn(postgres_page));
+    return fmt::format("byte {} ours {:02x} stock {:02x} (rmgr {}, our lsn {}, stock lsn {})", *at,
+                       (unsigned)reconstructed[*at], (unsigned)stock[*at], rmgr, pg::page_lsn(*page),
+                       pg::page_lsn(postgres_page));
   }
 
   void compare_slrus(const Timeline& timeline, const fs::path& data_dir) {
@@ -402,7 +411,8 @@ TEST_F(StockClusterTest, StoresTheSamePagesAsPostgresWithoutFullPageWrites) {
 
 TEST_F(StockClusterTest, StoresTheSamePagesAsPostgresWithFullPageWritesAndCommitTimestamps) {
   run("full_page_writes=on\nwal_consistency_checking='gin,gist,hash,spgist,brin,generic'\n"
-      "track_commit_timestamp=on\nwal_log_hints=on\nwal_compression=on\n", false);
+      "track_commit_timestamp=on\nwal_log_hints=on\nwal_compression=on\n",
+      false);
 }
 
 }  // namespace

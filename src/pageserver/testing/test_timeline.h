@@ -35,7 +35,8 @@ class TestTimeline : public testing::Test {
 
   std::shared_ptr<Timeline> create_root() {
     last_start_ = Lsn(kStart.bytes() - 0x78);
-    return *Timeline::attach(root_id_, create_test_root(dir_ / "root", root_id_.timeline, store_options_), nullptr, options());
+    return *Timeline::attach(root_id_, create_test_root(dir_ / "root", root_id_.timeline, store_options_), nullptr,
+                             options());
   }
 
   // Flushes the timeline and reopens it from disk. Works only for the root timeline.
@@ -88,8 +89,7 @@ class TestTimeline : public testing::Test {
         .main(words({rel.spcnode, rel.dbnode, rel.relnode, static_cast<uint32_t>(rel.forknum)}));
   }
   static RecordBuilder smgr_truncate(const pg::RelTag& rel, uint32_t nblocks) {
-    return RecordBuilder(pg::Rmgr::kSmgr, 0x20)
-        .main(words({nblocks, rel.spcnode, rel.dbnode, rel.relnode, 7}));
+    return RecordBuilder(pg::Rmgr::kSmgr, 0x20).main(words({nblocks, rel.spcnode, rel.dbnode, rel.relnode, 7}));
   }
   // Builds a commit record that contains only xact_time.
   static RecordBuilder commit(uint32_t xid) {

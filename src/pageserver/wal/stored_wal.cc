@@ -12,7 +12,8 @@ namespace {
 using walclient::WalFeed;
 
 constexpr std::chrono::seconds kStoredWalConnectTimeout{3};
-constexpr std::chrono::seconds kStoredWalReceiveTimeout{30};  // The WAL may have to be downloaded from the object store.
+constexpr std::chrono::seconds kStoredWalReceiveTimeout{
+    30};  // The WAL may have to be downloaded from the object store.
 constexpr std::chrono::milliseconds kStoredWalPollInterval{500};
 
 Status read_all_wal(const HostPort& safekeeper, const Timeline& timeline, Lsn end, const std::atomic<bool>& canceled) {
@@ -61,7 +62,8 @@ bool is_connection_error(ErrorCode code) {
 
 }  // namespace
 
-Status check_stored_wal(const std::vector<HostPort>& safekeepers, const Timeline& timeline, const std::atomic<bool>& canceled) {
+Status check_stored_wal(const std::vector<HostPort>& safekeepers, const Timeline& timeline,
+                        const std::atomic<bool>& canceled) {
   const Lsn end = timeline.last_record_lsn();
   std::string failures;
   bool any_responded = false;
@@ -74,7 +76,9 @@ Status check_stored_wal(const std::vector<HostPort>& safekeepers, const Timeline
   }
   return fail(any_responded ? ErrorCode::kLsnTooOld : ErrorCode::kUnavailable,
               fmt::format("no safekeeper could provide all WAL of timeline {} from {} to {}, from which its pages "
-                          "were built ({})", timeline.id().timeline, timeline.start_lsn(), end, failures.empty() ? "no safekeeper is known" : failures),
+                          "were built ({})",
+                          timeline.id().timeline, timeline.start_lsn(), end,
+                          failures.empty() ? "no safekeeper is known" : failures),
               "Nothing was changed.");
 }
 

@@ -19,6 +19,7 @@
 
 namespace helium::pageserver {
 
-Status check_stored_wal(const std::vector<HostPort>& safekeepers, const Timeline& timeline, const std::atomic<bool>& canceled);
+Status check_stored_wal(const std::vector<HostPort>& safekeepers, const Timeline& timeline,
+                        const std::atomic<bool>& canceled);
 
 }  // namespace helium::pageserver

@@ -13,17 +13,22 @@
 namespace helium::pageserver {
 namespace {
 
-Status apply_slot_requirement(const Timeline& timeline, Lsn compute_start_lsn, ByteView stored, WalRequirement& requirement) {
+Status apply_slot_requirement(const Timeline& timeline, Lsn compute_start_lsn, ByteView stored,
+                              WalRequirement& requirement) {
   HELIUM_ASSIGN(const AuxFileValue file, decode_aux_file(stored));
   if (file.local_lsn <= timeline.birth_lsn()) return {};
   if (file.path == pg::kArchivePositionFile)
     if (const Lsn lsn = ByteReader(file.content).lsn(); lsn < requirement.from_lsn) requirement = {lsn, "archiver"};
   if (pg::auxiliary_kind(file.path) != pg::AuxiliaryKind::kSlot) return {};
   const Result<pg::SlotFile> slot = pg::decode_slot_file(file.content);
-  if (!slot) return fail(Error(slot.error()).context(fmt::format("keep all WAL of timeline {}: could not decode '{}'", timeline.id().timeline, file.path)));
+  if (!slot)
+    return fail(Error(slot.error())
+                    .context(fmt::format("keep all WAL of timeline {}: could not decode '{}'", timeline.id().timeline,
+                                         file.path)));
   // A slot that is still being created becomes persistent later, unless its compute stops first.
   const bool is_live = slot->persistent || file.local_lsn > compute_start_lsn;
-  if (is_live && slot->restart_lsn.is_valid() && slot->restart_lsn < requirement.from_lsn) requirement = {slot->restart_lsn, "slot " + slot->name};
+  if (is_live && slot->restart_lsn.is_valid() && slot->restart_lsn < requirement.from_lsn)
+    requirement = {slot->restart_lsn, "slot " + slot->name};
   return {};
 }
 
@@ -34,7 +39,8 @@ Result<WalRequirement> requirement_of_consumers(const Timeline& timeline, Lsn cu
   WalRequirement requirement{cutoff_lsn, standby ? "standby " + *standby : "window"};
   Status read;
   const auto visit = [&](const layer::Key&, const layer::Version& version) {
-    read = apply_slot_requirement(timeline, log_term_at(history, at) == 0 ? Lsn() : history.back().lsn, version.bytes.view(), requirement);
+    read = apply_slot_requirement(timeline, log_term_at(history, at) == 0 ? Lsn() : history.back().lsn,
+                                  version.bytes.view(), requirement);
     return read.has_value();
   };
   HELIUM_TRY(timeline.store()->reader().scan_latest(layer::KeyRange::all_of(layer::KeyKind::kAuxFile), at, visit));
@@ -93,7 +99,8 @@ Result<bool> expire_before(const Timeline& timeline, layer::RemoteTenant& remote
 Result<WalRequirement> oldest_required_wal(const Timeline& timeline) {
   const Lsn retention_start_lsn = std::max(timeline.oldest_lsn(), timeline.start_lsn());
   if (timeline.is_archived()) return WalRequirement{retention_start_lsn, "archive"};
-  HELIUM_ASSIGN(const WalRequirement requirement, requirement_of_consumers(timeline, retention_start_lsn, timeline.last_record_lsn()));
+  HELIUM_ASSIGN(const WalRequirement requirement,
+                requirement_of_consumers(timeline, retention_start_lsn, timeline.last_record_lsn()));
   const Lsn uploaded_lsn = std::max(timeline.store()->remote().uploaded_lsn(), timeline.start_lsn());
   return uploaded_lsn < requirement.from_lsn ? WalRequirement{uploaded_lsn, "upload"} : requirement;
 }
@@ -116,10 +123,12 @@ Status WalExpiry::expire(const Timeline& timeline, layer::RemoteTenant& remote) 
   const MutexLock lock(mutex_);
   CheckedState& before = checked_[timeline.id().timeline];
   if (before.cutoff_lsn == current.cutoff_lsn && before.last_record_lsn == current.last_record_lsn) return {};
-  HELIUM_ASSIGN(const WalRequirement requirement, requirement_of_consumers(timeline, current.cutoff_lsn, current.last_record_lsn));
+  HELIUM_ASSIGN(const WalRequirement requirement,
+                requirement_of_consumers(timeline, current.cutoff_lsn, current.last_record_lsn));
   // Keep at least one segment that is fully ingested, because a new slot's file is logged shortly after its
   // restart_lsn.
-  current.first_retained_segno = std::min(pg::wal_segment_number(requirement.from_lsn), pg::wal_segment_number(current.last_record_lsn) - 1);
+  current.first_retained_segno =
+      std::min(pg::wal_segment_number(requirement.from_lsn), pg::wal_segment_number(current.last_record_lsn) - 1);
   if (current.first_retained_segno > std::max(first_segno, before.first_retained_segno)) {
     HELIUM_ASSIGN(const bool is_complete, expire_before(timeline, remote, current.first_retained_segno));
     if (!is_complete) return {};

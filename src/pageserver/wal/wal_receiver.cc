@@ -44,7 +44,8 @@ void WalReceiver::set_unattended_locked(bool is_unattended) {
 }
 
 bool WalReceiver::within_thread_limit_locked(int unattended_max) {
-  set_unattended_locked(!timeline_->fence().has_primary() && timeline_->max_awaited_lsn() <= timeline_->last_record_lsn());
+  set_unattended_locked(!timeline_->fence().has_primary() &&
+                        timeline_->max_awaited_lsn() <= timeline_->last_record_lsn());
   return !is_unattended_ || unattended_receivers <= unattended_max;
 }
 
@@ -52,7 +53,8 @@ void WalReceiver::wake_locked() {
   if (stopping_) return;
   if (!running_ && (sources_.choose(timeline_->last_record_lsn(), Clock::now(), timeline_->max_awaited_lsn()) ||
                     choose_for_report_locked(timeline_->store()->remote().remote_consistent_lsn()))) {
-    const bool has_slot = within_thread_limit_locked(kUnattendedMax / 2) || (within_thread_limit_locked(kUnattendedMax) && timeline_->has_inherited_data());
+    const bool has_slot = within_thread_limit_locked(kUnattendedMax / 2) ||
+                          (within_thread_limit_locked(kUnattendedMax) && timeline_->has_inherited_data());
     if (!has_slot) return set_unattended_locked(false);  // The next poll() retries.
     if (thread_.joinable()) thread_.join();
     auto thread = start_thread([this] { run(); });
@@ -136,7 +138,8 @@ std::optional<HostPort> WalReceiver::next_source() {
     }
     if (now >= until || !may_wait) return exit_thread();
     // Wait only briefly, because there is no notification when a reader starts to wait.
-    changed_.wait_until(lock, std::min({sources_.next_change(now).value_or(until), now + std::chrono::seconds(1), until}));
+    changed_.wait_until(lock,
+                        std::min({sources_.next_change(now).value_or(until), now + std::chrono::seconds(1), until}));
   }
 }
 
@@ -184,12 +187,14 @@ Status WalReceiver::stream(const HostPort& source) {
   bool healthy = false;
   auto last_event = Clock::now();
   auto last_wal = last_event;
-  auto caught_up_at = last_event;  // The last time at which WAL arrived or no other source seemed to have more.
-  Clock::time_point last_feedback;  // Starts in the past, so that even a short stream sends feedback.
-  Clock::time_point batching_until;    // Until this time, the safekeeper delays further commits to batch them.
+  auto caught_up_at = last_event;    // The last time at which WAL arrived or no other source seemed to have more.
+  Clock::time_point last_feedback;   // Starts in the past, so that even a short stream sends feedback.
+  Clock::time_point batching_until;  // Until this time, the safekeeper delays further commits to batch them.
   while (true) {
-    if (Clock::now() < batching_until && feed->would_block() && timeline_->wait_for_demand(std::exchange(batching_until, {})))
-      HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote().remote_consistent_lsn(), WalFeed::Hurry::kYes));
+    if (Clock::now() < batching_until && feed->would_block() &&
+        timeline_->wait_for_demand(std::exchange(batching_until, {})))
+      HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote().remote_consistent_lsn(),
+                                WalFeed::Hurry::kYes));
     auto event = feed->next(std::chrono::milliseconds(500));
     const auto now = Clock::now();
     if (!event && event.error().code != ErrorCode::kTimeout) return fail(std::move(event).error());
@@ -205,8 +210,9 @@ Status WalReceiver::stream(const HostPort& source) {
         }
       } else if (const auto* wal = std::get_if<WalFeed::Wal>(&*event)) {
         if (announced && !history_agrees) HELIUM_TRY(timeline_->announce_history(*announced, wal->commit_lsn));
-        if (!history_agrees) return fail(ErrorCode::kCorrupt, "received WAL before a term history that agrees with the "
-                                                      "pageserver's");
+        if (!history_agrees)
+          return fail(ErrorCode::kCorrupt, "received WAL before a term history that agrees with the "
+                                           "pageserver's");
         HELIUM_TRY(on_wal(decoder, *wal));
         batching_until = decoder.fed_lsn() == wal->commit_lsn ? now + WalFeed::kBatchDelay : now;
         caught_up_at = last_wal = Clock::now();
@@ -227,13 +233,14 @@ Status WalReceiver::stream(const HostPort& source) {
     MutexLock lock(mutex_);
     if (!sources_.others_may_have_more(source, decoder.fed_lsn(), now, timeline_->max_awaited_lsn())) {
       caught_up_at = std::max(caught_up_at, now);
-    } else if (now - caught_up_at > kStallTimeout && sources_.abandon_if_stalled(source, decoder.fed_lsn(), now, timeline_->max_awaited_lsn())) {
+    } else if (now - caught_up_at > kStallTimeout &&
+               sources_.abandon_if_stalled(source, decoder.fed_lsn(), now, timeline_->max_awaited_lsn())) {
       return {};  // This safekeeper may be partitioned from those that make progress.
     }
     const bool may_wait = within_thread_limit_locked(kUnattendedMax / 2) && now - last_wal <= kIdleTimeout;
     if (!may_wait && !sources_.choose(timeline_->last_record_lsn(), now, timeline_->max_awaited_lsn())) {
-      log::info("idle WAL stream closed", {{"timeline", to_string(timeline_->id())},
-                                                            {"lsn", timeline_->last_record_lsn()}});
+      log::info("idle WAL stream closed",
+                {{"timeline", to_string(timeline_->id())}, {"lsn", timeline_->last_record_lsn()}});
       timeline_->release_ingest_state();
       return {};
     }
@@ -242,7 +249,8 @@ Status WalReceiver::stream(const HostPort& source) {
 
 Status WalReceiver::on_wal(pg::WalStreamDecoder& decoder, const WalFeed::Wal& wal) {
   if (wal.start != decoder.fed_lsn())
-    return fail(ErrorCode::kCorrupt, fmt::format("received WAL starting at {}, expected {}", wal.start, decoder.fed_lsn()));
+    return fail(ErrorCode::kCorrupt,
+                fmt::format("received WAL starting at {}, expected {}", wal.start, decoder.fed_lsn()));
   decoder.feed(wal.bytes);
   return timeline_->ingest_all(decoder);
 }

@@ -81,7 +81,8 @@ class WalReceiver {
   CondVar changed_;
   WalSources sources_ GUARDED_BY(mutex_);
   bool stopping_ GUARDED_BY(mutex_) = false;
-  std::shared_ptr<walclient::WalFeed> feed_ GUARDED_BY(mutex_);  // Set while streaming, so that stop() can interrupt the stream.
+  std::shared_ptr<walclient::WalFeed> feed_
+      GUARDED_BY(mutex_);  // Set while streaming, so that stop() can interrupt the stream.
   std::optional<HostPort> current_ GUARDED_BY(mutex_);
   bool is_unattended_ GUARDED_BY(mutex_) = false;
   std::thread thread_ GUARDED_BY(mutex_);

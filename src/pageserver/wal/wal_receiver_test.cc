@@ -70,8 +70,8 @@ TEST_F(Receiving, BranchesWithoutComputesShareThreadsAndDoNotDelayAReader) {
   std::vector<std::shared_ptr<Timeline>> branches;
   std::list<WalReceiver> receivers;
   while (branches.size() < WalReceiver::kUnattendedMax + 10) {
-    branches.push_back(
-        branch(timeline_, *timeline_->branch_point(kStart, Timeline::Rounding::kExact), std::to_string(branches.size())));
+    branches.push_back(branch(timeline_, *timeline_->branch_point(kStart, Timeline::Rounding::kExact),
+                              std::to_string(branches.size())));
     receivers.emplace_back(branches.back());
   }
   for (WalReceiver& each : receivers) each.on_progress(first_->address(), end);
@@ -113,7 +113,8 @@ TEST_F(Receiving, ASafekeeperOfAnOlderTermIsRefusedOnceItsCommitLsnPassesTheFork
 
   ASSERT_EQ(wal_.add(commit(1003)), ingested_lsn);  // The safekeeper then has no WAL to send, only keepalives.
   first_->set_wal(wal_.start, wal_.bytes);
-  EXPECT_TRUE(eventually([&] { return timeline_->ingest_error().contains("disagrees with the pageserver's history"); }));
+  EXPECT_TRUE(
+      eventually([&] { return timeline_->ingest_error().contains("disagrees with the pageserver's history"); }));
 }
 
 TEST(UploadReports, SafekeepersWithTheWalAreNotifiedUntilOneAcknowledges) {

@@ -33,16 +33,17 @@ class WalSources {
   void on_success(const HostPort& address);
   void on_failure(const HostPort& address, Clock::time_point now);
 
-  // Returns the source to stream from if there is WAL after `ingested_lsn`, or nothing if the caller should wait. Readers wait
-  // for WAL up to `awaited_lsn`. If that exceeds `ingested_lsn`, a source is tried even without an update, because the broker may be
-  // down. The source whose backoff ended earliest is tried first.
+  // Returns the source to stream from if there is WAL after `ingested_lsn`, or nothing if the caller should wait.
+  // Readers wait for WAL up to `awaited_lsn`. If that exceeds `ingested_lsn`, a source is tried even without an update,
+  // because the broker may be down. The source whose backoff ended earliest is tried first.
   std::optional<HostPort> choose(Lsn ingested_lsn, Clock::time_point now, Lsn awaited_lsn = Lsn()) const;
   // Returns all sources, the one with the most WAL first.
   std::vector<HostPort> addresses_by_commit_lsn() const;
   // Returns true if a source other than `current` has WAL after `ingested_lsn`, or may have WAL that readers wait for.
-  bool others_may_have_more(const HostPort& current, Lsn ingested_lsn, Clock::time_point now, Lsn awaited_lsn = Lsn()) const;
-  // Handles a stream from `current` that has stalled at `ingested_lsn`. Returns true if other sources may have more. In that
-  // case the positions reported for `current` are lowered to `ingested_lsn`, and choose() picks another source.
+  bool others_may_have_more(const HostPort& current, Lsn ingested_lsn, Clock::time_point now,
+                            Lsn awaited_lsn = Lsn()) const;
+  // Handles a stream from `current` that has stalled at `ingested_lsn`. Returns true if other sources may have more. In
+  // that case the positions reported for `current` are lowered to `ingested_lsn`, and choose() picks another source.
   bool abandon_if_stalled(const HostPort& current, Lsn ingested_lsn, Clock::time_point now, Lsn awaited_lsn = Lsn());
   // Returns when the next backoff ends, which may change the result of choose() without any update.
   std::optional<Clock::time_point> next_change(Clock::time_point now) const;

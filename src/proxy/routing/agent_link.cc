@@ -57,16 +57,21 @@ void AgentLink::send_message(const wire::LinkMessage& message) {
 
 Task<bool> AgentLink::wait_until_open(Clock::time_point deadline, Requester requester) {
   while (!is_open() && !has_ended_ && Clock::now() < deadline) {
-    if (const std::optional<wire::LinkVote> vote = requester == Requester::kAuthenticated ? gate_.on_client_waiting() : std::nullopt) send_message(*vote);
+    if (const std::optional<wire::LinkVote> vote =
+            requester == Requester::kAuthenticated ? gate_.on_client_waiting() : std::nullopt)
+      send_message(*vote);
     co_await opened_.wait(deadline);
   }
   co_return is_open() && !has_ended_;
 }
 
-Result<Fd> AgentLink::connect_to_postgres() const { return connect_in(socket_dir_, wire::postgres_socket(postgres_.port)); }
+Result<Fd> AgentLink::connect_to_postgres() const {
+  return connect_in(socket_dir_, wire::postgres_socket(postgres_.port));
+}
 
 void AgentLink::send_role_requests() {
-  while (requests_sent_ < std::min(role_requests_.size(), kMaxRequestsInFlight)) send_message(wire::LinkRoleRequest{role_requests_[requests_sent_++]->name});
+  while (requests_sent_ < std::min(role_requests_.size(), kMaxRequestsInFlight))
+    send_message(wire::LinkRoleRequest{role_requests_[requests_sent_++]->name});
 }
 
 Task<std::optional<wire::LinkRole>> AgentLink::fetch_role(const std::string& hex_name, Clock::time_point deadline) {
@@ -80,8 +85,10 @@ Task<std::optional<wire::LinkRole>> AgentLink::fetch_role(const std::string& hex
 }
 
 Task<> AgentLink::acquire_login_slot() {
-  if (free_login_slots_ == 0) co_await login_slot_freed_.wait(kNever);
-  else --free_login_slots_;
+  if (free_login_slots_ == 0)
+    co_await login_slot_freed_.wait(kNever);
+  else
+    --free_login_slots_;
 }
 
 void AgentLink::release_login_slot() {

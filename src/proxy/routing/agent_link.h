@@ -1,5 +1,5 @@
-// AgentLink is a worker's connection to the agent of a running endpoint (common/wire/proxy_link.h). It also holds the gate,
-// which determines whether the worker may send to that endpoint's PostgreSQL.
+// AgentLink is a worker's connection to the agent of a running endpoint (common/wire/proxy_link.h). It also holds the
+// gate, which determines whether the worker may send to that endpoint's PostgreSQL.
 //
 // The sessions that were opened through the link share its ownership. The link ends when the agent exits. Use it only
 // on its worker's thread.
@@ -22,7 +22,8 @@ class AgentLink {
   Task<> run();  // processes the agent's messages until the link ends
   bool has_ended() const { return has_ended_; }
 
-  // A caller may send to PostgreSQL only if the gate is open, and only if it has held a BusyGuard since it checked that.
+  // A caller may send to PostgreSQL only if the gate is open, and only if it has held a BusyGuard since it checked
+  // that.
   bool is_open() const { return gate_.is_open(); }
   // wait_until_open() returns false at the deadline, or if the link has ended. Only for an authenticated client
   // (kAuthenticated) does it ask the agent to cancel a pending suspend.

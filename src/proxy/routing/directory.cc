@@ -27,7 +27,8 @@ Result<std::string> read_at(const Fd& dir, const std::string& name) {
 Result<Fd> open_searchable_dir(const std::filesystem::path& path) {
   HELIUM_TRY(make_dirs(path));
   HELIUM_ASSIGN(Fd dir, open_file(path, O_RDONLY | O_DIRECTORY));
-  if (::geteuid() == 0 && ::fchmod(dir.get(), 0711) != 0) return fail_errno("change the permissions of " + path.string(), errno);
+  if (::geteuid() == 0 && ::fchmod(dir.get(), 0711) != 0)
+    return fail_errno("change the permissions of " + path.string(), errno);
   return dir;
 }
 

@@ -17,9 +17,10 @@ constexpr std::chrono::milliseconds kPendingPollInterval{100};
 constexpr ptrdiff_t kMaxPointsInTimeStarting = 8;
 
 std::string wake_request(const Target& target) {
-  const std::string body = fmt::format(R"({{"id":"{}","lsn":"{}","timestamp":"{}"}})", target.id, target.lsn, target.timestamp);
-  return fmt::format("POST /wake HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{}", body.size(),
-                     body);
+  const std::string body =
+      fmt::format(R"({{"id":"{}","lsn":"{}","timestamp":"{}"}})", target.id, target.lsn, target.timestamp);
+  return fmt::format("POST /wake HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{}",
+                     body.size(), body);
 }
 
 Result<std::string> parse_wake_response(const std::string& response) {
@@ -39,7 +40,7 @@ std::string disabled_message(const Target& target, const wire::Route& route) {
 }
 
 Task<ClientResult<void>> Endpoints::wait_while_pending(const Target& target, PendingList list, const std::string& name,
-                                                  Clock::time_point deadline) {
+                                                       Clock::time_point deadline) {
   const std::string hex_name = wire::hex_name(name);
   while (Clock::now() < deadline) {
     HELIUM_CO_ASSIGN(const wire::Route route, route_of(target.id));
@@ -56,14 +57,16 @@ ClientResult<wire::Route> Endpoints::route_of(const std::string& id) const {
   return std::move(*route);
 }
 
-Task<Endpoints::Link> Endpoints::link_if_running(const wire::Route& route, Clock::time_point deadline, AgentLink::Requester requester) {
+Task<Endpoints::Link> Endpoints::link_if_running(const wire::Route& route, Clock::time_point deadline,
+                                                 AgentLink::Requester requester) {
   if (route.gated || route.dir.empty()) co_return nullptr;
   if (!links_.contains(route.dir)) {
     Result<Fd> dir = shared_.directory.socket_dir(route.dir);
     if (!dir) co_return nullptr;
     Result<Fd> socket = connect_in(*dir, wire::kAgentSocket);
     if (!socket) co_return nullptr;
-    spawn(io_, run_link(links_[route.dir] = std::make_shared<AgentLink>(io_, route.dir, std::move(*dir), std::move(*socket))));
+    spawn(io_, run_link(links_[route.dir] =
+                            std::make_shared<AgentLink>(io_, route.dir, std::move(*dir), std::move(*socket))));
   }
   const Link link = links_.at(route.dir);
   const bool is_open = co_await link->wait_until_open(deadline, requester);
@@ -103,7 +106,8 @@ Task<Result<std::string>> Endpoints::wake(const Target& target, Clock::time_poin
     spawn(io_, send_wake_request(request, wakes_[request]));
   }
   const std::shared_ptr<Wake> wake = wakes_.at(request);
-  if (wake->waiters >= shared_.limits.sessions_per_endpoint) co_return fail(ErrorCode::kInvalid, "too many clients are waiting for it");
+  if (wake->waiters >= shared_.limits.sessions_per_endpoint)
+    co_return fail(ErrorCode::kInvalid, "too many clients are waiting for it");
   ++wake->waiters;
   co_await wake->done.wait(deadline);
   --wake->waiters;
@@ -123,8 +127,10 @@ Task<> Endpoints::send_wake_request(std::string request, std::shared_ptr<Wake> w
     }
   }
   wake->dir = parse_wake_response(response);
-  if (wake->dir) shared_.metrics.wake_seconds.Observe(std::chrono::duration<double>(Clock::now() - start_time).count());
-  else if (wake->dir.error().code != ErrorCode::kInvalid) co_await sleep_for(kFailedWakeDelay);
+  if (wake->dir)
+    shared_.metrics.wake_seconds.Observe(std::chrono::duration<double>(Clock::now() - start_time).count());
+  else if (wake->dir.error().code != ErrorCode::kInvalid)
+    co_await sleep_for(kFailedWakeDelay);
   wakes_.erase(request);
   wake->done.notify_all();
 }
@@ -135,13 +141,15 @@ Task<std::optional<wire::LinkRole>> Endpoints::role_without_wake(const wire::Rou
   if (!link) {
     const Result<wire::Route> roles_route = shared_.directory.route(route.roles_from);
     if (!roles_route || roles_route->gated || route.gated) co_return std::nullopt;
-    if (roles_route->dir != route.dir) link = co_await link_if_running(*roles_route, deadline, AgentLink::Requester::kUnauthenticated);
+    if (roles_route->dir != route.dir)
+      link = co_await link_if_running(*roles_route, deadline, AgentLink::Requester::kUnauthenticated);
     if (!link) co_return shared_.directory.saved_role(*roles_route, hex_name);
   }
   co_return co_await link->fetch_role(hex_name, deadline);
 }
 
-Task<ClientResult<wire::LinkRole>> Endpoints::fetch_role(const Target& target, const std::string& name, Clock::time_point deadline) {
+Task<ClientResult<wire::LinkRole>> Endpoints::fetch_role(const Target& target, const std::string& name,
+                                                         Clock::time_point deadline) {
   const std::string hex_name = wire::hex_name(name);
   std::string reason = "the endpoint's agent could not read pg_authid";
   for (int round = 0; Clock::now() < deadline; ++round) {
@@ -158,7 +166,8 @@ Task<ClientResult<wire::LinkRole>> Endpoints::fetch_role(const Target& target, c
   }
   // The reason is only logged, because it may quote PostgreSQL's log and this client is not authenticated.
   [&] { log::info("could not read the roles of an endpoint", {{"endpoint", target.id}, {"why", reason}}); }();
-  co_return refuse(kCannotConnectNow, fmt::format("{} did not start", target.id), "See the proxy's log for the reason.");
+  co_return refuse(kCannotConnectNow, fmt::format("{} did not start", target.id),
+                   "See the proxy's log for the reason.");
 }
 
 }  // namespace helium::proxy

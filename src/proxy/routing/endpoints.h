@@ -27,12 +27,13 @@ class Endpoints {
   Task<ClientResult<Link>> connect(const Target& target, Clock::time_point deadline);
   // Looks up a role at the running agent, or else in the copy of the roles that the agent saved. The endpoint is woken
   // only if neither is available.
-  Task<ClientResult<wire::LinkRole>> fetch_role(const Target& target, const std::string& name, Clock::time_point deadline);
+  Task<ClientResult<wire::LinkRole>> fetch_role(const Target& target, const std::string& name,
+                                                Clock::time_point deadline);
   // Returns when no operation of the control plane is creating or changing the role or the database of that name.
   // `list` is Route::pending_roles or Route::pending_databases.
   using PendingList = std::vector<std::string> wire::Route::*;
   Task<ClientResult<void>> wait_while_pending(const Target& target, PendingList list, const std::string& name,
-                                         Clock::time_point deadline);
+                                              Clock::time_point deadline);
 
  private:
   struct Wake {

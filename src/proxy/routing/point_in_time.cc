@@ -58,7 +58,8 @@ Task<ClientResult<Access>> read_access(Worker& worker, const Client& original, c
     if (!message) co_return access;
     if (message->type == 'E') {
       const auto error = wire::parse_error_response(as_bytes(message->payload)).value_or(wire::ErrorFields());
-      if (!error.sqlstate.empty()) access = refuse(error.sqlstate, "could not check the role's privileges: " + error.message);
+      if (!error.sqlstate.empty())
+        access = refuse(error.sqlstate, "could not check the role's privileges: " + error.message);
     } else if (message->type == 'D') {
       const auto row = wire::parse_data_row(as_bytes(message->payload));
       if (row && row->size() == 5)
@@ -89,16 +90,18 @@ Task<ClientResult<Backend>> log_in_at_point_in_time(Worker& worker, const Client
   if (past.database_oid != current.database_oid && !past.is_owner) {
     co_return refuse(
         kInsufficientPrivilege,
-        fmt::format("at that time, the name \"{}\" belonged to a different database, which role \"{}\" did not own", database, role));
+        fmt::format("at that time, the name \"{}\" belonged to a different database, which role \"{}\" did not own",
+                    database, role));
   }
   if (past.is_superuser && !current.is_superuser) {
     co_return refuse(kNotAuthorized, fmt::format("role \"{}\" was a superuser at that time, but no longer is", role),
                      "Choose a later point in time, or log in as another role.");
   }
   if (past.uses_server_files && !current.uses_server_files) {
-    co_return refuse(kNotAuthorized,
-                     fmt::format("role \"{}\" had access to server files or programs at that time, but no longer has", role),
-                     "Choose a later point in time, or log in as another role.");
+    co_return refuse(
+        kNotAuthorized,
+        fmt::format("role \"{}\" had access to server files or programs at that time, but no longer has", role),
+        "Choose a later point in time, or log in as another role.");
   }
   co_return co_await log_in(worker, client);
 }

@@ -22,7 +22,11 @@ constexpr size_t kMaxHashesWaiting = 256;
 class Authentication {
  public:
   Authentication(Worker& worker, Stream& stream, Client& client)
-      : worker_(worker), shared_(worker.shared), stream_(stream), client_(client), target_(client.greeting.target),
+      : worker_(worker),
+        shared_(worker.shared),
+        stream_(stream),
+        client_(client),
+        target_(client.greeting.target),
         pending_auth_slot_(shared_.pending_auth, client.address, [this, descriptor = stream.descriptor()] {
           shared_.metrics.evictions.Increment();
           is_evicted_ = true;
@@ -49,7 +53,9 @@ class Authentication {
   }
 
  private:
-  void restart_login_timeout() { stream_.set_deadline(Clock::now() + std::chrono::seconds(shared_.limits.login_seconds)); }
+  void restart_login_timeout() {
+    stream_.set_deadline(Clock::now() + std::chrono::seconds(shared_.limits.login_seconds));
+  }
 
   // Returns the endpoint's PostgreSQL major version. Returns 0 if the client requested protocol 3.0, the endpoint is
   // unknown, or only the password will name it.
@@ -112,8 +118,11 @@ class Authentication {
     client_.verifier = auth::mock_verifier(shared_.secret, scope + " " + client_.greeting.role);
     if (!route && route.error().code == ErrorCode::kNotFound) co_return ClientResult<void>();
     if (!route) {
-      [&] { log::info("could not read the route of an endpoint", {{"endpoint", target_.id}, {"error", route.error()}}); }();
-      co_return refuse(kCannotConnectNow, fmt::format("{} is not available", target_.id), "See the proxy's log for the reason.");
+      [&] {
+        log::info("could not read the route of an endpoint", {{"endpoint", target_.id}, {"error", route.error()}});
+      }();
+      co_return refuse(kCannotConnectNow, fmt::format("{} is not available", target_.id),
+                       "See the proxy's log for the reason.");
     }
     if (!route->allows(client_.address)) {
       co_return refuse(kNotAuthorized, "this IP address is not allowed to connect to this endpoint",
@@ -123,14 +132,16 @@ class Authentication {
     client_.route = std::move(*route);
 
     const RoleLookupLimiter::Slot lookup_slot(shared_.role_lookups, target_.id);
-    if (lookup_slot.exceeds_limit()) co_return refuse(kTooManyConnections, fmt::format("too many clients are waiting for {}", target_.id));
+    if (lookup_slot.exceeds_limit())
+      co_return refuse(kTooManyConnections, fmt::format("too many clients are waiting for {}", target_.id));
     stream_.set_deadline(kNever);
     const Clock::time_point deadline = Clock::now() + shared_.wait_timeout();
     if (!client_.route.pending_roles.empty()) {
       HELIUM_CO_TRY(co_await worker_.endpoints.wait_while_pending(target_, &wire::Route::pending_roles,
                                                                   client_.greeting.role, deadline));
     }
-    HELIUM_CO_ASSIGN(const wire::LinkRole role, co_await worker_.endpoints.fetch_role(target_, client_.greeting.role, deadline));
+    HELIUM_CO_ASSIGN(const wire::LinkRole role,
+                     co_await worker_.endpoints.fetch_role(target_, client_.greeting.role, deadline));
     restart_login_timeout();
     // A superuser gets the exchange of a wrong password, so that its password cannot be tested from the network.
     if (role.is_superuser && !shared_.limits.allows_superusers) co_return ClientResult<void>();
@@ -143,7 +154,8 @@ class Authentication {
 
   Task<ClientResult<void>> authenticate_with_scram() {
     HELIUM_CO_TRY(co_await find_verifier());
-    auth::ScramServer scram(client_.verifier, stream_.has_tls() ? shared_.tls.binding : Bytes(), auth::random_password());
+    auth::ScramServer scram(client_.verifier, stream_.has_tls() ? shared_.tls.binding : Bytes(),
+                            auth::random_password());
     wire::MessageWriter offer;
     if (stream_.has_tls()) offer.text(auth::kScramPlus);
     offer.text(auth::kScram).u8(0);
@@ -219,7 +231,8 @@ class Authentication {
     stream_.set_deadline(kNever);
     for (const Clock::time_point since = Clock::now(), deadline = since + shared_.wait_timeout(); !is_evicted_;) {
       HELIUM_CO_TRY(check_not_locked_out());
-      const Clock::time_point now = Clock::now(), allowed_at = shared_.password_throttle.reserve_check(now, attempt(), since);
+      const Clock::time_point now = Clock::now(),
+                              allowed_at = shared_.password_throttle.reserve_check(now, attempt(), since);
       if (allowed_at == now) {
         restart_login_timeout();
         co_return ClientResult<void>();
@@ -231,9 +244,10 @@ class Authentication {
   }
   std::unexpected<Refusal> wrong_password() {
     shared_.password_throttle.record_failure(Clock::now(), attempt());
-    return refuse(kWrongPassword, fmt::format("password authentication failed for user \"{}\"", printable(client_.greeting.role)),
-                  "Check the endpoint id, the role name and the password. A password that is stored as MD5 must be set again. "
-                  "A superuser can log in only if the operator allows it.");
+    return refuse(
+        kWrongPassword, fmt::format("password authentication failed for user \"{}\"", printable(client_.greeting.role)),
+        "Check the endpoint id, the role name and the password. A password that is stored as MD5 must be set again. "
+        "A superuser can log in only if the operator allows it.");
   }
 
   Worker& worker_;

@@ -12,7 +12,13 @@
 namespace helium::proxy {
 
 // The subtype codes of PostgreSQL's Authentication message.
-enum AuthenticationCode : uint32_t { kAuthOk = 0, kAuthCleartext = 3, kAuthSasl = 10, kAuthSaslContinue = 11, kAuthSaslFinal = 12 };
+enum AuthenticationCode : uint32_t {
+  kAuthOk = 0,
+  kAuthCleartext = 3,
+  kAuthSasl = 10,
+  kAuthSaslContinue = 11,
+  kAuthSaslFinal = 12
+};
 
 // What the proxy knows about a client. `verifier` is the role's SCRAM verifier, and `key` the ClientKey that the client
 // has proved.

@@ -20,7 +20,7 @@ bool is_retryable(const Refusal& refusal) {
   constexpr const char* kShuttingDown = "57P01";
   // The name of the routine identifies these limits regardless of lc_messages.
   const bool is_specific_limit = refusal.routine == "InitializeSessionUserId" || refusal.routine == "CheckMyDatabase" ||
-                            refusal.message.contains("max_wal_senders");
+                                 refusal.message.contains("max_wal_senders");
   return refusal.sqlstate == kCannotConnectNow || refusal.sqlstate == kShuttingDown ||
          (refusal.sqlstate == kTooManyConnections && !is_specific_limit);
 }
@@ -33,7 +33,9 @@ std::string error_field(const std::string& payload, char code) {
   return {};
 }
 
-std::unexpected<Refusal> no_response() { return refuse(kCannotConnectNow, "the endpoint's PostgreSQL server did not respond"); }
+std::unexpected<Refusal> no_response() {
+  return refuse(kCannotConnectNow, "the endpoint's PostgreSQL server did not respond");
+}
 std::unexpected<Refusal> auth_protocol_violation() {
   return refuse(kProtocolViolation, "the endpoint's PostgreSQL server violated the authentication protocol");
 }
@@ -63,7 +65,11 @@ class Login {
     auth::ScramClient scram(client_.verifier, client_.key, auth::random_password());
     wire::MessageWriter first, last;
     HELIUM_CO_TRY(co_await expect(kAuthSasl));
-    first.begin('p').text(auth::kScram).u32(static_cast<uint32_t>(scram.first().size())).raw(as_bytes(scram.first())).end();
+    first.begin('p')
+        .text(auth::kScram)
+        .u32(static_cast<uint32_t>(scram.first().size()))
+        .raw(as_bytes(scram.first()))
+        .end();
     co_await stream_.write(as_text(first.view()));
     HELIUM_CO_ASSIGN(const std::string challenge, co_await expect(kAuthSaslContinue));
     const Result<std::string> proof = scram.last(challenge);
@@ -129,13 +135,16 @@ class LoginSlot : public std::enable_shared_from_this<LoginSlot> {
 
 // Retries the login until it succeeds, fails permanently or times out, or the link ends. If the server has no free
 // connections, the timeout restarts whenever another client logs in.
-Task<ClientResult<Backend>> log_in_with_retries(Worker& worker, const Client& client, const Endpoints::Link& link, Clock::time_point arrival_time) {
+Task<ClientResult<Backend>> log_in_with_retries(Worker& worker, const Client& client, const Endpoints::Link& link,
+                                                Clock::time_point arrival_time) {
   co_await link->acquire_login_slot();
   const auto slot = std::make_shared<LoginSlot>(worker.io, link);
   const Clock::time_point start_time = Clock::now();
-  ClientResult<void> outcome = refuse(kTooManyConnections, "timed out waiting for a free connection slot at the endpoint");
+  ClientResult<void> outcome =
+      refuse(kTooManyConnections, "timed out waiting for a free connection slot at the endpoint");
   const auto deadline = [&] {
-    return (outcome.error().sqlstate == kTooManyConnections ? std::max(arrival_time, link->last_login()) : start_time) + worker.shared.wait_timeout();
+    return (outcome.error().sqlstate == kTooManyConnections ? std::max(arrival_time, link->last_login()) : start_time) +
+           worker.shared.wait_timeout();
   };
   for (auto pause = kLoginBackoff.first; !link->has_ended() && Clock::now() < deadline();
        pause = kLoginBackoff.next(pause)) {
@@ -161,7 +170,8 @@ Task<ClientResult<void>> check_same_role(AgentLink& link, const Client& client, 
   const std::optional<wire::LinkRole> past_role = co_await link.fetch_role(name, deadline);
   if (!past_role) co_return no_response();
   if (past_role->oid == client.role_oid) co_return ClientResult<void>();
-  co_return refuse(kNotAuthorized, fmt::format("role \"{}\" could not log in at that time", printable(client.greeting.role)));
+  co_return refuse(kNotAuthorized,
+                   fmt::format("role \"{}\" could not log in at that time", printable(client.greeting.role)));
 }
 
 // Checks again for a superuser, on the server that the client will use. The first check used the saved copy of the
@@ -188,7 +198,8 @@ Task<ClientResult<Backend>> log_in(Worker& worker, const Client& client) {
     if (client.greeting.target.is_point_in_time()) {
       HELIUM_CO_TRY(co_await check_same_role(*link, client, deadline));
     }
-    if (!worker.shared.limits.allows_superusers && (client.role_is_from_copy || client.greeting.target.is_point_in_time())) {
+    if (!worker.shared.limits.allows_superusers &&
+        (client.role_is_from_copy || client.greeting.target.is_point_in_time())) {
       const ClientResult<void> allowed = co_await check_no_superuser(*link, client, deadline);
       if (!allowed && link->has_ended()) continue;
       if (!allowed) co_return std::unexpected(allowed.error());

@@ -17,9 +17,9 @@ namespace helium::proxy {
 
 struct Backend {
   Endpoints::Link link;
-  std::unique_ptr<Stream> stream;  // positioned after BackendKeyData; everything after that is relayed
-  std::string key;                 // the backend's cancel key
-  wire::MessageWriter login_messages;     // AuthenticationOk, parameters and notices, as PostgreSQL sent them
+  std::unique_ptr<Stream> stream;      // positioned after BackendKeyData; everything after that is relayed
+  std::string key;                     // the backend's cancel key
+  wire::MessageWriter login_messages;  // AuthenticationOk, parameters and notices, as PostgreSQL sent them
 };
 
 Task<ClientResult<Backend>> log_in(Worker& worker, const Client& client);

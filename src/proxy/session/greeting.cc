@@ -31,9 +31,11 @@ bool is_target_id(std::string_view text) {
 ClientResult<void> set_target_id(Target& target, std::string_view id) {
   constexpr std::string_view kPooler = "-pooler";
   if (id.ends_with(kPooler)) id.remove_suffix(kPooler.size());
-  if (!is_target_id(id)) return refuse(kNotAuthorized, "invalid endpoint id", "An endpoint id has the form ep-cool-mode-12ab34cd.");
+  if (!is_target_id(id))
+    return refuse(kNotAuthorized, "invalid endpoint id", "An endpoint id has the form ep-cool-mode-12ab34cd.");
   if (!target.id.empty() && target.id != id) {
-    return refuse(kNotAuthorized, fmt::format("the connection specifies two different endpoints, {} and {}", target.id, id),
+    return refuse(kNotAuthorized,
+                  fmt::format("the connection specifies two different endpoints, {} and {}", target.id, id),
                   "Use the same endpoint id in the host name, the options and the user name.");
   }
   target.id = id;
@@ -50,7 +52,9 @@ ClientResult<bool> read_option(std::string_view word, Target& target) {
     target.lsn = to_string(*lsn);
   } else if (consume_prefix(word, "neon_timestamp:")) {
     const Result<Timestamp> time = parse_timestamp(word);
-    if (!time) return refuse(kNotAuthorized, "invalid value for neon_timestamp", "Use the form neon_timestamp:2026-11-22T06:00:00Z.");
+    if (!time)
+      return refuse(kNotAuthorized, "invalid value for neon_timestamp",
+                    "Use the form neon_timestamp:2026-11-22T06:00:00Z.");
     target.timestamp = format_timestamp(*time);
   } else {
     return false;
@@ -105,7 +109,7 @@ StartupParameters startup_parameters(std::string_view body) {
 }
 
 ClientResult<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version,
-                                const StartupParameters& parameters) {
+                                     const StartupParameters& parameters) {
   Greeting greeting;
   greeting.minor_version = minor_version;
   Target& target = greeting.target;
@@ -122,7 +126,8 @@ ClientResult<Greeting> read_greeting(std::string_view server_name, uint16_t mino
   // PostgreSQL gets the truncated name that the proxy has checked, so that both refer to the same role.
   greeting.role = role.substr(0, wire::kSqlNameBytes);
   if (wire::is_reserved_role(greeting.role)) {
-    return refuse(kNotAuthorized, fmt::format("role \"{}\" is reserved and cannot log in through the proxy", printable(greeting.role)),
+    return refuse(kNotAuthorized,
+                  fmt::format("role \"{}\" is reserved and cannot log in through the proxy", printable(greeting.role)),
                   "Use one of the project's roles, or run 'helium psql' on the cluster's machine.");
   }
   HELIUM_TRY(check_point_in_time(target));
@@ -132,8 +137,10 @@ ClientResult<Greeting> read_greeting(std::string_view server_name, uint16_t mino
   greeting.parameters.emplace_back("user", greeting.role);
   if (!options.empty()) greeting.parameters.emplace_back("options", options);
   for (const auto& [name, value] : parameters) {
-    if (name.starts_with("_pq_.")) greeting.extensions.push_back(name);
-    else if (name != "user" && name != "options") greeting.parameters.emplace_back(name, value);
+    if (name.starts_with("_pq_."))
+      greeting.extensions.push_back(name);
+    else if (name != "user" && name != "options")
+      greeting.parameters.emplace_back(name, value);
   }
   return greeting;
 }
@@ -174,7 +181,8 @@ std::unexpected<Refusal> no_endpoint_specified() {
 
 std::string sasl_prepared(const std::string& password) {
   char* prepared = nullptr;
-  if (::stringprep_profile(password.c_str(), &prepared, "SASLprep", STRINGPREP_NO_UNASSIGNED) != STRINGPREP_OK) return password;
+  if (::stringprep_profile(password.c_str(), &prepared, "SASLprep", STRINGPREP_NO_UNASSIGNED) != STRINGPREP_OK)
+    return password;
   const std::string text = prepared;
   std::free(prepared);
   return text.empty() ? password : text;
@@ -182,7 +190,8 @@ std::string sasl_prepared(const std::string& password) {
 
 std::string printable(std::string_view text) {
   std::string out;
-  for (const char c : text) out += c >= ' ' && c <= '~' ? std::string(1, c) : fmt::format("\\x{:02x}", static_cast<uint8_t>(c));
+  for (const char c : text)
+    out += c >= ' ' && c <= '~' ? std::string(1, c) : fmt::format("\\x{:02x}", static_cast<uint8_t>(c));
   return out;
 }
 

@@ -39,7 +39,7 @@ struct Greeting {
 StartupParameters startup_parameters(std::string_view body);
 // Extracts the target, role and database. Refuses malformed or conflicting endpoint ids, and reserved roles.
 ClientResult<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version,
-                                const StartupParameters& parameters);
+                                     const StartupParameters& parameters);
 // Lowers the protocol version to what that major version of PostgreSQL supports. Returns the NegotiateProtocolVersion
 // message that PostgreSQL would send, or no bytes. The proxy must create this message itself, because it precedes
 // authentication.

@@ -1,6 +1,6 @@
-// Fuzzes everything that an unauthenticated client can send before SCRAM (for SCRAM, see common/auth/scram_fuzz.cc). The input
-// is a server name up to the first newline, followed by a startup packet. The same bytes are also used as a password
-// and as session traffic.
+// Fuzzes everything that an unauthenticated client can send before SCRAM (for SCRAM, see common/auth/scram_fuzz.cc).
+// The input is a server name up to the first newline, followed by a startup packet. The same bytes are also used as a
+// password and as session traffic.
 
 #include "common/base/check.h"
 #include "proxy/session/greeting.h"

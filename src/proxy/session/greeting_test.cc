@@ -10,8 +10,9 @@ ClientResult<Greeting> greeting_of(std::string_view host, const std::string& use
 }
 
 TEST(Greeting, AnEndpointIsNamedInFourWays) {
-  for (const auto& greeting : {greeting_of("EP-a-pooler.x.org", "ann"), greeting_of("localhost", "ann", "endpoint=ep-a"),
-                               greeting_of("", "ann@ep-a"), greeting_of("ep-a.x", "ann@ep-a-pooler", "project=ep-a")}) {
+  for (const auto& greeting :
+       {greeting_of("EP-a-pooler.x.org", "ann"), greeting_of("localhost", "ann", "endpoint=ep-a"),
+        greeting_of("", "ann@ep-a"), greeting_of("ep-a.x", "ann@ep-a-pooler", "project=ep-a")}) {
     EXPECT_EQ(greeting.value().target.id, "ep-a");
     EXPECT_EQ(greeting->parameters, (StartupParameters{{"user", "ann"}}));
   }
@@ -29,7 +30,8 @@ TEST(Greeting, PostgresParametersAreUnchanged) {
 TEST(Greeting, WhatIsAmbiguousOrDangerousIsRefused) {
   for (const char* options : {"endpoint=ep-b", "endpoint=ep-a/../x", "endpoint=", "neon_lsn:0/1"})
     EXPECT_FALSE(greeting_of("ep-a", "ann", options)) << options;
-  for (const char* options : {"", "neon_lsn:x", "neon_timestamp:2026-01-01", "neon_lsn:0/1 neon_timestamp:2026-01-01T00:00:00Z"})
+  for (const char* options :
+       {"", "neon_lsn:x", "neon_timestamp:2026-01-01", "neon_lsn:0/1 neon_timestamp:2026-01-01T00:00:00Z"})
     EXPECT_FALSE(greeting_of("br-a", "ann", options)) << options;
   for (const char* user : {"", "@ep-a", "cloud_admin", "cloud_admin@ep-a", "helium_x", "ann@ep-b"})
     EXPECT_FALSE(greeting_of("ep-a", user));

@@ -26,7 +26,9 @@ std::optional<wire::IpAddress> address_of_peer(int socket) {
 // Enables TCP keepalives. Without them, a client that vanished inside a transaction would hold its locks and keep the
 // endpoint awake for hours.
 void tune_client_socket(int socket) {
-  const auto set = [socket](int level, int name, int value) { ::setsockopt(socket, level, name, &value, sizeof(value)); };
+  const auto set = [socket](int level, int name, int value) {
+    ::setsockopt(socket, level, name, &value, sizeof(value));
+  };
   set(IPPROTO_TCP, TCP_NODELAY, 1);
   set(SOL_SOCKET, SO_KEEPALIVE, 1);
   set(IPPROTO_TCP, TCP_KEEPIDLE, 60);
@@ -73,7 +75,8 @@ class Session {
     usage_ = shared_.metrics.usage(client.greeting.target.id, client.route);
     usage_->sessions.Increment();
     if (const uint32_t limit = shared_.limits.sessions_per_endpoint; usage_->sessions.Value() > limit) {
-      co_return refuse(kTooManyConnections, fmt::format("too many connections to this endpoint: the proxy allows at most {}", limit));
+      co_return refuse(kTooManyConnections,
+                       fmt::format("too many connections to this endpoint: the proxy allows at most {}", limit));
     }
     const auto log_in_to_target = client.greeting.target.is_point_in_time() ? log_in_at_point_in_time : log_in;
     HELIUM_CO_ASSIGN(backend_, co_await log_in_to_target(worker_, client));
@@ -90,8 +93,8 @@ class Session {
   Bytes report_refusal(const Client& client, const Refusal& refusal) {
     char address[INET6_ADDRSTRLEN];
     log::info("refused a client", {{"address", ::inet_ntop(AF_INET6, client.address.data(), address, sizeof(address))},
-                                      {"endpoint", client.greeting.target.id},
-                                      {"why", printable(refusal.message.substr(0, 1000))}});
+                                   {"endpoint", client.greeting.target.id},
+                                   {"why", printable(refusal.message.substr(0, 1000))}});
     shared_.metrics.count_refusal(refusal.sqlstate);
     if (const ByteView response = as_bytes(refusal.response); !response.empty())
       return {response.begin(), response.end()};
@@ -99,8 +102,10 @@ class Session {
   }
 
   void update_busy_state() {
-    if (!traffic_.is_busy()) busy_.reset();
-    else if (!busy_) busy_.emplace(*backend_.link);
+    if (!traffic_.is_busy())
+      busy_.reset();
+    else if (!busy_)
+      busy_.emplace(*backend_.link);
   }
 
   // Relays from the client to PostgreSQL. When this direction ends, PostgreSQL's remaining output still reaches the

@@ -16,7 +16,8 @@ namespace {
 constexpr uint8_t kMaxConsecutiveKeyUpdates = 16;
 
 void count_key_update(int is_sent, int, int kind, const void* message, size_t size, SSL* ssl, void* count) {
-  if (is_sent || kind != SSL3_RT_HANDSHAKE || size == 0 || *static_cast<const uint8_t*>(message) != SSL3_MT_KEY_UPDATE) return;
+  if (is_sent || kind != SSL3_RT_HANDSHAKE || size == 0 || *static_cast<const uint8_t*>(message) != SSL3_MT_KEY_UPDATE)
+    return;
   if (++*static_cast<uint8_t*>(count) > kMaxConsecutiveKeyUpdates) SSL_set_shutdown(ssl, SSL_RECEIVED_SHUTDOWN);
 }
 
@@ -56,11 +57,13 @@ void Stream::set_deadline(Clock::time_point deadline) {
 }
 
 void Stream::on_disconnect(std::function<void()> callback) {
-  socket_.async_wait(Readiness::wait_error, [callback = std::move(callback)](const boost::system::error_code&) { callback(); });
+  socket_.async_wait(Readiness::wait_error,
+                     [callback = std::move(callback)](const boost::system::error_code&) { callback(); });
 }
 
 void Stream::shut_down() {
-  if (ssl_ != nullptr && SSL_is_init_finished(ssl_) && (SSL_get_shutdown(ssl_) & SSL_SENT_SHUTDOWN) == 0) SSL_shutdown(ssl_);
+  if (ssl_ != nullptr && SSL_is_init_finished(ssl_) && (SSL_get_shutdown(ssl_) & SSL_SENT_SHUTDOWN) == 0)
+    SSL_shutdown(ssl_);
   ERR_clear_error();
   ::shutdown(descriptor(), SHUT_RDWR);
 }
@@ -79,7 +82,8 @@ Stream::Progress Stream::progress_of(ssize_t result, Readiness direction) const 
 }
 
 Stream::Progress Stream::try_read(char* to, size_t size) {
-  return progress_of(ssl_ ? SSL_read(ssl_, to, static_cast<int>(size)) : ::recv(descriptor(), to, size, 0), Readiness::wait_read);
+  return progress_of(ssl_ ? SSL_read(ssl_, to, static_cast<int>(size)) : ::recv(descriptor(), to, size, 0),
+                     Readiness::wait_read);
 }
 
 Stream::Progress Stream::try_write(std::string_view bytes) {
@@ -155,7 +159,9 @@ Task<ClientResult<std::string>> Stream::read_exactly(size_t size) {
 Task<ClientResult<std::string>> Stream::read_packet(size_t bytes_max) {
   HELIUM_CO_ASSIGN(const std::string length, co_await read_exactly(4));
   const uint32_t size = read_u32_at(length, 0) - 4;
-  if (size > bytes_max) co_return refuse(kProtocolViolation, fmt::format("invalid message length during login: the limit is {} bytes", bytes_max));
+  if (size > bytes_max)
+    co_return refuse(kProtocolViolation,
+                     fmt::format("invalid message length during login: the limit is {} bytes", bytes_max));
   co_return co_await read_exactly(size);
 }
 

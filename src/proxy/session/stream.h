@@ -2,9 +2,8 @@
 // reports readiness, so an idle stream needs no buffer. Nothing is read ahead before TLS starts, so any bytes that a
 // man in the middle appends to an SSLRequest make the handshake fail.
 //
-// Errors: close_silently() if the connection has ended for any reason, and kProtocolViolation if a message exceeds the size
-// limit.
-// Use it only on its worker's thread, with at most one reader and one writer at a time.
+// Errors: close_silently() if the connection has ended for any reason, and kProtocolViolation if a message exceeds the
+// size limit. Use it only on its worker's thread, with at most one reader and one writer at a time.
 
 #pragma once
 

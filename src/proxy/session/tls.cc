@@ -45,9 +45,10 @@ Result<Identity> issue(const std::string& name, long days, const Identity* issue
   X509* const x = identity.certificate.get();
   bool ok = identity.key && x && X509_set_version(x, X509_VERSION_3) && X509_set_pubkey(x, identity.key.get()) &&
             ASN1_INTEGER_set_uint64(X509_get_serialNumber(x), load<uint64_t>(auth::random_bytes(8).data())) &&
-            X509_gmtime_adj(X509_getm_notBefore(x), -kDaySeconds) && X509_gmtime_adj(X509_getm_notAfter(x), days * kDaySeconds) &&
-            X509_NAME_add_entry_by_txt(X509_get_subject_name(x), "CN", MBSTRING_ASC, reinterpret_cast<const uint8_t*>(name.c_str()),
-                                       -1, -1, 0) &&
+            X509_gmtime_adj(X509_getm_notBefore(x), -kDaySeconds) &&
+            X509_gmtime_adj(X509_getm_notAfter(x), days * kDaySeconds) &&
+            X509_NAME_add_entry_by_txt(X509_get_subject_name(x), "CN", MBSTRING_ASC,
+                                       reinterpret_cast<const uint8_t*>(name.c_str()), -1, -1, 0) &&
             X509_set_issuer_name(x, X509_get_subject_name(issuer->certificate.get()));
   X509V3_CTX context{};
   X509V3_set_ctx(&context, issuer->certificate.get(), x, nullptr, nullptr, 0);
@@ -68,9 +69,9 @@ Status write_pem(const std::filesystem::path& path, BIO* memory) {
 
 // The certificate is written last, so that its presence implies that the key exists.
 Status make_ca(const std::filesystem::path& dir) {
-  HELIUM_ASSIGN(const Identity ca,
-                issue("Helium CA " + auth::random_password().substr(0, 8), kCaDays, nullptr,
-                      {{NID_basic_constraints, "critical,CA:TRUE,pathlen:0"}, {NID_key_usage, "critical,keyCertSign"}}));
+  HELIUM_ASSIGN(const Identity ca, issue("Helium CA " + auth::random_password().substr(0, 8), kCaDays, nullptr,
+                                         {{NID_basic_constraints, "critical,CA:TRUE,pathlen:0"},
+                                          {NID_key_usage, "critical,keyCertSign"}}));
   const Owned<BIO> key(BIO_new(BIO_s_mem())), certificate(BIO_new(BIO_s_mem()));
   if (!PEM_write_bio_PrivateKey(key.get(), ca.key.get(), nullptr, nullptr, 0, nullptr, nullptr) ||
       !PEM_write_bio_X509(certificate.get(), ca.certificate.get())) {
@@ -81,7 +82,8 @@ Status make_ca(const std::filesystem::path& dir) {
 }
 
 Result<Identity> read_ca(const std::filesystem::path& dir) {
-  const Owned<BIO> key(BIO_new_file((dir / "ca.key").c_str(), "r")), certificate(BIO_new_file((dir / "ca.crt").c_str(), "r"));
+  const Owned<BIO> key(BIO_new_file((dir / "ca.key").c_str(), "r")),
+      certificate(BIO_new_file((dir / "ca.crt").c_str(), "r"));
   Identity ca;
   if (key) ca.key.reset(PEM_read_bio_PrivateKey(key.get(), nullptr, nullptr, nullptr));
   if (certificate) ca.certificate.reset(PEM_read_bio_X509(certificate.get(), nullptr, nullptr, nullptr));
@@ -92,7 +94,8 @@ Result<Identity> read_ca(const std::filesystem::path& dir) {
 
 int choose_protocol(SSL*, const uint8_t** chosen, uint8_t* chosen_size, const uint8_t* offered, unsigned size, void*) {
   static constexpr uint8_t kSupportedProtocols[] = "\x0apostgresql";
-  const int found = SSL_select_next_proto(const_cast<uint8_t**>(chosen), chosen_size, kSupportedProtocols, sizeof(kSupportedProtocols) - 1, offered, size);
+  const int found = SSL_select_next_proto(const_cast<uint8_t**>(chosen), chosen_size, kSupportedProtocols,
+                                          sizeof(kSupportedProtocols) - 1, offered, size);
   return found == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL;
 }
 
@@ -103,7 +106,8 @@ std::shared_ptr<SSL_CTX> new_tls_context() {
   SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET | SSL_OP_IGNORE_UNEXPECTED_EOF);
   SSL_CTX_set_num_tickets(context, 0);
   SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
-  SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+  SSL_CTX_set_mode(context,
+                   SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
   SSL_CTX_set_read_ahead(context, 1);
   SSL_CTX_set_alpn_select_cb(context, choose_protocol, nullptr);
   return {context, SSL_CTX_free};
@@ -133,10 +137,11 @@ Result<Tls> tls_from_own_ca(const std::filesystem::path& dir, const std::string&
   if (::access((dir / "ca.crt").c_str(), F_OK) != 0 && errno == ENOENT) HELIUM_TRY(make_ca(dir));
   HELIUM_ASSIGN(const Identity ca, read_ca(dir));
   const std::string names = fmt::format("DNS:*.{0},DNS:{0},DNS:localhost,IP:127.0.0.1,IP:::1", domain);
-  HELIUM_ASSIGN(const Identity leaf, issue("Helium proxy", kLeafDays, &ca, {{NID_subject_alt_name, names},
-                                                                            {NID_key_usage, "critical,digitalSignature"},
-                                                                            {NID_ext_key_usage, "serverAuth"},
-                                                                            {NID_authority_key_identifier, "keyid"}}));
+  HELIUM_ASSIGN(const Identity leaf, issue("Helium proxy", kLeafDays, &ca,
+                                           {{NID_subject_alt_name, names},
+                                            {NID_key_usage, "critical,digitalSignature"},
+                                            {NID_ext_key_usage, "serverAuth"},
+                                            {NID_authority_key_identifier, "keyid"}}));
   const std::shared_ptr<SSL_CTX> context = new_tls_context();
   if (!SSL_CTX_use_cert_and_key(context.get(), leaf.certificate.get(), leaf.key.get(), nullptr, 1)) {
     return openssl_failed("load the proxy's own TLS certificate");
@@ -149,7 +154,8 @@ Result<Tls> tls_from_files(const std::string& certificate, const std::string& ke
   if (SSL_CTX_use_certificate_chain_file(context.get(), certificate.c_str()) != 1) {
     return openssl_failed(fmt::format("read the TLS certificate '{}'", certificate));
   }
-  if (SSL_CTX_use_PrivateKey_file(context.get(), key.c_str(), SSL_FILETYPE_PEM) != 1 || !SSL_CTX_check_private_key(context.get())) {
+  if (SSL_CTX_use_PrivateKey_file(context.get(), key.c_str(), SSL_FILETYPE_PEM) != 1 ||
+      !SSL_CTX_check_private_key(context.get())) {
     return openssl_failed(fmt::format("read the TLS private key '{}'", key));
   }
   return with_channel_binding(context);

@@ -10,8 +10,10 @@ namespace helium::proxy {
 std::optional<char> Traffic::Scanner::next(ByteView& bytes) {
   for (; header_size < wire::kMessageHeaderSize; bytes = bytes.subspan(1)) {
     if (bytes.empty()) return std::nullopt;
-    if (header_size++ == 0) type = static_cast<char>(bytes[0]);
-    else remaining_bytes = remaining_bytes << 8 | static_cast<uint8_t>(bytes[0]);
+    if (header_size++ == 0)
+      type = static_cast<char>(bytes[0]);
+    else
+      remaining_bytes = remaining_bytes << 8 | static_cast<uint8_t>(bytes[0]);
     if (header_size == wire::kMessageHeaderSize) remaining_bytes -= 4;
   }
   const size_t size = std::min<size_t>(remaining_bytes, bytes.size());

@@ -44,9 +44,9 @@ class Traffic {
   Scanner client_, server_;
   std::string requests_;  // from head_ on: the types of the requests to which no response has begun, oldest first
   size_t head_ = 0;
-  char current_ = 'Q';  // the request whose response has begun, or 0; the login ends like a Query
+  char current_ = 'Q';             // the request whose response has begun, or 0; the login ends like a Query
   bool in_copy_ = false;           // PostgreSQL reads the data of COPY FROM STDIN
-  bool is_discarding_ = false;          // PostgreSQL discards requests up to the next Sync
+  bool is_discarding_ = false;     // PostgreSQL discards requests up to the next Sync
   bool may_repeat_ready_ = false;  // a COPY has failed, and PostgreSQL may still respond to Syncs sent during it
   bool in_transaction_ = false;
 };

@@ -17,8 +17,11 @@ namespace {
 // jump to any term, because no quorum relies on it.
 Status check_term_step(const AcceptorState& state, uint64_t step, uint64_t term) {
   if (term <= state.term || term - state.term <= step || state.filling) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("term {} is too high: this safekeeper has promised term {}, and one message may raise that by at most {}",
-                                               term, state.term, step));
+  return fail(
+      ErrorCode::kInvalid,
+      fmt::format(
+          "term {} is too high: this safekeeper has promised term {}, and one message may raise that by at most {}",
+          term, state.term, step));
 }
 
 }  // namespace
@@ -41,7 +44,8 @@ wire::AppendReply Acceptor::make_append_reply() const {
           .filling = state_.filling};
 }
 
-// -- membership -----------------------------------------------------------------------------------------------------------
+// -- membership
+// -----------------------------------------------------------------------------------------------------------
 
 wire::MembershipReply Acceptor::membership_reply(const AcceptorState& state) const {
   return {.safekeeper_id = safekeeper_id_,
@@ -69,11 +73,12 @@ Acceptor::MembershipDecision Acceptor::on_prepare(const wire::PrepareRequest& re
 
 Acceptor::MembershipDecision Acceptor::on_accept(const wire::AcceptRequest& request) const {
   const wire::Membership& next = request.membership;
-  const bool is_outdated = next.generation <= state_.membership.generation || next.generation < state_.promised_generation;
+  const bool is_outdated =
+      next.generation <= state_.membership.generation || next.generation < state_.promised_generation;
   // Refuses the request if this generation was promised to another changer. A majority promises a generation to only
   // one changer, so only that changer can send an accept for it.
-  const bool is_promised_to_other_changer = next.generation == state_.promised_generation && request.changer.is_valid() &&
-                           state_.changer != request.changer;
+  const bool is_promised_to_other_changer =
+      next.generation == state_.promised_generation && request.changer.is_valid() && state_.changer != request.changer;
   if (is_outdated || is_promised_to_other_changer || !wire::is_valid_membership(next)) {
     return {.persist = std::nullopt, .reply = membership_reply()};
   }
@@ -118,17 +123,19 @@ Status Acceptor::check_generation(uint32_t generation) const {
 
 Status Acceptor::check_member() const {
   if (wire::is_member(state_.membership, safekeeper_id_)) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} is no longer a member of the timeline ({})", safekeeper_id_,
-                                               wire::to_string(state_.membership)));
+  return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} is no longer a member of the timeline ({})",
+                                               safekeeper_id_, wire::to_string(state_.membership)));
 }
 
-// -- election -------------------------------------------------------------------------------------------------------------
+// -- election
+// -------------------------------------------------------------------------------------------------------------
 
 Result<Acceptor::VoteDecision> Acceptor::on_vote_request(const wire::VoteRequest& request) const {
   HELIUM_TRY(check_generation(request.generation));
   HELIUM_TRY(check_member());
   if (state_.filling) {
-    return fail(ErrorCode::kUnavailable, "this safekeeper is a new member and cannot vote until it has fetched the timeline's WAL");
+    return fail(ErrorCode::kUnavailable,
+                "this safekeeper is a new member and cannot vote until it has fetched the timeline's WAL");
   }
   HELIUM_TRY(check_term_step(state_, term_step_, request.term));
   CHECK(written_lsn_ == flush_lsn_ || planted(Bug::kVoteBeforeFlush));
@@ -160,7 +167,8 @@ Result<Acceptor::ElectedDecision> Acceptor::on_elected(const wire::Elected& mess
   HELIUM_TRY(check_generation(message.generation));
   HELIUM_TRY(check_member());
   if (message.term < state_.term) {
-    return fail(ErrorCode::kFenced, fmt::format("term {} is outdated: this safekeeper has promised term {}", message.term, state_.term));
+    return fail(ErrorCode::kFenced,
+                fmt::format("term {} is outdated: this safekeeper has promised term {}", message.term, state_.term));
   }
   return decide_adoption(message);
 }
@@ -168,24 +176,29 @@ Result<Acceptor::ElectedDecision> Acceptor::on_elected(const wire::Elected& mess
 Result<Acceptor::ElectedDecision> Acceptor::decide_adoption(const wire::Elected& message) const {
   if (message.history.empty() || message.history.back().term != message.term || !is_valid_history(message.history) ||
       message.history.front().lsn < state_.start_lsn) {
-    return fail(ErrorCode::kInvalid, fmt::format("term history '{}' is not valid for term {} on a timeline that starts at {}",
-                                                 to_string(message.history), message.term, to_string(state_.start_lsn)));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("term history '{}' is not valid for term {} on a timeline that starts at {}",
+                            to_string(message.history), message.term, to_string(state_.start_lsn)));
   }
   HELIUM_TRY(check_term_step(state_, term_step_, message.term));
   const std::optional<Lsn> fork = fork_point(state_.history, flush_lsn_, message.history);
   if (!fork && !state_.filling) {
-    return fail(ErrorCode::kCorrupt,
-                fmt::format("could not compare WAL with term {}: its trimmed history '{}' does not overlap the local history '{}', whose WAL ends at {}",
-                            message.term, to_string(message.history), to_string(state_.history), to_string(flush_lsn_)));
+    return fail(
+        ErrorCode::kCorrupt,
+        fmt::format(
+            "could not compare WAL with term {}: its trimmed history '{}' does not overlap the local history '{}', whose WAL ends at {}",
+            message.term, to_string(message.history), to_string(state_.history), to_string(flush_lsn_)));
   }
   ElectedDecision decision;
   // No quorum relies on a filling member. Without a fork point, it keeps the committed WAL and fetches the rest again.
   decision.truncate_to = fork.value_or(state_.commit_lsn);
   if (decision.truncate_to < state_.commit_lsn) {
-    return fail(ErrorCode::kCorrupt,
-                fmt::format("term {} would truncate committed WAL: commit_lsn is {}, but its history '{}' diverges from the local history '{}' at {}",
-                            message.term, to_string(state_.commit_lsn), to_string(message.history),
-                            to_string(state_.history), to_string(decision.truncate_to)));
+    return fail(
+        ErrorCode::kCorrupt,
+        fmt::format(
+            "term {} would truncate committed WAL: commit_lsn is {}, but its history '{}' diverges from the local history '{}' at {}",
+            message.term, to_string(state_.commit_lsn), to_string(message.history), to_string(state_.history),
+            to_string(decision.truncate_to)));
   }
   decision.persist = state_;
   if (message.term > state_.term) {
@@ -199,17 +212,21 @@ Result<Acceptor::ElectedDecision> Acceptor::decide_adoption(const wire::Elected&
 Result<Acceptor::ElectedDecision> Acceptor::on_catch_up(uint32_t generation, uint64_t log_term,
                                                         const TermHistory& history) const {
   if (log_term < log_term_at(state_.history, flush_lsn_)) {
-    return fail(ErrorCode::kInvalid, fmt::format("cannot catch up to log term {}, which is older than the local log term {}", log_term, this->log_term()));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("cannot catch up to log term {}, which is older than the local log term {}", log_term,
+                            this->log_term()));
   }
   HELIUM_TRY(check_generation(generation));
   HELIUM_TRY(check_member());
   if (log_term < state_.term && !state_.filling) {
-    return fail(ErrorCode::kFenced, fmt::format("term {} is outdated: this safekeeper has promised term {}", log_term, state_.term));
+    return fail(ErrorCode::kFenced,
+                fmt::format("term {} is outdated: this safekeeper has promised term {}", log_term, state_.term));
   }
   // Drop the later terms that the peer has adopted but has no WAL of.
   TermHistory log_history = history;
   while (!log_history.empty() && log_history.back().term > log_term) log_history.pop_back();
-  auto decision = decide_adoption({.generation = generation, .term = log_term, .proposer = {}, .history = std::move(log_history)});
+  auto decision =
+      decide_adoption({.generation = generation, .term = log_term, .proposer = {}, .history = std::move(log_history)});
   if (decision && planted(Bug::kCatchUpKeepsTail)) decision->truncate_to = flush_lsn_;
   return decision;
 }
@@ -227,7 +244,8 @@ std::optional<MemberProgress> Acceptor::choose_donor(std::span<const MemberProgr
   return best;
 }
 
-std::optional<AcceptorState> Acceptor::trim_history(std::span<const MemberProgress> peers, Lsn remote_consistent_lsn) const {
+std::optional<AcceptorState> Acceptor::trim_history(std::span<const MemberProgress> peers,
+                                                    Lsn remote_consistent_lsn) const {
   const uint64_t own_log_term = log_term();
   if (state_.history.size() < 2 || state_.filling || state_.term != own_log_term) return std::nullopt;
   for (const wire::Member& member : wire::all_members(state_.membership)) {
@@ -238,7 +256,9 @@ std::optional<AcceptorState> Acceptor::trim_history(std::span<const MemberProgre
   }
   // The pageserver has WAL of the last term that starts before remote_consistent_lsn.
   auto first = state_.history.begin();
-  while (first + 1 != state_.history.end() && ((first + 1)->lsn < remote_consistent_lsn || planted(Bug::kTrimsHistoryBeforeReaders))) ++first;
+  while (first + 1 != state_.history.end() &&
+         ((first + 1)->lsn < remote_consistent_lsn || planted(Bug::kTrimsHistoryBeforeReaders)))
+    ++first;
   if (first == state_.history.begin()) return std::nullopt;
   AcceptorState trimmed = state_;
   trimmed.history.assign(first, state_.history.end());
@@ -265,7 +285,8 @@ Result<Acceptor::AppendDecision> Acceptor::on_append(const wire::Append& append,
   HELIUM_TRY(check_generation(append.generation));
   CHECK(end_of_bytes >= written_lsn_);
   if (append.term < state_.term && !state_.filling) {
-    return fail(ErrorCode::kFenced, fmt::format("term {} is outdated: this safekeeper has promised term {}", append.term, state_.term));
+    return fail(ErrorCode::kFenced,
+                fmt::format("term {} is outdated: this safekeeper has promised term {}", append.term, state_.term));
   }
   if (append.term > state_.term || state_.history.empty() || state_.history.back().term != append.term) {
     return fail(ErrorCode::kInvalid, fmt::format("received WAL of term {} before that term's history", append.term));
@@ -280,7 +301,8 @@ Result<Acceptor::AppendDecision> Acceptor::on_append(const wire::Append& append,
 
 bool Acceptor::may_skip_to(Lsn lsn, uint64_t witness_term) const {
   const bool accepts_appends = !state_.history.empty() && (state_.history.back().term == state_.term || state_.filling);
-  return accepts_appends && lsn > written_lsn_ && (passes_through(state_.history, lsn, witness_term) || planted(Bug::kSkipsInAnyTerm));
+  return accepts_appends && lsn > written_lsn_ &&
+         (passes_through(state_.history, lsn, witness_term) || planted(Bug::kSkipsInAnyTerm));
 }
 
 void Acceptor::on_written(Lsn record_end) {
@@ -303,11 +325,13 @@ bool Acceptor::on_peer_progress(std::span<const MemberProgress> peers) {
   if (own_log_term == 0) return false;  // Nothing was ever written, and the start LSN is always committed.
   std::map<uint64_t, Lsn> flush_lsn_by_member;
   const wire::Membership& membership = state_.membership;
-  if (!state_.filling && counts_without_proposer(state_.term, own_log_term)) flush_lsn_by_member.emplace(safekeeper_id_, flush_lsn_);
+  if (!state_.filling && counts_without_proposer(state_.term, own_log_term))
+    flush_lsn_by_member.emplace(safekeeper_id_, flush_lsn_);
   Lsn reported_commit_lsn;
   for (const MemberProgress& peer : peers) {
     if (planted(Bug::kCommitOfAnyTerm)) reported_commit_lsn = std::max(reported_commit_lsn, peer.commit_lsn);
-    if ((peer.log_term != own_log_term && !planted(Bug::kPeersOfAnyTerm)) || peer.generation != membership.generation) continue;
+    if ((peer.log_term != own_log_term && !planted(Bug::kPeersOfAnyTerm)) || peer.generation != membership.generation)
+      continue;
     if (!peer.filling && counts_without_proposer(peer.term, peer.log_term)) {
       flush_lsn_by_member.emplace(peer.safekeeper_id, peer.flush_lsn);
     }

@@ -29,13 +29,13 @@ struct AcceptorState {
   ChangerId changer;                 // The changer that promised_generation was promised to.
   // True for a new member that still lacks required WAL. It neither votes nor counts toward a quorum.
   bool filling = false;
-  uint64_t term = 0;        // The highest promised term. Lower terms are refused.
+  uint64_t term = 0;  // The highest promised term. Lower terms are refused.
   // The proposer that `term` was promised to in this generation. It is unset if WAL of that term arrived without a
   // vote, or if the vote was given in a lower generation. In that case no proposer gets a vote for this term here.
   ProposerId voted_for;
-  TermHistory history;      // The adopted history. Only appends of its last term are accepted.
-  Lsn start_lsn;            // The timeline's first LSN.
-  Lsn commit_lsn;           // Known to be committed. The value on disk may lag the one in memory.
+  TermHistory history;  // The adopted history. Only appends of its last term are accepted.
+  Lsn start_lsn;        // The timeline's first LSN.
+  Lsn commit_lsn;       // Known to be committed. The value on disk may lag the one in memory.
   friend bool operator==(const AcceptorState&, const AcceptorState&) = default;
 };
 
@@ -65,9 +65,10 @@ class Acceptor {
   // Returns the history entries that start at or before commit_lsn. A WAL feed sends these to its reader.
   TermHistory committed_history() const { return cut_history(state_.history, state_.commit_lsn); }
 
-  // -- membership (rules 8, 9; docs/protocols/membership.md) -----------------------------------------------------------
-  // If `persist` is set, the host makes it durable before sending `reply`, and calls install(persist). These calls
-  // never fail. The changer sees from the reply whether its request took effect.
+  // -- membership (rules 8, 9; docs/protocols/membership.md)
+  // ----------------------------------------------------------- If `persist` is set, the host makes it durable before
+  // sending `reply`, and calls install(persist). These calls never fail. The changer sees from the reply whether its
+  // request took effect.
   struct MembershipDecision {
     std::optional<AcceptorState> persist;
     wire::MembershipReply reply;
@@ -87,8 +88,9 @@ class Acceptor {
   // Returns kInvalid if this safekeeper is not a member.
   Status check_member() const;
 
-  // -- election --------------------------------------------------------------------------------------------------------
-  // A vote request is refused, without raising the term, if this safekeeper is filling, is not a member, or has another
+  // -- election
+  // -------------------------------------------------------------------------------------------------------- A vote
+  // request is refused, without raising the term, if this safekeeper is filling, is not a member, or has another
   // generation. All written WAL must be synced before the call (rule 5, enforced by a CHECK). The host makes `persist`
   // durable before sending `reply`, and calls install(persist).
   struct VoteDecision {
@@ -115,12 +117,13 @@ class Acceptor {
   Result<ElectedDecision> on_catch_up(uint32_t generation, uint64_t log_term, const TermHistory& history) const;
 
   // Returns the most advanced peer that has more WAL than this member (rule 7), or nullopt if there is no peer whose
-  // WAL this member may take. `peers` is as in on_peer_progress(). A filling member gets nullopt, because the changer chooses
-  // its donor.
+  // WAL this member may take. `peers` is as in on_peer_progress(). A filling member gets nullopt, because the changer
+  // chooses its donor.
   std::optional<MemberProgress> choose_donor(std::span<const MemberProgress> peers) const;
 
   // Returns the state with the obsolete start of the term history removed, or nullopt if nothing can be removed. The
-  // host makes the result durable and then calls install(). `peers` is as in on_peer_progress(). Two conditions must hold:
+  // host makes the result durable and then calls install(). `peers` is as in on_peer_progress(). Two conditions must
+  // hold:
   // - All members have reported that they hold WAL of this log's term and have promised no later term. Every future log
   //   therefore contains all entries of this history.
   // - The pageserver knows the term that becomes the first entry, because it has WAL of that term on its disk
@@ -132,19 +135,20 @@ class Acceptor {
   void install(AcceptorState persisted);
   void install(AcceptorState persisted, Lsn truncated_to);
 
-  // -- appending -------------------------------------------------------------------------------------------------------
-  // on_append() decides which part of an append to write. The first `bytes_to_skip` bytes are already stored. `end_of_bytes` is
-  // the position of the host's next byte, which is after flush_lsn if an incomplete record is stored.
-  // It returns kFenced if a later term was promised, and kInvalid if the term's history was not adopted or the append
-  // leaves a gap. A filling member accepts appends of the history that it adopted last, regardless of its promise.
+  // -- appending
+  // ------------------------------------------------------------------------------------------------------- on_append()
+  // decides which part of an append to write. The first `bytes_to_skip` bytes are already stored. `end_of_bytes` is the
+  // position of the host's next byte, which is after flush_lsn if an incomplete record is stored. It returns kFenced if
+  // a later term was promised, and kInvalid if the term's history was not adopted or the append leaves a gap. A filling
+  // member accepts appends of the history that it adopted last, regardless of its promise.
   struct AppendDecision {
     size_t bytes_to_skip = 0;
   };
   Result<AppendDecision> on_append(const wire::Append& append, Lsn end_of_bytes) const;
 
   // Returns true if this member may skip to `lsn`, where the WAL up to `lsn` is committed and has expired
-  // (common/object_store/wal_dir.h). That requires the log whose appends are accepted to contain that WAL. The member then
-  // continues as if the WAL had been appended, with flush_lsn and commit_lsn at `lsn`.
+  // (common/object_store/wal_dir.h). That requires the log whose appends are accepted to contain that WAL. The member
+  // then continues as if the WAL had been appended, with flush_lsn and commit_lsn at `lsn`.
   bool may_skip_to(Lsn lsn, uint64_t witness_term) const;
 
   // Records that complete records up to record_end are written, but not necessarily synced.
@@ -152,8 +156,8 @@ class Acceptor {
   // Records that WAL up to record_end is synced. on_written() must have reported it before the sync began.
   void on_flushed(Lsn record_end);
 
-  // -- commit (rules 6, 7); both calls return true if commit_lsn advanced ----------------------------------------------
-  // Applies a commit_lsn received from the proposer of `term`.
+  // -- commit (rules 6, 7); both calls return true if commit_lsn advanced
+  // ---------------------------------------------- Applies a commit_lsn received from the proposer of `term`.
   bool on_commit(uint64_t term, Lsn commit_lsn);
   // Computes commit_lsn from the progress that members report. `peers` holds at most one entry for each other member. A
   // member does not count toward the quorum if it has another generation, is filling, or has promised a later term than

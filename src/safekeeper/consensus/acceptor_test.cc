@@ -47,7 +47,8 @@ TEST(AcceptorRule1, LogTermIsTheTermAtFlushLsnNotTheLastAdopted) {
   ASSERT_TRUE(vote.has_value());
   EXPECT_TRUE(vote->reply.granted);
   EXPECT_EQ(vote->reply.history, (TermHistory{{4, kBase}}));
-  EXPECT_EQ(acceptor_with(5, {{4, kBase}, {5, Lsn(2000)}}, Lsn(2000)).log_term(), 5u) << "an entry that starts there counts";
+  EXPECT_EQ(acceptor_with(5, {{4, kBase}, {5, Lsn(2000)}}, Lsn(2000)).log_term(), 5u)
+      << "an entry that starts there counts";
 }
 
 TEST(AcceptorRule4, AFollowerThatDivergedIsCutAtTheForkPoint) {
@@ -138,8 +139,13 @@ TEST(AcceptorRule6, CommitCountsOnlyInItsOwnLogTerm) {
 }
 
 MemberProgress peer_report(uint64_t id, uint64_t log_term, Lsn flush, Lsn commit = kBase, uint32_t generation = 1) {
-  return {.safekeeper_id = id, .generation = generation, .filling = false, .term = log_term, .log_term = log_term,
-          .flush_lsn = flush, .commit_lsn = commit};
+  return {.safekeeper_id = id,
+          .generation = generation,
+          .filling = false,
+          .term = log_term,
+          .log_term = log_term,
+          .flush_lsn = flush,
+          .commit_lsn = commit};
 }
 bool apply_reports(Acceptor& acceptor, std::vector<MemberProgress> peers) { return acceptor.on_peer_progress(peers); }
 
@@ -162,12 +168,18 @@ TEST(AcceptorRule9, JointCommitNeedsBothMajoritiesInOneGeneration) {
   AcceptorState joint = acceptor.state();
   joint.membership = {2, list({1, 2, 3}), list({1, 4, 5}), {}};
   acceptor.install(joint);
-  EXPECT_FALSE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), peer_report(3, 5, Lsn(1600), kBase, 2)})) << "one half";
-  EXPECT_FALSE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), peer_report(4, 5, Lsn(1600), kBase, 1)})) << "said before";
+  EXPECT_FALSE(
+      apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), peer_report(3, 5, Lsn(1600), kBase, 2)}))
+      << "one half";
+  EXPECT_FALSE(
+      apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), peer_report(4, 5, Lsn(1600), kBase, 1)}))
+      << "said before";
   MemberProgress newcomer = peer_report(4, 5, Lsn(1600), kBase, 2);
   newcomer.filling = true;
-  EXPECT_FALSE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), newcomer})) << "it does not count yet (rule 8)";
-  EXPECT_TRUE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), peer_report(4, 5, Lsn(1500), kBase, 2)}));
+  EXPECT_FALSE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), newcomer}))
+      << "it does not count yet (rule 8)";
+  EXPECT_TRUE(
+      apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), peer_report(4, 5, Lsn(1500), kBase, 2)}));
   EXPECT_EQ(acceptor.commit_lsn(), Lsn(1500));
 }
 
@@ -186,7 +198,8 @@ TEST(AcceptorRule7, CatchUpRespectsTheLogTermAndThePromisedTerm) {
       << "term 6 counted on what this member had";
   EXPECT_EQ(lagging.on_catch_up(1, 4, history).error().code, ErrorCode::kFenced) << "term 5 was promised, too";
   // Terms that the peer adopted but has no WAL of are left out.
-  EXPECT_EQ(acceptor_with(4, {{4, kBase}}, Lsn(1600)).on_catch_up(1, 4, history)->persist.history, (TermHistory{{4, kBase}}));
+  EXPECT_EQ(acceptor_with(4, {{4, kBase}}, Lsn(1600)).on_catch_up(1, 4, history)->persist.history,
+            (TermHistory{{4, kBase}}));
 }
 
 TEST(AcceptorRule9, OtherGenerationsAreRefused) {
@@ -199,7 +212,8 @@ TEST(AcceptorRule9, OtherGenerationsAreRefused) {
   EXPECT_EQ(acceptor.on_elected(elected(1, {{1, kBase}})).error().code, ErrorCode::kUnavailable);
 }
 
-// -- changes of the membership --------------------------------------------------------------------------------------------
+// -- changes of the membership
+// --------------------------------------------------------------------------------------------
 
 const ChangerId kChanger{{1}}, kOtherChanger{{2}};
 const wire::Membership kJoint{4, list({1, 2, 3}), list({1, 2, 4}), {}};
@@ -388,7 +402,13 @@ class AcceptorHistoryTrimming : public testing::Test {
   const TermHistory history_{{2, kBase}, {3, Lsn(1200)}, {5, Lsn(1400)}, {6, Lsn(1600)}};
   const Acceptor acceptor_ = acceptor_with(6, history_, Lsn(1700), Lsn(1700));
   static MemberProgress peer(uint64_t id, Lsn flush = Lsn(1600)) {
-    return {.safekeeper_id = id, .generation = 1, .filling = false, .term = 6, .log_term = 6, .flush_lsn = flush, .commit_lsn = kBase};
+    return {.safekeeper_id = id,
+            .generation = 1,
+            .filling = false,
+            .term = 6,
+            .log_term = 6,
+            .flush_lsn = flush,
+            .commit_lsn = kBase};
   }
   size_t entries_left(const std::vector<MemberProgress>& peers, Lsn remote_consistent) const {
     const auto shorter = acceptor_.trim_history(peers, remote_consistent);
@@ -416,12 +436,16 @@ TEST_F(AcceptorHistoryTrimming, TrimsNothingThatAMemberMayNeed) {
     return entries_left({peer(2), third}, Lsn(1700));
   };
   EXPECT_EQ(with_third([](MemberProgress&) {}), 1u);
-  EXPECT_EQ(with_third([](MemberProgress& p) { p.log_term = 5; }), 4u) << "it has adopted the term, and holds no WAL of it";
-  EXPECT_EQ(with_third([](MemberProgress& p) { p.term = 7; }), 4u) << "it has promised a later term, which may begin before 6";
+  EXPECT_EQ(with_third([](MemberProgress& p) { p.log_term = 5; }), 4u)
+      << "it has adopted the term, and holds no WAL of it";
+  EXPECT_EQ(with_third([](MemberProgress& p) { p.term = 7; }), 4u)
+      << "it has promised a later term, which may begin before 6";
   EXPECT_EQ(with_third([](MemberProgress& p) { p.generation = 2; }), 4u);
   EXPECT_EQ(with_third([](MemberProgress& p) { p.filling = true; }), 4u);
-  EXPECT_FALSE(acceptor_with(7, history_, Lsn(1700)).trim_history(std::vector{peer(2), peer(3)}, Lsn(1700)).has_value());
-  EXPECT_FALSE(acceptor_with(6, history_, Lsn(1500)).trim_history(std::vector{peer(2), peer(3)}, Lsn(1500)).has_value());
+  EXPECT_FALSE(
+      acceptor_with(7, history_, Lsn(1700)).trim_history(std::vector{peer(2), peer(3)}, Lsn(1700)).has_value());
+  EXPECT_FALSE(
+      acceptor_with(6, history_, Lsn(1500)).trim_history(std::vector{peer(2), peer(3)}, Lsn(1500)).has_value());
 }
 
 TEST_F(AcceptorHistoryTrimming, HistoryWithoutOverlapIsRefused) {

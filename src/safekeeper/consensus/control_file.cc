@@ -125,8 +125,8 @@ Result<ControlFile> decode_payload(ByteView payload, uint32_t version) {
   if (version >= 2) get_wal_location_v2(in, control, valid);
   if (!in.done()) return fail(ErrorCode::kCorrupt, "the payload size does not match its fields");
   if (!is_supported_pg_version(control.pg_version)) {
-    return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL {} is not supported, only versions {} to {} are", control.pg_version,
-                                                 kOldestPgVersion, kNewestPgVersion));
+    return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL {} is not supported, only versions {} to {} are",
+                                                 control.pg_version, kOldestPgVersion, kNewestPgVersion));
   }
   if (!valid || !is_consistent(control)) return fail(ErrorCode::kCorrupt, "the fields are invalid or inconsistent");
   return control;
@@ -153,8 +153,9 @@ Result<ControlFile> decode_control_file(ByteView file) {
   const uint32_t size = in.u32();
   const uint32_t crc = in.u32();
   if (version > kControlFormatVersion) {
-    return fail(ErrorCode::kTooNew, fmt::format("control file: format version {} is newer than the supported version {}", version,
-                                                kControlFormatVersion));
+    return fail(ErrorCode::kTooNew,
+                fmt::format("control file: format version {} is newer than the supported version {}", version,
+                            kControlFormatVersion));
   }
   if (version == 0) return fail(ErrorCode::kCorrupt, "control file: invalid format version 0");
   if (in.remaining() < size) return fail(ErrorCode::kTruncated, "control file: shorter than the size in its header");

@@ -35,7 +35,7 @@ struct ControlFile {
   // These fields never change after the timeline is created.
   uint64_t safekeeper_id = 0;  // The owner of this state. Other safekeepers refuse the file.
   TenantTimelineId id;
-  uint32_t pg_version = 0;     // The major version.
+  uint32_t pg_version = 0;  // The major version.
   uint64_t system_id = 0;
   AcceptorState acceptor;
 

@@ -45,7 +45,8 @@ class HistoryTrimming : public testing::Test {
     const ProposerId proposer = random_id<ProposerId>();
     std::optional<wire::VoteReply> best;
     for (const uint64_t id : online) {
-      const auto vote = members_[id]->acceptor().on_vote_request({.generation = 1, .term = term_, .proposer = proposer});
+      const auto vote =
+          members_[id]->acceptor().on_vote_request({.generation = 1, .term = term_, .proposer = proposer});
       ASSERT_TRUE(vote.has_value()) << vote.error().message;
       if (!best || vote->flush_lsn > best->flush_lsn) best = *vote;
     }
@@ -55,10 +56,15 @@ class HistoryTrimming : public testing::Test {
     const Bytes record = maker_.record(100);
     wal_.insert(wal_.end(), record.begin(), record.end());
     for (const uint64_t id : online) {
-      const auto adopted = members_[id]->acceptor().on_elected({.generation = 1, .term = term_, .proposer = proposer, .history = history});
+      const auto adopted = members_[id]->acceptor().on_elected(
+          {.generation = 1, .term = term_, .proposer = proposer, .history = history});
       ASSERT_TRUE(adopted.has_value()) << id << ": " << adopted.error().message;
-      ASSERT_TRUE(members_[id]->acceptor().append({.generation = 1, .term = term_, .reply_requested = true, .start_lsn = adopted->flush_lsn,
-                                        .commit_lsn = maker_.end(), .wal = ByteView(wal_).subspan(adopted->flush_lsn - kStart)}));
+      ASSERT_TRUE(members_[id]->acceptor().append({.generation = 1,
+                                                   .term = term_,
+                                                   .reply_requested = true,
+                                                   .start_lsn = adopted->flush_lsn,
+                                                   .commit_lsn = maker_.end(),
+                                                   .wal = ByteView(wal_).subspan(adopted->flush_lsn - kStart)}));
       EXPECT_EQ(members_[id]->acceptor().flush().commit_lsn, maker_.end());
     }
   }
@@ -68,8 +74,13 @@ class HistoryTrimming : public testing::Test {
     for (const uint64_t from : online) {
       const TimelineView view = members_[from]->view();
       for (const uint64_t to : online) {
-        members_[to]->on_peer_progress({.safekeeper_id = from, .generation = 1, .filling = false, .term = view.term, .log_term = view.log_term,
-                               .flush_lsn = view.flush_lsn, .commit_lsn = view.commit_lsn});
+        members_[to]->on_peer_progress({.safekeeper_id = from,
+                                        .generation = 1,
+                                        .filling = false,
+                                        .term = view.term,
+                                        .log_term = view.log_term,
+                                        .flush_lsn = view.flush_lsn,
+                                        .commit_lsn = view.commit_lsn});
       }
     }
     clock_.advance(std::chrono::minutes(1));
@@ -80,7 +91,8 @@ class HistoryTrimming : public testing::Test {
   }
   size_t longest_history() const {
     size_t longest_history = 0;
-    for (const auto& [id, member] : members_) longest_history = std::max(longest_history, member->view().history.size());
+    for (const auto& [id, member] : members_)
+      longest_history = std::max(longest_history, member->view().history.size());
     return longest_history;
   }
 

@@ -21,7 +21,9 @@ using State = MembershipChange::State;
 
 const Lsn kChangeBase(1000);
 
-wire::Member member(uint64_t id) { return {id, "host", static_cast<uint16_t>(5000 + id), static_cast<uint16_t>(7000 + id)}; }
+wire::Member member(uint64_t id) {
+  return {id, "host", static_cast<uint16_t>(5000 + id), static_cast<uint16_t>(7000 + id)};
+}
 std::vector<wire::Member> member_list(const std::vector<uint64_t>& ids) {
   std::vector<wire::Member> members;
   for (const uint64_t id : ids) members.push_back(member(id));
@@ -79,14 +81,16 @@ class World {
     }
     Acceptor& acceptor = at(id);
     Acceptor::MembershipDecision decision{std::nullopt, acceptor.membership_reply()};
-    if (const auto* prepare = std::get_if<wire::PrepareRequest>(&request.message)) decision = acceptor.on_prepare(*prepare);
+    if (const auto* prepare = std::get_if<wire::PrepareRequest>(&request.message))
+      decision = acceptor.on_prepare(*prepare);
     if (const auto* accept = std::get_if<wire::AcceptRequest>(&request.message)) decision = acceptor.on_accept(*accept);
     if (const auto* create = std::get_if<MembershipChange::Create>(&request.message)) {
       decision = acceptor.on_accept(create->request);
     }
     if (const auto* fill = std::get_if<wire::FillRequest>(&request.message)) decision = acceptor.on_fill(*fill);
     if (const auto* membership_request = std::get_if<MembershipChange::CatchUp>(&request.message)) {
-      const auto adopted = acceptor.on_catch_up(membership_request->generation, membership_request->log_term, membership_request->history);
+      const auto adopted = acceptor.on_catch_up(membership_request->generation, membership_request->log_term,
+                                                membership_request->history);
       if (adopted) {
         acceptor.install(adopted->persist, adopted->truncate_to);
         acceptor.on_written(std::max(membership_request->upto_lsn, acceptor.flush_lsn()));
@@ -132,10 +136,9 @@ class World {
     for (const auto& [generation, now] : in_force_) {
       if (before != nullptr) {
         const bool same = ids(now.members) == ids(before->members) && ids(now.new_members) == ids(before->new_members);
-        const bool next = before->is_joint()
-                              ? !now.is_joint() && (ids(now.members) == ids(before->members) ||
-                                                    ids(now.members) == ids(before->new_members))
-                              : now.is_joint() && ids(now.members) == ids(before->members);
+        const bool next = before->is_joint() ? !now.is_joint() && (ids(now.members) == ids(before->members) ||
+                                                                   ids(now.members) == ids(before->new_members))
+                                             : now.is_joint() && ids(now.members) == ids(before->members);
         EXPECT_TRUE(same || next) << wire::to_string(*before) << ", then " << wire::to_string(now);
       }
       before = &now;
@@ -159,7 +162,8 @@ class World {
       const wire::Membership& membership = acceptor.state().membership;
       members_by_generation[membership.generation].insert(id);
       accepted_[membership.generation].insert(wire::to_string(membership));
-      if (is_quorum(membership, members_by_generation[membership.generation])) in_force_[membership.generation] = membership;
+      if (is_quorum(membership, members_by_generation[membership.generation]))
+        in_force_[membership.generation] = membership;
     }
   }
 
@@ -169,7 +173,11 @@ class World {
 };
 
 MembershipChange::Config replace(uint8_t changer, uint64_t remove, uint64_t add) {
-  return {.id = ChangerId{{changer}}, .remove = remove, .add = member(add), .abort = false, .known = member_list({1, 2, 3})};
+  return {.id = ChangerId{{changer}},
+          .remove = remove,
+          .add = member(add),
+          .abort = false,
+          .known = member_list({1, 2, 3})};
 }
 
 TEST(MembershipChange, LateDeleteSparesAMemberThatRejoined) {
@@ -461,7 +469,8 @@ TEST(MembershipChange, TwoOutcomesOfOneJointMembershipCannotBothComeIntoForce) {
 
   world.down = {2, 3};
   MembershipChange forward(replace(2, 3, 4));
-  EXPECT_EQ(world.run(forward), State::kPreparing) << "1 and 4 are a majority of the new members, but 1 alone none of the old";
+  EXPECT_EQ(world.run(forward), State::kPreparing)
+      << "1 and 4 are a majority of the new members, but 1 alone none of the old";
   auto config = replace(3, 0, 0);
   config.add = {};
   config.abort = true;

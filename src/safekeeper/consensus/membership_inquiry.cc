@@ -21,7 +21,8 @@ MembershipInquiry::MembershipInquiry(Timeline& timeline, const wire::Membership&
   for (const wire::Membership& membership : {claimed, timeline.view().membership}) {
     for (const wire::Member& member : wire::all_members(membership)) {
       const HostPort address{member.host, member.http_port};
-      if (member.id != timeline.constants().safekeeper_id && auth::is_safekeeper_address(to_string(address))) peers.insert(address);
+      if (member.id != timeline.constants().safekeeper_id && auth::is_safekeeper_address(to_string(address)))
+        peers.insert(address);
     }
   }
   auto thread = start_thread([this, peers, generation = claimed.generation] { run(peers, generation); });
@@ -50,7 +51,8 @@ void MembershipInquiry::run(const std::set<HostPort>& peers, uint32_t generation
     for (const HostPort& peer : peers) {
       if (is_done()) break;
       lock.unlock();
-      if (const Status fetched = fetch_from(peer); !fetched) log::debug("could not fetch the membership from a peer", {{"error", fetched.error()}});
+      if (const Status fetched = fetch_from(peer); !fetched)
+        log::debug("could not fetch the membership from a peer", {{"error", fetched.error()}});
       lock.lock();
     }
     first_round_done_ = true;
@@ -59,8 +61,8 @@ void MembershipInquiry::run(const std::set<HostPort>& peers, uint32_t generation
 }
 
 Status MembershipInquiry::fetch_from(const HostPort& peer) {
-  const std::string path =
-      fmt::format("/v1/tenant/{}/timeline/{}/membership", to_string(timeline_.id().tenant), to_string(timeline_.id().timeline));
+  const std::string path = fmt::format("/v1/tenant/{}/timeline/{}/membership", to_string(timeline_.id().tenant),
+                                       to_string(timeline_.id().timeline));
   HELIUM_ASSIGN(const std::string text, http::expect_ok(http::request(peer, "GET", path, "", kInquiryTimeout)));
   HELIUM_ASSIGN(const wire::MembershipReply peer_reply, wire::decode_membership_reply_json(text));
   if (peer_reply.membership.generation > timeline_.current_generation())

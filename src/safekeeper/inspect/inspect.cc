@@ -50,8 +50,10 @@ void read_control(Disk& disk, TimelineReport& report) {
   report.control_size = file->size();
   if (file->size() >= 8) report.control_version = load<uint32_t>(file->data() + 4);
   Result<ControlFile> control = decode_control_file(*file);
-  if (control) report.control = std::move(*control);
-  else report.control_error = control.error().message;
+  if (control)
+    report.control = std::move(*control);
+  else
+    report.control_error = control.error().message;
 }
 
 void list_files(Disk& disk, TimelineReport& report) {
@@ -107,8 +109,9 @@ void check(const std::shared_ptr<Disk>& disk, TimelineReport& report, const Insp
                          read, on_record);
   for (const SegmentReport& segment : report.segments) {
     if (report.wal.damage || segment.size == pg::kWalSegmentSize) continue;
-    report.wal.damage = WalDamage{pg::wal_segment_start(segment.segno),
-                                  fmt::format("the segment has {} bytes instead of {}", segment.size, pg::kWalSegmentSize)};
+    report.wal.damage =
+        WalDamage{pg::wal_segment_start(segment.segno),
+                  fmt::format("the segment has {} bytes instead of {}", segment.size, pg::kWalSegmentSize)};
   }
 }
 
@@ -124,7 +127,8 @@ Result<std::vector<TenantTimelineId>> list_timelines(const fs::path& datadir) {
     HELIUM_ASSIGN(const auto timelines, disk->list_dirs(datadir / tenant));
     for (const std::string& timeline : timelines) {
       const auto timeline_id = parse_timeline_id(timeline);
-      if (timeline_id && !disk->exists(datadir / tenant / (timeline + ".deleted"))) all.push_back({*tenant_id, *timeline_id});
+      if (timeline_id && !disk->exists(datadir / tenant / (timeline + ".deleted")))
+        all.push_back({*tenant_id, *timeline_id});
     }
   }
   std::ranges::sort(all);

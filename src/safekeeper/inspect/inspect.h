@@ -36,7 +36,7 @@ struct TimelineReport {
   uint32_t control_version = 0;
   std::optional<ControlFile> control;
   std::string control_error;  // The error if the control file cannot be read.
-  WalCheckResult wal;   // Not filled in if there is no control file or the timeline is evicted.
+  WalCheckResult wal;         // Not filled in if there is no control file or the timeline is evicted.
   std::vector<SegmentReport> segments;
   std::vector<std::string> other_files;
 
@@ -56,9 +56,9 @@ TimelineReport inspect_timeline(const std::filesystem::path& datadir, const Tena
                                 const InspectOptions& options);
 
 // These functions format reports. Each result ends with a newline.
-std::string to_text(const TimelineReport& report);          // The full report, with each field explained.
-std::string to_json(const TimelineReport& report);          // The full report as JSON.
-std::string to_verdict(const TimelineReport& report);       // One line: "good", or the first bad record.
+std::string to_text(const TimelineReport& report);                      // The full report, with each field explained.
+std::string to_json(const TimelineReport& report);                      // The full report as JSON.
+std::string to_verdict(const TimelineReport& report);                   // One line: "good", or the first bad record.
 std::string verdicts_json(const std::vector<TimelineReport>& reports);  // The verdicts as a JSON array.
 
 // Runs `safekeeper dump …` or `safekeeper verify …`. Returns nullopt if the arguments name neither command. Otherwise

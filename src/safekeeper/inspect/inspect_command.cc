@@ -27,7 +27,8 @@ struct Arguments {
 Result<std::vector<TenantTimelineId>> select_timelines(const Arguments& arguments) {
   HELIUM_ASSIGN(std::vector<TenantTimelineId> all, list_timelines(arguments.datadir));
   std::erase_if(all, [&](const TenantTimelineId& id) {
-    return (arguments.tenant && id.tenant != *arguments.tenant) || (arguments.timeline && id.timeline != *arguments.timeline);
+    return (arguments.tenant && id.tenant != *arguments.tenant) ||
+           (arguments.timeline && id.timeline != *arguments.timeline);
   });
   if (all.empty() && (arguments.tenant || arguments.timeline)) {
     return fail(ErrorCode::kNotFound, fmt::format("no such timeline in '{}'", arguments.datadir));
@@ -56,7 +57,8 @@ Result<bool> inspect(const Arguments& arguments) {
   bool all_good = true;
   std::vector<TimelineReport> reports;
   for (const TenantTimelineId& id : ids) {
-    TimelineReport report = inspect_timeline(arguments.datadir, id, {.with_checksums = arguments.is_dump, .progress = ProgressPrinter(id)});
+    TimelineReport report =
+        inspect_timeline(arguments.datadir, id, {.with_checksums = arguments.is_dump, .progress = ProgressPrinter(id)});
     all_good = all_good && report.is_valid();
     if (arguments.is_dump) {
       fmt::print("{}", arguments.as_json ? to_json(report) : to_text(report));
@@ -87,9 +89,11 @@ int run(const Arguments& arguments) {
 std::optional<int> run_inspection(int argc, char** argv) {
   if (argc < 2 || (std::strcmp(argv[1], "dump") != 0 && std::strcmp(argv[1], "verify") != 0)) return std::nullopt;
   Arguments arguments{.is_dump = std::strcmp(argv[1], "dump") == 0};
-  CLI::App app{arguments.is_dump ? "Show the control file and the WAL segments of one timeline"
-                                 : "Read all WAL and report the first invalid record of each timeline. The exit status is 1 if there is one",
-               fmt::format("safekeeper {}", argv[1])};
+  CLI::App app{
+      arguments.is_dump
+          ? "Show the control file and the WAL segments of one timeline"
+          : "Read all WAL and report the first invalid record of each timeline. The exit status is 1 if there is one",
+      fmt::format("safekeeper {}", argv[1])};
   std::string tenant, timeline;
   app.add_option("--datadir", arguments.datadir, "Data directory of the safekeeper, which may be running")->required();
   app.add_option("--tenant", tenant, "Tenant id (32 hex digits), optional");
@@ -104,8 +108,10 @@ std::optional<int> run_inspection(int argc, char** argv) {
   Status parsed;
   const auto parse_option = [&](const std::string& text, auto& to, auto parse) {
     if (text.empty()) return;
-    if (const auto id = parse(text)) to = *id;
-    else parsed = fail(id.error());
+    if (const auto id = parse(text))
+      to = *id;
+    else
+      parsed = fail(id.error());
   };
   parse_option(tenant, arguments.tenant, parse_tenant_id);
   parse_option(timeline, arguments.timeline, parse_timeline_id);

@@ -32,37 +32,45 @@ void append_field(std::string& out, std::string_view name, const std::string& va
 std::string control_text(const ControlFile& control) {
   const AcceptorState& state = control.acceptor;
   std::string out;
-  append_field(out, "safekeeper_id", std::to_string(control.safekeeper_id), "the owner of this state; other safekeepers refuse to load it");
+  append_field(out, "safekeeper_id", std::to_string(control.safekeeper_id),
+               "the owner of this state; other safekeepers refuse to load it");
   append_field(out, "pg_version", std::to_string(control.pg_version), "");
-  append_field(out, "system_id", std::to_string(control.system_id), "PostgreSQL's system identifier, as in the WAL page headers");
-  append_field(out, "generation", std::to_string(state.membership.generation), "membership generation; messages of lower generations are refused");
+  append_field(out, "system_id", std::to_string(control.system_id),
+               "PostgreSQL's system identifier, as in the WAL page headers");
+  append_field(out, "generation", std::to_string(state.membership.generation),
+               "membership generation; messages of lower generations are refused");
   append_field(out, "members", member_list(state.membership.members), "a commit needs a majority of these");
   if (state.membership.is_joint()) {
     append_field(out, "new_members", member_list(state.membership.new_members),
-          "during this membership change, a commit also needs a majority of these");
+                 "during this membership change, a commit also needs a majority of these");
   }
   if (!state.membership.previous.empty()) {
     append_field(out, "previous", member_list(state.membership.previous), "the members before the last change");
   }
-  append_field(out, "promised_generation", std::to_string(state.promised_generation), "membership changes of a lower generation are refused");
-  if (state.filling) append_field(out, "filling", "yes", "a new member that is still fetching WAL; not part of any quorum");
+  append_field(out, "promised_generation", std::to_string(state.promised_generation),
+               "membership changes of a lower generation are refused");
+  if (state.filling)
+    append_field(out, "filling", "yes", "a new member that is still fetching WAL; not part of any quorum");
   append_field(out, "term", std::to_string(state.term), "highest promised term; proposers of lower terms are refused");
   append_field(out, "voted_for", to_string(state.voted_for), "the proposer that this term was promised to");
   append_field(out, "history", to_string(state.history), "the LSN at which each term starts");
   append_field(out, "start_lsn", to_string(state.start_lsn), "the timeline's first position");
-  append_field(out, "commit_lsn", to_string(state.commit_lsn), "WAL up to here was committed when this file was written");
-  append_field(out, "flushed_lsn", to_string(control.flushed_lsn), "WAL up to here was synced when this file was written");
+  append_field(out, "commit_lsn", to_string(state.commit_lsn),
+               "WAL up to here was committed when this file was written");
+  append_field(out, "flushed_lsn", to_string(control.flushed_lsn),
+               "WAL up to here was synced when this file was written");
   append_field(out, "verify_lsn", to_string(control.verify_lsn), "the record end at which recovery starts reading");
   append_field(out, "local_start_lsn", to_string(control.local_start_lsn), "WAL before it is not on this disk");
   append_field(out, "backup_lsn", lsn_or_dash(control.backup_lsn), "WAL up to here is in the object store");
   append_field(out, "remote_consistent_lsn", lsn_or_dash(control.remote_consistent_lsn),
-        "the pageserver needs no WAL before it");
+               "the pageserver needs no WAL before it");
   if (control.evicted) append_field(out, "evicted", "yes", "no WAL is on this disk: all of it is in the object store");
   if (!control.partial_object.empty()) {
     append_field(out, "partial_object", control.partial_object, "the unfinished segment's name in the object store");
   }
-  append_field(out, "clean_close", control.clean_close ? "yes" : "no",
-        control.clean_close ? "flushed_lsn is the end of all WAL" : "the end of WAL is found by reading records");
+  append_field(
+      out, "clean_close", control.clean_close ? "yes" : "no",
+      control.clean_close ? "flushed_lsn is the end of all WAL" : "the end of WAL is found by reading records");
   return out;
 }
 
@@ -79,7 +87,8 @@ std::string segment_text(const SegmentReport& segment) {
 json to_json(const std::vector<wire::Member>& members) {
   json list = json::array();
   for (const wire::Member& member : members) {
-    list.push_back({{"id", member.id}, {"host", member.host}, {"pg_port", member.pg_port}, {"http_port", member.http_port}});
+    list.push_back(
+        {{"id", member.id}, {"host", member.host}, {"pg_port", member.pg_port}, {"http_port", member.http_port}});
   }
   return list;
 }
@@ -87,7 +96,8 @@ json to_json(const std::vector<wire::Member>& members) {
 json to_json(const ControlFile& control) {
   const AcceptorState& state = control.acceptor;
   json history = json::array();
-  for (const TermSwitch& entry : state.history) history.push_back({{"term", entry.term}, {"lsn", to_string(entry.lsn)}});
+  for (const TermSwitch& entry : state.history)
+    history.push_back({{"term", entry.term}, {"lsn", to_string(entry.lsn)}});
   return {{"safekeeper_id", control.safekeeper_id},
           {"pg_version", control.pg_version},
           {"system_id", std::to_string(control.system_id)},
@@ -144,8 +154,9 @@ std::string to_verdict(const TimelineReport& report) {
   if (!report.control) return fmt::format("{}: UNREADABLE: {}\n", name, report.control_error);
   if (report.control->evicted) return fmt::format("{}: evicted, no WAL on this disk\n", name);
   if (const auto& damage = report.wal.damage) {
-    return fmt::format("{}: BAD at {}, {}: {}; preceded by {} good records starting at {}\n", name, to_string(damage->lsn),
-                       format_wal_location(damage->lsn), damage->description, report.wal.records, to_string(report.wal.first));
+    return fmt::format("{}: BAD at {}, {}: {}; preceded by {} good records starting at {}\n", name,
+                       to_string(damage->lsn), format_wal_location(damage->lsn), damage->description,
+                       report.wal.records, to_string(report.wal.first));
   }
   return fmt::format("{}: good, {} records from {} to {} in {} segment{}\n", name, report.wal.records,
                      to_string(report.wal.first), to_string(report.wal.end), report.segments.size(),

@@ -14,7 +14,8 @@ namespace helium::safekeeper {
 namespace {
 
 using Clock = std::chrono::steady_clock;
-constexpr auto kReleaseBuffersAfter = std::chrono::seconds(5);  // A session that is idle this long releases its buffers.
+constexpr auto kReleaseBuffersAfter =
+    std::chrono::seconds(5);  // A session that is idle this long releases its buffers.
 
 class FeedSession {
  public:
@@ -27,11 +28,11 @@ class FeedSession {
         wakeup_fd_(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
         cursor_(timeline, options.start, options.kind),
         status_{.name = options.reader_name,
-              .kind = options.kind == FeedKind::kFeed ? "feed" : "replication",
-              .sent = options.start,
-              .received = options.start,
-              .flushed = {},
-              .applied = {}} {
+                .kind = options.kind == FeedKind::kFeed ? "feed" : "replication",
+                .sent = options.start,
+                .received = options.start,
+                .flushed = {},
+                .applied = {}} {
     CHECK(wakeup_fd_);
     listener_id_ = timeline_.listeners().add([this] {
       if (wakeup_requested_.exchange(false)) eventfd_write(wakeup_fd_.get(), 1);
@@ -61,7 +62,8 @@ class FeedSession {
       if (!message) return false;
       if (message->type == 'c') return true;
       if (message->type == 'X' || message->type == 'f') return fail(ErrorCode::kClosed, "");
-      if (message->type != 'd') return fail(ErrorCode::kCorrupt, "unexpected message type during WAL streaming, expected CopyData");
+      if (message->type != 'd')
+        return fail(ErrorCode::kCorrupt, "unexpected message type during WAL streaming, expected CopyData");
       reply_timer_.on_reply(Clock::now());
       HELIUM_ASSIGN(const auto status, wire::parse_standby_message(message->payload));
       if (!status) continue;
@@ -88,7 +90,8 @@ class FeedSession {
     HELIUM_TRY(socket_.send_copy_data({header, item.wal}));
     last_sent_ = last_wal_ = Clock::now();
     status_.sent = item.start + item.wal.size();
-    if (kind_ == FeedKind::kFeed && status_.sent == item.commit_lsn) batch_until_ = last_wal_ + walclient::WalFeed::kBatchDelay;
+    if (kind_ == FeedKind::kFeed && status_.sent == item.commit_lsn)
+      batch_until_ = last_wal_ + walclient::WalFeed::kBatchDelay;
     timeline_.listeners().set_reader_status(listener_id_, status_);
     return true;
   }
@@ -115,13 +118,14 @@ class FeedSession {
       case ReplyTimer::Action::kRequestReply: return send_keepalive(commit_lsn_, true);
       case ReplyTimer::Action::kDisconnect: break;
     }
-    return fail(ErrorCode::kTimeout, "terminating the WAL stream because the client did not reply within wal_sender_timeout");
+    return fail(ErrorCode::kTimeout,
+                "terminating the WAL stream because the client did not reply within wal_sender_timeout");
   }
 
   Status send_keepalive(Lsn commit_lsn, bool reply_requested = false) {
     last_sent_ = Clock::now();
-    return socket_.send_copy_data({wire::encode_keepalive({.wal_end = commit_lsn, .reply_requested = reply_requested},
-                                                          wire::pg_time_now())});
+    return socket_.send_copy_data(
+        {wire::encode_keepalive({.wal_end = commit_lsn, .reply_requested = reply_requested}, wire::pg_time_now())});
   }
 
   walclient::PgSocket& socket_;
@@ -152,9 +156,8 @@ Status send_read(walclient::PgSocket& socket, Timeline& timeline, const wire::Re
 Status run_feed(walclient::PgSocket& socket, Timeline& timeline, const FeedOptions& options) {
   wire::MessageWriter out;
   HELIUM_TRY(socket.send(out.copy_both_response().view()));
-  log::info("feed started", {{"timeline", to_string(timeline.id())},
-                             {"reader", options.reader_name},
-                             {"start_lsn", options.start}});
+  log::info("feed started",
+            {{"timeline", to_string(timeline.id())}, {"reader", options.reader_name}, {"start_lsn", options.start}});
   const Result<bool> ended = FeedSession(socket, timeline, options).run();
   log::info("feed ended", {{"timeline", to_string(timeline.id())},
                            {"reader", options.reader_name},

@@ -35,10 +35,8 @@ json to_json(const Timeline& timeline) {
   const TimelineConstants& constants = timeline.constants();
   json members = json::array();
   for (const wire::Member& member : view.membership.members) {
-    members.push_back({{"id", member.id},
-                       {"host", member.host},
-                       {"pg_port", member.pg_port},
-                       {"http_port", member.http_port}});
+    members.push_back(
+        {{"id", member.id}, {"host", member.host}, {"pg_port", member.pg_port}, {"http_port", member.http_port}});
   }
   json readers = json::array();
   for (const ReaderStatus& reader : timeline.listeners().readers()) {
@@ -126,12 +124,13 @@ Result<ControlFile> parse_create(const std::string& body, uint64_t safekeeper_id
   }
   HELIUM_TRY(fields.status());
   if (!is_supported_pg_version(control.pg_version)) {
-    return fail(ErrorCode::kInvalid, fmt::format("pg_version {} is not supported, only versions {} to {} are", control.pg_version,
-                                                 kOldestPgVersion, kNewestPgVersion));
+    return fail(ErrorCode::kInvalid, fmt::format("pg_version {} is not supported, only versions {} to {} are",
+                                                 control.pg_version, kOldestPgVersion, kNewestPgVersion));
   }
   if (!control.acceptor.start_lsn.is_valid() || control.acceptor.start_lsn.bytes() % 8 != 0) {
-    return fail(ErrorCode::kInvalid, fmt::format("start_lsn {} is not the end of a WAL record: it must be a nonzero multiple of 8",
-                                                 to_string(control.acceptor.start_lsn)));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("start_lsn {} is not the end of a WAL record: it must be a nonzero multiple of 8",
+                            to_string(control.acceptor.start_lsn)));
   }
   if (!wire::is_member(control.acceptor.membership, safekeeper_id)) {
     return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} is not among the members", safekeeper_id));
@@ -167,10 +166,10 @@ Result<json> list(Safekeeper& safekeeper) {
       continue;
     }
     all.push_back(listing.timeline ? to_json(*listing.timeline)
-                                  : json{{"tenant_id", to_string(listing.id.tenant)},
-                                         {"timeline_id", to_string(listing.id.timeline)},
-                                         {"state", "broken"},
-                                         {"reason", listing.error_text}});
+                                   : json{{"tenant_id", to_string(listing.id.tenant)},
+                                          {"timeline_id", to_string(listing.id.timeline)},
+                                          {"state", "broken"},
+                                          {"reason", listing.error_text}});
   }
   return all;
 }
@@ -181,8 +180,9 @@ Result<json> create(Safekeeper& safekeeper, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, safekeeper.timeline(control.id));
   if (control.acceptor.filling) {
     // The timeline may remain from an earlier attempt, with an older membership.
-    HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->acceptor().accept({.membership = control.acceptor.membership,
-                                                                       .changer = control.acceptor.changer}));
+    HELIUM_ASSIGN(
+        const wire::MembershipReply reply,
+        timeline->acceptor().accept({.membership = control.acceptor.membership, .changer = control.acceptor.changer}));
     return json::parse(wire::encode_json(reply));
   }
   return to_json(*timeline);
@@ -221,7 +221,8 @@ Result<json> catch_up(Safekeeper& safekeeper, const http::Request& request) {
   return to_json(*timeline);
 }
 
-// -- membership -----------------------------------------------------------------------------------------------------------
+// -- membership
+// -----------------------------------------------------------------------------------------------------------
 
 json to_json(const wire::MembershipReply& reply) { return json::parse(wire::encode_json(reply)); }
 
@@ -254,11 +255,15 @@ Result<json> fill(Safekeeper& safekeeper, const http::Request& request) {
 }  // namespace
 
 void add_routes(http::Server& server, Safekeeper& safekeeper) {
-  const auto route = [&](std::string_view method, std::string pattern, auto handle, auth::Action action = auth::Action::kManage) {
-    server.route(method, std::move(pattern), [&safekeeper, handle](const http::Request& request) {
-      const Result<json> result = handle(safekeeper, request);
-      return result ? respond(*result) : respond(result.error());
-    }, action);
+  const auto route = [&](std::string_view method, std::string pattern, auto handle,
+                         auth::Action action = auth::Action::kManage) {
+    server.route(
+        method, std::move(pattern),
+        [&safekeeper, handle](const http::Request& request) {
+          const Result<json> result = handle(safekeeper, request);
+          return result ? respond(*result) : respond(result.error());
+        },
+        action);
   };
   route("GET", "/v1/timeline", [](Safekeeper& s, const http::Request&) { return list(s); });
   route("POST", "/v1/tenant/timeline", create);

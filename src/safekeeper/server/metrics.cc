@@ -41,7 +41,8 @@ class PositionsRegistry : public prometheus::Registry {
       }
     };
     add("safekeeper_term", "Highest term that this safekeeper has promised", [](const Positions& t) { return t.term; });
-    add("safekeeper_flush_lsn", "LSN up to which this safekeeper has synced WAL, in bytes", [](const Positions& t) { return t.flush_lsn.bytes(); });
+    add("safekeeper_flush_lsn", "LSN up to which this safekeeper has synced WAL, in bytes",
+        [](const Positions& t) { return t.flush_lsn.bytes(); });
     add("safekeeper_commit_lsn", "LSN up to which WAL is known to be committed, in bytes",
         [](const Positions& t) { return t.commit_lsn.bytes(); });
     add("safekeeper_backup_lsn", "LSN up to which WAL is in the object store, in bytes, or 0 if none is",
@@ -50,8 +51,10 @@ class PositionsRegistry : public prometheus::Registry {
         [](const Positions& t) { return t.local_start_lsn.bytes(); });
     prometheus::ClientMetric hidden;
     hidden.gauge.value = static_cast<double>(count - timelines.size());
-    all.push_back({"safekeeper_timelines_not_shown", "Timelines without per-timeline metrics, which exist only for the most recently written timelines",
-                   prometheus::MetricType::Gauge, {hidden}});
+    all.push_back({"safekeeper_timelines_not_shown",
+                   "Timelines without per-timeline metrics, which exist only for the most recently written timelines",
+                   prometheus::MetricType::Gauge,
+                   {hidden}});
     return all;
   }
 
@@ -101,36 +104,48 @@ struct Metrics::Impl {
     return prometheus::BuildGauge().Name(name).Help(help).Register(*registry).Add({});
   }
 
-  prometheus::Histogram& append = histogram("safekeeper_append_seconds", "Time to write one append, excluding the sync");
+  prometheus::Histogram& append =
+      histogram("safekeeper_append_seconds", "Time to write one append, excluding the sync");
   prometheus::Histogram& fsync = histogram("safekeeper_fsync_seconds", "Time to sync one batch of WAL");
   prometheus::Histogram& commit =
       histogram("safekeeper_commit_seconds", "Time from the sync of a batch until it is known to be committed");
   prometheus::Counter& bytes = counter("safekeeper_append_bytes_total", "WAL bytes written");
   prometheus::Counter& votes = counter("safekeeper_votes_total", "Votes granted to proposers");
-  prometheus::Counter& truncations = counter("safekeeper_truncations_total", "Truncations of WAL that diverged from a new term");
-  prometheus::Counter& refused = counter("safekeeper_appends_refused_total", "Appends that could not be written, for example because the disk was full");
+  prometheus::Counter& truncations =
+      counter("safekeeper_truncations_total", "Truncations of WAL that diverged from a new term");
+  prometheus::Counter& refused = counter("safekeeper_appends_refused_total",
+                                         "Appends that could not be written, for example because the disk was full");
   prometheus::Gauge& connections = gauge("safekeeper_connections", "Open connections on the PostgreSQL protocol port");
   prometheus::Gauge& timelines = gauge("safekeeper_timelines", "Timelines on this safekeeper");
 
-  prometheus::Counter& catch_ups = counter("safekeeper_catch_ups_total", "Times that missed WAL was fetched from a peer");
-  prometheus::Counter& recoveries = counter("safekeeper_recoveries_total", "Times that a timeline's WAL was read to find its end");
+  prometheus::Counter& catch_ups =
+      counter("safekeeper_catch_ups_total", "Times that missed WAL was fetched from a peer");
+  prometheus::Counter& recoveries =
+      counter("safekeeper_recoveries_total", "Times that a timeline's WAL was read to find its end");
   prometheus::Counter& restores = counter("safekeeper_restores_total", "Times that an evicted timeline was restored");
-  prometheus::Counter& evictions = counter("safekeeper_evictions_total", "Times that an idle timeline was evicted from the local disk");
-  prometheus::Counter& trimmed = counter("safekeeper_trimmed_segments_total", "WAL segments removed from the local disk by trimming");
-  prometheus::Histogram& offload = histogram("safekeeper_offload_seconds", "Time to upload one WAL segment to the object store");
+  prometheus::Counter& evictions =
+      counter("safekeeper_evictions_total", "Times that an idle timeline was evicted from the local disk");
+  prometheus::Counter& trimmed =
+      counter("safekeeper_trimmed_segments_total", "WAL segments removed from the local disk by trimming");
+  prometheus::Histogram& offload =
+      histogram("safekeeper_offload_seconds", "Time to upload one WAL segment to the object store");
   prometheus::Counter& offloaded = counter("safekeeper_offload_bytes_total", "WAL bytes uploaded to the object store");
-  prometheus::Counter& offload_errors = counter("safekeeper_offload_errors_total", "Failed attempts to upload WAL to the object store");
-  prometheus::Family<prometheus::Gauge>& residencies = prometheus::BuildGauge()
-                                                           .Name("safekeeper_timelines_by_residency")
-                                                           .Help("Timelines by state: recovering, open, closed, evicted or broken")
-                                                           .Register(*registry);
+  prometheus::Counter& offload_errors =
+      counter("safekeeper_offload_errors_total", "Failed attempts to upload WAL to the object store");
+  prometheus::Family<prometheus::Gauge>& residencies =
+      prometheus::BuildGauge()
+          .Name("safekeeper_timelines_by_residency")
+          .Help("Timelines by state: recovering, open, closed, evicted or broken")
+          .Register(*registry);
   prometheus::Gauge& recovering = residencies.Add({{"residency", "recovering"}});
   prometheus::Gauge& open = residencies.Add({{"residency", "open"}});
   prometheus::Gauge& closed = residencies.Add({{"residency", "closed"}});
   prometheus::Gauge& evicted = residencies.Add({{"residency", "evicted"}});
   prometheus::Gauge& broken = residencies.Add({{"residency", "broken"}});
-  prometheus::Gauge& local_bytes = gauge("safekeeper_local_wal_bytes", "Size of the WAL segments on the local disk, in bytes");
-  prometheus::Gauge& not_offloaded = gauge("safekeeper_not_offloaded_bytes", "Committed WAL that is not in the object store yet, in bytes");
+  prometheus::Gauge& local_bytes =
+      gauge("safekeeper_local_wal_bytes", "Size of the WAL segments on the local disk, in bytes");
+  prometheus::Gauge& not_offloaded =
+      gauge("safekeeper_not_offloaded_bytes", "Committed WAL that is not in the object store yet, in bytes");
 };
 
 Metrics::Metrics() : impl_(std::make_unique<Impl>()) {}

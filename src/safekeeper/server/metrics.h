@@ -25,18 +25,18 @@ class Metrics {
   using Duration = std::chrono::steady_clock::duration;
   void observe_append(Duration duration, size_t bytes);  // Time to write one append, excluding the sync.
   void observe_fsync(Duration duration);                 // Time to sync one batch.
-  void observe_commit(Duration duration);                // Time from a batch's sync until its end is known to be committed.
+  void observe_commit(Duration duration);  // Time from a batch's sync until its end is known to be committed.
   void count_vote();
   void count_truncation();
   void count_refused_append();
   void add_connection(int delta);
   void set_timelines(size_t count);
   void count_catch_up();
-  void count_recovery();                                     // WAL was read to find its end.
-  void count_restore();                                      // An evicted timeline was restored.
-  void count_eviction();                                     // A timeline was evicted from the local disk.
+  void count_recovery();  // WAL was read to find its end.
+  void count_restore();   // An evicted timeline was restored.
+  void count_eviction();  // A timeline was evicted from the local disk.
   void count_trimmed(size_t segments);
-  void observe_offload(Duration duration, size_t bytes);         // Time to upload one segment.
+  void observe_offload(Duration duration, size_t bytes);  // Time to upload one segment.
   void count_offload_error();
   struct ResidencyStats {
     size_t recovering = 0, open = 0, closed = 0, evicted = 0, broken = 0;

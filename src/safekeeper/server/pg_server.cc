@@ -37,8 +37,7 @@ class Connection {
         case 'X': return {};
         case 'd':  // Leftover data of a finished copy.
         case 'c': break;
-        default:
-          return send_error("FATAL", "08P01", "the WAL service supports only the simple query protocol");
+        default: return send_error("FATAL", "08P01", "the WAL service supports only the simple query protocol");
       }
     }
   }
@@ -102,13 +101,16 @@ class Connection {
     const uint64_t listener = timeline.listeners().add([&] {
       if (is_revoked()) socket_->shutdown();
     });
-    Status done = is_revoked() ? send_error("FATAL", "42501", "permission denied: a newer compute has started on this timeline") : read();
+    Status done = is_revoked()
+                      ? send_error("FATAL", "42501", "permission denied: a newer compute has started on this timeline")
+                      : read();
     timeline.listeners().remove(listener);
     return done;
   }
 
   Status read_parameters(const std::map<std::string, std::string>& parameters) {
-    if (const auto name = parameters.find("application_name"); name != parameters.end()) application_name_ = name->second;
+    if (const auto name = parameters.find("application_name"); name != parameters.end())
+      application_name_ = name->second;
     const auto parameter = [&](const char* key) {
       const auto found = parameters.find(key);
       return found == parameters.end() ? std::string() : found->second;
@@ -194,8 +196,8 @@ class Connection {
         {"wal_sender_timeout", ""}};
     const auto setting = kSettings.find(show.name);
     if (setting == kSettings.end()) {
-      return send_error("ERROR", {ErrorCode::kNotFound, fmt::format("unrecognized configuration parameter \"{}\"",
-                                                                    show.name)});
+      return send_error("ERROR",
+                        {ErrorCode::kNotFound, fmt::format("unrecognized configuration parameter \"{}\"", show.name)});
     }
     std::string value = setting->second;
     if (show.name == "server_version_num") {
@@ -211,15 +213,16 @@ class Connection {
 
   // A stock server has no history file for timeline 1 either, and clients do not request it.
   Status execute(const wire::TimelineHistoryCommand& command) {
-    return send_error("ERROR", "58P01",
-                      fmt::format("could not open file \"pg_wal/{:08X}.history\": No such file or directory",
-                                  command.pg_timeline),
-                      "A Helium branch always uses PostgreSQL timeline 1, which has no history file.");
+    return send_error(
+        "ERROR", "58P01",
+        fmt::format("could not open file \"pg_wal/{:08X}.history\": No such file or directory", command.pg_timeline),
+        "A Helium branch always uses PostgreSQL timeline 1, which has no history file.");
   }
 
   Status execute(const wire::CreateReplicationSlot& command) {
     if (!command.temporary) {
-      return send_error("ERROR", "0A000", "the WAL service does not support permanent replication slots", kNoSlotNeededHint);
+      return send_error("ERROR", "0A000", "the WAL service does not support permanent replication slots",
+                        kNoSlotNeededHint);
     }
     const auto found = timeline();
     if (!found) return send_error("ERROR", found.error());
@@ -255,20 +258,22 @@ class Connection {
   }
 
   Status execute(const wire::BaseBackup&) {
-    return send_error("ERROR", "0A000", "the WAL service cannot take a base backup because it stores no data files",
-                      "Run pg_basebackup against an endpoint of the branch. A standby made from that backup can stream WAL from this server.");
+    return send_error(
+        "ERROR", "0A000", "the WAL service cannot take a base backup because it stores no data files",
+        "Run pg_basebackup against an endpoint of the branch. A standby made from that backup can stream WAL from this server.");
   }
 
   Status execute(const wire::NoCommand& command) {
-    return send_error("ERROR", "0A000", fmt::format("cannot execute SQL commands in the WAL service: \"{}\"", command.text),
-                      "The supported commands are IDENTIFY_SYSTEM, SHOW, TIMELINE_HISTORY, START_REPLICATION, CREATE_REPLICATION_SLOT, READ_REPLICATION_SLOT, DROP_REPLICATION_SLOT, START_WAL_PUSH, START_WAL_FEED and READ_WAL.");
+    return send_error(
+        "ERROR", "0A000", fmt::format("cannot execute SQL commands in the WAL service: \"{}\"", command.text),
+        "The supported commands are IDENTIFY_SYSTEM, SHOW, TIMELINE_HISTORY, START_REPLICATION, CREATE_REPLICATION_SLOT, READ_REPLICATION_SLOT, DROP_REPLICATION_SLOT, START_WAL_PUSH, START_WAL_FEED and READ_WAL.");
   }
 
   Status execute(const wire::StartReplication& command) {
     if (command.pg_timeline != 1) {
-      return send_error("ERROR", "XX000",
-                        fmt::format("requested timeline {} is not in this server's history", command.pg_timeline),
-                        "A Helium branch always uses PostgreSQL timeline 1. A standby that was promoted can no longer stream from it.");
+      return send_error(
+          "ERROR", "XX000", fmt::format("requested timeline {} is not in this server's history", command.pg_timeline),
+          "A Helium branch always uses PostgreSQL timeline 1. A standby that was promoted can no longer stream from it.");
     }
     if (!command.slot.empty() && !slots_.contains(command.slot)) return send_no_such_slot(command.slot);
     return stream_wal(command.start, FeedKind::kReplication);
@@ -286,11 +291,12 @@ class Connection {
     const Lsn first = (*found)->view().start_lsn;
     const Lsn lowest = kind == FeedKind::kFeed ? first : pg::wal_segment_start(pg::wal_segment_number(first));
     if (start < lowest) {
-      return send_error("ERROR", {ErrorCode::kLsnTooOld, fmt::format("requested WAL at {} is not available: timeline {} starts at {}",
-                                                                     to_string(start), to_string(*timeline_id_),
-                                                                     to_string(first))});
+      return send_error(
+          "ERROR", {ErrorCode::kLsnTooOld, fmt::format("requested WAL at {} is not available: timeline {} starts at {}",
+                                                       to_string(start), to_string(*timeline_id_), to_string(first))});
     }
-    const FeedOptions options{.start = start, .kind = kind, .reader_name = application_name_, .sender_timeout = sender_timeout_};
+    const FeedOptions options{
+        .start = start, .kind = kind, .reader_name = application_name_, .sender_timeout = sender_timeout_};
     return run_until_token_revoked(**found, [&] { return run_feed(*socket_, **found, options); });
   }
 
@@ -303,13 +309,14 @@ class Connection {
 
   Status execute(const wire::ReadWal& command) {
     HELIUM_TRY(require_permission(auth::Action::kReadTail));
-    if (const Status is_owned = owned_terms_.check(command.term); !is_owned) return send_error("ERROR", is_owned.error());
+    if (const Status is_owned = owned_terms_.check(command.term); !is_owned)
+      return send_error("ERROR", is_owned.error());
     const auto found = timeline();
     if (!found) return send_error("ERROR", found.error());
     if (command.start < (*found)->view().start_lsn || command.start > command.end) {
-      return send_error("ERROR", {ErrorCode::kLsnTooOld, fmt::format("requested WAL from {} to {} is not available",
-                                                                     to_string(command.start),
-                                                                     to_string(command.end))});
+      return send_error("ERROR",
+                        {ErrorCode::kLsnTooOld, fmt::format("requested WAL from {} to {} is not available",
+                                                            to_string(command.start), to_string(command.end))});
     }
     if (const Status allowed = (*found)->acceptor().check_uncommitted_read(command.term, command.end); !allowed) {
       return send_error("ERROR", allowed.error());
@@ -352,12 +359,12 @@ class Connection {
 
 const char* sqlstate(ErrorCode code) {
   switch (code) {
-    case ErrorCode::kNotFound: return "42704";     // undefined_object
-    case ErrorCode::kLsnTooOld: return "58P01";    // undefined_file
-    case ErrorCode::kNoSpace: return "53100";      // disk_full
-    case ErrorCode::kCorrupt: return "XX001";      // data_corrupted
+    case ErrorCode::kNotFound: return "42704";   // undefined_object
+    case ErrorCode::kLsnTooOld: return "58P01";  // undefined_file
+    case ErrorCode::kNoSpace: return "53100";    // disk_full
+    case ErrorCode::kCorrupt: return "XX001";    // data_corrupted
     case ErrorCode::kClosed:
-    case ErrorCode::kCanceled: return "57P01";     // admin_shutdown
+    case ErrorCode::kCanceled: return "57P01";  // admin_shutdown
     case ErrorCode::kFenced:
     case ErrorCode::kLsnInFuture: return "55000";  // object_not_in_prerequisite_state
     default: return "08P01";                       // protocol_violation

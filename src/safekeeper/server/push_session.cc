@@ -46,8 +46,10 @@ class PushSession {
     while (true) {
       const bool is_ack_due = should_acknowledge();
       Result<std::optional<walclient::PgSocket::Message>> message = std::nullopt;
-      if (!is_ack_due) message = socket_->receive(std::nullopt);
-      else if (!socket_->was_drained()) message = socket_->receive(Timeout(0));
+      if (!is_ack_due)
+        message = socket_->receive(std::nullopt);
+      else if (!socket_->was_drained())
+        message = socket_->receive(Timeout(0));
       if (is_fenced()) return refuse_as_fenced();
       if (is_stale()) return refuse_as_stale();
       if (!message) return fail(message.error());
@@ -59,7 +61,8 @@ class PushSession {
         case 'd': break;
         case 'c': return fail(ErrorCode::kClosed, "the proposer ended the stream");
         case 'X': return fail(ErrorCode::kClosed, "");
-        default: return refuse({ErrorCode::kCorrupt, "unexpected message type during START_WAL_PUSH, expected CopyData"});
+        default:
+          return refuse({ErrorCode::kCorrupt, "unexpected message type during START_WAL_PUSH, expected CopyData"});
       }
       const auto decoded = wire::decode_proposer_message((*message)->payload);
       if (!decoded) return refuse(decoded.error());
@@ -84,9 +87,11 @@ class PushSession {
     generation_ = 0;  // The generation is about to change, which must not end this session as stale.
     const bool is_trusted = owned_terms_.is_all();  // True if authentication is off.
     if (!is_trusted) inquiry_.emplace(timeline_, message.membership);
-    const auto reply = is_trusted ? timeline_.acceptor().accept({.membership = message.membership, .changer = {}}) : timeline_.acceptor().membership();
+    const auto reply = is_trusted ? timeline_.acceptor().accept({.membership = message.membership, .changer = {}})
+                                  : timeline_.acceptor().membership();
     if (!reply) return refuse(reply.error());
-    return send(wire::MembershipUpdateReply{.term = reply->term, .filling = reply->filling, .membership = reply->membership});
+    return send(
+        wire::MembershipUpdateReply{.term = reply->term, .filling = reply->filling, .membership = reply->membership});
   }
   Status on(const wire::VoteRequest& request) {
     if (!greeted_) return refuse({ErrorCode::kInvalid, "received a vote request before the greeting"});
@@ -103,9 +108,8 @@ class PushSession {
     if (!reply) return refuse(reply.error());
     term_ = message.term;
     elected_ = true;
-    log::info("proposer connected", {{"timeline", to_string(timeline_.id())},
-                                     {"term", message.term},
-                                     {"flush_lsn", reply->flush_lsn}});
+    log::info("proposer connected",
+              {{"timeline", to_string(timeline_.id())}, {"term", message.term}, {"flush_lsn", reply->flush_lsn}});
     return send(*reply);
   }
   Status on(const wire::Append& append) {
@@ -152,7 +156,8 @@ class PushSession {
     bool busy = false;
     while (true) {
       sync_cv_.wait(lock, [&]() REQUIRES(mutex_) {
-        return stopping_ || (!ack_in_progress_ && (unacknowledged_bytes_ >= kBackgroundSyncBytes || (busy && ack_due_)));
+        return stopping_ ||
+               (!ack_in_progress_ && (unacknowledged_bytes_ >= kBackgroundSyncBytes || (busy && ack_due_)));
       });
       if (stopping_) return;
       if (!acknowledge_locked()) {
@@ -165,20 +170,23 @@ class PushSession {
   Status refuse_as_fenced() {
     const wire::AppendReply reply = timeline_.acceptor().flush();
     if (Status sent = send(reply); !sent) return sent;
-    return refuse({ErrorCode::kFenced, fmt::format("term {} is outdated: this safekeeper has promised term {}", term_.load(), reply.term)});
+    return refuse({ErrorCode::kFenced,
+                   fmt::format("term {} is outdated: this safekeeper has promised term {}", term_.load(), reply.term)});
   }
   Status refuse_as_stale() {
     timeline_.acceptor().flush();
     return refuse({ErrorCode::kUnavailable, fmt::format("membership generation {} is outdated", generation_.load())});
   }
   Status refuse(const Error& error) {
-    log::info("refused a proposer's message", {{"timeline", to_string(timeline_.id())}, {"term", term_.load()}, {"error", error}});
+    log::info("refused a proposer's message",
+              {{"timeline", to_string(timeline_.id())}, {"term", term_.load()}, {"error", error}});
     const TimelineView view = timeline_.view();
-    const Status sent = send(wire::Refusal{.generation = view.membership.generation,
-                                           .term = view.term,
-                                           .code = error.code,
-                                           .text = error.hint.empty() ? error.message : error.message + ". " + error.hint,
-                                           .membership = view.membership});
+    const Status sent =
+        send(wire::Refusal{.generation = view.membership.generation,
+                           .term = view.term,
+                           .code = error.code,
+                           .text = error.hint.empty() ? error.message : error.message + ". " + error.hint,
+                           .membership = view.membership});
     if (sent) socket_->close_gracefully();
     return fail(ErrorCode::kClosed, "the proposer's message was refused");
   }
@@ -211,7 +219,8 @@ class PushSession {
 
 }  // namespace
 
-Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline, const wire::TermRange& owned_terms) {
+Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline,
+                const wire::TermRange& owned_terms) {
   wire::MessageWriter out;
   HELIUM_TRY(socket->send(out.copy_both_response().view()));
   return PushSession(socket, timeline, owned_terms).run();

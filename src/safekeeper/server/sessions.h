@@ -21,12 +21,13 @@ namespace helium::safekeeper {
 const char* sqlstate(ErrorCode code);
 
 // Serves START_WAL_PUSH. Handles a proposer's messages until it disconnects, is refused or is fenced.
-Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline, const wire::TermRange& owned_terms);
+Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline,
+                const wire::TermRange& owned_terms);
 
 struct FeedOptions {
   Lsn start;
   FeedKind kind = FeedKind::kReplication;
-  std::string reader_name;  // The client's application_name.
+  std::string reader_name;                                                // The client's application_name.
   ReplyTimer::Milliseconds sender_timeout = ReplyTimer::kDefaultTimeout;  // Disconnects a silent kReplication client.
 };
 // Serves START_REPLICATION and START_WAL_FEED. Streams committed WAL from `start` until the client ends the copy.

@@ -42,9 +42,8 @@ void Compute::restart() {
 }
 
 void Compute::send(Node& node, const wire::ProposerMessage& message) {
-  world_.network.send(address_, static_cast<int>(node.id()), [&node, from = address_, bytes = wire::encode(message)] {
-    node.on_push(from, bytes);
-  });
+  world_.network.send(address_, static_cast<int>(node.id()),
+                      [&node, from = address_, bytes = wire::encode(message)] { node.on_push(from, bytes); });
 }
 
 void Compute::send_next_message(Node& node) {
@@ -52,9 +51,12 @@ void Compute::send_next_message(Node& node) {
   const uint64_t id = node.id();
   const auto greeting = [&] {
     const wire::Membership* newest = proposer_->newest();
-    send(node, wire::Greeting{.version = wire::kWalCommitVersion, .generation = newest ? newest->generation : 0,
-                              .proposer = proposer_id(), .timeline = World::timeline_id(),
-                              .pg_version = World::kPgVersion, .system_id = World::kSystemId});
+    send(node, wire::Greeting{.version = wire::kWalCommitVersion,
+                              .generation = newest ? newest->generation : 0,
+                              .proposer = proposer_id(),
+                              .timeline = World::timeline_id(),
+                              .pg_version = World::kPgVersion,
+                              .system_id = World::kSystemId});
   };
   if (proposer_->generation_of(id) == 0 || world_.random.one_in(30)) return greeting();
   if (proposer_->lags(id) && world_.random.chance(50)) return send(node, wire::MembershipUpdate{*proposer_->newest()});
@@ -76,10 +78,15 @@ void Compute::send_next_message(Node& node) {
 
 void Compute::send_wal(Node& node, Lsn from) {
   const bool is_caught_up = from >= writer_.end();
-  wire::Append append{.generation = proposer_->generation_of(node.id()), .term = proposer_->term(), .reply_requested = true,
-                      .start_lsn = from, .commit_lsn = proposer_->commit_lsn(), .wal = {}};
+  wire::Append append{.generation = proposer_->generation_of(node.id()),
+                      .term = proposer_->term(),
+                      .reply_requested = true,
+                      .start_lsn = from,
+                      .commit_lsn = proposer_->commit_lsn(),
+                      .wal = {}};
   Bytes wal;
-  if (!is_caught_up && from >= proposer_->start_lsn() && from < world_.oracle.horizon().retained_from_lsn() && world_.random.chance(50)) {
+  if (!is_caught_up && from >= proposer_->start_lsn() && from < world_.oracle.horizon().retained_from_lsn() &&
+      world_.random.chance(50)) {
     append.start_lsn = writer_.end();  // Simulates WAL that is neither in the buffer nor at a donor.
   } else if (!is_caught_up && from < proposer_->start_lsn()) {
     // This WAL precedes our term, so fetch it from a member that has it.
@@ -90,10 +97,11 @@ void Compute::send_wal(Node& node, Lsn from) {
     const auto donor_timeline = donor != nullptr ? donor->restored_timeline() : nullptr;
     if (!donor_timeline || !world_.network.connected(address_, static_cast<int>(donor->id()))) return;
     const Lsn upto = std::min(proposer_->start_lsn(), from + world_.send_size());
-    const Status read = safekeeper::read_uncommitted(*donor_timeline, proposer_->term(), from, upto, [&](Lsn, ByteView bytes) -> Status {
-      wal.insert(wal.end(), bytes.begin(), bytes.end());
-      return {};
-    });
+    const Status read = safekeeper::read_uncommitted(*donor_timeline, proposer_->term(), from, upto,
+                                                     [&](Lsn, ByteView bytes) -> Status {
+                                                       wal.insert(wal.end(), bytes.begin(), bytes.end());
+                                                       return {};
+                                                     });
     if (!read && read.error().code != ErrorCode::kLsnTooOld) return;
     if (!read) append.start_lsn = proposer_->start_lsn();  // The gap makes the safekeeper skip expired WAL.
     append.commit_lsn = Lsn();
@@ -140,7 +148,8 @@ void Compute::check_fenced_by_winner() {
   // A later start fences it even without being elected.
   if (term >= world_.terms_of(address_).end && world_.is_term_issued(term)) return;
   if (term > last_won_term_ && world_.oracle.has_term(term)) return;
-  world_.oracle.report_violation(fmt::format("compute {} was fenced by term {}, which no other compute won", address_, term));
+  world_.oracle.report_violation(
+      fmt::format("compute {} was fenced by term {}, which no other compute won", address_, term));
 }
 
 void Compute::on(Node& from, const wire::GreetingReply& reply) {
@@ -148,7 +157,8 @@ void Compute::on(Node& from, const wire::GreetingReply& reply) {
 }
 
 void Compute::on(Node& from, const wire::MembershipUpdateReply& message) {
-  proposer_->on_greeting(from.id(), {.term = message.term, .filling = message.filling, .membership = message.membership});
+  proposer_->on_greeting(from.id(),
+                         {.term = message.term, .filling = message.filling, .membership = message.membership});
   send_positions_.erase(from.id());
 }
 
@@ -181,14 +191,16 @@ void Compute::on_election_won() {
   term_registered_ = true;
   last_won_term_ = proposer_->term();
   const Vote* vote = world_.vote_of(proposer_->donor(), proposer_->term(), proposer_id());
-  world_.trace("compute {} wins term {}: starts at {}, with the log of node {}, history {}", address_, proposer_->term(),
-               to_string(proposer_->start_lsn()), proposer_->donor(), to_string(proposer_->history()));
+  world_.trace("compute {} wins term {}: starts at {}, with the log of node {}, history {}", address_,
+               proposer_->term(), to_string(proposer_->start_lsn()), proposer_->donor(),
+               to_string(proposer_->history()));
   CHECK(vote != nullptr);
   if (proposer_->start_lsn() - World::start_of(world_) > vote->log.size()) {
-    return world_.oracle.report_violation(fmt::format("node {} voted twice in term {}, the second time with a shorter log",
-                                             proposer_->donor(), proposer_->term()));
+    return world_.oracle.report_violation(fmt::format(
+        "node {} voted twice in term {}, the second time with a shorter log", proposer_->donor(), proposer_->term()));
   }
-  Bytes log(vote->log.begin(), vote->log.begin() + static_cast<ptrdiff_t>(proposer_->start_lsn() - World::start_of(world_)));
+  Bytes log(vote->log.begin(),
+            vote->log.begin() + static_cast<ptrdiff_t>(proposer_->start_lsn() - World::start_of(world_)));
   // Find the start of the last record, which the pageserver supplies in production.
   pg::WalStreamDecoder decoder(World::start_of(world_));
   decoder.feed(log);
@@ -201,7 +213,8 @@ void Compute::on_election_won() {
 void Compute::report_commit() {
   if (!term_registered_ || proposer_->commit_lsn() <= reported_commit_lsn_) return;
   reported_commit_lsn_ = proposer_->commit_lsn();
-  world_.oracle.on_committed(fmt::format("the proposer of term {}", proposer_->term()), proposer_->term(), reported_commit_lsn_);
+  world_.oracle.on_committed(fmt::format("the proposer of term {}", proposer_->term()), proposer_->term(),
+                             reported_commit_lsn_);
 }
 
 void Compute::write(size_t size) {

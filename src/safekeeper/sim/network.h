@@ -24,7 +24,8 @@ class Network {
   void send(Address from, Address to, std::function<void()> deliver) {
     if (!connected(from, to)) return;
     messages_.push_back({from, to, std::move(deliver)});
-    if (messages_.size() > kMaxQueuedMessages) messages_.erase(messages_.begin(), messages_.begin() + kMaxQueuedMessages / 2);
+    if (messages_.size() > kMaxQueuedMessages)
+      messages_.erase(messages_.begin(), messages_.begin() + kMaxQueuedMessages / 2);
   }
   bool empty() const { return messages_.empty(); }
   size_t size() const { return messages_.size(); }
@@ -36,17 +37,17 @@ class Network {
     messages_.erase(messages_.begin() + static_cast<ptrdiff_t>(index));
     if (!faults_stopped_) {
       if (busy(message.to)) return messages_.push_back(std::move(message));
-      if (random_.chance(5)) return;                             // The message is lost.
-      if (random_.chance(5)) messages_.push_back(message);       // A duplicate arrives later.
+      if (random_.chance(5)) return;                        // The message is lost.
+      if (random_.chance(5)) messages_.push_back(message);  // A duplicate arrives later.
     }
     message.deliver();
   }
 
   bool connected(Address from, Address to) const { return !cut_.contains({from, to}) && !held_.contains({from, to}); }
   void cut(Address from, Address to) { cut_.insert({from, to}); }
-  void heal() { cut_.clear(); }  // Restores the links that cut() broke.
+  void heal() { cut_.clear(); }                                      // Restores the links that cut() broke.
   void hold(Address from, Address to) { held_.insert({from, to}); }  // A cut that survives heal().
-  void release() { held_.clear(); }  // Restores the links that hold() broke.
+  void release() { held_.clear(); }                                  // Restores the links that hold() broke.
   void drop_all_messages() { messages_.clear(); }
   void stop_faults() { faults_stopped_ = true; }  // Stops all faults.
 

@@ -55,7 +55,8 @@ std::shared_ptr<Timeline> Node::timeline() {
 std::shared_ptr<Timeline> Node::restored_timeline() {
   const auto is_evicted = [&] {
     const auto local = timeline();
-    return local && local->view().local_start_lsn > World::start_of(world_) && !local->wal().is_local(local->view().flush_lsn);
+    return local && local->view().local_start_lsn > World::start_of(world_) &&
+           !local->wal().is_local(local->view().flush_lsn);
   };
   if (!world_.oracle.horizon().lsn.is_valid()) return timeline();
   if (is_evicted()) run_checked([&] { (void)timeline()->wal().ensure_open(); });
@@ -114,14 +115,22 @@ void Node::start() {
   if (safekeeper_) return;
   ++run_number_;
   try {
-    Environment environment{.disk = disk_.mount(), .time = &world_.time, .store = world_.store,
-                            .read_peer_wal = {}, .read_peer_history = {}};
-    environment.read_peer_wal = [this](const auto& request, const auto& consume) { return read_from_peer(request, consume); };
-    environment.read_peer_history = [this](const HostPort& peer, const TenantTimelineId&, Lsn) { return read_history(peer); };
+    Environment environment{.disk = disk_.mount(),
+                            .time = &world_.time,
+                            .store = world_.store,
+                            .read_peer_wal = {},
+                            .read_peer_history = {}};
+    environment.read_peer_wal = [this](const auto& request, const auto& consume) {
+      return read_from_peer(request, consume);
+    };
+    environment.read_peer_history = [this](const HostPort& peer, const TenantTimelineId&, Lsn) {
+      return read_history(peer);
+    };
     if (world_.has_tokens()) environment.term_step = wire::kTermMax;
     auto opened = Safekeeper::open({.id = id_, .datadir = World::kDatadir, .broker = {}, .environment = environment});
     if (!opened && opened.error().code == ErrorCode::kNoSpace) return;  // A later start retries.
-    if (!opened) return world_.oracle.report_violation(fmt::format("node {} could not start: {}", id_, opened.error().message));
+    if (!opened)
+      return world_.oracle.report_violation(fmt::format("node {} could not start: {}", id_, opened.error().message));
     safekeeper_ = std::move(*opened);
     const auto found = safekeeper_->timeline(World::timeline_id());
     check_recovered(found ? Status() : fail(found.error()));
@@ -150,14 +159,16 @@ void Node::lose_disk() {
   deleted_ = false;  // The tombstone is lost too, so it may join as a new member.
 }
 
-// -- the checkers -------------------------------------------------------------------------------------------------------
+// -- the checkers
+// -------------------------------------------------------------------------------------------------------
 
 void Node::check_recovered(const Status& opened) {
   if (!opened) {
     world_.trace("node {} started: {}", id_, opened.error().message);
     const bool may_be_missing = !created_ || may_be_deleted_ || lost_;
     if (opened.error().code == ErrorCode::kNotFound ? may_be_missing : damaged_) return;
-    return world_.oracle.report_violation(fmt::format("node {} could not load an undamaged timeline: {}", id_, opened.error().message));
+    return world_.oracle.report_violation(
+        fmt::format("node {} could not load an undamaged timeline: {}", id_, opened.error().message));
   }
   const TimelineView view = timeline()->view();
   world_.trace("node {} started: generation {}, term {}, log term {}, flush {}, commit {}, history {}", id_,
@@ -170,15 +181,21 @@ void Node::check_recovered(const Status& opened) {
   if (has_blank_disk_) {
     // The power failed while it was being created as a new member. Its reports from the lost disk no longer bind it, so
     // it must still be filling.
-    if (!view.filling) world_.oracle.report_violation(fmt::format("node {} lost its disk, but counts toward the quorum without fetching the WAL", id_));
+    if (!view.filling)
+      world_.oracle.report_violation(
+          fmt::format("node {} lost its disk, but counts toward the quorum without fetching the WAL", id_));
     return;
   }
-  const bool keeps_wal = std::pair(view.log_term, view.flush_lsn) >= std::pair(last_reported_.log_term, last_reported_.flush_lsn) ||
-                         (pending_truncation_ && view.flush_lsn >= *pending_truncation_);
-  if (view.term < last_reported_.term || view.membership.generation < last_reported_.membership.generation || !keeps_wal) {
-    world_.oracle.report_violation(fmt::format("node {} lost durable state: it had reported generation {}, term {}, log term {}, flush {}, and now has {}, {}, {}, {}",
-                                      id_, last_reported_.membership.generation, last_reported_.term, last_reported_.log_term, to_string(last_reported_.flush_lsn),
-                                      view.membership.generation, view.term, view.log_term, to_string(view.flush_lsn)));
+  const bool keeps_wal =
+      std::pair(view.log_term, view.flush_lsn) >= std::pair(last_reported_.log_term, last_reported_.flush_lsn) ||
+      (pending_truncation_ && view.flush_lsn >= *pending_truncation_);
+  if (view.term < last_reported_.term || view.membership.generation < last_reported_.membership.generation ||
+      !keeps_wal) {
+    world_.oracle.report_violation(fmt::format(
+        "node {} lost durable state: it had reported generation {}, term {}, log term {}, flush {}, and now has {}, {}, {}, {}",
+        id_, last_reported_.membership.generation, last_reported_.term, last_reported_.log_term,
+        to_string(last_reported_.flush_lsn), view.membership.generation, view.term, view.log_term,
+        to_string(view.flush_lsn)));
   }
   world_.oracle.check_log(fmt::format("node {}", id_), view.log_term, wal(view.flush_lsn));
   check_served(*timeline());
@@ -189,7 +206,8 @@ void Node::check_served(Timeline& timeline) {
   const Lsn start = World::start_of(world_), first_retained_lsn = world_.oracle.horizon().retained_from_lsn();
   if (!first_retained_lsn.is_valid() || timeline.view().commit_lsn < first_retained_lsn) return;
   Bytes bytes(first_retained_lsn - start);
-  if (safekeeper::TimelineReader(timeline).read(start, bytes)) world_.oracle.check_read(fmt::format("a standby of node {}", id_), start, bytes);
+  if (safekeeper::TimelineReader(timeline).read(start, bytes))
+    world_.oracle.check_read(fmt::format("a standby of node {}", id_), start, bytes);
 }
 
 void Node::check_reported() {
@@ -201,12 +219,14 @@ void Node::check_reported() {
   }
   if (view.local_start_lsn > std::max(last_reported_.flush_lsn, view.start_lsn)) {
     ++world_.stats.skips;
-    world_.trace("node {} skipped expired WAL: flush {}, history {}", id_, to_string(view.flush_lsn), to_string(view.history));
+    world_.trace("node {} skipped expired WAL: flush {}, history {}", id_, to_string(view.flush_lsn),
+                 to_string(view.history));
     world_.oracle.check_log(fmt::format("node {}", id_), view.log_term, wal(view.flush_lsn));
   }
   world_.oracle.check_membership(fmt::format("node {}", id_), view.membership);
   const auto first_term = [](const TermHistory& history) { return history.empty() ? 0 : history.front().term; };
-  if (first_term(last_reported_.history) != 0 && first_term(view.history) > first_term(last_reported_.history)) ++world_.stats.history_trims;
+  if (first_term(last_reported_.history) != 0 && first_term(view.history) > first_term(last_reported_.history))
+    ++world_.stats.history_trims;
   last_reported_ = std::move(view);
   has_blank_disk_ = false;
 }
@@ -214,7 +234,8 @@ void Node::check_reported() {
 Bytes Node::wal(Lsn end) const {
   Bytes bytes;
   if (world_.oracle.horizon().lsn.is_valid()) {
-    const auto control = safekeeper::decode_control_file(disk_.peek(control_path(), 0, disk_.size_of(control_path()).value_or(0)));
+    const auto control =
+        safekeeper::decode_control_file(disk_.peek(control_path(), 0, disk_.size_of(control_path()).value_or(0)));
     if (!control) return bytes;
     const ByteView expired = world_.oracle.committed_wal().first(control->local_start_lsn - World::start_of(world_));
     bytes.assign(expired.begin(), expired.end());
@@ -244,7 +265,8 @@ void Node::expect_truncation(const TermHistory& next) {
   world_.inject_fault_into_truncation(disk_);
 }
 
-// -- damage -------------------------------------------------------------------------------------------------------------
+// -- damage
+// -------------------------------------------------------------------------------------------------------------
 
 bool Node::damage() {
   if (safekeeper_ || lost_ || !created_ || deleted_) return false;
@@ -276,7 +298,8 @@ bool Node::damage() {
   return flip(safekeeper::segment_path(dir(), pg::wal_segment_number(place)).string(), pg::wal_segment_offset(place));
 }
 
-// -- messages -----------------------------------------------------------------------------------------------------------
+// -- messages
+// -----------------------------------------------------------------------------------------------------------
 
 void Node::reply(int to, const wire::AcceptorMessage& message) {
   world_.network.send(static_cast<int>(id_), to, [this, to, bytes = wire::encode(message)] {
@@ -290,7 +313,8 @@ void Node::check_refusal_is_allowed(const Error& error) {
   if (world_.newest_membership()->generation > last_reported_.membership.generation) return;
   // Allowed: a member that skipped expired WAL knows of a commit without having promised its term. A deposed proposer
   // may still offer a log that lacks that commit.
-  if (last_reported_.commit_lsn == world_.oracle.horizon().lsn && last_reported_.term < world_.oracle.newest_term()) return;
+  if (last_reported_.commit_lsn == world_.oracle.horizon().lsn && last_reported_.term < world_.oracle.newest_term())
+    return;
   world_.oracle.report_violation(fmt::format("node {} refused a valid message: {}", id_, error.message));
 }
 
@@ -301,8 +325,11 @@ void Node::refuse(int to, const Error& error) {
   world_.trace("node {} refuses {}: {}", id_, to, error.message);
   if (error.code == ErrorCode::kCorrupt) check_refusal_is_allowed(error);
   if (error.code == ErrorCode::kNoSpace) ++world_.stats.full_disks;
-  reply(to, wire::Refusal{.generation = view.membership.generation, .term = view.term, .code = error.code,
-                          .text = error.message, .membership = view.membership});
+  reply(to, wire::Refusal{.generation = view.membership.generation,
+                          .term = view.term,
+                          .code = error.code,
+                          .text = error.message,
+                          .membership = view.membership});
 }
 
 struct Node::PushHandler {
@@ -330,13 +357,15 @@ struct Node::PushHandler {
   Status operator()(const wire::MembershipUpdate& message) const {
     const wire::Membership later = node.world_.has_tokens() ? query_peers(message.membership) : message.membership;
     HELIUM_ASSIGN(const auto response, timeline.acceptor().accept({.membership = later, .changer = {}}));
-    node.reply(from, wire::MembershipUpdateReply{.term = response.term, .filling = response.filling, .membership = response.membership});
+    node.reply(from, wire::MembershipUpdateReply{
+                         .term = response.term, .filling = response.filling, .membership = response.membership});
     return {};
   }
   Status operator()(const wire::VoteRequest& request) const {
     HELIUM_ASSIGN(const auto response, timeline.acceptor().on_vote_request(request));
-    node.world_.trace("node {} {} term {} to {}: flush {}, history {}", node.id_, response.granted ? "grants" : "refuses",
-                      request.term, from, to_string(response.flush_lsn), to_string(response.history));
+    node.world_.trace("node {} {} term {} to {}: flush {}, history {}", node.id_,
+                      response.granted ? "grants" : "refuses", request.term, from, to_string(response.flush_lsn),
+                      to_string(response.history));
     if (response.granted) {
       const uint64_t log_term = log_term_at(response.history, response.flush_lsn);
       Bytes log = node.wal(response.flush_lsn);
@@ -384,8 +413,12 @@ std::optional<safekeeper::MemberProgress> Node::progress() {
   const auto local = timeline();
   if (!local) return std::nullopt;
   const TimelineView view = local->view();
-  return safekeeper::MemberProgress{.safekeeper_id = id_, .generation = view.membership.generation, .filling = view.filling,
-                                    .term = view.term, .log_term = view.log_term, .flush_lsn = view.flush_lsn,
+  return safekeeper::MemberProgress{.safekeeper_id = id_,
+                                    .generation = view.membership.generation,
+                                    .filling = view.filling,
+                                    .term = view.term,
+                                    .log_term = view.log_term,
+                                    .flush_lsn = view.flush_lsn,
                                     .commit_lsn = view.commit_lsn};
 }
 
@@ -418,8 +451,9 @@ void Node::catch_up(Node& peer) {
     if (!local || !remote) return;
     const TimelineView view = remote->view();
     expect_truncation(view.history);
-    const Status done = local->acceptor().catch_up({"node", static_cast<uint16_t>(peer.id())}, view.membership.generation, view.log_term,
-                                       view.history, view.flush_lsn);
+    const Status done =
+        local->acceptor().catch_up({"node", static_cast<uint16_t>(peer.id())}, view.membership.generation,
+                                   view.log_term, view.history, view.flush_lsn);
     record_catch_up(peer.id(), done);
   });
 }
@@ -438,8 +472,10 @@ void Node::follow() {
 
 void Node::record_catch_up(uint64_t donor, const Status& done) {
   world_.trace("node {} catches up from {}: {}", id_, donor, done ? "done" : done.error().message);
-  if (done) ++world_.stats.catch_ups;
-  else if (done.error().code == ErrorCode::kCorrupt) check_refusal_is_allowed(done.error());
+  if (done)
+    ++world_.stats.catch_ups;
+  else if (done.error().code == ErrorCode::kCorrupt)
+    check_refusal_is_allowed(done.error());
 }
 
 Result<TermHistory> Node::read_history(const HostPort& from) {
@@ -459,18 +495,21 @@ Status Node::read_from_peer(const Environment::PeerWalRequest& request, const En
   if (!remote || !world_.network.connected(from, to) || !world_.network.connected(to, from)) {
     return fail(ErrorCode::kUnavailable, "connection refused");
   }
-  return safekeeper::read_uncommitted(*remote, request.term, request.start, request.end, [&](Lsn at, ByteView wal) -> Status {
-    if (world_.has_faults() && world_.random.one_in(10)) {
-      HELIUM_TRY(consume(at, wal.first(world_.random.below(wal.size() + 1))));
-      return fail(ErrorCode::kClosed, "the connection broke");
-    }
-    return consume(at, wal);
-  });
+  return safekeeper::read_uncommitted(*remote, request.term, request.start, request.end,
+                                      [&](Lsn at, ByteView wal) -> Status {
+                                        if (world_.has_faults() && world_.random.one_in(10)) {
+                                          HELIUM_TRY(consume(at, wal.first(world_.random.below(wal.size() + 1))));
+                                          return fail(ErrorCode::kClosed, "the connection broke");
+                                        }
+                                        return consume(at, wal);
+                                      });
 }
 
-// -- membership ---------------------------------------------------------------------------------------------------------
+// -- membership
+// ---------------------------------------------------------------------------------------------------------
 
-Result<wire::MembershipReply> Node::apply_change(Timeline& timeline, const walclient::MembershipChange::Message& message) {
+Result<wire::MembershipReply> Node::apply_change(Timeline& timeline,
+                                                 const walclient::MembershipChange::Message& message) {
   using Change = walclient::MembershipChange;
   if (const auto* prepare = std::get_if<wire::PrepareRequest>(&message)) return timeline.acceptor().prepare(*prepare);
   if (const auto* accept = std::get_if<wire::AcceptRequest>(&message)) return timeline.acceptor().accept(*accept);
@@ -478,13 +517,15 @@ Result<wire::MembershipReply> Node::apply_change(Timeline& timeline, const walcl
   if (const auto* fill = std::get_if<wire::FillRequest>(&message)) return timeline.acceptor().fill(*fill);
   if (const auto* catch_up_request = std::get_if<Change::CatchUp>(&message)) {
     expect_truncation(catch_up_request->history);
-    HELIUM_TRY(timeline.acceptor().catch_up({"node", static_cast<uint16_t>(catch_up_request->donor.id)}, catch_up_request->generation, catch_up_request->log_term,
-                                 catch_up_request->history, catch_up_request->upto_lsn));
+    HELIUM_TRY(timeline.acceptor().catch_up({"node", static_cast<uint16_t>(catch_up_request->donor.id)},
+                                            catch_up_request->generation, catch_up_request->log_term,
+                                            catch_up_request->history, catch_up_request->upto_lsn));
   }
   return timeline.acceptor().membership();
 }
 
-void Node::on_change(const walclient::MembershipChange::Message& message, const std::function<void(Response)>& respond) {
+void Node::on_change(const walclient::MembershipChange::Message& message,
+                     const std::function<void(Response)>& respond) {
   using Change = walclient::MembershipChange;
   run_checked([&] {
     if (const auto* create = std::get_if<Change::Create>(&message)) {

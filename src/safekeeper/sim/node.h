@@ -49,8 +49,8 @@ class Node {
   // -- events ---------------------------------------------------------------------------------------------------------
   void start();
   void power_off();
-  void kill();  // Kills the process. The page cache survives.
-  void stop();  // Shuts down cleanly.
+  void kill();                                          // Kills the process. The page cache survives.
+  void stop();                                          // Shuts down cleanly.
   void create(const safekeeper::ControlFile& initial);  // Creates the timeline, as the control plane would.
   void lose_disk();
   // Flips a bit in data whose damage recovery must detect. Returns false if there is no such data or the node is up.
@@ -81,13 +81,15 @@ class Node {
   Bytes wal(Lsn end) const;
   void check_served(safekeeper::Timeline& timeline);
   Result<TermHistory> read_history(const HostPort& from);
-  Status read_from_peer(const safekeeper::Environment::PeerWalRequest& request, const safekeeper::Environment::WalConsumer& consume);
+  Status read_from_peer(const safekeeper::Environment::PeerWalRequest& request,
+                        const safekeeper::Environment::WalConsumer& consume);
   void reply(int to, const wire::AcceptorMessage& message);
   void refuse(int to, const Error& error);
   void check_refusal_is_allowed(const Error& error);
   void record_catch_up(uint64_t donor, const Status& done);
   void expect_truncation(const TermHistory& next);
-  Result<wire::MembershipReply> apply_change(safekeeper::Timeline& timeline, const walclient::MembershipChange::Message& message);
+  Result<wire::MembershipReply> apply_change(safekeeper::Timeline& timeline,
+                                             const walclient::MembershipChange::Message& message);
 
   World& world_;
   const uint64_t id_;

@@ -1,4 +1,5 @@
-// Lists the planted bugs (common/base/testing/planted_bugs.h) by name, each with the kind of schedule that is likely to find it.
+// Lists the planted bugs (common/base/testing/planted_bugs.h) by name, each with the kind of schedule that is likely to
+// find it.
 
 #pragma once
 

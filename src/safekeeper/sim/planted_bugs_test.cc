@@ -1,6 +1,6 @@
 // Goal: the simulation finds every deliberately planted bug, which gives confidence that it would find real ones.
-// Method: each bug is enabled in the production code (common/base/testing/planted_bugs.h), and schedules that target it run until one
-// violates an invariant.
+// Method: each bug is enabled in the production code (common/base/testing/planted_bugs.h), and schedules that target it
+// run until one violates an invariant.
 
 #include <gtest/gtest.h>
 

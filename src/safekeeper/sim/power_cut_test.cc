@@ -83,7 +83,9 @@ class Machine {
 
   void boot() {
     safekeeper_.reset();
-    auto opened = Safekeeper::open({.id = 1, .datadir = "/data", .broker = {},
+    auto opened = Safekeeper::open({.id = 1,
+                                    .datadir = "/data",
+                                    .broker = {},
                                     .environment = {.disk = disk.mount(), .time = &time, .store = store}});
     ASSERT_TRUE(opened.has_value()) << opened.error().message;
     safekeeper_ = std::move(*opened);
@@ -141,8 +143,12 @@ Status append(Machine& machine, uint64_t term, const Bytes& log, Lsn end) {
   const auto timeline = machine.timeline();
   for (Lsn at = timeline->view().flush_lsn; at < end;) {
     const ByteView piece = ByteView(log).subspan(at - kStart, std::min<uint64_t>(700, end - at));
-    HELIUM_TRY(timeline->acceptor().append({.generation = timeline->view().membership.generation, .term = term, .reply_requested = true,
-                                 .start_lsn = at, .commit_lsn = Lsn(), .wal = piece}));
+    HELIUM_TRY(timeline->acceptor().append({.generation = timeline->view().membership.generation,
+                                            .term = term,
+                                            .reply_requested = true,
+                                            .start_lsn = at,
+                                            .commit_lsn = Lsn(),
+                                            .wal = piece}));
     at = at + piece.size();
   }
   if (timeline->acceptor().flush().flush_lsn < end) return fail(ErrorCode::kInternal, "not flushed");
@@ -155,7 +161,8 @@ struct Step {
 };
 const std::vector<Step>& steps() {
   static const std::vector<Step> all{
-      {"create", [](Machine& m) {
+      {"create",
+       [](Machine& m) {
          ControlFile control;
          control.safekeeper_id = 1;
          control.id = timeline_id();
@@ -170,7 +177,8 @@ const std::vector<Step>& steps() {
       {"adopt", [](Machine& m) { return status(m.timeline()->acceptor().on_elected({1, 1, kFirst, history(1)})); }},
       {"append", [](Machine& m) { return append(m, 1, logs().first, logs().first_short); }},
       {"append over a segment's end", [](Machine& m) { return append(m, 1, logs().first, logs().first_end); }},
-      {"housekeep", [](Machine& m) {
+      {"housekeep",
+       [](Machine& m) {
          m.time.at += std::chrono::minutes(1);
          m.timeline()->wal().run_housekeeping();
          return Status();
@@ -179,8 +187,10 @@ const std::vector<Step>& steps() {
       {"truncate", [](Machine& m) { return status(m.timeline()->acceptor().on_elected({1, 2, kSecond, history(2)})); }},
       {"append in the second term", [](Machine& m) { return append(m, 2, logs().second, logs().second_end); }},
       {"prepare a change", [](Machine& m) { return status(m.timeline()->acceptor().prepare({2, kChanger})); }},
-      {"accept a change", [](Machine& m) { return status(m.timeline()->acceptor().accept({membership(2), kChanger})); }},
-      {"close", [](Machine& m) {
+      {"accept a change",
+       [](Machine& m) { return status(m.timeline()->acceptor().accept({membership(2), kChanger})); }},
+      {"close",
+       [](Machine& m) {
          m.close();
          m.boot();
          return Status();
@@ -237,7 +247,8 @@ void check_between(Machine& machine, const State& before, const State& after, bo
   EXPECT_GE(now.flush_lsn, std::min(least.flush_lsn, after.flush_lsn));
   EXPECT_LE(now.flush_lsn, std::max(before.flush_lsn, after.flush_lsn));
   const Bytes& log = now.log_term == 2 ? logs().second : logs().first;
-  EXPECT_EQ(machine.wal(now.flush_lsn), Bytes(log.begin(), log.begin() + static_cast<ptrdiff_t>(now.flush_lsn - kStart)));
+  EXPECT_EQ(machine.wal(now.flush_lsn),
+            Bytes(log.begin(), log.begin() + static_cast<ptrdiff_t>(now.flush_lsn - kStart)));
 }
 
 // Repeats the interrupted step, as a retrying client would, and runs the remaining steps.
@@ -275,7 +286,8 @@ TEST_F(PowerCutTest, BeforeEveryDiskOperationOfEveryStep) {
     EXPECT_GT(operations, 0u) << steps()[index].name;
     for (uint64_t cut = 0; cut <= operations; cut += kStride) {
       for (uint64_t seed = 1; seed <= (kSanitized ? 1 : 2); ++seed) {
-        SCOPED_TRACE(fmt::format("{}: power cut before operation {} of {}, seed {}", steps()[index].name, cut, operations, seed));
+        SCOPED_TRACE(fmt::format("{}: power cut before operation {} of {}, seed {}", steps()[index].name, cut,
+                                 operations, seed));
         Machine machine(seed * 1000 + cut);
         run_before(machine, index);
         machine.disk.cut_power_at(cut);
@@ -303,7 +315,8 @@ TEST_F(PowerCutTest, AfterAKillAndRestartLosesNothing) {
     const uint64_t operations = operations_of(index);
     for (uint64_t cut = 0; cut <= operations; cut += kStride) {
       for (uint64_t seed = 1; seed <= 1; ++seed) {
-        SCOPED_TRACE(fmt::format("{}: killed before operation {} of {}, seed {}", steps()[index].name, cut, operations, seed));
+        SCOPED_TRACE(
+            fmt::format("{}: killed before operation {} of {}, seed {}", steps()[index].name, cut, operations, seed));
         Machine machine(seed * 1000 + cut);
         run_before(machine, index);
         machine.disk.kill_at(cut);
@@ -342,8 +355,12 @@ TEST_F(PowerCutTest, LogDoesNotGrowPastThePositionInAVote) {
     WalWriter writer(kStart, Lsn(), kSystemId, kVersion);
     const Bytes record = writer.record(501, 1);
     ASSERT_EQ(record.back(), std::byte{0}) << "padding";
-    ASSERT_TRUE(timeline->acceptor().append({.generation = 1, .term = 1, .reply_requested = true, .start_lsn = kStart, .commit_lsn = Lsn(),
-                                  .wal = ByteView(record).first(record.size() - 1)}));
+    ASSERT_TRUE(timeline->acceptor().append({.generation = 1,
+                                             .term = 1,
+                                             .reply_requested = true,
+                                             .start_lsn = kStart,
+                                             .commit_lsn = Lsn(),
+                                             .wal = ByteView(record).first(record.size() - 1)}));
     if (flushed) (void)timeline->acceptor().flush();
     const auto vote = timeline->acceptor().on_vote_request({1, 2, kSecond});
     ASSERT_TRUE(vote.has_value());
@@ -367,8 +384,13 @@ class PowerCutInASkip : public PowerCutTest, public testing::WithParamInterface<
     run_before(machine, 4);
   }
   Status send_next(Machine& machine) const {
-    return machine.timeline()->acceptor().append({.generation = 1, .term = 1, .reply_requested = true, .start_lsn = horizon_, .commit_lsn = Lsn(),
-                                       .wal = ByteView(retained_wal_).subspan(horizon_ - first_retained_lsn_)});
+    return machine.timeline()->acceptor().append(
+        {.generation = 1,
+         .term = 1,
+         .reply_requested = true,
+         .start_lsn = horizon_,
+         .commit_lsn = Lsn(),
+         .wal = ByteView(retained_wal_).subspan(horizon_ - first_retained_lsn_)});
   }
   // Checks that the member is durably at its old position or at the horizon, and can continue from there.
   void check_and_continue(Machine& machine) const {

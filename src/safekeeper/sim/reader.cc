@@ -24,7 +24,8 @@ void Reader::connect() {
 }
 
 void Reader::poll() {
-  const bool alive = cursor_ && node_->is_up() && node_->run_number() == node_run_number_ && node_->timeline().get() == timeline_;
+  const bool alive =
+      cursor_ && node_->is_up() && node_->run_number() == node_run_number_ && node_->timeline().get() == timeline_;
   if (!alive || world_.random.one_in(15)) {
     disconnect();
     connect();
@@ -46,7 +47,8 @@ void Reader::poll() {
 bool Reader::consume(const safekeeper::FeedCursor::Item& item) {
   const std::string reporter = fmt::format("reader {} at node {}", address_, node_->id());
   if (item.commit_lsn < last_commit_lsn_) {
-    world_.oracle.report_violation(fmt::format("{}: commit_lsn fell from {} to {}", reporter, to_string(last_commit_lsn_), to_string(item.commit_lsn)));
+    world_.oracle.report_violation(fmt::format("{}: commit_lsn fell from {} to {}", reporter,
+                                               to_string(last_commit_lsn_), to_string(item.commit_lsn)));
   }
   last_commit_lsn_ = item.commit_lsn;
   if (item.history) announced_ = *item.history;
@@ -54,16 +56,17 @@ bool Reader::consume(const safekeeper::FeedCursor::Item& item) {
   if (item.history || !history_fits_) {
     const HistoryMatch fit = compare_histories(history_, position(), announced_, item.commit_lsn);
     if (fit == HistoryMatch::kDisagrees || fit == HistoryMatch::kPruned) {
-      world_.oracle.report_violation(fmt::format("{}: the pageserver rejects the node's history {}, committed up to {}, because its own history is {} up to {}",
-                                        reporter, to_string(announced_), to_string(item.commit_lsn), to_string(history_),
-                                        to_string(position())));
+      world_.oracle.report_violation(fmt::format(
+          "{}: the pageserver rejects the node's history {}, committed up to {}, because its own history is {} up to {}",
+          reporter, to_string(announced_), to_string(item.commit_lsn), to_string(history_), to_string(position())));
       return false;
     }
-    // The checker's own test, which does not depend on compare_histories(): WAL that both sides have committed has the same terms.
+    // The checker's own test, which does not depend on compare_histories(): WAL that both sides have committed has the
+    // same terms.
     const Lsn common = std::min(position(), item.commit_lsn);
     if (fork_point(history_, common, announced_).value_or(common) != common) {
-      world_.oracle.report_violation(fmt::format("{}: its history {} disagrees with {}, before {}", reporter, to_string(announced_),
-                                        to_string(history_), to_string(common)));
+      world_.oracle.report_violation(fmt::format("{}: its history {} disagrees with {}, before {}", reporter,
+                                                 to_string(announced_), to_string(history_), to_string(common)));
       return false;
     }
     history_fits_ = fit == HistoryMatch::kAgrees;
@@ -71,13 +74,15 @@ bool Reader::consume(const safekeeper::FeedCursor::Item& item) {
     if (!history_fits_ && item.history) ++world_.stats.lagging_histories;
   }
   if (!item.wal.empty() && !history_fits_) {
-    world_.oracle.report_violation(fmt::format("{}: received WAL after a history that does not agree with {}", reporter, to_string(history_)));
+    world_.oracle.report_violation(
+        fmt::format("{}: received WAL after a history that does not agree with {}", reporter, to_string(history_)));
     return false;
   }
   if (item.wal.empty()) return true;
   world_.oracle.check_read(reporter, item.start, item.wal);
   if (item.start != decoder_.fed_lsn()) {
-    world_.oracle.report_violation(fmt::format("{}: the stream continues at {} instead of {}", reporter, to_string(item.start), to_string(decoder_.fed_lsn())));
+    world_.oracle.report_violation(fmt::format("{}: the stream continues at {} instead of {}", reporter,
+                                               to_string(item.start), to_string(decoder_.fed_lsn())));
     return false;
   }
   decoder_.feed(item.wal);
@@ -88,7 +93,8 @@ bool Reader::consume(const safekeeper::FeedCursor::Item& item) {
     ++world_.stats.records_read;
   }
   if (item.start + item.wal.size() == item.commit_lsn && position() != item.commit_lsn) {
-    world_.oracle.report_violation(fmt::format("{}: commit_lsn {} is not a record end", reporter, to_string(item.commit_lsn)));
+    world_.oracle.report_violation(
+        fmt::format("{}: commit_lsn {} is not a record end", reporter, to_string(item.commit_lsn)));
   }
   return true;
 }

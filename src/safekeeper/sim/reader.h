@@ -19,8 +19,8 @@ class Reader {
  public:
   Reader(World& world, Address address);
 
-  void poll();     // Reads available WAL from the current safekeeper or a new one.
-  void crash();   // Simulates a crash.
+  void poll();                                        // Reads available WAL from the current safekeeper or a new one.
+  void crash();                                       // Simulates a crash.
   void copy_durable_state_from(const Reader& owner);  // Replaces its stale durable state with the owner's.
   Lsn position() const { return decoder_.record_end_lsn(); }
   Lsn durable() const { return durable_; }
@@ -34,16 +34,16 @@ class Reader {
   World& world_;
   const Address address_;
   pg::WalStreamDecoder decoder_;
-  TermHistory history_;        // The history announced with the WAL that was read.
+  TermHistory history_;  // The history announced with the WAL that was read.
   Lsn durable_;
   TermHistory durable_history_;
   Node* node_ = nullptr;
-  uint64_t node_run_number_ = 0;          // The node's life() when the connection was made.
+  uint64_t node_run_number_ = 0;                    // The node's life() when the connection was made.
   const safekeeper::Timeline* timeline_ = nullptr;  // The timeline of that run.
   std::unique_ptr<safekeeper::FeedCursor> cursor_;
   TermHistory announced_;      // The last history announced on this connection.
   bool history_fits_ = false;  // True if announced_ agrees with our history.
-  Lsn last_commit_lsn_;                 // The last commit_lsn received on this connection.
+  Lsn last_commit_lsn_;        // The last commit_lsn received on this connection.
 };
 
 }  // namespace helium::sim

@@ -1,5 +1,5 @@
-// A scenario is a scripted sequence of faults that random schedules rarely produce. The seed still chooses the nodes and
-// timing.
+// A scenario is a scripted sequence of faults that random schedules rarely produce. The seed still chooses the nodes
+// and timing.
 
 #include <algorithm>
 
@@ -14,9 +14,9 @@ void World::hold_links_between(Address one, Address other) {
   network.hold(other, one);
 }
 
-// Starts a scenario that partitions a joint membership. While the change proceeds, the running computes reach only members
-// that cannot decide alone. Then a new compute reaches only the other members. This catches code that ignores one of
-// the two member lists, or counts a member too early.
+// Starts a scenario that partitions a joint membership. While the change proceeds, the running computes reach only
+// members that cannot decide alone. Then a new compute reaches only the other members. This catches code that ignores
+// one of the two member lists, or counts a member too early.
 void World::begin_scenario() {
   const wire::Membership* newest = newest_membership();
   if (scenario_stage_ != 0 || newest == nullptr || !newest->is_joint()) return;
@@ -25,8 +25,10 @@ void World::begin_scenario() {
   new_compute_side_.clear();
   std::vector<uint64_t> staying;
   for (const wire::Member& member : newest->new_members) {
-    if (wire::is_in(newest->members, member.id)) staying.push_back(member.id);
-    else new_compute_side_.insert(member.id);
+    if (wire::is_in(newest->members, member.id))
+      staying.push_back(member.id);
+    else
+      new_compute_side_.insert(member.id);
   }
   for (size_t i = staying.size(); i > 1; --i) std::swap(staying[i - 1], staying[random.below(i)]);
   if (random.chance(30)) new_compute_side_.clear();
@@ -60,8 +62,10 @@ void World::exchange_messages(Compute& compute, const std::set<uint64_t>& nodes)
 void World::continue_scenario() {
   if (scenario_stage_ == 0) return;
   Compute* old_compute = compute(scenario_compute_);
-  if (scenario_stage_ == 2 && random.chance(50)) exchange_messages(newest_compute(), new_compute_side_);
-  else if (old_compute != nullptr) exchange_messages(*old_compute, old_compute_side_);
+  if (scenario_stage_ == 2 && random.chance(50))
+    exchange_messages(newest_compute(), new_compute_side_);
+  else if (old_compute != nullptr)
+    exchange_messages(*old_compute, old_compute_side_);
   if (Changer* changer = live_changer(); changer != nullptr && scenario_stage_ == 1) changer->step();
   const wire::Membership* newest = newest_membership();
   const bool is_change_running = scenario_stage_ == 1 && newest != nullptr && newest->is_joint();
@@ -74,7 +78,8 @@ void World::continue_scenario() {
   new_compute();
   for (const uint64_t id : old_compute_side_) {
     hold_links_between(newest_compute().address(), static_cast<Address>(id));
-    for (const uint64_t other : new_compute_side_) hold_links_between(static_cast<Address>(other), static_cast<Address>(id));
+    for (const uint64_t other : new_compute_side_)
+      hold_links_between(static_cast<Address>(other), static_cast<Address>(id));
   }
   for (const uint64_t id : new_compute_side_) nodes_.at(id)->start();
   trace("scenario: a new compute cannot reach nodes {}", fmt::join(old_compute_side_, ","));
@@ -98,7 +103,10 @@ void World::expire_wal() {
   const WalDir dir(*store, timeline_id());
   CHECK(store->put(dir.segment_key(pg::wal_segment_number(lsn)), segment, PutMode::kIfAbsent).has_value());
   CHECK(dir.put_horizon(oracle.horizon()).has_value());
-  store->before = [this](auto, auto) { return has_faults() && random.one_in(10) ? fail(ErrorCode::kUnavailable, "the object store is unavailable") : Status(); };
+  store->before = [this](auto, auto) {
+    return has_faults() && random.one_in(10) ? fail(ErrorCode::kUnavailable, "the object store is unavailable")
+                                             : Status();
+  };
   for (const auto& reader : readers_) {
     if (reader->durable() < first_retained_lsn) reader->copy_durable_state_from(owner);
   }
@@ -134,8 +142,10 @@ void World::run_lagging_member_scenario() {
 void World::inject_fault_into_truncation(SimDisk& disk) {
   if (faults_stopped_ || profile_ != Profile::kDisks || random.chance(60)) return;
   const uint64_t operation = random.below(12);
-  if (random.chance(50)) disk.kill_at(operation);
-  else disk.cut_power_at(operation);
+  if (random.chance(50))
+    disk.kill_at(operation);
+  else
+    disk.cut_power_at(operation);
 }
 
 // Kills the process, restarts it with the page cache intact, and then cuts the power.

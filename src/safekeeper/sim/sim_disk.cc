@@ -154,8 +154,10 @@ void SimDisk::choose_surviving_entries() {
   if (mode == 1) prefix = random_.below(pending_.size() + 1);
   for (size_t i = 0; i < pending_.size(); ++i) {
     const bool survives = i < prefix && (mode != 2 || random_.chance(50));
-    if (survives) apply(durable_names_, pending_[i]);
-    else ++stats_.lost_dir_entries;
+    if (survives)
+      apply(durable_names_, pending_[i]);
+    else
+      ++stats_.lost_dir_entries;
   }
   pending_.clear();
   // A file is lost if its directory is lost.
@@ -214,7 +216,8 @@ void SimDisk::flip_bit(const std::string& path, uint64_t offset, int bit) {
   ++stats_.flipped_bits;
 }
 
-// -- what a process sees ------------------------------------------------------------------------------------------------
+// -- what a process sees
+// ------------------------------------------------------------------------------------------------
 
 namespace {
 
@@ -251,8 +254,8 @@ class SimDisk::Handle {
   Status get(uint64_t offset, MutableByteView to) const {
     if (!disk_.alive(run_number_)) return power_is_off();
     if (offset + to.size() > inode_->size) {
-      return fail(ErrorCode::kTruncated, fmt::format("read {} bytes at {}: the file ends after {}", to.size(), offset,
-                                                     inode_->size));
+      return fail(ErrorCode::kTruncated,
+                  fmt::format("read {} bytes at {}: the file ends after {}", to.size(), offset, inode_->size));
     }
     copy_out(*inode_, offset, to);
     return {};
@@ -275,13 +278,15 @@ class SimDisk::Mount : public Disk {
 
   Result<std::unique_ptr<WritableFile>> create_file(const std::filesystem::path& path) override {
     if (!disk_.step(run_number_)) return power_is_off();
-    return std::unique_ptr<WritableFile>(std::make_unique<Created>(Handle(disk_, run_number_, path.string(), create(path))));
+    return std::unique_ptr<WritableFile>(
+        std::make_unique<Created>(Handle(disk_, run_number_, path.string(), create(path))));
   }
   Status rename(const std::filesystem::path& from, const std::filesystem::path& to) override {
     if (!disk_.step(run_number_)) return power_is_off();
     const InodePtr inode = disk_.find(from.string());
     if (!inode) return no_file(from);
-    disk_.change_names({.dir = parent_dir(to.string()), .removed = from.string(), .added = to.string(), .inode = inode});
+    disk_.change_names(
+        {.dir = parent_dir(to.string()), .removed = from.string(), .added = to.string(), .inode = inode});
     return {};
   }
   Status remove_file(const std::filesystem::path& path) override {
@@ -309,7 +314,8 @@ class SimDisk::Mount : public Disk {
     return {};
   }
   uint64_t free_bytes(const std::filesystem::path&) override { return std::numeric_limits<uint64_t>::max(); }
-  Status create_filled(const std::filesystem::path& path, std::span<const Piece> pieces, uint64_t size, uint64_t) override {
+  Status create_filled(const std::filesystem::path& path, std::span<const Piece> pieces, uint64_t size,
+                       uint64_t) override {
     if (!disk_.step(run_number_)) return power_is_off();
     const InodePtr inode = create(path);
     if (disk_.full_) {
@@ -415,7 +421,8 @@ class SimDisk::Mount : public Disk {
     if (!disk_.alive(run_number_)) return power_is_off();
     if (!disk_.find(dir.string())) return no_file(dir);
     const std::string prefix = dir.string() + "/";
-    for (auto name = disk_.names_.lower_bound(prefix); name != disk_.names_.end() && name->first.starts_with(prefix); ++name) {
+    for (auto name = disk_.names_.lower_bound(prefix); name != disk_.names_.end() && name->first.starts_with(prefix);
+         ++name) {
       const std::string relative_path = name->first.substr(prefix.size());
       if (relative_path.find('/') == std::string::npos) visit(relative_path, *name->second);
     }

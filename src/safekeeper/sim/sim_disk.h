@@ -50,7 +50,9 @@ class SimDisk {
   void lose_everything();  // Replaces the disk with an empty one.
 
   // Schedules a power failure at the n-th operation from now, where 0 is the next one. nullopt cancels it.
-  void cut_power_at(std::optional<uint64_t> operation) { cut_at_ = operation ? std::optional(operations_ + *operation) : operation; }
+  void cut_power_at(std::optional<uint64_t> operation) {
+    cut_at_ = operation ? std::optional(operations_ + *operation) : operation;
+  }
   // Like cut_power_at(), but kills only the process.
   void kill_at(uint64_t operation) { kill_at_ = operations_ + operation; }
   void set_cut_chance(uint64_t one_in) { cut_one_in_ = one_in; }  // Odds per operation. 0 means never.
@@ -68,8 +70,8 @@ class SimDisk {
   }
   uint64_t operations() const { return operations_; }
 
-  // Hook for bugs planted below the Disk interface. If `should_skip` returns true, the operation on that path does nothing
-  // and reports success.
+  // Hook for bugs planted below the Disk interface. If `should_skip` returns true, the operation on that path does
+  // nothing and reports success.
   enum class Operation { kSync, kSyncDir };
   std::function<bool(Operation, const std::string& path)> should_skip;
 

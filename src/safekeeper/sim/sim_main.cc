@@ -55,7 +55,8 @@ class Campaign {
       if (outcome.violation) {
         ++failed_;
         std::printf("seed %llu: %s\n", static_cast<unsigned long long>(seed), outcome.violation->c_str());
-        if (bug_ == nullptr) std::ofstream(arguments_.failures, std::ios::app) << seed << "  # " << *outcome.violation << "\n";
+        if (bug_ == nullptr)
+          std::ofstream(arguments_.failures, std::ios::app) << seed << "  # " << *outcome.violation << "\n";
       }
       if (Clock::now() - last_report_ > std::chrono::seconds(30)) report();
     }
@@ -68,7 +69,8 @@ class Campaign {
   }
 
   static const PlantedBug* planted_by_name(const std::string& name) {
-    const auto found = std::ranges::find(kPlantedBugs, name, [](const PlantedBug& one) { return std::string(one.name); });
+    const auto found =
+        std::ranges::find(kPlantedBugs, name, [](const PlantedBug& one) { return std::string(one.name); });
     return found == std::end(kPlantedBugs) ? nullptr : found;
   }
 

@@ -32,7 +32,8 @@ Profile profile_of(uint64_t seed) {
   }
 }
 
-// -- setup -------------------------------------------------------------------------------------------------------------
+// -- setup
+// -------------------------------------------------------------------------------------------------------------
 
 Lsn World::choose_start() {
   constexpr uint64_t kSegment = pg::kWalSegmentSize, kPage = pg::kWalPageSize;
@@ -40,8 +41,8 @@ Lsn World::choose_start() {
   if (has_expiry_) return Lsn(2 * kSegment - aligned(random.between(100, 1500)));
   switch (profile_ == Profile::kDisks ? 5 : random.below(6)) {
     case 0: return Lsn(kSegment + 0x128);
-    case 1: return Lsn(2 * kSegment);                                       // Exactly at the start of a segment.
-    case 2: return Lsn(kSegment + 7 * kPage);                               // Exactly at the start of a page.
+    case 1: return Lsn(2 * kSegment);          // Exactly at the start of a segment.
+    case 2: return Lsn(kSegment + 7 * kPage);  // Exactly at the start of a page.
     default: break;
   }
   if (profile_ == Profile::kDisks && random.one_in(3)) return Lsn(2 * kSegment - aligned(random.between(40, 130)));
@@ -52,9 +53,14 @@ Lsn World::choose_start() {
 }
 
 World::World(uint64_t seed)
-    : random(seed), network(random), profile_(profile_of(seed)), has_expiry_(seed / 8 % 4 == 2),
-      has_tokens_(seed / kSeedsWithTokens % 2 == 1), start_(choose_start()),
-      oracle(start_), tracing_(std::getenv("HELIUM_SIM_TRACE") != nullptr) {
+    : random(seed),
+      network(random),
+      profile_(profile_of(seed)),
+      has_expiry_(seed / 8 % 4 == 2),
+      has_tokens_(seed / kSeedsWithTokens % 2 == 1),
+      start_(choose_start()),
+      oracle(start_),
+      tracing_(std::getenv("HELIUM_SIM_TRACE") != nullptr) {
   const bool is_small = profile_ != Profile::kGeneral && random.chance(75);
   member_count_ = is_small ? 3 : random.chance(75) ? 3 : random.chance(60) ? 5 : random.chance(50) ? 4 : 2;
   const uint64_t cuts[] = {0, 60, 200, 400, 1000};
@@ -78,7 +84,8 @@ World::World(uint64_t seed)
     max_record_bytes = random.chance(50) ? 20'000 : 300;
   }
   if (has_expiry_) store = std::make_shared<MemoryStore>();
-  for (uint64_t id = 1; id <= member_count_ + (profile_ == Profile::kChanges ? 6 : 4); ++id) nodes_[id] = std::make_unique<Node>(*this, id);
+  for (uint64_t id = 1; id <= member_count_ + (profile_ == Profile::kChanges ? 6 : 4); ++id)
+    nodes_[id] = std::make_unique<Node>(*this, id);
 }
 
 World::~World() = default;
@@ -103,8 +110,10 @@ void World::create_timeline() {
     node->disk().set_cut_chance(power_cut_one_in_);
     for (bool done = false; !done;) {
       node->start();
-      if (id > member_count_) done = node->is_up();
-      else node->create(initial_control(id));
+      if (id > member_count_)
+        done = node->is_up();
+      else
+        node->create(initial_control(id));
       done = done || node->timeline() != nullptr;
     }
   }
@@ -163,11 +172,13 @@ Lsn World::min_reader_durable_lsn() const {
   return (*std::ranges::min_element(readers_, {}, [](const auto& reader) { return reader->durable(); }))->durable();
 }
 
-// -- events -------------------------------------------------------------------------------------------------------------
+// -- events
+// -------------------------------------------------------------------------------------------------------------
 
 void World::deliver_one() {
   if (network.empty()) return;
-  network.deliver_one([&](Address to) { return to < kFirstCompute && nodes_.at(static_cast<uint64_t>(to))->is_busy(); });
+  network.deliver_one(
+      [&](Address to) { return to < kFirstCompute && nodes_.at(static_cast<uint64_t>(to))->is_busy(); });
 }
 
 void World::run_event() {
@@ -207,15 +218,16 @@ void World::run_event() {
     for (const wire::Member& member : wire::all_members(from.last_reported().membership)) {
       if (member.id == from.id()) continue;
       network.send(static_cast<int>(from.id()), static_cast<int>(member.id),
-                   [&to = *nodes_.at(member.id), progress = *progress, remote = from.last_reported().remote_consistent_lsn] {
-                     to.on_peer(progress, remote);
-                   });
+                   [&to = *nodes_.at(member.id), progress = *progress,
+                    remote = from.last_reported().remote_consistent_lsn] { to.on_peer(progress, remote); });
     }
   } else if (choice < 91) {
     Node& one = any_node();
     Node& peer = any_node();
-    if (random.chance(50)) one.follow();
-    else if (one.id() != peer.id()) one.catch_up(peer);
+    if (random.chance(50))
+      one.follow();
+    else if (one.id() != peer.id())
+      one.catch_up(peer);
   } else if (choice < 92) {
     any_node().housekeep();
   } else if (Changer* changer = live_changer()) {
@@ -301,7 +313,8 @@ const wire::Membership* World::newest_membership() const {
   const wire::Membership* newest = nullptr;
   for (const auto& [id, node] : nodes_) {
     if (node->last_reported().membership.members.empty()) continue;
-    if (newest == nullptr || node->last_reported().membership.generation > newest->generation) newest = &node->last_reported().membership;
+    if (newest == nullptr || node->last_reported().membership.generation > newest->generation)
+      newest = &node->last_reported().membership;
   }
   return newest;
 }
@@ -310,7 +323,8 @@ void World::add_changer(walclient::MembershipChange::Config config) {
   for (const auto& [id, node] : nodes_) config.known.push_back({id, "node", static_cast<uint16_t>(id), 0});
   config.id = ChangerId{{static_cast<uint8_t>(changers_.size() + 1)}};
   const Address address = kFirstChanger + static_cast<Address>(changers_.size());
-  trace("changer {}: replace node {} with node {}{}", address, config.remove, config.add.id, config.abort ? ", abort" : "");
+  trace("changer {}: replace node {} with node {}{}", address, config.remove, config.add.id,
+        config.abort ? ", abort" : "");
   changers_.push_back(std::make_unique<Changer>(*this, address, std::move(config)));
   live_changers_.push_back(changers_.back().get());
   ++stats.changes_started;
@@ -326,7 +340,8 @@ void World::start_change() {
     config.abort = random.one_in(6);
   } else {
     const auto& members = newest->members;
-    const auto lost = std::ranges::find_if(members, [&](const wire::Member& m) { return !nodes_.at(m.id)->is_healthy(); });
+    const auto lost =
+        std::ranges::find_if(members, [&](const wire::Member& m) { return !nodes_.at(m.id)->is_healthy(); });
     config.remove = lost != members.end() ? lost->id : members[random.below(members.size())].id;
     const uint64_t add = 1 + random.below(nodes_.size());
     if (wire::is_in(members, add) || nodes_.at(add)->is_lost()) return;
@@ -340,8 +355,10 @@ void World::start_change() {
 void World::drop_changer(Changer* changer) {
   if (changer == nullptr) return;
   const auto state = changer->change().state();
-  if (state == walclient::MembershipChange::State::kDone) ++stats.changes_done;
-  else if (!changer->change().is_finished()) ++stats.changers_died;
+  if (state == walclient::MembershipChange::State::kDone)
+    ++stats.changes_done;
+  else if (!changer->change().is_finished())
+    ++stats.changers_died;
   trace("changer {} ends: {} {}", changer->address(), to_string(state), changer->change().error());
   std::erase(live_changers_, changer);
 }
@@ -388,7 +405,8 @@ void World::inject_fault() {
     case 12: return time.advance(std::chrono::milliseconds(static_cast<int64_t>(random.below(3'600'000)) - 600'000));
     case 13:
       if (!has_changes_) return;
-      if (Changer* changer = live_changer(); changer != nullptr && (changer->change().is_finished() || random.one_in(5))) {
+      if (Changer* changer = live_changer();
+          changer != nullptr && (changer->change().is_finished() || random.one_in(5))) {
         drop_changer(changer);
       }
       if (live_changers_.empty()) start_change();
@@ -397,7 +415,8 @@ void World::inject_fault() {
   }
 }
 
-// -- after the faults --------------------------------------------------------------------------------------------------
+// -- after the faults
+// --------------------------------------------------------------------------------------------------
 
 void World::stop_faults() {
   trace("the faults stop");
@@ -484,7 +503,8 @@ void World::check_progress() {
     for (auto& [id, node] : nodes_) {
       for (auto& [peer_id, peer] : nodes_) {
         const auto progress = peer->progress();
-        if (progress && peer_id != id && round % 4 == 0) node->on_peer(*progress, peer->last_reported().remote_consistent_lsn);
+        if (progress && peer_id != id && round % 4 == 0)
+          node->on_peer(*progress, peer->last_reported().remote_consistent_lsn);
       }
       node->housekeep();
     }
@@ -497,7 +517,8 @@ void World::check_progress() {
     } else if (!compute.is_running()) {
       target = Lsn();
     }
-    if (target.is_valid() && compute.proposer().commit_lsn() >= target && have_all_reached(target) && live_changers_.empty()) {
+    if (target.is_valid() && compute.proposer().commit_lsn() >= target && have_all_reached(target) &&
+        live_changers_.empty()) {
       check_peer_catch_up();
       return check_abandoned_vote();
     }
@@ -525,7 +546,8 @@ void World::check_peer_catch_up() {
   if (newest == nullptr || newest->is_joint() || newest->members.size() < 3) return;
   std::vector<Node*> members;
   for (const wire::Member& member : newest->members) {
-    if (nodes_.at(member.id)->timeline() && nodes_.at(member.id)->is_healthy()) members.push_back(nodes_.at(member.id).get());
+    if (nodes_.at(member.id)->timeline() && nodes_.at(member.id)->is_healthy())
+      members.push_back(nodes_.at(member.id).get());
   }
   if (members.size() <= majority(newest->members.size())) return;  // The quorum needs all of them.
   Node& lagging = *members[random.below(members.size())];
@@ -569,9 +591,10 @@ void World::check_peer_catch_up() {
   // If the compute did not commit, there is nothing to fetch.
   if (oracle.violation() || !target.is_valid() || newest_compute().proposer().commit_lsn() < target) return;
   stalled_ = true;
-  oracle.report_violation(fmt::format("node {} did not catch up to {} without a compute: flush {}, commit {}, term {}, log term {}", lagging.id(),
-                             to_string(target), to_string(lagging.last_reported().flush_lsn), to_string(lagging.last_reported().commit_lsn),
-                             lagging.last_reported().term, lagging.last_reported().log_term));
+  oracle.report_violation(fmt::format(
+      "node {} did not catch up to {} without a compute: flush {}, commit {}, term {}, log term {}", lagging.id(),
+      to_string(target), to_string(lagging.last_reported().flush_lsn), to_string(lagging.last_reported().commit_lsn),
+      lagging.last_reported().term, lagging.last_reported().log_term));
 }
 
 // A member votes for a compute that dies, and then so many other members die that the quorum needs it. Checks that the
@@ -587,11 +610,13 @@ void World::check_abandoned_vote() {
   }
   if (members.size() < 3 || members.size() < membership.members.size()) return;
   for (size_t i = members.size(); i > 1; --i) std::swap(members[i - 1], members[random.below(i)]);
-  const wire::VoteRequest request{.generation = membership.generation, .term = members.front()->last_reported().term + random.between(1, 3),
+  const wire::VoteRequest request{.generation = membership.generation,
+                                  .term = members.front()->last_reported().term + random.between(1, 3),
                                   .proposer = ProposerId{{1, 2, 3}}};
   // With tokens, the request must come from an earlier run of the same compute, because a member that has promised a
   // later start cannot be regained.
-  members.front()->on_push(has_tokens_ ? compute.address() : kDeadCompute, wire::encode(wire::ProposerMessage(request)));
+  members.front()->on_push(has_tokens_ ? compute.address() : kDeadCompute,
+                           wire::encode(wire::ProposerMessage(request)));
   for (; members.size() > majority(membership.members.size()); members.pop_back()) members.back()->power_off();
   Lsn target;
   for (int round = 0; round < kProgressRounds && !oracle.violation(); ++round) {
@@ -610,7 +635,8 @@ void World::check_abandoned_vote() {
     if (target.is_valid() && compute.proposer().commit_lsn() >= target) return;
   }
   stalled_ = !oracle.violation();
-  oracle.report_violation(fmt::format("compute {} makes no progress after node {} voted for a compute that died", compute.address(), members.front()->id()));
+  oracle.report_violation(fmt::format("compute {} makes no progress after node {} voted for a compute that died",
+                                      compute.address(), members.front()->id()));
 }
 
 void World::collect_disk_stats() {

@@ -34,8 +34,8 @@ struct Stats {
   uint64_t schedules = 0, events = 0, elections = 0, records = 0, commits = 0, records_read = 0;
   uint64_t crashes = 0, truncations = 0, catch_ups = 0, full_disks = 0, lost_disks = 0, damaged = 0;
   uint64_t lost_pages = 0, torn_pages = 0, lost_dir_entries = 0;
-  uint64_t history_trims = 0;  // Times that the start of a term history was trimmed.
-  uint64_t skips = 0;      // Times that a member skipped expired WAL.
+  uint64_t history_trims = 0;      // Times that the start of a term history was trimmed.
+  uint64_t skips = 0;              // Times that a member skipped expired WAL.
   uint64_t lagging_histories = 0;  // Histories sent to a reader that differ from its own only after commit_lsn.
   uint64_t partitions = 0, changes_started = 0, changes_done = 0, changers_died = 0;
   void add(const Stats& other);
@@ -85,8 +85,9 @@ class World {
   ~World();
   Outcome run(int steps);
 
-  // -- for the simulated participants ----------------------------------------------------------------------------------
-  Node* node(uint64_t id);        // Null if there is no such node.
+  // -- for the simulated participants
+  // ----------------------------------------------------------------------------------
+  Node* node(uint64_t id);  // Null if there is no such node.
   Node& any_node();
   Compute* compute(Address address);  // Null if that compute is gone.
   Changer* changer(Address address);
@@ -113,7 +114,9 @@ class World {
   ManualTime time;
   Network network;
   const wire::Membership* newest_membership() const;  // Null if no node has reported one yet.
-  uint64_t send_size() { return faults_stopped_ ? wire::kMaxAppendBytes : random.between(1, max_send_bytes); }  // Per append.
+  uint64_t send_size() {
+    return faults_stopped_ ? wire::kMaxAppendBytes : random.between(1, max_send_bytes);
+  }                               // Per append.
   uint64_t max_record_bytes = 0;  // Maximum size of a long record.
 
  private:
@@ -171,8 +174,9 @@ class World {
   uint64_t max_send_bytes = 0;
   uint64_t slow_node_ = 0;
   int scenario_stage_ = 0, scenario_end_step_ = 0;  // Stage 0: no scenario. 1: during a change. 2: after it.
-  Address scenario_compute_ = 0;             // The compute that ran when the scenario began.
-  std::set<uint64_t> new_compute_side_, old_compute_side_;  // The members that only the new compute, or only the old ones, reach.
+  Address scenario_compute_ = 0;                    // The compute that ran when the scenario began.
+  std::set<uint64_t> new_compute_side_,
+      old_compute_side_;  // The members that only the new compute, or only the old ones, reach.
   std::map<uint64_t, std::unique_ptr<Node>> nodes_;
   std::deque<std::unique_ptr<Compute>> computes_;  // Only the last kMaxRunningComputes are running.
   std::deque<std::unique_ptr<Changer>> changers_;

@@ -15,7 +15,8 @@ namespace helium::safekeeper {
 Result<wire::GreetingReply> AcceptorHost::on_greeting(const wire::Greeting& greeting) {
   const TimelineConstants& constants = context_.constants;
   HELIUM_TRY(state_.check_running());
-  if (greeting.timeline != constants.id) return fail(ErrorCode::kInvalid, "the proposer's greeting names a different timeline than its connection");
+  if (greeting.timeline != constants.id)
+    return fail(ErrorCode::kInvalid, "the proposer's greeting names a different timeline than its connection");
   if (greeting.pg_version != constants.pg_version) {
     return fail(ErrorCode::kInvalid, fmt::format("the compute runs PostgreSQL {}, but timeline {} requires version {}",
                                                  greeting.pg_version, to_string(constants.id), constants.pg_version));
@@ -55,9 +56,9 @@ Result<wire::VoteReply> AcceptorHost::on_vote_request(const wire::VoteRequest& r
   }
   context_.metrics.count_vote();
   log::info("vote granted", {{"timeline", to_string(context_.id())},
-                           {"term", request.term},
-                           {"flush_lsn", decision.reply.flush_lsn},
-                           {"history", to_string(decision.reply.history)}});
+                             {"term", request.term},
+                             {"flush_lsn", decision.reply.flush_lsn},
+                             {"history", to_string(decision.reply.history)}});
   listeners_.notify_all();
   return decision.reply;
 }
@@ -101,9 +102,9 @@ Result<wire::AppendReply> AcceptorHost::truncate_and_adopt(const Acceptor::Elect
   if (to < before.flush_lsn) {
     context_.metrics.count_truncation();
     log::info("truncated WAL that diverges from the new term", {{"timeline", to_string(context_.id())},
-                                                {"term", decision.persist.term},
-                                                {"fork_lsn", to},
-                                                {"flush_lsn", before.flush_lsn}});
+                                                                {"term", decision.persist.term},
+                                                                {"fork_lsn", to},
+                                                                {"flush_lsn", before.flush_lsn}});
   }
   return reply;
 }
@@ -118,10 +119,12 @@ Status AcceptorHost::append(const wire::Append& append) {
       pg::wal_segment_number(append.start_lsn) == pg::wal_segment_number(state_.flush_lsn());
   const Result<bool> skipped = skip_expired();
   if (is_in_same_segment && skipped == false) return written;
-  return fail(ErrorCode::kUnavailable,
-              !skipped   ? "could not skip expired WAL: " + skipped.error().message
-              : *skipped ? fmt::format("expired WAL was skipped, and the next append must start at {}", to_string(state_.flush_lsn()))
-                         : written.error().message + ", and this safekeeper cannot confirm that the missing WAL has expired");
+  return fail(
+      ErrorCode::kUnavailable,
+      !skipped ? "could not skip expired WAL: " + skipped.error().message
+      : *skipped
+          ? fmt::format("expired WAL was skipped, and the next append must start at {}", to_string(state_.flush_lsn()))
+          : written.error().message + ", and this safekeeper cannot confirm that the missing WAL has expired");
 }
 
 Status AcceptorHost::write(const wire::Append& append) {
@@ -184,8 +187,12 @@ Status AcceptorHost::catch_up(const HostPort& peer, uint32_t generation, uint64_
   listeners_.notify_all();
   if (from >= upto_lsn) return {};
   const auto consume = [&](Lsn start, ByteView bytes) -> Status {
-    return write({.generation = generation, .term = log_term, .reply_requested = false, .start_lsn = start,
-                  .commit_lsn = Lsn(), .wal = bytes});
+    return write({.generation = generation,
+                  .term = log_term,
+                  .reply_requested = false,
+                  .start_lsn = start,
+                  .commit_lsn = Lsn(),
+                  .wal = bytes});
   };
   const Status fetched = context_.environment.read_peer_wal(
       {.peer = peer, .id = context_.id(), .term = log_term, .start = from, .end = upto_lsn}, consume);
@@ -209,8 +216,9 @@ Status AcceptorHost::catch_up_with(const MemberProgress& donor, const HostPort& 
     // WAL at our LSN may have expired.
     HELIUM_ASSIGN(history, context_.environment.read_peer_history(peer, context_.id(), donor.flush_lsn));
     if (log_term_at(history, donor.flush_lsn) != donor.log_term) {
-      return fail(ErrorCode::kUnavailable, fmt::format("peer {} does not know yet that the start of term {} is committed",
-                                                       to_string(peer), donor.log_term));
+      return fail(ErrorCode::kUnavailable,
+                  fmt::format("peer {} does not know yet that the start of term {} is committed", to_string(peer),
+                              donor.log_term));
     }
   }
   return catch_up(peer, donor.generation, donor.log_term, history, donor.flush_lsn);
@@ -220,12 +228,15 @@ Status AcceptorHost::check_uncommitted_read(uint64_t term, Lsn end) const {
   HELIUM_TRY(state_.check_running());
   return state_.with_acceptor([&](const Acceptor& acceptor) -> Status {
     if (term != acceptor.state().term && term != acceptor.log_term()) {
-      return fail(ErrorCode::kFenced, fmt::format("term {} is not current: this safekeeper has promised term {}, and its WAL ends in term {}",
-                                                  term, acceptor.state().term, acceptor.log_term()));
+      return fail(
+          ErrorCode::kFenced,
+          fmt::format("term {} is not current: this safekeeper has promised term {}, and its WAL ends in term {}", term,
+                      acceptor.state().term, acceptor.log_term()));
     }
     if (end > acceptor.flush_lsn()) {
-      return fail(ErrorCode::kLsnInFuture, fmt::format("WAL up to {} is not available: this safekeeper has flushed WAL only up to {}", to_string(end),
-                                                       to_string(acceptor.flush_lsn())));
+      return fail(ErrorCode::kLsnInFuture,
+                  fmt::format("WAL up to {} is not available: this safekeeper has flushed WAL only up to {}",
+                              to_string(end), to_string(acceptor.flush_lsn())));
     }
     return {};
   });
@@ -269,10 +280,11 @@ Result<wire::MembershipReply> AcceptorHost::accept(const wire::AcceptRequest& re
 Result<wire::MembershipReply> AcceptorHost::fill(const wire::FillRequest& request) {
   auto reply = change_membership([&](const Acceptor& acceptor) { return acceptor.on_fill(request); });
   if (reply && !reply->filling) {
-    log::info("this safekeeper has the required WAL and counts toward the quorum", {{"timeline", to_string(context_.id())},
-                                     {"generation", reply->membership.generation},
-                                     {"term", reply->term},
-                                     {"flush_lsn", reply->flush_lsn}});
+    log::info("this safekeeper has the required WAL and counts toward the quorum",
+              {{"timeline", to_string(context_.id())},
+               {"generation", reply->membership.generation},
+               {"term", reply->term},
+               {"flush_lsn", reply->flush_lsn}});
   }
   return reply;
 }

@@ -40,7 +40,8 @@ void ControlFileWriter::save_positions_if_due(const WalStorage* storage) {
   const Lsn verify_lsn =
       saved_.clean_close || !storage ? saved_.verify_lsn : std::min(storage->verify_lsn(), current.flush_lsn);
   if (Status written = save(current.acceptor, current.flush_lsn, verify_lsn); !written) {
-    log::warn("could not save WAL positions in the control file", {{"timeline", to_string(context_.id())}, {"error", written.error()}});
+    log::warn("could not save WAL positions in the control file",
+              {{"timeline", to_string(context_.id())}, {"error", written.error()}});
     saved_at_ = context_.now();
     return;
   }

@@ -19,7 +19,9 @@ bool PeerFollower::catch_up_if_lagging(Timeline& timeline) {
   }
   const TimePoint now = time_.now();
   const RetentionInputs inputs = timeline.retention_inputs();
-  State& state = states_.try_emplace(timeline.id(), State{.flush_lsn = inputs.flush_lsn, .lagging_since = now, .failures = {}}).first->second;
+  State& state =
+      states_.try_emplace(timeline.id(), State{.flush_lsn = inputs.flush_lsn, .lagging_since = now, .failures = {}})
+          .first->second;
   if (state.flush_lsn != inputs.flush_lsn || inputs.has_writers) {
     state.flush_lsn = inputs.flush_lsn;
     state.lagging_since = now;
@@ -33,9 +35,9 @@ bool PeerFollower::catch_up_if_lagging(Timeline& timeline) {
   const std::optional<HostPort> peer = donor ? lookup_address_(donor->safekeeper_id) : std::nullopt;
   if (!peer) return false;
   log::info("fetching missed WAL from a peer", {{"timeline", to_string(timeline.id())},
-                                                                 {"flush_lsn", inputs.flush_lsn},
-                                                                 {"peer", donor->safekeeper_id},
-                                                                 {"peer_flush_lsn", donor->flush_lsn}});
+                                                {"flush_lsn", inputs.flush_lsn},
+                                                {"peer", donor->safekeeper_id},
+                                                {"peer_flush_lsn", donor->flush_lsn}});
   const Status status = timeline.acceptor().catch_up_with(*donor, *peer);
   if (status) {
     state.failures.erase(donor->safekeeper_id);
@@ -48,9 +50,9 @@ bool PeerFollower::catch_up_if_lagging(Timeline& timeline) {
   if (failure.error != status.error().message) {
     failure.error = status.error().message;
     log::info("could not catch up from a peer, will retry", {{"timeline", to_string(timeline.id())},
-                                                  {"peer", donor->safekeeper_id},
-                                                  {"error", status.error()},
-                                                  {"retry_in_ms", failure.backoff.count()}});
+                                                             {"peer", donor->safekeeper_id},
+                                                             {"error", status.error()},
+                                                             {"retry_in_ms", failure.backoff.count()}});
   }
   return false;
 }

@@ -1,10 +1,9 @@
 // PeerFollower lets a member that missed WAL fetch it from a peer while no compute is running.
 //
 // It acts when the member lags a peer, has no connected proposer, and has not advanced for a while. It then fetches the
-// rest of the log from the most advanced peer that Acceptor::choose_donor() allows (rule 7). A peer that cannot be read is
-// retried with a backoff of up to a minute. Meanwhile the next best peer is used, because the most advanced one may be
-// gone for good.
-// Only one thread, owned by Safekeeper, calls catch_up_if_lagging().
+// rest of the log from the most advanced peer that Acceptor::choose_donor() allows (rule 7). A peer that cannot be read
+// is retried with a backoff of up to a minute. Meanwhile the next best peer is used, because the most advanced one may
+// be gone for good. Only one thread, owned by Safekeeper, calls catch_up_if_lagging().
 
 #pragma once
 
@@ -27,7 +26,8 @@ class PeerFollower {
 
   // Returns a member's address, or nullopt if it is unknown.
   using AddressLookup = std::function<std::optional<HostPort>(uint64_t safekeeper_id)>;
-  PeerFollower(AddressLookup lookup_address, const TimeSource& time) : lookup_address_(std::move(lookup_address)), time_(time) {}
+  PeerFollower(AddressLookup lookup_address, const TimeSource& time)
+      : lookup_address_(std::move(lookup_address)), time_(time) {}
 
   // Blocks while WAL is being fetched. Returns true if it fetched any.
   bool catch_up_if_lagging(Timeline& timeline);
@@ -43,7 +43,7 @@ class PeerFollower {
   };
   struct State {
     Lsn flush_lsn;
-    TimePoint lagging_since;  // Since when the member has lagged a peer at this flush_lsn.
+    TimePoint lagging_since;               // Since when the member has lagged a peer at this flush_lsn.
     std::map<uint64_t, Failure> failures;  // By safekeeper id.
   };
 

@@ -36,7 +36,8 @@ class PeerFollowerTest : public testing::Test {
       if (dead_.contains(peer.host)) return fail(ErrorCode::kUnavailable, "connection refused");
       return TermHistory{{5, kStart}};
     };
-    environment.read_peer_wal = [this](const Environment::PeerWalRequest& request, const Environment::WalConsumer& consume) -> Status {
+    environment.read_peer_wal = [this](const Environment::PeerWalRequest& request,
+                                       const Environment::WalConsumer& consume) -> Status {
       if (dead_.contains(request.peer.host)) return fail(ErrorCode::kUnavailable, "connection refused");
       return consume(request.start, ByteView(all_).subspan(request.start - kStart, request.end - request.start));
     };
@@ -48,8 +49,13 @@ class PeerFollowerTest : public testing::Test {
     report_progress(2, first_.size());
   }
   void report_progress(uint64_t id, size_t bytes) {
-    timeline_->on_peer_progress({.safekeeper_id = id, .generation = 1, .filling = false, .term = 5, .log_term = 5,
-                        .flush_lsn = kStart + bytes, .commit_lsn = kStart});
+    timeline_->on_peer_progress({.safekeeper_id = id,
+                                 .generation = 1,
+                                 .filling = false,
+                                 .term = 5,
+                                 .log_term = 5,
+                                 .flush_lsn = kStart + bytes,
+                                 .commit_lsn = kStart});
   }
   void run_rounds(int seconds) {
     for (int i = 0; i < seconds; ++i) {
@@ -66,7 +72,8 @@ class PeerFollowerTest : public testing::Test {
   ManualTime time_;
   Metrics metrics_;
   std::shared_ptr<Timeline> timeline_;
-  PeerFollower follower_{[](uint64_t id) { return HostPort{id == 1 ? "one" : "two", static_cast<uint16_t>(id)}; }, time_};
+  PeerFollower follower_{[](uint64_t id) { return HostPort{id == 1 ? "one" : "two", static_cast<uint16_t>(id)}; },
+                         time_};
 };
 
 TEST_F(PeerFollowerTest, CatchesUpFromTheMostAdvancedPeer) {

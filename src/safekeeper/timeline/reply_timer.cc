@@ -9,7 +9,7 @@
 namespace helium::safekeeper {
 
 Result<ReplyTimer::Milliseconds> parse_duration(std::string_view text) {
-  constexpr std::pair<std::string_view, int64_t> kUnits[] = {{"", 1},       {"ms", 1},        {"s", 1000},
+  constexpr std::pair<std::string_view, int64_t> kUnits[] = {{"", 1},        {"ms", 1},      {"s", 1000},
                                                              {"min", 60000}, {"h", 3600000}, {"d", 86400000}};
   int64_t number = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);

@@ -87,7 +87,8 @@ class TestTimeline {
   fs::path dir() const { return temp_.path() / "tl"; }
   Status open(std::shared_ptr<Disk> disk = real_disk(), const TimeSource& time = real_time()) {
     timeline.reset();
-    HELIUM_ASSIGN(timeline, Timeline::open({.disk = std::move(disk), .time = &time, .store = store}, dir(), 1, metrics));
+    HELIUM_ASSIGN(timeline,
+                  Timeline::open({.disk = std::move(disk), .time = &time, .store = store}, dir(), 1, metrics));
     return {};
   }
   // Reopens the timeline as after a crash, discarding what its destructor writes.
@@ -104,17 +105,23 @@ class TestTimeline {
   // Starts a new term as a proposer would.
   Status elect() {
     const uint64_t term = promised_term + 1;
-    HELIUM_ASSIGN(const wire::VoteReply vote, timeline->acceptor().on_vote_request({.generation = 1, .term = term, .proposer = proposer_}));
+    HELIUM_ASSIGN(const wire::VoteReply vote,
+                  timeline->acceptor().on_vote_request({.generation = 1, .term = term, .proposer = proposer_}));
     promised_term = term;
     EXPECT_EQ(vote.flush_lsn, acknowledged) << "the vote reports exactly the acknowledged WAL";
     history = vote.history;
     history.push_back({term, vote.flush_lsn});
-    HELIUM_ASSIGN(const wire::AppendReply adopted,
-                  timeline->acceptor().on_elected({.generation = 1, .term = term, .proposer = proposer_, .history = history}));
+    HELIUM_ASSIGN(
+        const wire::AppendReply adopted,
+        timeline->acceptor().on_elected({.generation = 1, .term = term, .proposer = proposer_, .history = history}));
     EXPECT_EQ(adopted.flush_lsn, acknowledged);
     // The only member is a majority, so the start of the term is committed.
-    HELIUM_TRY(timeline->acceptor().append({.generation = 1, .term = term, .reply_requested = true, .start_lsn = acknowledged,
-                                 .commit_lsn = acknowledged, .wal = {}}));
+    HELIUM_TRY(timeline->acceptor().append({.generation = 1,
+                                            .term = term,
+                                            .reply_requested = true,
+                                            .start_lsn = acknowledged,
+                                            .commit_lsn = acknowledged,
+                                            .wal = {}}));
     // Discard the WAL that was not acknowledged.
     wal.resize(acknowledged - kStart);
     maker = acknowledged_maker;
@@ -127,8 +134,12 @@ class TestTimeline {
     wal.insert(wal.end(), made.begin(), made.end());
     for (uint64_t at = 0; at < made.size();) {
       const ByteView part = ByteView(made).subspan(at, std::min<uint64_t>(wire::kMaxAppendBytes, made.size() - at));
-      HELIUM_TRY(timeline->acceptor().append({.generation = 1, .term = promised_term, .reply_requested = true, .start_lsn = start + at,
-                                   .commit_lsn = at + part.size() == made.size() ? maker.end() : Lsn(), .wal = part}));
+      HELIUM_TRY(timeline->acceptor().append({.generation = 1,
+                                              .term = promised_term,
+                                              .reply_requested = true,
+                                              .start_lsn = start + at,
+                                              .commit_lsn = at + part.size() == made.size() ? maker.end() : Lsn(),
+                                              .wal = part}));
       at += part.size();
     }
     const wire::AppendReply reply = timeline->acceptor().flush();
@@ -147,7 +158,8 @@ class TestTimeline {
   }
   size_t segments_on_disk() const {
     size_t count = 0;
-    for (const auto& file : fs::directory_iterator(dir())) count += parse_segment_name(file.path().filename().string()).has_value();
+    for (const auto& file : fs::directory_iterator(dir()))
+      count += parse_segment_name(file.path().filename().string()).has_value();
     return count;
   }
   // Reads all WAL from the first LSN through a TimelineReader.
@@ -155,7 +167,8 @@ class TestTimeline {
     TimelineReader reader(*timeline);
     Bytes all(acknowledged - kStart);
     for (uint64_t at = 0; at < all.size(); at += piece) {
-      const Status got = reader.read(kStart + at, MutableByteView(all).subspan(at, std::min<uint64_t>(piece, all.size() - at)));
+      const Status got =
+          reader.read(kStart + at, MutableByteView(all).subspan(at, std::min<uint64_t>(piece, all.size() - at)));
       EXPECT_TRUE(got) << got.error().message;
       if (!got) break;
     }
@@ -208,7 +221,8 @@ TEST(TimelineResidency, FinishedSegmentsAreOffloadedAndTrimmedAndReadBackFromThe
   fixture.run_offloader();
   const TimelineView view = fixture.timeline->view();
   EXPECT_EQ(view.backup_lsn, pg::wal_segment_start(pg::wal_segment_number(fixture.acknowledged)));
-  EXPECT_EQ(fixture.store->list("")->size(), pg::wal_segment_number(fixture.acknowledged) - pg::wal_segment_number(kStart));
+  EXPECT_EQ(fixture.store->list("")->size(),
+            pg::wal_segment_number(fixture.acknowledged) - pg::wal_segment_number(kStart));
   // The segment in which recovery starts stays. According to the control file on disk, that may not be the last one.
   EXPECT_LT(fixture.segments_on_disk(), 5u);
   fixture.check_nothing_is_lost();
@@ -230,13 +244,19 @@ TEST(TimelineResidency, PeerLagIsTakenFromItsLastReport) {
   ManualTime time;
   TestTimeline fixture(false, true);
   ASSERT_TRUE(fixture.open(real_disk(), time) && fixture.elect() && fixture.write(1000));
-  const MemberProgress news{.safekeeper_id = 2, .generation = 1, .filling = false, .term = 1, .log_term = 1,
-                            .flush_lsn = fixture.acknowledged, .commit_lsn = fixture.acknowledged};
+  const MemberProgress news{.safekeeper_id = 2,
+                            .generation = 1,
+                            .filling = false,
+                            .term = 1,
+                            .log_term = 1,
+                            .flush_lsn = fixture.acknowledged,
+                            .commit_lsn = fixture.acknowledged};
   fixture.timeline->on_peer_progress(news);
   ASSERT_TRUE(fixture.write(100'000));
   EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, fixture.acknowledged);
   time.advance(kMaxFreshReportAge + Age(1));
-  EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, news.commit_lsn) << "it has left the timeline, perhaps";
+  EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, news.commit_lsn)
+      << "it has left the timeline, perhaps";
   fixture.timeline->on_peer_progress(news);
   EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, news.commit_lsn);
 }
@@ -249,7 +269,8 @@ TEST(TimelineResidency, DamageInARecordThatBeganInAnEarlierRoundIsNotOffloaded) 
   const Lsn offloaded = fixture.timeline->view().backup_lsn;
   ASSERT_EQ(offloaded, pg::wal_segment_start(pg::wal_segment_number(kStart) + 1));
   ASSERT_TRUE(fixture.write(kSegment));
-  const auto file = *real_disk()->open_file(segment_path(fixture.dir(), pg::wal_segment_number(offloaded)), Disk::Access::kReadWrite);
+  const auto file =
+      *real_disk()->open_file(segment_path(fixture.dir(), pg::wal_segment_number(offloaded)), Disk::Access::kReadWrite);
   std::array<std::byte, pg::kWalLongPageHeader + 1> head;
   ASSERT_TRUE(file->read_at(0, head));
   ASSERT_GT(load<uint32_t>(&head[16]), 0u) << "a record continues here";
@@ -275,7 +296,8 @@ TEST(TimelineResidency, FillingMemberDoesNotHardLinkSegmentsIntoTheStore) {
     fixture.store = store;
     ASSERT_TRUE(fixture.open());
     const TermHistory history{{1, kStart}};
-    ASSERT_TRUE(fixture.timeline->acceptor().on_elected({.generation = 1, .term = fixture.promised_term = 1, .history = history}));
+    ASSERT_TRUE(fixture.timeline->acceptor().on_elected(
+        {.generation = 1, .term = fixture.promised_term = 1, .history = history}));
     ASSERT_TRUE(fixture.write(kSegment));
     fixture.run_offloader();
     EXPECT_EQ(store->list("")->size(), 1u);
@@ -420,9 +442,9 @@ TEST(TimelineResidency, OtherBytesInTheStoreAreNeitherOverwrittenNorTrusted) {
   TestTimeline fixture;
   const Bytes others(kSegment, std::byte{'x'});
   ASSERT_TRUE(fixture.open());
-  const std::string key = fmt::format("wal/{}/{}/{}", to_string(fixture.timeline->id().tenant),
-                                      to_string(fixture.timeline->id().timeline),
-                                      pg::wal_segment_name(1, pg::wal_segment_number(kStart)));
+  const std::string key =
+      fmt::format("wal/{}/{}/{}", to_string(fixture.timeline->id().tenant), to_string(fixture.timeline->id().timeline),
+                  pg::wal_segment_name(1, pg::wal_segment_number(kStart)));
   ASSERT_TRUE(fixture.store->put(key, others, PutMode::kReplace));
   ASSERT_TRUE(fixture.elect());
   ASSERT_TRUE(fixture.write(2 * kSegment));
@@ -485,8 +507,8 @@ void run_lifecycle(TestTimeline& fixture, const std::shared_ptr<Disk>& disk) {
   if (!fixture.open(disk)) return;
   if (!fixture.elect()) return;
   if (!fixture.write(kSegment + 500'000)) return;
-  fixture.run_offloader();           // offload
-  fixture.run_offloader(Age(0));     // trim, evict
+  fixture.run_offloader();          // offload
+  fixture.run_offloader(Age(0));    // trim, evict
   fixture.check_nothing_is_lost();  // wake
   if (!fixture.elect()) return;
   if (!fixture.write(100'000)) return;

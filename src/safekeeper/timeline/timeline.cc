@@ -4,8 +4,7 @@
 
 namespace helium::safekeeper {
 
-Status Timeline::create(const Environment& environment, const std::filesystem::path& dir,
-                        const ControlFile& initial) {
+Status Timeline::create(const Environment& environment, const std::filesystem::path& dir, const ControlFile& initial) {
   Disk& disk = *environment.disk;
   HELIUM_TRY(disk.make_dirs(dir));
   ControlFile control = initial;
@@ -25,8 +24,8 @@ Result<std::shared_ptr<Timeline>> Timeline::load(const Environment& environment,
   if (!control) return fail(std::move(control).error().context(fmt::format("open timeline '{}'", dir.string())));
   if (control->safekeeper_id != safekeeper_id) {
     return fail(ErrorCode::kInvalid,
-                fmt::format("timeline '{}' belongs to safekeeper {} and cannot be used by safekeeper {}",
-                            dir.string(), control->safekeeper_id, safekeeper_id));
+                fmt::format("timeline '{}' belongs to safekeeper {} and cannot be used by safekeeper {}", dir.string(),
+                            control->safekeeper_id, safekeeper_id));
   }
   // If the process was killed while skipping expired WAL, the rename of the control file may not be durable yet.
   if (!control->partial_object.empty() && environment.disk->exists(dir / control->partial_object)) {
@@ -90,8 +89,10 @@ Status Timeline::stop_unless_generation_is_newer(uint64_t generation) {
   {
     const MutexLock write_lock(wal_.write_mutex);  // Excludes a concurrent AcceptorHost::accept().
     if (const uint32_t current = current_generation(); current > generation) {
-      return fail(ErrorCode::kFenced,
-                  fmt::format("timeline {} has membership generation {}, which is later than the requested generation {}", to_string(id()), current, generation));
+      return fail(
+          ErrorCode::kFenced,
+          fmt::format("timeline {} has membership generation {}, which is later than the requested generation {}",
+                      to_string(id()), current, generation));
     }
     state_.set_stopping();
   }

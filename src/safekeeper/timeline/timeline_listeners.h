@@ -25,7 +25,7 @@ struct ReaderStatus {
 // Callbacks into the Safekeeper. Writers call them, so they must be quick.
 struct TimelineHooks {
   std::function<void()> on_housekeeping_needed;  // Called when the next WAL segment should be prepared.
-  std::function<void()> on_progress;          // Called when a value that is published to the broker changes.
+  std::function<void()> on_progress;             // Called when a value that is published to the broker changes.
 };
 
 class TimelineListeners {

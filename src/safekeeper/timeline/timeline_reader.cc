@@ -58,7 +58,8 @@ Status TimelineReader::read_in_segment(Lsn start, MutableByteView bytes) {
 Status TimelineReader::read_from_store(Lsn start, MutableByteView bytes) {
   const WalArchive* archive = timeline_.archive();
   if (archive == nullptr) {
-    return fail(ErrorCode::kLsnTooOld, "the requested WAL is only in the object store, but the safekeeper runs without --object-store");
+    return fail(ErrorCode::kLsnTooOld,
+                "the requested WAL is only in the object store, but the safekeeper runs without --object-store");
   }
   while (!bytes.empty()) {
     if (start < read_ahead_start_ || start >= read_ahead_start_ + read_ahead_.size()) {

@@ -80,7 +80,7 @@ RetentionInputs TimelineState::retention_inputs() const {
                          .is_filling = acceptor_.state().filling};
   for (const auto& [id, report] : peers_) {
     const Lsn estimate = estimate_peer_commit_lsn(report.progress.commit_lsn, age_of(report.received_at),
-                                             report.own_commit_lsn, inputs.commit_lsn);
+                                                  report.own_commit_lsn, inputs.commit_lsn);
     inputs.peers.push_back({.safekeeper_id = id, .commit_lsn = estimate});
     inputs.needed_lsns.push_back(report.progress.flush_lsn);
   }

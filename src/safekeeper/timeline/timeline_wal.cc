@@ -125,9 +125,9 @@ Status TimelineWal::open_locked() {
   }
   std::unique_ptr<WalStorage> storage = std::move(*opened);
   if (storage->record_end() < control.acceptor.commit_lsn) {
-    return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL in '{}': it ends at {}, but WAL up to {} is committed",
-                                                 context_.dir.string(), to_string(storage->record_end()),
-                                                 to_string(control.acceptor.commit_lsn)));
+    return fail(ErrorCode::kCorrupt,
+                fmt::format("damaged WAL in '{}': it ends at {}, but WAL up to {} is committed", context_.dir.string(),
+                            to_string(storage->record_end()), to_string(control.acceptor.commit_lsn)));
   }
   // Step 2: mark the timeline as open in the control file. Writing WAL before that would invalidate the recorded exact
   // end.
@@ -170,8 +170,10 @@ Status TimelineWal::restore(const ControlFile& control) {
     HELIUM_TRY(WalStorage::create(context_.disk(), context_.dir, flush_lsn, control.system_id,
                                   static_cast<int>(control.pg_version)));
   } else if (pg::wal_segment_offset(flush_lsn) != 0) {
-    return fail(ErrorCode::kCorrupt, fmt::format("timeline {} was evicted at {}, but its control file names no object with the last WAL segment",
-                                                 to_string(context_.id()), to_string(flush_lsn)));
+    return fail(
+        ErrorCode::kCorrupt,
+        fmt::format("timeline {} was evicted at {}, but its control file names no object with the last WAL segment",
+                    to_string(context_.id()), to_string(flush_lsn)));
   }
   if (!content.empty()) {
     // The range between the first page and the timeline's start holds no WAL, so it can be a hole.
@@ -191,21 +193,23 @@ Status TimelineWal::restore(const ControlFile& control) {
 Result<Bytes> TimelineWal::read_partial_segment(const ControlFile& control) const {
   HELIUM_ASSIGN(const PartialSegmentName name, parse_partial_name(control.partial_object));
   if (name.flush_lsn != control.flushed_lsn || name.safekeeper_id != control.safekeeper_id) {
-    return fail(ErrorCode::kCorrupt, fmt::format("partial WAL segment '{}' does not match the control file, whose flush_lsn is {}", control.partial_object,
-                                                 to_string(control.flushed_lsn)));
+    return fail(ErrorCode::kCorrupt,
+                fmt::format("partial WAL segment '{}' does not match the control file, whose flush_lsn is {}",
+                            control.partial_object, to_string(control.flushed_lsn)));
   }
   if (const std::filesystem::path file = context_.dir / control.partial_object; context_.disk().exists(file)) {
     HELIUM_ASSIGN(Bytes content, context_.disk().read_all(file));
     if (!matches_name(name, content)) {
-      return fail(ErrorCode::kCorrupt, fmt::format("partial WAL segment '{}' has a wrong size or checksum", file.string()));
+      return fail(ErrorCode::kCorrupt,
+                  fmt::format("partial WAL segment '{}' has a wrong size or checksum", file.string()));
     }
     return content;
   }
   if (!context_.archive) {
-    return fail(ErrorCode::kUnavailable,
-                fmt::format("the WAL of timeline {} is in an object store, but none is configured",
-                            to_string(context_.id())),
-                "Start the safekeeper with the same --object-store as before.");
+    return fail(
+        ErrorCode::kUnavailable,
+        fmt::format("the WAL of timeline {} is in an object store, but none is configured", to_string(context_.id())),
+        "Start the safekeeper with the same --object-store as before.");
   }
   Result<Bytes> content = context_.archive->get_partial(control.partial_object);
   if (content) return content;

@@ -45,9 +45,11 @@ Status WalEvictor::check_in_store(Lsn from, Lsn to) const {
     if (is_stored) continue;
     HELIUM_ASSIGN(const WalHorizon horizon, archive.horizon());
     if (segno >= pg::wal_segment_number(horizon.lsn)) {
-      return fail(ErrorCode::kInvalid,
-                  fmt::format("WAL segment {} was reported as uploaded but is not in the object store ({}), so the local copy is not removed",
-                              pg::wal_segment_name(1, segno), archive.describe()));
+      return fail(
+          ErrorCode::kInvalid,
+          fmt::format(
+              "WAL segment {} was reported as uploaded but is not in the object store ({}), so the local copy is not removed",
+              pg::wal_segment_name(1, segno), archive.describe()));
     }
   }
   return {};
@@ -76,10 +78,10 @@ Status WalEvictor::evict() {
     HELIUM_TRY(WalReader(context_.environment.disk, context_.dir).read(segment_begin(flush_lsn), content));
     HELIUM_TRY(check_partial_segment(content, closed.start_lsn, flush_lsn));
     const PartialSegmentName name{.segno = pg::wal_segment_number(flush_lsn),
-                           .log_term = closed.log_term,
-                           .flush_lsn = flush_lsn,
-                           .commit_lsn = closed.commit_lsn,
-                           .safekeeper_id = safekeeper_id};
+                                  .log_term = closed.log_term,
+                                  .flush_lsn = flush_lsn,
+                                  .commit_lsn = closed.commit_lsn,
+                                  .safekeeper_id = safekeeper_id};
     HELIUM_ASSIGN(object, context_.archive->put_partial(name, content));
   }
   {
@@ -182,11 +184,11 @@ Status WalEvictor::mark_evicted_at(const WalHorizon& horizon, ByteView partial_s
   const Acceptor skipped(safekeeper_id, state, horizon.lsn, context_.environment.term_step);
   // Step 1: write the partial segment to the timeline's directory.
   const std::string name = to_string(PartialSegmentName{.segno = pg::wal_segment_number(horizon.lsn),
-                                                 .log_term = skipped.log_term(),
-                                                 .flush_lsn = horizon.lsn,
-                                                 .commit_lsn = horizon.lsn,
-                                                 .crc = crc32c(partial_segment),
-                                                 .safekeeper_id = safekeeper_id});
+                                                        .log_term = skipped.log_term(),
+                                                        .flush_lsn = horizon.lsn,
+                                                        .commit_lsn = horizon.lsn,
+                                                        .crc = crc32c(partial_segment),
+                                                        .safekeeper_id = safekeeper_id});
   HELIUM_TRY(context_.disk().replace_file(context_.dir / name, partial_segment));
   // Step 2: record its name in the control file.
   HELIUM_TRY(control_file_.save(state, horizon.lsn, horizon.lsn, [&](ControlFile& next) {

@@ -64,7 +64,8 @@ bool Offloader::offload(Timeline& timeline, const RetentionInputs& inputs, const
   return has_more_work;
 }
 
-Status Offloader::offload_segments(Timeline& timeline, const RetentionInputs& inputs, SegmentVerifier& verifier, bool& has_more_work) {
+Status Offloader::offload_segments(Timeline& timeline, const RetentionInputs& inputs, SegmentVerifier& verifier,
+                                   bool& has_more_work) {
   WalArchive& archive = *timeline.archive();
   WalReader local_reader(timeline.environment().disk, timeline.dir());
   segment_.resize(pg::kWalSegmentSize);
@@ -73,11 +74,13 @@ Status Offloader::offload_segments(Timeline& timeline, const RetentionInputs& in
   HELIUM_ASSIGN(const WalHorizon horizon, archive.horizon());
   timeline.advance_backup_lsn(horizon.retained_from_lsn());
   Lsn backup_lsn = std::max(inputs.backup_lsn, horizon.retained_from_lsn());
-  if (backup_lsn > std::max(backup_start(inputs.start_lsn), horizon.retained_from_lsn()) && !verifier.is_positioned_at(pg::wal_segment_number(backup_lsn))) {
+  if (backup_lsn > std::max(backup_start(inputs.start_lsn), horizon.retained_from_lsn()) &&
+      !verifier.is_positioned_at(pg::wal_segment_number(backup_lsn))) {
     // Feed the previous segment first, so that a record that spans the boundary is checked as a whole.
     const uint64_t previous_segno = pg::wal_segment_number(backup_lsn) - 1;
     Status status = local_reader.read(pg::wal_segment_start(previous_segno), segment);
-    if (!status && status.error().code == ErrorCode::kLsnTooOld) status = archive.read(pg::wal_segment_start(previous_segno), segment);
+    if (!status && status.error().code == ErrorCode::kLsnTooOld)
+      status = archive.read(pg::wal_segment_start(previous_segno), segment);
     if (status) HELIUM_TRY(verifier.check(previous_segno, segment));
   }
   for (int i = 0; i < kSegmentsPerRound; ++i) {
@@ -89,8 +92,9 @@ Status Offloader::offload_segments(Timeline& timeline, const RetentionInputs& in
       // The segment was already removed locally, so it was uploaded. Recover backup_lsn from the object store.
       HELIUM_ASSIGN(backup_lsn, archive.end_of_segments(start));
       if (backup_lsn == start) {
-        return fail(ErrorCode::kCorrupt, fmt::format("WAL segment {} is neither on the local disk nor in the object store ({})",
-                                                     pg::wal_segment_name(1, *segno), archive.describe()));
+        return fail(ErrorCode::kCorrupt,
+                    fmt::format("WAL segment {} is neither on the local disk nor in the object store ({})",
+                                pg::wal_segment_name(1, *segno), archive.describe()));
       }
       timeline.advance_backup_lsn(backup_lsn);
       continue;
@@ -100,7 +104,8 @@ Status Offloader::offload_segments(Timeline& timeline, const RetentionInputs& in
     HELIUM_TRY(verifier.check(*segno, segment));
     // Do not hard-link a filling member's file. After a crash that member may have to truncate committed WAL, which
     // would also change the object.
-    HELIUM_TRY(archive.put_segment(*segno, segment, inputs.is_filling ? "" : segment_path(timeline.dir(), *segno).string()));
+    HELIUM_TRY(
+        archive.put_segment(*segno, segment, inputs.is_filling ? "" : segment_path(timeline.dir(), *segno).string()));
     metrics_.observe_offload(time_.now() - begin, segment.size());
     backup_lsn = pg::wal_segment_start(*segno + 1);
     timeline.advance_backup_lsn(backup_lsn);
@@ -122,7 +127,8 @@ void Offloader::trim(Timeline& timeline, const RetentionInputs& inputs, State& s
                           .keep_bytes = options_.keep_bytes});
   if (to <= inputs.local_start_lsn) return;
   const Status status = timeline.evictor().trim(to);
-  if (!status && status.error().code != ErrorCode::kCanceled) on_failure(timeline, "could not trim WAL", status.error(), state);
+  if (!status && status.error().code != ErrorCode::kCanceled)
+    on_failure(timeline, "could not trim WAL", status.error(), state);
 }
 
 void Offloader::unload_if_idle(Timeline& timeline, const RetentionInputs& inputs, State& state) {
@@ -137,7 +143,8 @@ void Offloader::unload_if_idle(Timeline& timeline, const RetentionInputs& inputs
                                          .flush_lsn = inputs.flush_lsn});
   if (action == IdleAction::kNone) return;
   const Status status = action == IdleAction::kEvict ? timeline.evictor().evict() : timeline.wal().unload();
-  if (!status && status.error().code != ErrorCode::kCanceled) on_failure(timeline, "could not unload or evict an idle timeline", status.error(), state);
+  if (!status && status.error().code != ErrorCode::kCanceled)
+    on_failure(timeline, "could not unload or evict an idle timeline", status.error(), state);
 }
 
 void Offloader::on_failure(const Timeline& timeline, const char* log_message, const Error& error, State& state) {

@@ -43,12 +43,13 @@ class Offloader {
     Lsn backup_lsn;             // The value at waiting_since.
     TimePoint retry_at{};
     Age backoff{0};
-    std::string last_error;     // The error that was last logged.
+    std::string last_error;                   // The error that was last logged.
     std::optional<SegmentVerifier> verifier;  // Carried over between rounds.
     TimePoint verifier_used_at{};
   };
   bool offload(Timeline& timeline, const RetentionInputs& inputs, const PeerSilence& silence, State& state);
-  Status offload_segments(Timeline& timeline, const RetentionInputs& inputs, SegmentVerifier& verifier, bool& has_more_work);
+  Status offload_segments(Timeline& timeline, const RetentionInputs& inputs, SegmentVerifier& verifier,
+                          bool& has_more_work);
   void trim(Timeline& timeline, const RetentionInputs& inputs, State& state);
   void unload_if_idle(Timeline& timeline, const RetentionInputs& inputs, State& state);
   void on_failure(const Timeline& timeline, const char* log_message, const Error& error, State& state);

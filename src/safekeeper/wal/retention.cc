@@ -45,7 +45,7 @@ bool should_offload(uint64_t self, std::span<const UploaderCandidate> members, c
   bool is_self_eligible = false;
   for (const UploaderCandidate& member : members) {
     const bool is_eligible = member.safekeeper_id == self || (member.silent_for <= kPeerSilenceTimeout &&
-                                                          newest - member.commit_lsn <= kUploaderMaxLag);
+                                                              newest - member.commit_lsn <= kUploaderMaxLag);
     if (!is_eligible) continue;
     if (member.safekeeper_id == self) {
       is_self_eligible = newest <= member.commit_lsn || newest - member.commit_lsn <= kUploaderMaxLag;
@@ -63,7 +63,8 @@ Lsn trim_to(const TrimInputs& wal) {
   // WAL that readers may need also stays, up to keep_bytes.
   Lsn oldest_needed = safe_limit;
   for (const Lsn lsn : wal.needed_lsns) oldest_needed = std::min(oldest_needed, segment_floor(lsn));
-  const Lsn keep_limit = wal.commit_lsn.bytes() > wal.keep_bytes ? segment_floor(Lsn(wal.commit_lsn.bytes() - wal.keep_bytes)) : Lsn();
+  const Lsn keep_limit =
+      wal.commit_lsn.bytes() > wal.keep_bytes ? segment_floor(Lsn(wal.commit_lsn.bytes() - wal.keep_bytes)) : Lsn();
   return std::max(wal.local_start_lsn, std::min(safe_limit, std::max(oldest_needed, keep_limit)));
 }
 
@@ -75,11 +76,11 @@ Lsn trim_to(const TrimInputs& wal) {
 //   5 otherwise                                nothing
 IdleAction idle_action(const IdleInputs& inputs) {
   const bool in_use = inputs.has_writers || inputs.has_readers || inputs.idle_for < inputs.idle_timeout;
-  if (in_use) return IdleAction::kNone;               // 1
+  if (in_use) return IdleAction::kNone;             // 1
   if (inputs.is_evicted) return IdleAction::kNone;  // 2
   const Lsn in_store = std::max(inputs.backup_lsn, backup_start(inputs.start_lsn));
   if (inputs.has_store && segment_floor(inputs.flush_lsn) <= in_store) return IdleAction::kEvict;  // 3
-  return inputs.is_open ? IdleAction::kUnload : IdleAction::kNone;                                  // 4, 5
+  return inputs.is_open ? IdleAction::kUnload : IdleAction::kNone;                                 // 4, 5
 }
 
 }  // namespace helium::safekeeper

@@ -8,8 +8,8 @@
 //   3. Without a store, nothing is removed.
 //
 // Everything else here is an optimization: a bounded amount of WAL that is likely to be read soon stays on disk.
-// Positions are LSNs of one timeline at one member. Times are passed as ages, so no clock is needed. docs/internals/offload.md
-// explains why this is safe.
+// Positions are LSNs of one timeline at one member. Times are passed as ages, so no clock is needed.
+// docs/internals/offload.md explains why this is safe.
 
 #pragma once
 
@@ -35,10 +35,10 @@ std::optional<uint64_t> segment_to_offload(Lsn start_lsn, Lsn backup_lsn, Lsn co
 // Returns the position where uploads begin, which is the start of the segment that contains start_lsn.
 Lsn backup_start(Lsn start_lsn);
 
-// estimate_peer_commit_lsn() estimates a peer's current commit_lsn. The peer reported `reported` `report_age` ago, when ours
-// was `own_at_report`, and is assumed to have advanced as much as we did. Reports come only once per second, so without this
-// every member would consider the others lagging during a bulk load. A report older than kMaxFreshReportAge is not
-// extrapolated, because that peer has left the timeline or cannot open it.
+// estimate_peer_commit_lsn() estimates a peer's current commit_lsn. The peer reported `reported` `report_age` ago, when
+// ours was `own_at_report`, and is assumed to have advanced as much as we did. Reports come only once per second, so
+// without this every member would consider the others lagging during a bulk load. A report older than
+// kMaxFreshReportAge is not extrapolated, because that peer has left the timeline or cannot open it.
 inline constexpr Age kMaxFreshReportAge{3000};
 Lsn estimate_peer_commit_lsn(Lsn reported, Age report_age, Lsn own_at_report, Lsn own_now);
 
@@ -49,15 +49,16 @@ struct UploaderCandidate {
   Age silent_for{0};  // Time since its last message.
 };
 
-inline constexpr Age kPeerSilenceTimeout{10'000};        // Members that are silent for longer do not offload.
-inline constexpr Age kUploaderStallTimeout{20'000};   // After this long without progress, the next member also uploads.
+inline constexpr Age kPeerSilenceTimeout{10'000};    // Members that are silent for longer do not offload.
+inline constexpr Age kUploaderStallTimeout{20'000};  // After this long without progress, the next member also uploads.
 inline constexpr uint64_t kUploaderMaxLag = 64ull * 1024 * 1024;  // Members that lag by more bytes do not offload.
 
 // Returns true if `self` should offload now. Members with the same information choose the same uploader, and the choice
 // varies by timeline. If the uploader is silent, lags the others, or makes no progress, the next member in the ranking
 // also uploads. Duplicate uploads are harmless. `stuck_for` is the time since backup_lsn last advanced or there was
 // last nothing to upload.
-bool should_offload(uint64_t self, std::span<const UploaderCandidate> members, const TimelineId& timeline, Age stuck_for);
+bool should_offload(uint64_t self, std::span<const UploaderCandidate> members, const TimelineId& timeline,
+                    Age stuck_for);
 
 // -- local disk -------------------------------------------------------------------------------------------------------
 
@@ -65,7 +66,7 @@ struct TrimInputs {
   Lsn local_start_lsn;  // Start of the first segment on disk.
   Lsn backup_lsn;
   Lsn commit_lsn;
-  Lsn verify_lsn;       // Where recovery begins, according to the control file on disk.
+  Lsn verify_lsn;  // Where recovery begins, according to the control file on disk.
   // Positions that may be read soon: those of connected feeds and replicas, of lagging members, and of the pageserver's
   // durable state.
   std::vector<Lsn> needed_lsns;
@@ -85,13 +86,13 @@ enum class IdleAction {
 
 struct IdleInputs {
   bool has_store = false;
-  bool is_open = false;      // WAL files are open for writing.
+  bool is_open = false;  // WAL files are open for writing.
   bool is_evicted = false;
   bool has_writers = false;  // A proposer is connected, or a catch-up is running.
   bool has_readers = false;  // A feed has WAL to send.
   Age idle_for{0};           // Time since the last write, vote or read of WAL.
   Age idle_timeout{0};
-  Lsn start_lsn;             // The timeline's first LSN.
+  Lsn start_lsn;  // The timeline's first LSN.
   Lsn backup_lsn;
   Lsn flush_lsn;
 };

@@ -119,14 +119,22 @@ TEST(Retention, RequiredWalIsNeverTrimmed) {
 }
 
 TEST(Retention, WithoutAStoreNothingIsTrimmed) {
-  EXPECT_EQ(trim_to({.local_start_lsn = seg(1), .backup_lsn = Lsn(), .commit_lsn = seg(50, 5), .verify_lsn = seg(50),
-                     .needed_lsns = {}, .keep_bytes = 0}),
+  EXPECT_EQ(trim_to({.local_start_lsn = seg(1),
+                     .backup_lsn = Lsn(),
+                     .commit_lsn = seg(50, 5),
+                     .verify_lsn = seg(50),
+                     .needed_lsns = {},
+                     .keep_bytes = 0}),
             seg(1));
 }
 
 TEST(Retention, WalNeededByReadersStaysUpToTheLimit) {
-  TrimInputs wal{.local_start_lsn = seg(1), .backup_lsn = seg(9), .commit_lsn = seg(9, 100), .verify_lsn = seg(9, 50),
-               .needed_lsns = {}, .keep_bytes = 64 * kMiB};
+  TrimInputs wal{.local_start_lsn = seg(1),
+                 .backup_lsn = seg(9),
+                 .commit_lsn = seg(9, 100),
+                 .verify_lsn = seg(9, 50),
+                 .needed_lsns = {},
+                 .keep_bytes = 64 * kMiB};
   EXPECT_EQ(trim_to(wal), seg(9));
   wal.needed_lsns = {seg(7, 5), seg(8)};
   EXPECT_EQ(trim_to(wal), seg(7));
@@ -137,8 +145,13 @@ TEST(Retention, WalNeededByReadersStaysUpToTheLimit) {
 }
 
 TEST(Retention, IdleTimelineIsUnloadedOrWithAStoreEvicted) {
-  const IdleInputs idle{.has_store = true, .is_open = true, .idle_for = Age(1000), .idle_timeout = Age(1000),
-                      .start_lsn = seg(1, 40), .backup_lsn = seg(3), .flush_lsn = seg(3, 500)};
+  const IdleInputs idle{.has_store = true,
+                        .is_open = true,
+                        .idle_for = Age(1000),
+                        .idle_timeout = Age(1000),
+                        .start_lsn = seg(1, 40),
+                        .backup_lsn = seg(3),
+                        .flush_lsn = seg(3, 500)};
   EXPECT_EQ(idle_action(idle), IdleAction::kEvict);
   auto changed = [&](auto change) {
     IdleInputs other = idle;

@@ -36,12 +36,15 @@ std::vector<std::string_view> split(std::string_view text, char separator) {
 }  // namespace
 
 std::string to_string(const PartialSegmentName& name) {
-  return fmt::format("{}_{}_{:016X}_{:016X}_{:08X}_sk{}{}", pg::wal_segment_name(kArchivePgTimeline, name.segno), name.log_term,
-                     name.flush_lsn.bytes(), name.commit_lsn.bytes(), name.crc, name.safekeeper_id, kPartialSuffix);
+  return fmt::format("{}_{}_{:016X}_{:016X}_{:08X}_sk{}{}", pg::wal_segment_name(kArchivePgTimeline, name.segno),
+                     name.log_term, name.flush_lsn.bytes(), name.commit_lsn.bytes(), name.crc, name.safekeeper_id,
+                     kPartialSuffix);
 }
 
 Result<PartialSegmentName> parse_partial_name(std::string_view text) {
-  const auto invalid_name = [&] { return fail(ErrorCode::kCorrupt, fmt::format("'{}' is not a valid name of a partial WAL segment", text)); };
+  const auto invalid_name = [&] {
+    return fail(ErrorCode::kCorrupt, fmt::format("'{}' is not a valid name of a partial WAL segment", text));
+  };
   if (!text.ends_with(kPartialSuffix)) return invalid_name();
   const auto parts = split(text.substr(0, text.size() - kPartialSuffix.size()), '_');
   if (parts.size() != 6 || !parts[5].starts_with("sk")) return invalid_name();
@@ -98,7 +101,8 @@ Status WalArchive::read(Lsn start, MutableByteView bytes) const {
     if (Status status = store_->get_range(wal_dir_.segment_key(pg::wal_segment_number(start)), offset, part); !status) {
       Error error = std::move(status).error();
       if (error.code == ErrorCode::kNotFound) error = missing_segment_error(start, std::move(error));
-      return fail(std::move(error).context(fmt::format("read WAL at {} from the object store", helium::to_string(start))));
+      return fail(
+          std::move(error).context(fmt::format("read WAL at {} from the object store", helium::to_string(start))));
     }
     start = start + part.size();
     bytes = bytes.subspan(part.size());
@@ -135,8 +139,11 @@ Result<Bytes> WalArchive::get_partial(std::string_view text) const {
   HELIUM_ASSIGN(const PartialSegmentName name, parse_partial_name(text));
   HELIUM_ASSIGN(Bytes content, store_->get(wal_dir_.prefix() + std::string(text)));
   if (!matches_name(name, content)) {
-    return fail(ErrorCode::kCorrupt, fmt::format("object '{}{}' in {} does not match the size and checksum in its name: it has {} bytes and CRC {:08X}",
-                                                 wal_dir_.prefix(), text, store_->describe(), content.size(), crc32c(content)));
+    return fail(
+        ErrorCode::kCorrupt,
+        fmt::format(
+            "object '{}{}' in {} does not match the size and checksum in its name: it has {} bytes and CRC {:08X}",
+            wal_dir_.prefix(), text, store_->describe(), content.size(), crc32c(content)));
   }
   return content;
 }
@@ -158,7 +165,9 @@ struct SegmentVerifier::State {
 SegmentVerifier::SegmentVerifier(Lsn timeline_start) : timeline_start_(timeline_start) {}
 SegmentVerifier::~SegmentVerifier() = default;
 
-bool SegmentVerifier::is_positioned_at(uint64_t segno) const { return state_ && state_->decoder.fed_lsn() == pg::wal_segment_start(segno); }
+bool SegmentVerifier::is_positioned_at(uint64_t segno) const {
+  return state_ && state_->decoder.fed_lsn() == pg::wal_segment_start(segno);
+}
 
 Status SegmentVerifier::check(uint64_t segno, ByteView segment) {
   CHECK(segment.size() == pg::kWalSegmentSize);

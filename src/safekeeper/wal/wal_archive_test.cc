@@ -74,8 +74,12 @@ TEST_F(Archive, FindsTheEndOfContiguousSegments) {
 }
 
 TEST(PartialNames, RoundTripAndEveryDamagedName) {
-  const PartialSegmentName name{.segno = 3, .log_term = 12, .flush_lsn = Lsn(0x3A1B2C8), .commit_lsn = Lsn(0x3A1B200),
-                         .crc = 0x5F3A0C11, .safekeeper_id = 2};
+  const PartialSegmentName name{.segno = 3,
+                                .log_term = 12,
+                                .flush_lsn = Lsn(0x3A1B2C8),
+                                .commit_lsn = Lsn(0x3A1B200),
+                                .crc = 0x5F3A0C11,
+                                .safekeeper_id = 2};
   const std::string text = to_string(name);
   EXPECT_EQ(text, "000000010000000000000003_12_0000000003A1B2C8_0000000003A1B200_5F3A0C11_sk2.partial");
   EXPECT_EQ(*parse_partial_name(text), name);
@@ -90,8 +94,12 @@ TEST(PartialNames, RoundTripAndEveryDamagedName) {
 
 TEST_F(Archive, APartialSegmentComesBackAsItWas) {
   const Bytes content(1000, std::byte{'p'});
-  const auto name = archive_.put_partial({.segno = 2, .log_term = 7, .flush_lsn = Lsn(2 * kArchiveSegment + 1000),
-                                          .commit_lsn = Lsn(2 * kArchiveSegment + 800), .safekeeper_id = 3}, content);
+  const auto name = archive_.put_partial({.segno = 2,
+                                          .log_term = 7,
+                                          .flush_lsn = Lsn(2 * kArchiveSegment + 1000),
+                                          .commit_lsn = Lsn(2 * kArchiveSegment + 800),
+                                          .safekeeper_id = 3},
+                                         content);
   ASSERT_TRUE(name) << name.error().message;
   EXPECT_EQ(*archive_.get_partial(*name), content);
   // Damage is found.
@@ -108,8 +116,11 @@ TEST_F(Archive, APartialSegmentComesBackAsItWas) {
 TEST_F(Archive, OldPartialsOfThisSafekeeperAreRemovedAndNothingElse) {
   ASSERT_TRUE(archive_.put_segment(1, segment('a')));
   const auto put = [&](uint64_t safekeeper, uint64_t size) {
-    return *archive_.put_partial({.segno = 2, .log_term = 1, .flush_lsn = Lsn(2 * kArchiveSegment + size),
-                                  .commit_lsn = Lsn(2 * kArchiveSegment), .safekeeper_id = safekeeper},
+    return *archive_.put_partial({.segno = 2,
+                                  .log_term = 1,
+                                  .flush_lsn = Lsn(2 * kArchiveSegment + size),
+                                  .commit_lsn = Lsn(2 * kArchiveSegment),
+                                  .safekeeper_id = safekeeper},
                                  Bytes(size, std::byte{'x'}));
   };
   const std::string old = put(3, 8), kept = put(3, 16), others = put(4, 8);
@@ -131,7 +142,8 @@ TEST(SegmentChecks, DamageIsFoundAnywhere) {
   const Bytes records = maker.records(2 * kArchiveSegment, 50'000);
   const uint64_t offset = pg::wal_segment_offset(kStart);
   wal.resize(3 * kArchiveSegment);
-  std::ranges::copy(ByteView(records).first(2 * kArchiveSegment - offset), wal.begin() + static_cast<ptrdiff_t>(offset));
+  std::ranges::copy(ByteView(records).first(2 * kArchiveSegment - offset),
+                    wal.begin() + static_cast<ptrdiff_t>(offset));
   const auto check = [&]() -> Status {
     SegmentVerifier checker(kStart);
     HELIUM_TRY(checker.check(first, ByteView(wal).first(kArchiveSegment)));
@@ -141,9 +153,11 @@ TEST(SegmentChecks, DamageIsFoundAnywhere) {
   ASSERT_TRUE(good) << good.error().message;
   {
     SegmentVerifier alone(kStart);
-    EXPECT_TRUE(alone.check(first + 1, ByteView(wal).subspan(kArchiveSegment, kArchiveSegment))) << "begins in the midst of a record";
+    EXPECT_TRUE(alone.check(first + 1, ByteView(wal).subspan(kArchiveSegment, kArchiveSegment)))
+        << "begins in the midst of a record";
   }
-  for (const uint64_t at : {offset + 30, uint64_t{1'000'000}, kArchiveSegment - 5, kArchiveSegment + 45, kArchiveSegment + 5'000'000, 2 * kArchiveSegment - 40'000}) {
+  for (const uint64_t at : {offset + 30, uint64_t{1'000'000}, kArchiveSegment - 5, kArchiveSegment + 45,
+                            kArchiveSegment + 5'000'000, 2 * kArchiveSegment - 40'000}) {
     wal[at] ^= std::byte{0x10};
     EXPECT_EQ(check().error().code, ErrorCode::kCorrupt) << at;
     wal[at] ^= std::byte{0x10};

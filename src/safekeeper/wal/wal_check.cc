@@ -103,10 +103,11 @@ class Checker {
     } else if (info->start_lsn != start) {
       description = fmt::format("wrong start position {}", to_string(info->start_lsn));
     } else if (info->pg_version != wal_.pg_version) {
-      description = fmt::format("written by PostgreSQL {}, but the timeline has version {}", info->pg_version, wal_.pg_version);
+      description =
+          fmt::format("written by PostgreSQL {}, but the timeline has version {}", info->pg_version, wal_.pg_version);
     } else if (info->system_identifier != wal_.system_id) {
-      description = fmt::format("system identifier is {}, but the timeline has {}", info->system_identifier,
-                         wal_.system_id);
+      description =
+          fmt::format("system identifier is {}, but the timeline has {}", info->system_identifier, wal_.system_id);
     }
     if (description.empty()) return true;
     if (start < wal_.synced_lsn) {
@@ -123,7 +124,8 @@ class Checker {
     if (status.error().code != ErrorCode::kLsnTooOld) {
       record_damage(at, status.error().message);
     } else if (at < wal_.synced_lsn) {
-      record_damage(at, fmt::format("the segment is missing, though WAL was synced up to {}", to_string(wal_.synced_lsn)));
+      record_damage(at,
+                    fmt::format("the segment is missing, though WAL was synced up to {}", to_string(wal_.synced_lsn)));
     }
     return false;
   }
@@ -149,7 +151,8 @@ Lsn claimed_end(Lsn start, const ReadWal& read) {
   std::array<std::byte, pg::kWalShortPageHeader> page;
   if (!read(header + page_bytes_left, page)) return start;
   if (pg::pg_version_of_wal_magic(load<uint16_t>(page.data())) == 0 ||
-      Lsn(load<uint64_t>(page.data() + 8)) != header + page_bytes_left || load<uint32_t>(page.data() + 16) != record_length - page_bytes_left) {
+      Lsn(load<uint64_t>(page.data() + 8)) != header + page_bytes_left ||
+      load<uint32_t>(page.data() + 16) != record_length - page_bytes_left) {
     return start;
   }
   const uint64_t pages = record_length / (pg::kWalPageSize - pg::kWalLongPageHeader) + 1;

@@ -32,15 +32,15 @@ struct WalToCheck {
 };
 
 struct WalDamage {
-  Lsn lsn;           // Start of the first bad record, or of the segment with a bad header.
+  Lsn lsn;                  // Start of the first bad record, or of the segment with a bad header.
   std::string description;  // Description of the damage.
   friend bool operator==(const WalDamage&, const WalDamage&) = default;
 };
 
 struct WalCheckResult {
-  Lsn first;         // Start of the first record, or of the page header directly before it.
-  Lsn end;           // End of the last valid record.
-  Lsn last_record;   // Start of the last valid record. Invalid if there is none.
+  Lsn first;        // Start of the first record, or of the page header directly before it.
+  Lsn end;          // End of the last valid record.
+  Lsn last_record;  // Start of the last valid record. Invalid if there is none.
   uint64_t records = 0;
   std::optional<WalDamage> damage;
 };

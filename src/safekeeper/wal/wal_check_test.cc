@@ -203,7 +203,8 @@ TEST(Inspect, ValidTimelineIsReportedWithAllItsFiles) {
   EXPECT_EQ(report.segments[0].records, report.wal.records);
   EXPECT_NE(report.segments[0].crc32c, 0u);
   const std::string text = to_text(report);
-  for (const char* word : {"flushed_lsn", "verify_lsn", "000000010000000000000001", "good", "system id", "format version 2"}) {
+  for (const char* word :
+       {"flushed_lsn", "verify_lsn", "000000010000000000000001", "good", "system id", "format version 2"}) {
     EXPECT_NE(text.find(word), std::string::npos) << word << "\n" << text;
   }
 }

@@ -56,8 +56,7 @@ std::filesystem::path segment_path(const std::filesystem::path& dir, uint64_t se
 
 Lsn segment_begin(Lsn lsn) { return pg::wal_segment_start(pg::wal_segment_number(lsn)); }
 
-Status WalStorage::create(Disk& disk, const std::filesystem::path& dir, Lsn start, uint64_t system_id,
-                          int pg_version) {
+Status WalStorage::create(Disk& disk, const std::filesystem::path& dir, Lsn start, uint64_t system_id, int pg_version) {
   const std::vector<pg::WalPiece> headers = pg::build_sparse_pieces(start, {}, system_id, pg_version);
   std::vector<Disk::Piece> pieces;
   for (const pg::WalPiece& header : headers) pieces.push_back({pg::wal_segment_offset(header.lsn), header.bytes});
@@ -101,16 +100,16 @@ Status WalStorage::recover(const Recovery& recovery) {
     if (!file) {
       if (file.error().code != ErrorCode::kNotFound) return fail(file.error());
       if (at == recovery.verify_lsn && pg::wal_segment_offset(at) != 0) {
-        return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL in '{}': {} is missing", dir_.string(),
-                                                     format_wal_location(at)));
+        return fail(ErrorCode::kCorrupt,
+                    fmt::format("damaged WAL in '{}': {} is missing", dir_.string(), format_wal_location(at)));
       }
       break;
     }
     const uint32_t offset = pg::wal_segment_offset(at);
     const MutableByteView part(chunk.data(), std::min<uint64_t>(kChunk, pg::kWalSegmentSize - offset));
     if (Status status = (*file)->read_at(offset, part); !status) {
-      return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL in '{}': {}: {}", dir_.string(), format_wal_location(at),
-                                                   status.error().message));
+      return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL in '{}': {}: {}", dir_.string(),
+                                                   format_wal_location(at), status.error().message));
     }
     decoder_.feed(part);
     while (true) {
@@ -128,10 +127,11 @@ Status WalStorage::recover(const Recovery& recovery) {
   decoder_.rewind();
   end_of_bytes_ = decoder_.record_end_lsn();
   if (end_of_bytes_ < recovery.flushed_lsn && !planted(Bug::kDamageTakenForTornWrite)) {
-    return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL in '{}': {}: no valid record at {}, though WAL was synced "
-                                                 "up to {} ({})",
-                                                 dir_.string(), format_wal_location(end_of_bytes_), to_string(end_of_bytes_),
-                                                 to_string(recovery.flushed_lsn), stop_reason));
+    return fail(ErrorCode::kCorrupt,
+                fmt::format("damaged WAL in '{}': {}: no valid record at {}, though WAL was synced "
+                            "up to {} ({})",
+                            dir_.string(), format_wal_location(end_of_bytes_), to_string(end_of_bytes_),
+                            to_string(recovery.flushed_lsn), stop_reason));
   }
   return check_no_wal_after(end_of_bytes_);
 }
@@ -152,18 +152,20 @@ Status WalStorage::sync_recovered(Lsn flushed_lsn) {
 
 Status WalStorage::check_no_wal_after(Lsn record_end) const {
   WalReader reader(disk_, dir_);
-  const auto later_wal = find_wal_after(record_end, [&](Lsn at, MutableByteView bytes) { return reader.read(at, bytes); });
+  const auto later_wal =
+      find_wal_after(record_end, [&](Lsn at, MutableByteView bytes) { return reader.read(at, bytes); });
   if (!later_wal) return {};
-  return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL in '{}': {}: no valid record at {}, though there is WAL at {}",
-                                               dir_.string(), format_wal_location(record_end), to_string(record_end),
-                                               to_string(*later_wal)));
+  return fail(ErrorCode::kCorrupt,
+              fmt::format("damaged WAL in '{}': {}: no valid record at {}, though there is WAL at {}", dir_.string(),
+                          format_wal_location(record_end), to_string(record_end), to_string(*later_wal)));
 }
 
 Status WalStorage::open_segment(uint64_t segno) {
   if (segment_number_ == segno) return {};
   if (segment_number_) sync();  // Sync the previous segment.
   segment_number_.reset();
-  if (is_bulk() && segno > kSegmentsInMemory) disk_->drop_from_page_cache(segment_path(dir_, segno - kSegmentsInMemory));
+  if (is_bulk() && segno > kSegmentsInMemory)
+    disk_->drop_from_page_cache(segment_path(dir_, segno - kSegmentsInMemory));
   const std::filesystem::path path = segment_path(dir_, segno);
   auto file = disk_->open_file(path, Disk::Access::kReadWrite);
   if (!file && file.error().code == ErrorCode::kNotFound) {
@@ -183,12 +185,15 @@ Status WalStorage::write(ByteView bytes) {
     const uint64_t segno = pg::wal_segment_number(end_of_bytes_);
     const uint32_t offset = pg::wal_segment_offset(end_of_bytes_);
     const ByteView part = bytes.first(std::min<uint64_t>(bytes.size(), pg::kWalSegmentSize - offset));
-    const uint64_t allocated_end = segment_number_ == segno ? allocated_end_ : prepared_segment_ == segno ? pg::kWalSegmentSize : 0;
+    const uint64_t allocated_end = segment_number_ == segno     ? allocated_end_
+                                   : prepared_segment_ == segno ? pg::kWalSegmentSize
+                                                                : 0;
     if (offset + part.size() > allocated_end && disk_->free_bytes(dir_) < kReservedFreeBytes) {
       const std::string location = format_wal_location(end_of_bytes_);
       drop_tail();
-      return fail(ErrorCode::kNoSpace, fmt::format("write WAL at {}: the disk of '{}' is full: less than {} MB are free", location,
-                                                   dir_.string(), kReservedFreeBytes >> 20));
+      return fail(ErrorCode::kNoSpace,
+                  fmt::format("write WAL at {}: the disk of '{}' is full: less than {} MB are free", location,
+                              dir_.string(), kReservedFreeBytes >> 20));
     }
     if (Status opened = open_segment(segno); !opened) {
       drop_tail();
@@ -219,8 +224,10 @@ void WalStorage::preallocate(uint64_t end) {
   const uint64_t step = is_bulk() ? 0 : std::clamp<uint64_t>(written_bytes_, kMinPreallocateBytes, kChunk);
   allocated_end_ = std::min<uint64_t>(pg::kWalSegmentSize, end + step);
   // Errors are ignored. On a full disk, the WAL write fails when it reaches this position.
-  for (uint64_t at = end; at < allocated_end_; at += kMinPreallocateBytes) {  // Small writes, for the reason given in common/io/disk.cc.
-    if (!segment_->write_at(at, ByteView(zero_chunk()).first(std::min(kMinPreallocateBytes, allocated_end_ - at)))) return;
+  for (uint64_t at = end; at < allocated_end_;
+       at += kMinPreallocateBytes) {  // Small writes, for the reason given in common/io/disk.cc.
+    if (!segment_->write_at(at, ByteView(zero_chunk()).first(std::min(kMinPreallocateBytes, allocated_end_ - at))))
+      return;
   }
 }
 
@@ -340,7 +347,8 @@ Status WalStorage::zero_after(Lsn to, std::optional<Lsn> dirty_end) {
 }
 
 bool WalStorage::should_prepare_next_segment() {
-  if (is_bulk() || std::min<uint64_t>(pg::wal_segment_offset(end_of_bytes_), written_bytes_) < pg::kWalSegmentSize / 2) return false;
+  if (is_bulk() || std::min<uint64_t>(pg::wal_segment_offset(end_of_bytes_), written_bytes_) < pg::kWalSegmentSize / 2)
+    return false;
   const uint64_t next = pg::wal_segment_number(end_of_bytes_) + 1;
   return requested_segment_.exchange(next) != next;
 }

@@ -48,8 +48,8 @@ class WalStorage {
                                std::span<const Disk::Piece> pieces, uint64_t preallocate_bytes = 0);
 
   struct Recovery {
-    Lsn verify_lsn;   // The record end at which reading starts.
-    Lsn flushed_lsn;  // WAL up to here is known to be synced.
+    Lsn verify_lsn;         // The record end at which reading starts.
+    Lsn flushed_lsn;        // WAL up to here is known to be synced.
     bool is_exact = false;  // No complete record follows flushed_lsn, so nothing is read.
     int pg_version = 0;     // WAL of another major version is refused. 0 accepts the first version seen.
   };
@@ -118,9 +118,9 @@ class WalStorage {
   pg::WalStreamDecoder decoder_;
   Lsn end_of_bytes_;
   std::atomic<Lsn> verify_lsn_;
-  uint64_t written_bytes_ = 0;          // Bytes written since opening.
-  uint64_t synced_bytes_ = 0;           // How many of those bytes are synced.
-  uint64_t bytes_per_sync_ = 0;   // Moving average.
+  uint64_t written_bytes_ = 0;   // Bytes written since opening.
+  uint64_t synced_bytes_ = 0;    // How many of those bytes are synced.
+  uint64_t bytes_per_sync_ = 0;  // Moving average.
   uint64_t truncations_ = 0;
   std::optional<Lsn> dirty_end_;  // All bytes from here on are zero. Unknown after recovery.
   std::shared_ptr<OpenFile> segment_;
@@ -130,16 +130,15 @@ class WalStorage {
   // Serializes fsyncs, because only one of two concurrent calls would report a failed write.
   Mutex sync_mutex_;
 
-  Mutex create_mutex_;  // Serializes the creation and removal of segment files.
-  std::atomic<uint64_t> requested_segment_{0};    // The segment to prepare next.
+  Mutex create_mutex_;                          // Serializes the creation and removal of segment files.
+  std::atomic<uint64_t> requested_segment_{0};  // The segment to prepare next.
   std::atomic<uint64_t> prepared_segment_{0};
 };
 
 // Reads WAL from segment files, keeping one file open. It is not thread safe, so each reader needs its own instance.
 class WalReader {
  public:
-  WalReader(std::shared_ptr<Disk> disk, std::filesystem::path dir)
-      : disk_(std::move(disk)), dir_(std::move(dir)) {}
+  WalReader(std::shared_ptr<Disk> disk, std::filesystem::path dir) : disk_(std::move(disk)), dir_(std::move(dir)) {}
   // Fills `bytes` with WAL from `start`. Returns kLsnTooOld if a segment is missing, kIo, or kTruncated.
   Status read(Lsn start, MutableByteView bytes);
   // Closes the open file.

@@ -67,8 +67,8 @@ TEST(WalStorage, WalOfAnotherVersionIsRefusedAtItsFirstPage) {
   for (const int wanted : {15, 17}) {
     test::TempDir dir;
     create(dir);
-    auto storage = WalStorage::open(real_disk(), dir.path(),
-                                    {.verify_lsn = kStart, .flushed_lsn = kStart, .is_exact = true, .pg_version = wanted});
+    auto storage = WalStorage::open(
+        real_disk(), dir.path(), {.verify_lsn = kStart, .flushed_lsn = kStart, .is_exact = true, .pg_version = wanted});
     ASSERT_TRUE(storage.has_value());
     const Status written = (*storage)->write(wal);
     if (wanted == test::kPgVersion) {
@@ -327,8 +327,12 @@ class SmallDisk : public Disk {
   uint64_t free = 1u << 30;
   uint64_t free_bytes(const std::filesystem::path&) override { return free; }
 
-  Result<std::unique_ptr<WritableFile>> create_file(const std::filesystem::path& path) override { return real_->create_file(path); }
-  Status rename(const std::filesystem::path& from, const std::filesystem::path& to) override { return real_->rename(from, to); }
+  Result<std::unique_ptr<WritableFile>> create_file(const std::filesystem::path& path) override {
+    return real_->create_file(path);
+  }
+  Status rename(const std::filesystem::path& from, const std::filesystem::path& to) override {
+    return real_->rename(from, to);
+  }
   Status remove_file(const std::filesystem::path& path) override { return real_->remove_file(path); }
   Status make_dir(const std::filesystem::path& path) override { return real_->make_dir(path); }
   Status sync_dir(const std::filesystem::path& path) override { return real_->sync_dir(path); }
@@ -365,7 +369,7 @@ TEST(WalStorage, WalLeavesFreeSpaceForControlFiles) {
 uint64_t bytes_on_disk(const std::filesystem::path& dir) {
   uint64_t blocks = 0;
   for (const auto& file : std::filesystem::directory_iterator(dir)) {
-    struct stat info {};
+    struct stat info{};
     EXPECT_EQ(stat(file.path().c_str(), &info), 0);
     EXPECT_EQ(info.st_size, pg::kWalSegmentSize);
     blocks += static_cast<uint64_t>(info.st_blocks);

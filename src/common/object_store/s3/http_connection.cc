@@ -66,7 +66,8 @@ struct Transfer {
   static size_t send(char* to, size_t, size_t capacity, void* self) {
     Transfer& transfer = *static_cast<Transfer*>(self);
     const size_t size = std::min<uint64_t>(capacity, transfer.request.body.size - transfer.body_offset);
-    if (size > 0) transfer.status = transfer.request.body.read(transfer.body_offset, {reinterpret_cast<std::byte*>(to), size});
+    if (size > 0)
+      transfer.status = transfer.request.body.read(transfer.body_offset, {reinterpret_cast<std::byte*>(to), size});
     transfer.body_offset += size;
     transfer.transferred_bytes += size;
     return transfer.status ? size : CURL_READFUNC_ABORT;
@@ -101,7 +102,8 @@ std::unexpected<Error> transfer_failed(CURLcode code) {
     return fail(ErrorCode::kIo, "the S3 server's certificate is not trusted or does not match the host name",
                 "Check --s3-endpoint and --s3-ca-file.");
   }
-  if (code == CURLE_SSL_CACERT_BADFILE) return fail(ErrorCode::kIo, "could not read the trusted CA certificates", "Check --s3-ca-file.");
+  if (code == CURLE_SSL_CACERT_BADFILE)
+    return fail(ErrorCode::kIo, "could not read the trusted CA certificates", "Check --s3-ca-file.");
   return fail(ErrorCode::kUnavailable, fmt::format("no response from the S3 server: {}", curl().easy_strerror(code)));
 }
 
@@ -120,8 +122,9 @@ std::string_view Response::header(std::string_view name) const {
 }
 
 Result<std::unique_ptr<HttpConnection>> HttpConnection::create(std::string endpoint, std::string ca_file) {
-  if (!curl().usable) return fail(ErrorCode::kInvalid, "could not load libcurl.so.4, which S3 support requires",
-                                  "Install the package libcurl4, version 7.66 or later.");
+  if (!curl().usable)
+    return fail(ErrorCode::kInvalid, "could not load libcurl.so.4, which S3 support requires",
+                "Install the package libcurl4, version 7.66 or later.");
   std::unique_ptr<HttpConnection> connection(new HttpConnection(std::move(endpoint), std::move(ca_file)));
   connection->easy_ = curl().easy_init();
   connection->multi_ = curl().multi_init();
@@ -138,10 +141,12 @@ Result<Response> HttpConnection::exchange(const Request& request, const std::fun
   Transfer transfer{request};
   // Disabling "Expect: 100-continue" saves a round trip.
   curl_slist* headers = curl().slist_append(nullptr, "Expect:");
-  for (const auto& [name, value] : request.headers) headers = curl().slist_append(headers, fmt::format("{}: {}", name, value).c_str());
+  for (const auto& [name, value] : request.headers)
+    headers = curl().slist_append(headers, fmt::format("{}: {}", name, value).c_str());
 
   const auto set = [&](CURLoption option, auto value) { curl().easy_setopt(easy_, option, value); };
-  set(CURLOPT_URL, fmt::format("{}{}{}{}", endpoint_, request.path, request.query.empty() ? "" : "?", request.query).c_str());
+  set(CURLOPT_URL,
+      fmt::format("{}{}{}{}", endpoint_, request.path, request.query.empty() ? "" : "?", request.query).c_str());
   set(CURLOPT_CUSTOMREQUEST, request.method.c_str());
   set(CURLOPT_HTTPHEADER, headers);
   set(CURLOPT_HTTP_VERSION, static_cast<long>(CURL_HTTP_VERSION_1_1));
@@ -159,7 +164,8 @@ Result<Response> HttpConnection::exchange(const Request& request, const std::fun
   set(CURLOPT_WRITEFUNCTION, &Transfer::receive);
   set(CURLOPT_READFUNCTION, &Transfer::send);
   set(CURLOPT_SEEKFUNCTION, &Transfer::seek);
-  for (const CURLoption option : {CURLOPT_HEADERDATA, CURLOPT_WRITEDATA, CURLOPT_READDATA, CURLOPT_SEEKDATA}) set(option, &transfer);
+  for (const CURLoption option : {CURLOPT_HEADERDATA, CURLOPT_WRITEDATA, CURLOPT_READDATA, CURLOPT_SEEKDATA})
+    set(option, &transfer);
   if (request.method == "HEAD") set(CURLOPT_NOBODY, 1L);
   if (request.method == "PUT" || request.method == "POST") {
     set(CURLOPT_UPLOAD, 1L);

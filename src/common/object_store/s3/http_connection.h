@@ -32,7 +32,7 @@ struct Request {
   std::string path;   // Already percent-encoded.
   std::string query;  // Already percent-encoded.
   Fields headers;
-  Body body;                             // Used for PUT and POST.
+  Body body;                               // Used for PUT and POST.
   uint64_t response_max_bytes = 16 << 20;  // A longer response body is an error.
 };
 
@@ -53,13 +53,15 @@ class HttpConnection {
   HttpConnection(const HttpConnection&) = delete;
   HttpConnection& operator=(const HttpConnection&) = delete;
 
-  // Sends a request and returns the response. Calls `on_progress` at least ten times per second with the number of bytes sent
-  // and received so far. An error from `on_progress` or from the body's reader aborts the request and is returned. Returns
-  // kUnavailable if no complete response arrived, and kIo if the server's certificate is not trusted.
-  Result<Response> exchange(const Request& request, const std::function<Status(uint64_t transferred_bytes)>& on_progress);
+  // Sends a request and returns the response. Calls `on_progress` at least ten times per second with the number of
+  // bytes sent and received so far. An error from `on_progress` or from the body's reader aborts the request and is
+  // returned. Returns kUnavailable if no complete response arrived, and kIo if the server's certificate is not trusted.
+  Result<Response> exchange(const Request& request,
+                            const std::function<Status(uint64_t transferred_bytes)>& on_progress);
 
  private:
-  HttpConnection(std::string endpoint, std::string ca_file) : endpoint_(std::move(endpoint)), ca_file_(std::move(ca_file)) {}
+  HttpConnection(std::string endpoint, std::string ca_file)
+      : endpoint_(std::move(endpoint)), ca_file_(std::move(ca_file)) {}
 
   const std::string endpoint_;
   const std::string ca_file_;

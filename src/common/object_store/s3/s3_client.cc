@@ -13,7 +13,9 @@ namespace {
 
 constexpr uint64_t kLargeBodyBytes = 1 << 20;
 
-std::unexpected<Error> canceled() { return fail(ErrorCode::kCanceled, "canceled because the process is shutting down"); }
+std::unexpected<Error> canceled() {
+  return fail(ErrorCode::kCanceled, "canceled because the process is shutting down");
+}
 
 bool is_retryable(const Response& response) {
   if (response.status >= 500) return response.status != 501 && response.status != 507;
@@ -71,7 +73,9 @@ Result<Response> Client::attempt(Request request, const Keys& keys, Clock::time_
     if (canceled_) return canceled();
     const Clock::time_point now = Clock::now();
     if (std::exchange(seen_bytes, transferred_bytes) != transferred_bytes) last_progress_at = now;
-    if (now - last_progress_at < limits_.stall_timeout && now < deadline + std::chrono::seconds(transferred_bytes / limits_.slowest_bytes_per_s)) return {};
+    if (now - last_progress_at < limits_.stall_timeout &&
+        now < deadline + std::chrono::seconds(transferred_bytes / limits_.slowest_bytes_per_s))
+      return {};
     return fail(ErrorCode::kUnavailable, "timed out waiting for the S3 server");
   });
   release_connection(std::move(connection), is_large);
@@ -123,17 +127,27 @@ Error Client::error_of(const Response& response) const {
   if (code == "NoSuchKey") return make_error(kNotFound, "the object does not exist");
   if (response.status == 416) return make_error(kTruncated, "the range extends past the end of the object");
   if (response.status == 507 || code == "QuotaExceeded") return make_error(kNoSpace, "the object store is full");
-  if (code == "NoSuchBucket") return make_error(kUnavailable, fmt::format("bucket '{}' does not exist", bucket_.name), "Create the bucket, or check its name.");
-  if (code == "InvalidAccessKeyId") return make_error(kIo, "the S3 server does not know the access key", "Check AWS_ACCESS_KEY_ID.");
-  if (code == "SignatureDoesNotMatch") return make_error(kIo, "the secret key does not match the access key", "Check AWS_SECRET_ACCESS_KEY.");
-  if (code == "ExpiredToken" || code == "InvalidToken") return make_error(kIo, "the session token is invalid or has expired", "Check AWS_SESSION_TOKEN.");
-  if (code == "RequestTimeTooSkewed") return make_error(kIo, "this machine's clock differs too much from the S3 server's", "Synchronize the clock.");
-  if (code == "AccessDenied") return make_error(kIo, "the S3 server denied access", "The keys must be allowed to list the bucket, and to get, put and delete objects.");
+  if (code == "NoSuchBucket")
+    return make_error(kUnavailable, fmt::format("bucket '{}' does not exist", bucket_.name),
+                      "Create the bucket, or check its name.");
+  if (code == "InvalidAccessKeyId")
+    return make_error(kIo, "the S3 server does not know the access key", "Check AWS_ACCESS_KEY_ID.");
+  if (code == "SignatureDoesNotMatch")
+    return make_error(kIo, "the secret key does not match the access key", "Check AWS_SECRET_ACCESS_KEY.");
+  if (code == "ExpiredToken" || code == "InvalidToken")
+    return make_error(kIo, "the session token is invalid or has expired", "Check AWS_SESSION_TOKEN.");
+  if (code == "RequestTimeTooSkewed")
+    return make_error(kIo, "this machine's clock differs too much from the S3 server's", "Synchronize the clock.");
+  if (code == "AccessDenied")
+    return make_error(kIo, "the S3 server denied access",
+                      "The keys must be allowed to list the bucket, and to get, put and delete objects.");
   if (!parsed.region.empty() && parsed.region != bucket_.region) {
     return make_error(kIo, "the bucket is in another region", fmt::format("Use --s3-region {}.", parsed.region));
   }
-  if (response.status / 100 == 3) return make_error(kIo, "the S3 server redirected the request", "Check --s3-endpoint and --s3-region.");
-  if (response.status >= 500 && response.status != 501) return make_error(kUnavailable, "the S3 server reported an error");
+  if (response.status / 100 == 3)
+    return make_error(kIo, "the S3 server redirected the request", "Check --s3-endpoint and --s3-region.");
+  if (response.status >= 500 && response.status != 501)
+    return make_error(kUnavailable, "the S3 server reported an error");
   if (code.empty()) return make_error(kIo, "invalid S3 response", "Check --s3-endpoint.");
   return make_error(kIo, "the S3 server refused the request");
 }

@@ -32,7 +32,7 @@ struct Limits {
   int attempts = 6;
   // The first backoff. It doubles with each retry, and jitter shortens each wait by up to half.
   Duration first_pause{50};
-  Duration stall_timeout{10'000};     // An attempt is aborted if no byte is transferred for this long.
+  Duration stall_timeout{10'000};  // An attempt is aborted if no byte is transferred for this long.
   // The time limit for a request, including all attempts. It is extended by one second for every slowest_bytes_per_s
   // bytes that the current attempt has transferred.
   Duration deadline{30'000};
@@ -44,7 +44,8 @@ struct Limits {
 
 class Client {
  public:
-  Client(Bucket bucket, S3Access access, Limits limits) : bucket_(std::move(bucket)), access_(std::move(access)), limits_(limits) {}
+  Client(Bucket bucket, S3Access access, Limits limits)
+      : bucket_(std::move(bucket)), access_(std::move(access)), limits_(limits) {}
 
   // Validates each 2xx response. Returning kUnavailable causes a retry, and any other error fails the request.
   using Accept = std::function<Status(const Response&)>;

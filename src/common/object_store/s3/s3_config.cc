@@ -15,8 +15,9 @@
 namespace helium::s3 {
 namespace {
 
-constexpr std::pair<const char*, std::string Keys::*> kKeyNames[] = {
-    {"AWS_ACCESS_KEY_ID", &Keys::id}, {"AWS_SECRET_ACCESS_KEY", &Keys::secret}, {"AWS_SESSION_TOKEN", &Keys::session_token}};
+constexpr std::pair<const char*, std::string Keys::*> kKeyNames[] = {{"AWS_ACCESS_KEY_ID", &Keys::id},
+                                                                     {"AWS_SECRET_ACCESS_KEY", &Keys::secret},
+                                                                     {"AWS_SESSION_TOKEN", &Keys::session_token}};
 
 std::unexpected<Error> invalid(std::string message, std::string hint = {}) {
   return fail(ErrorCode::kInvalid, std::move(message), std::move(hint));
@@ -24,8 +25,9 @@ std::unexpected<Error> invalid(std::string message, std::string hint = {}) {
 
 // Returns whether `text` is non-empty and consists only of letters, digits and characters from `others`.
 bool is_word(std::string_view text, std::string_view others) {
-  return !text.empty() &&
-         std::ranges::all_of(text, [&](char c) { return std::isalnum(static_cast<unsigned char>(c)) || others.contains(c); });
+  return !text.empty() && std::ranges::all_of(text, [&](char c) {
+    return std::isalnum(static_cast<unsigned char>(c)) || others.contains(c);
+  });
 }
 
 // Returns the part before the first `separator`, and leaves the part after it in `remaining`.
@@ -42,8 +44,9 @@ std::string trimmed(std::string_view text) {
 }
 
 Result<Keys> read_keys(const std::string& file) {
-  struct stat status {};
-  if (::stat(file.c_str(), &status) != 0) return invalid(fmt::format("could not read the S3 keys file '{}': {}", file, std::strerror(errno)));
+  struct stat status{};
+  if (::stat(file.c_str(), &status) != 0)
+    return invalid(fmt::format("could not read the S3 keys file '{}': {}", file, std::strerror(errno)));
   if (!S_ISREG(status.st_mode)) return invalid(fmt::format("the S3 keys file '{}' is not a regular file", file));
   if ((status.st_mode & 0077) != 0) {
     return invalid(fmt::format("the S3 keys file '{}' is accessible to other users", file),
@@ -57,7 +60,9 @@ Result<Keys> read_keys(const std::string& file) {
     const std::string found = trimmed(take_until(line, "="));
     for (const auto& [name, member] : kKeyNames) {
       if (::strcasecmp(found.c_str(), name) != 0) continue;
-      if (!(keys.*member).empty()) return invalid(fmt::format("the S3 keys file '{}' sets {} twice", file, name), "Keep only one set of keys in the file.");
+      if (!(keys.*member).empty())
+        return invalid(fmt::format("the S3 keys file '{}' sets {} twice", file, name),
+                       "Keep only one set of keys in the file.");
       keys.*member = trimmed(line);
     }
   }
@@ -69,10 +74,13 @@ Result<Keys> read_keys(const std::string& file) {
 Result<Bucket> parse_bucket(const StoreLocation& location) {
   Bucket bucket;
   std::string_view remaining = location.text;
-  if (take_until(remaining, "://") != "s3") return invalid("--object-store must be a directory or s3://BUCKET/PREFIX", "Pass the server's URL with --s3-endpoint.");
+  if (take_until(remaining, "://") != "s3")
+    return invalid("--object-store must be a directory or s3://BUCKET/PREFIX",
+                   "Pass the server's URL with --s3-endpoint.");
   bucket.name = take_until(remaining, "/");
   if (!is_word(bucket.name, "._-") || bucket.name.size() < 3 || bucket.name.size() > 63) {
-    return invalid("invalid bucket name in --object-store", "A bucket name consists of 3 to 63 letters, digits, '.', '_' and '-'.");
+    return invalid("invalid bucket name in --object-store",
+                   "A bucket name consists of 3 to 63 letters, digits, '.', '_' and '-'.");
   }
   if (remaining.ends_with('/')) remaining.remove_suffix(1);
   if (!remaining.empty()) {
@@ -85,7 +93,9 @@ Result<Bucket> parse_bucket(const StoreLocation& location) {
   }
 
   remaining = location.s3.endpoint;
-  if (remaining.empty()) return invalid("an s3:// object store requires --s3-endpoint", "Pass the server's URL, such as https://s3.eu-west-1.amazonaws.com.");
+  if (remaining.empty())
+    return invalid("an s3:// object store requires --s3-endpoint",
+                   "Pass the server's URL, such as https://s3.eu-west-1.amazonaws.com.");
   const std::string_view scheme = take_until(remaining, "://");
   bucket.host = take_until(remaining, "/");
   if ((scheme != "http" && scheme != "https") || !is_word(bucket.host, "._-:[]") || !remaining.empty()) {
@@ -110,8 +120,11 @@ Result<Keys> load_keys(const std::string& file) {
     }
   }
   if (!keys.id.empty() && !keys.secret.empty()) return keys;
-  if (!file.empty()) return invalid(fmt::format("the S3 keys file '{}' must contain the lines AWS_ACCESS_KEY_ID=... and AWS_SECRET_ACCESS_KEY=...", file));
-  return invalid("no S3 keys are configured", "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use --s3-keys-file.");
+  if (!file.empty())
+    return invalid(fmt::format(
+        "the S3 keys file '{}' must contain the lines AWS_ACCESS_KEY_ID=... and AWS_SECRET_ACCESS_KEY=...", file));
+  return invalid("no S3 keys are configured",
+                 "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use --s3-keys-file.");
 }
 
 }  // namespace helium::s3

@@ -1,7 +1,7 @@
 // Parses and validates the user's S3 configuration, which consists of the bucket and the access keys.
 //
-// The functions fail with kInvalid and usually a hint that explains the fix. Messages never contain a key, a line of the
-// keys file, or a URL that could include a password.
+// The functions fail with kInvalid and usually a hint that explains the fix. Messages never contain a key, a line of
+// the keys file, or a URL that could include a password.
 
 #pragma once
 

@@ -64,12 +64,14 @@ Result<Element> parse_xml(std::string_view xml, std::string_view root) {
   XML_SetStartDoctypeDeclHandler(state.parser, [](void* self, const char*, const char*, const char*, int) {
     XML_StopParser(static_cast<ParserState*>(self)->parser, XML_FALSE);
   });
-  const bool is_complete = xml.size() <= INT_MAX && XML_Parse(state.parser, xml.data(), static_cast<int>(xml.size()), 1) == XML_STATUS_OK;
+  const bool is_complete =
+      xml.size() <= INT_MAX && XML_Parse(state.parser, xml.data(), static_cast<int>(xml.size()), 1) == XML_STATUS_OK;
   XML_ParserFree(state.parser);
   std::vector<Element>& roots = state.open.front().children;
   if (!is_complete || roots.empty()) return malformed("the XML document is incomplete or malformed");
   if (roots.front().name == root) return std::move(roots.front());
-  if (roots.front().name == "Error") return fail(ErrorCode::kUnavailable, "the S3 server reported an error: " + roots.front().safe_text_of("Code"));
+  if (roots.front().name == "Error")
+    return fail(ErrorCode::kUnavailable, "the S3 server reported an error: " + roots.front().safe_text_of("Code"));
   return malformed(fmt::format("element {} is missing", root));
 }
 
@@ -94,7 +96,8 @@ Result<uint64_t> parse_size(std::string_view text) {
 Result<ContentRange> parse_content_range(std::string_view text) {
   constexpr std::string_view kUnit = "bytes ";
   const size_t dash = text.find('-'), slash = text.find('/', dash);
-  if (!text.starts_with(kUnit) || slash == std::string_view::npos) return malformed("the Content-Range header is missing or malformed");
+  if (!text.starts_with(kUnit) || slash == std::string_view::npos)
+    return malformed("the Content-Range header is missing or malformed");
   HELIUM_ASSIGN(const uint64_t first, parse_size(text.substr(kUnit.size(), dash - kUnit.size())));
   HELIUM_ASSIGN(const uint64_t last, parse_size(text.substr(dash + 1, slash - dash - 1)));
   HELIUM_ASSIGN(const uint64_t size, parse_size(text.substr(slash + 1)));

@@ -10,7 +10,8 @@ namespace {
 
 void parse_as_everything(std::string_view text) {
   (void)s3::parse_header(text);
-  if (const auto range = s3::parse_content_range(text)) CHECK(range->begin < range->end && range->end <= range->object_size);
+  if (const auto range = s3::parse_content_range(text))
+    CHECK(range->begin < range->end && range->end <= range->object_size);
   const s3::ErrorResponse error_response = s3::parse_error_response(text);
   CHECK(error_response.code.size() <= 64 && !error_response.code.contains('\n'));
   if (const auto page = s3::parse_list_page(text)) {
@@ -24,9 +25,19 @@ void parse_as_everything(std::string_view text) {
 
 // Translates bytes into XML. A byte from 0xC0 up opens an element, and a byte from 0x80 to 0xBF closes one.
 std::string as_document(std::string_view text) {
-  constexpr const char* kNames[] = {"ListBucketResult", "Contents", "Key", "Size", "IsTruncated", "NextContinuationToken",
-                                    "Error", "Code", "Region", "InitiateMultipartUploadResult", "UploadId",
-                                    "CompleteMultipartUploadResult", "DeleteResult"};
+  constexpr const char* kNames[] = {"ListBucketResult",
+                                    "Contents",
+                                    "Key",
+                                    "Size",
+                                    "IsTruncated",
+                                    "NextContinuationToken",
+                                    "Error",
+                                    "Code",
+                                    "Region",
+                                    "InitiateMultipartUploadResult",
+                                    "UploadId",
+                                    "CompleteMultipartUploadResult",
+                                    "DeleteResult"};
   std::string xml;
   std::vector<std::string> open;
   const auto end_element = [&] {

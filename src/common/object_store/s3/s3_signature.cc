@@ -16,7 +16,9 @@ namespace {
 
 constexpr uint64_t kDigestPieceBytes = 256 << 10;
 
-std::string hex_of(const Sha256::Digest& sum) { return hex({reinterpret_cast<const uint8_t*>(sum.data()), sum.size()}); }
+std::string hex_of(const Sha256::Digest& sum) {
+  return hex({reinterpret_cast<const uint8_t*>(sum.data()), sum.size()});
+}
 Sha256::Digest hmac(ByteView key, std::string_view text) { return hmac_sha256(key, {as_bytes(text)}); }
 
 }  // namespace
@@ -43,7 +45,8 @@ std::string content_md5(std::string_view body) {
 
 std::string encode_query(const Fields& query) {
   std::string out;
-  for (const auto& [name, value] : query) out += fmt::format("{}{}={}", out.empty() ? "" : "&", name, percent_encode(value));
+  for (const auto& [name, value] : query)
+    out += fmt::format("{}{}={}", out.empty() ? "" : "&", name, percent_encode(value));
   return out;
 }
 
@@ -62,13 +65,14 @@ void sign(Request& request, const Keys& keys, std::string_view region, std::time
     lines += fmt::format("{}:{}\n", name, value);
     names += names.empty() ? name : ";" + name;
   }
-  const std::string canonical = fmt::format("{}\n{}\n{}\n{}\n{}\n{}", request.method, request.path, request.query, lines, names,
-                                            request.headers.at("x-amz-content-sha256"));
+  const std::string canonical = fmt::format("{}\n{}\n{}\n{}\n{}\n{}", request.method, request.path, request.query,
+                                            lines, names, request.headers.at("x-amz-content-sha256"));
   const std::string scope = fmt::format("{}/{}/s3/aws4_request", day, region);
-  const std::string statement = fmt::format("AWS4-HMAC-SHA256\n{}\n{}\n{}", time, scope, hex_of(Sha256().add(as_bytes(canonical)).finish()));
+  const std::string statement =
+      fmt::format("AWS4-HMAC-SHA256\n{}\n{}\n{}", time, scope, hex_of(Sha256().add(as_bytes(canonical)).finish()));
   const Sha256::Digest key = hmac(hmac(hmac(hmac(as_bytes("AWS4" + keys.secret), day), region), "s3"), "aws4_request");
-  request.headers["authorization"] =
-      fmt::format("AWS4-HMAC-SHA256 Credential={}/{}, SignedHeaders={}, Signature={}", keys.id, scope, names, hex_of(hmac(key, statement)));
+  request.headers["authorization"] = fmt::format("AWS4-HMAC-SHA256 Credential={}/{}, SignedHeaders={}, Signature={}",
+                                                 keys.id, scope, names, hex_of(hmac(key, statement)));
 }
 
 }  // namespace helium::s3

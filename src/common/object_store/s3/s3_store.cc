@@ -17,16 +17,17 @@ namespace {
 constexpr const char* kPutIdHeader = "x-amz-meta-helium-put";
 constexpr const char* kCrcHeader = "x-amz-meta-helium-crc32c";
 
-constexpr uint64_t kPartsMax = 10'000;           // S3's limit. Larger objects use larger parts.
+constexpr uint64_t kPartsMax = 10'000;         // S3's limit. Larger objects use larger parts.
 constexpr uint64_t kMaxGetBytes = 5ull << 30;  // Larger objects can be read only by range.
-constexpr int kEmptyPagesMax = 1000;             // A listing fails after this many consecutive empty pages.
+constexpr int kEmptyPagesMax = 1000;           // A listing fails after this many consecutive empty pages.
 constexpr s3::Duration kAbortTimeout{2000};
 
 std::string crc_text(uint32_t crc) { return fmt::format("{:08x}", crc); }
 
 // Checks that the response has an ETag. Status 200 alone could come from any web server.
 Status has_etag(const s3::Response& response) {
-  if (response.header("etag").empty()) return fail(ErrorCode::kUnavailable, "invalid S3 response: the ETag header is missing");
+  if (response.header("etag").empty())
+    return fail(ErrorCode::kUnavailable, "invalid S3 response: the ETag header is missing");
   return {};
 }
 
@@ -45,7 +46,8 @@ std::string S3Store::describe() const {
 
 s3::Request S3Store::request(const char* method, std::string_view key, const s3::Fields& query) const {
   const s3::Bucket& bucket = client_.bucket();
-  const std::string path = key.empty() ? fmt::format("/{}", bucket.name) : fmt::format("/{}/{}{}", bucket.name, bucket.prefix, key);
+  const std::string path =
+      key.empty() ? fmt::format("/{}", bucket.name) : fmt::format("/{}/{}{}", bucket.name, bucket.prefix, key);
   return {.method = method, .path = s3::encode_path(path), .query = s3::encode_query(query)};
 }
 
@@ -56,13 +58,16 @@ std::unexpected<Error> S3Store::failed(std::string_view verb, std::string_view k
 // -- checking the server ----------------------------------------------------------------------------------------------
 
 Status S3Store::check(s3::Duration timeout) {
-  if (Status checked = probe(timeout); !checked) return fail(std::move(checked).error().context("object store " + describe()));
+  if (Status checked = probe(timeout); !checked)
+    return fail(std::move(checked).error().context("object store " + describe()));
   return {};
 }
 
 Status S3Store::probe(s3::Duration timeout) {
   const auto end = std::chrono::steady_clock::now() + timeout;
-  const auto time_left = [&] { return std::chrono::duration_cast<s3::Duration>(end - std::chrono::steady_clock::now()); };
+  const auto time_left = [&] {
+    return std::chrono::duration_cast<s3::Duration>(end - std::chrono::steady_clock::now());
+  };
   const std::string key = ".probe-" + hex(random_id_bytes());  // This is not a valid object key, so list() omits it.
   // List first, so that a response that is not from S3 at all, such as a proxy's temporary error page, is not mistaken
   // for an unsuitable server.
@@ -94,7 +99,9 @@ Status S3Store::probe(s3::Duration timeout) {
 
 // -- putting ----------------------------------------------------------------------------------------------------------
 
-Status S3Store::put(std::string_view key, ByteView content, PutMode mode) { return put_body(key, s3::Body::of(content), mode); }
+Status S3Store::put(std::string_view key, ByteView content, PutMode mode) {
+  return put_body(key, s3::Body::of(content), mode);
+}
 
 Status S3Store::put_from(std::string_view key, uint64_t size, const ContentReader& read) {
   return put_body(key, {size, std::cref(read)}, PutMode::kReplace);
@@ -113,7 +120,8 @@ Status S3Store::put_single_part(std::string_view key, const s3::Body& body, PutM
   HELIUM_ASSIGN(const s3::Digests digests, s3::digest(body));
   s3::Request put = request("PUT", key);
   put.body = body;
-  put.headers = {{"x-amz-content-sha256", digests.sha256}, {kCrcHeader, crc_text(digests.crc32c)}, {kPutIdHeader, put_id}};
+  put.headers = {
+      {"x-amz-content-sha256", digests.sha256}, {kCrcHeader, crc_text(digests.crc32c)}, {kPutIdHeader, put_id}};
   if (mode == PutMode::kIfAbsent) put.headers["if-none-match"] = "*";
   HELIUM_ASSIGN(const s3::Response response, client_.send(std::move(put), has_etag));
   if (response.ok()) return {};
@@ -136,12 +144,14 @@ Status S3Store::put_multipart(std::string_view key, const s3::Body& body, const 
   return sent;
 }
 
-Status S3Store::send_parts(std::string_view key, const s3::Body& body, const std::string& put_id, const std::string& upload_id) {
+Status S3Store::send_parts(std::string_view key, const s3::Body& body, const std::string& put_id,
+                           const std::string& upload_id) {
   const uint64_t part_bytes = std::max(client_.limits().part_bytes, body.size / kPartsMax + 1);
   std::string xml = "<CompleteMultipartUpload>";
   for (uint64_t start = 0, number = 1; start < body.size; start += part_bytes, ++number) {
     s3::Request part = request("PUT", key, {{"partNumber", std::to_string(number)}, {"uploadId", upload_id}});
-    part.body = {std::min(part_bytes, body.size - start), [&](uint64_t offset, MutableByteView to) { return body.read(start + offset, to); }};
+    part.body = {std::min(part_bytes, body.size - start),
+                 [&](uint64_t offset, MutableByteView to) { return body.read(start + offset, to); }};
     HELIUM_ASSIGN(const s3::Response response, client_.send_checked(std::move(part), has_etag));
     xml += fmt::format("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", number, response.header("etag"));
   }
@@ -149,7 +159,8 @@ Status S3Store::send_parts(std::string_view key, const s3::Body& body, const std
   s3::Request complete = request("POST", key, {{"uploadId", upload_id}});
   complete.headers["content-type"] = "application/xml";
   complete.body = s3::Body::of(as_bytes(xml));
-  const auto completed = client_.send_checked(std::move(complete), [](const s3::Response& response) { return s3::parse_completion(as_text(response.body)); });
+  const auto completed = client_.send_checked(
+      std::move(complete), [](const s3::Response& response) { return s3::parse_completion(as_text(response.body)); });
   // If the response to a successful completion was lost, the retry fails because the upload no longer exists.
   if (completed || was_put_by(key, put_id).value_or(false)) return {};
   return fail(completed.error());
@@ -160,8 +171,8 @@ Status S3Store::copy(std::string_view from, std::string_view to) {
   HELIUM_TRY(check_object_key(to));
   s3::Request copy = request("PUT", to);
   copy.headers["x-amz-copy-source"] = request("GET", from).path;
-  const auto copied =
-      client_.send_checked(std::move(copy), [](const s3::Response& response) { return s3::parse_copy(as_text(response.body)); });
+  const auto copied = client_.send_checked(
+      std::move(copy), [](const s3::Response& response) { return s3::parse_copy(as_text(response.body)); });
   return copied ? Status() : failed("copy object", from, copied.error());
 }
 
@@ -200,7 +211,8 @@ Result<Bytes> S3Store::get(std::string_view key) {
     HELIUM_TRY(has_etag(response));
     const std::string_view crc = response.header(kCrcHeader);
     if (crc.empty() || crc == crc_text(crc32c(response.body))) return {};
-    return fail(++checksum_failures < client_.limits().attempts ? ErrorCode::kUnavailable : ErrorCode::kCorrupt, "checksum mismatch");
+    return fail(++checksum_failures < client_.limits().attempts ? ErrorCode::kUnavailable : ErrorCode::kCorrupt,
+                "checksum mismatch");
   });
   if (!result) return failed("get object", key, result.error());
   return std::move(result->body);
@@ -245,7 +257,8 @@ Result<std::vector<ObjectInfo>> S3Store::list(std::string_view prefix) {
 Result<std::vector<ObjectInfo>> S3Store::list_all(std::string_view prefix, s3::Duration page_deadline) {
   const std::string& root = client_.bucket().prefix;
   const std::string full_prefix = root + std::string(prefix);
-  s3::Fields query{{"list-type", "2"}, {"max-keys", std::to_string(client_.limits().keys_per_request)}, {"prefix", full_prefix}};
+  s3::Fields query{
+      {"list-type", "2"}, {"max-keys", std::to_string(client_.limits().keys_per_request)}, {"prefix", full_prefix}};
   std::vector<ObjectInfo> objects;
   for (int empty_pages = 0; empty_pages < kEmptyPagesMax;) {
     s3::ListPage page;
@@ -255,9 +268,11 @@ Result<std::vector<ObjectInfo>> S3Store::list_all(std::string_view prefix, s3::D
     };
     HELIUM_TRY(client_.send_checked(request("GET", "", query), read_page, page_deadline));
     for (ObjectInfo& object : page.objects) {
-      if (!object.key.starts_with(full_prefix)) return fail(ErrorCode::kIo, "the S3 server listed an object outside the requested prefix");
+      if (!object.key.starts_with(full_prefix))
+        return fail(ErrorCode::kIo, "the S3 server listed an object outside the requested prefix");
       object.key.erase(0, root.size());
-      if (!objects.empty() && object.key <= objects.back().key) return fail(ErrorCode::kIo, "the S3 server's listing is not sorted");
+      if (!objects.empty() && object.key <= objects.back().key)
+        return fail(ErrorCode::kIo, "the S3 server's listing is not sorted");
       objects.push_back(std::move(object));
     }
     if (page.next.empty()) return objects;
@@ -283,12 +298,14 @@ Status S3Store::remove_many(std::span<const std::string> keys) {
     keys = keys.subspan(batch.size());
     // Do not use <Quiet>, because some servers then omit failures too.
     std::string xml = "<Delete>";
-    for (const std::string& key : batch) xml += fmt::format("<Object><Key>{}{}</Key></Object>", client_.bucket().prefix, key);
+    for (const std::string& key : batch)
+      xml += fmt::format("<Object><Key>{}{}</Key></Object>", client_.bucket().prefix, key);
     xml += "</Delete>";
     s3::Request remove = request("POST", "", {{"delete", ""}});
     remove.headers = {{"content-md5", s3::content_md5(xml)}, {"content-type", "application/xml"}};
     remove.body = s3::Body::of(as_bytes(xml));
-    const auto removed = client_.send_checked(std::move(remove), [](const s3::Response& response) { return s3::parse_removals(as_text(response.body)); });
+    const auto removed = client_.send_checked(
+        std::move(remove), [](const s3::Response& response) { return s3::parse_removals(as_text(response.body)); });
     if (!removed) return failed("remove objects starting with", batch.front(), removed.error());
   }
   return {};

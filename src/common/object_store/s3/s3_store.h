@@ -45,7 +45,8 @@ class S3Store : public ObjectStore {
   std::string describe() const override;
 
  private:
-  S3Store(s3::Bucket bucket, const S3Access& access, const s3::Limits& limits) : client_(std::move(bucket), access, limits) {}
+  S3Store(s3::Bucket bucket, const S3Access& access, const s3::Limits& limits)
+      : client_(std::move(bucket), access, limits) {}
 
   // Builds a request for an object, or for the bucket if `key` is empty.
   s3::Request request(const char* method, std::string_view key, const s3::Fields& query = {}) const;
@@ -54,7 +55,8 @@ class S3Store : public ObjectStore {
   Status put_body(std::string_view key, const s3::Body& body, PutMode mode);
   Status put_single_part(std::string_view key, const s3::Body& body, PutMode mode, const std::string& put_id);
   Status put_multipart(std::string_view key, const s3::Body& body, const std::string& put_id);
-  Status send_parts(std::string_view key, const s3::Body& body, const std::string& put_id, const std::string& upload_id);
+  Status send_parts(std::string_view key, const s3::Body& body, const std::string& put_id,
+                    const std::string& upload_id);
   Result<bool> was_put_by(std::string_view key, const std::string& put_id);
   Result<s3::Response> head(std::string_view key);
   Result<std::vector<ObjectInfo>> list_all(std::string_view prefix, s3::Duration page_deadline);

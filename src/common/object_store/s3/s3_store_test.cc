@@ -19,14 +19,18 @@ using namespace std::chrono_literals;
 
 TEST(S3Signature, IsThatOfTheExampleInTheSpecification) {
   s3::Request get{.method = "GET", .path = "/test.txt"};
-  get.headers = {{"host", "examplebucket.s3.amazonaws.com"}, {"range", "bytes=0-9"}, {"x-amz-content-sha256", s3::digest({})->sha256}};
+  get.headers = {{"host", "examplebucket.s3.amazonaws.com"},
+                 {"range", "bytes=0-9"},
+                 {"x-amz-content-sha256", s3::digest({})->sha256}};
   s3::sign(get, {"EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"}, "us-east-1", 1369353600);
-  EXPECT_TRUE(get.headers["authorization"].ends_with("=f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41"));
+  EXPECT_TRUE(
+      get.headers["authorization"].ends_with("=f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41"));
 }
 
 TEST(S3Responses, ATruncatedListingIsAnError) {
-  const std::string_view xml = "<ListBucketResult><IsTruncated>false</IsTruncated><Contents><Key>a&amp;</Key><Size>7</Size>"
-                               "</Contents></ListBucketResult>";
+  const std::string_view xml =
+      "<ListBucketResult><IsTruncated>false</IsTruncated><Contents><Key>a&amp;</Key><Size>7</Size>"
+      "</Contents></ListBucketResult>";
   EXPECT_EQ(s3::parse_list_page(xml).value().objects, (std::vector<ObjectInfo>{{"a&", 7}}));
   for (size_t size = 0; size < xml.size(); ++size) EXPECT_FALSE(s3::parse_list_page(xml.substr(0, size))) << size;
   EXPECT_FALSE(s3::parse_list_page("<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>"));
@@ -41,7 +45,9 @@ class S3 : public ::testing::Test {
   }
   void reopen() { store_ = S3Store::create(location_, limits_).value(); }
   static std::string ask(const std::string& expression) { return TestS3Server::shared().eval(expression); }
-  Status put(std::string_view key, std::string_view text, PutMode mode = PutMode::kReplace) { return store_->put(key, as_bytes(text), mode); }
+  Status put(std::string_view key, std::string_view text, PutMode mode = PutMode::kReplace) {
+    return store_->put(key, as_bytes(text), mode);
+  }
   std::string text(std::string_view key) {
     const auto bytes = store_->get(key);
     return bytes ? std::string(as_text(*bytes)) : bytes.error().message;
@@ -104,8 +110,9 @@ TEST_F(S3, AMissingBucketOrAWebServerIsNotAMissingObject) {
   for (const char* change : {"set(bucket='another')", "inject('web_page', times=None)"}) {
     ask(change);
     Bytes part(1);
-    for (const auto code : {code_of(store_->get("a")), code_of(store_->size("a")), code_of(store_->list("")), code_of(put("a", "")),
-                            code_of(store_->get_range("a", 0, part)), code_of(store_->check(30s))}) {
+    for (const auto code :
+         {code_of(store_->get("a")), code_of(store_->size("a")), code_of(store_->list("")), code_of(put("a", "")),
+          code_of(store_->get_range("a", 0, part)), code_of(store_->check(30s))}) {
       EXPECT_EQ(code, ErrorCode::kUnavailable) << change;
     }
   }

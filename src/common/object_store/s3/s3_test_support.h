@@ -16,7 +16,9 @@
 namespace helium {
 
 std::string error_text(const auto& result) { return result ? "" : result.error().message; }
-std::optional<ErrorCode> code_of(const auto& result) { return result ? std::nullopt : std::optional(result.error().code); }
+std::optional<ErrorCode> code_of(const auto& result) {
+  return result ? std::nullopt : std::optional(result.error().code);
+}
 
 inline StoreLocation new_s3_location(const std::string& endpoint, const std::string& bucket) {
   return {"s3://" + bucket + "/test/" + hex(random_id_bytes()), {.endpoint = endpoint}};

@@ -32,15 +32,17 @@ bool consume_prefix(std::string_view& text, std::string_view word) {
 
 // Matches map-DB-REL-HI_LO-XID-XID.
 bool is_mapping_name(std::string_view name) {
-  return consume_prefix(name, "map-") && consume_prefix(name, is_lower_hex, 8) && consume_prefix(name, "-") && consume_prefix(name, is_lower_hex, 8) &&
-         consume_prefix(name, "-") && consume_prefix(name, is_upper_hex, 8) && consume_prefix(name, "_") && consume_prefix(name, is_upper_hex, 8) &&
-         consume_prefix(name, "-") && consume_prefix(name, is_lower_hex, 8) && consume_prefix(name, "-") && consume_prefix(name, is_lower_hex, 8) && name.empty();
+  return consume_prefix(name, "map-") && consume_prefix(name, is_lower_hex, 8) && consume_prefix(name, "-") &&
+         consume_prefix(name, is_lower_hex, 8) && consume_prefix(name, "-") && consume_prefix(name, is_upper_hex, 8) &&
+         consume_prefix(name, "_") && consume_prefix(name, is_upper_hex, 8) && consume_prefix(name, "-") &&
+         consume_prefix(name, is_lower_hex, 8) && consume_prefix(name, "-") && consume_prefix(name, is_lower_hex, 8) &&
+         name.empty();
 }
 
 // Checks that the piece has an offset and a size that visit_auxiliary_messages() could have produced.
 bool is_valid_piece(const AuxiliaryMessage& message) {
-  return message.file_size > kAuxiliaryPieceMax && message.file_size <= INT64_MAX && message.offset < message.file_size &&
-         message.offset % kAuxiliaryPieceMax == 0 &&
+  return message.file_size > kAuxiliaryPieceMax && message.file_size <= INT64_MAX &&
+         message.offset < message.file_size && message.offset % kAuxiliaryPieceMax == 0 &&
          message.content.size() == std::min(kAuxiliaryPieceMax, message.file_size - message.offset);
 }
 
@@ -48,15 +50,20 @@ bool is_valid_piece(const AuxiliaryMessage& message) {
 
 AuxiliaryKind auxiliary_kind(std::string_view path) {
   if (consume_prefix(path, "pg_replslot/"))
-    return consume_prefix(path, is_slot_name_char, 63) && path == "/state" ? AuxiliaryKind::kSlot : AuxiliaryKind::kNone;
-  if (path == kArchivePositionFile || path == kOwnSubscriptionsFile || path == kAdminPasswordFile) return AuxiliaryKind::kAgentState;
+    return consume_prefix(path, is_slot_name_char, 63) && path == "/state" ? AuxiliaryKind::kSlot
+                                                                           : AuxiliaryKind::kNone;
+  if (path == kArchivePositionFile || path == kOwnSubscriptionsFile || path == kAdminPasswordFile)
+    return AuxiliaryKind::kAgentState;
   if (path == kCacheTokenFile || path == kHotBlocksFile) return AuxiliaryKind::kAgentState;
   if (consume_prefix(path, "pg_wal/summaries/"))
-    return path.size() == 48 && consume_prefix(path, is_upper_hex, 40) && path == ".summary" ? AuxiliaryKind::kSummary : AuxiliaryKind::kNone;
+    return path.size() == 48 && consume_prefix(path, is_upper_hex, 40) && path == ".summary" ? AuxiliaryKind::kSummary
+                                                                                             : AuxiliaryKind::kNone;
   if (consume_prefix(path, "pg_stat/"))
-    return consume_prefix(path, is_slot_name_char, 63) && path == ".stat" ? AuxiliaryKind::kStatistics : AuxiliaryKind::kNone;
+    return consume_prefix(path, is_slot_name_char, 63) && path == ".stat" ? AuxiliaryKind::kStatistics
+                                                                          : AuxiliaryKind::kNone;
   if (consume_prefix(path, "pg_logical/snapshots/"))
-    return consume_prefix(path, is_upper_hex, 8) && consume_prefix(path, "-") && consume_prefix(path, is_upper_hex, 8) && path == ".snap"
+    return consume_prefix(path, is_upper_hex, 8) && consume_prefix(path, "-") &&
+                   consume_prefix(path, is_upper_hex, 8) && path == ".snap"
                ? AuxiliaryKind::kSnapshot
                : AuxiliaryKind::kNone;
   if (consume_prefix(path, "pg_logical/mappings/") && is_mapping_name(path)) return AuxiliaryKind::kMapping;
@@ -124,7 +131,8 @@ AuxiliaryDecodeStatus decode_auxiliary_message(ByteView payload, const Auxiliary
   message.path = as_text(reader.raw(path_size));
   message.content = reader.raw(content_size);
   const ByteView hmac = reader.raw(Sha256::kSize);
-  if (!reader.done() || (version != kVersionWholeFile && !piece) || removed > 1 || (removed != 0 && (piece || content_size != 0)))
+  if (!reader.done() || (version != kVersionWholeFile && !piece) || removed > 1 ||
+      (removed != 0 && (piece || content_size != 0)))
     return AuxiliaryDecodeStatus::kMalformed;
   if (piece && !is_valid_piece(message)) return AuxiliaryDecodeStatus::kMalformed;
   const ByteView header = payload.first(kAuxiliaryHeaderSize + (piece ? kAuxiliaryPieceHeaderSize : 0) + path_size);
@@ -132,7 +140,8 @@ AuxiliaryDecodeStatus decode_auxiliary_message(ByteView payload, const Auxiliary
   message.removed = removed != 0;
   const AuxiliaryKind kind = auxiliary_kind(message.path);
   if (kind == AuxiliaryKind::kNone) return AuxiliaryDecodeStatus::kUnknownName;
-  if (content_size > kAuxiliaryPieceMax || std::max<uint64_t>(content_size, message.file_size) > auxiliary_size_max(kind))
+  if (content_size > kAuxiliaryPieceMax ||
+      std::max<uint64_t>(content_size, message.file_size) > auxiliary_size_max(kind))
     return AuxiliaryDecodeStatus::kTooLarge;
   return AuxiliaryDecodeStatus::kValid;
 }

@@ -45,7 +45,7 @@ enum class AuxiliaryKind : uint8_t {
   kMapping,     // pg_logical/mappings/map-…
   kStatistics,  // pg_stat/NAME.stat
   kSummary,     // pg_wal/summaries/HEX.summary
-  kAgentState,        // State that an agent leaves for the next agent, such as the files below. PostgreSQL never sees it.
+  kAgentState,  // State that an agent leaves for the next agent, such as the files below. PostgreSQL never sees it.
 };
 // Contains a u64, the LSN from which WAL has not been archived yet.
 inline constexpr const char* kArchivePositionFile = "helium/archive_position";
@@ -86,7 +86,8 @@ template <typename Visit>
 void visit_auxiliary_messages(std::string_view path, ByteView file, Visit visit) {
   if (file.size() <= kAuxiliaryPieceMax) return visit(AuxiliaryMessage{path, false, file});
   for (uint64_t offset = 0; offset < file.size(); offset += kAuxiliaryPieceMax) {
-    const ByteView piece = file.subspan(offset, file.size() - offset < kAuxiliaryPieceMax ? file.size() - offset : kAuxiliaryPieceMax);
+    const ByteView piece =
+        file.subspan(offset, file.size() - offset < kAuxiliaryPieceMax ? file.size() - offset : kAuxiliaryPieceMax);
     visit(AuxiliaryMessage{path, false, piece, offset, file.size()});
   }
 }
@@ -110,7 +111,9 @@ AuxiliaryDecodeStatus decode_auxiliary_message(ByteView payload, const Auxiliary
 // A file whose current content is already in the WAL is marked with a special modification time, which also encodes the
 // file's size. Any write to the file removes the mark.
 inline constexpr int64_t kAuxiliaryMarkSeconds = 86'400;
-inline timespec auxiliary_mark(int64_t size) { return {kAuxiliaryMarkSeconds, static_cast<long>(size % 1'000'000'000)}; }
+inline timespec auxiliary_mark(int64_t size) {
+  return {kAuxiliaryMarkSeconds, static_cast<long>(size % 1'000'000'000)};
+}
 inline bool is_auxiliary_mark(const timespec& modified, int64_t size) {
   return modified.tv_sec == kAuxiliaryMarkSeconds && modified.tv_nsec == auxiliary_mark(size).tv_nsec;
 }

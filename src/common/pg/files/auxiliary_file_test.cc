@@ -63,9 +63,9 @@ TEST(AuxiliaryFile, OnlyKnownPathsAreAuxiliaryFiles) {
 
 TEST(AuxiliaryFile, MessageRoundTrips) {
   const Bytes content(100, std::byte{5});
-  for (const AuxiliaryMessage& sent : {AuxiliaryMessage{"pg_replslot/s/state", false, content},
-                                       AuxiliaryMessage{"pg_replslot/s/state", true, {}},
-                                       AuxiliaryMessage{"pg_stat/pgstat.stat", false, {}}}) {
+  for (const AuxiliaryMessage& sent :
+       {AuxiliaryMessage{"pg_replslot/s/state", false, content}, AuxiliaryMessage{"pg_replslot/s/state", true, {}},
+        AuxiliaryMessage{"pg_stat/pgstat.stat", false, {}}}) {
     const Bytes payload = payload_of(sent);
     AuxiliaryMessage got;
     ASSERT_EQ(decode_auxiliary_message(payload, kKey, got), AuxiliaryDecodeStatus::kValid);
@@ -79,7 +79,8 @@ TEST(AuxiliaryFile, ForgedMessagesAreRejected) {
   const Bytes payload = payload_of({"pg_replslot/s/state", false, Bytes(20, std::byte{5})});
   AuxiliaryMessage got;
   for (size_t size = 0; size < payload.size(); ++size)
-    EXPECT_NE(decode_auxiliary_message(ByteView(payload).first(size), kKey, got), AuxiliaryDecodeStatus::kValid) << size;
+    EXPECT_NE(decode_auxiliary_message(ByteView(payload).first(size), kKey, got), AuxiliaryDecodeStatus::kValid)
+        << size;
   for (size_t bit = 0; bit < payload.size() * 8; ++bit) {
     Bytes forged = payload;
     forged[bit / 8] ^= std::byte(1 << bit % 8);
@@ -104,12 +105,14 @@ TEST(AuxiliaryFile, PathAndSizeAreCheckedAfterTheHmac) {
             AuxiliaryDecodeStatus::kUnknownName);
   const std::string slot = "pg_replslot/s/state";
   EXPECT_EQ(decode_auxiliary_message(payload_of({slot, false, Bytes(4096)}), kKey, got), AuxiliaryDecodeStatus::kValid);
-  EXPECT_EQ(decode_auxiliary_message(payload_of({slot, false, Bytes(4097)}), kKey, got), AuxiliaryDecodeStatus::kTooLarge);
+  EXPECT_EQ(decode_auxiliary_message(payload_of({slot, false, Bytes(4097)}), kKey, got),
+            AuxiliaryDecodeStatus::kTooLarge);
 }
 
 TEST(AuxiliaryFile, ALargeFileGoesInPieces) {
   const std::string path = "pg_logical/mappings/map-5-4eb-0_16B5A50-2f1-2f2";
-  for (const size_t size : {size_t{0}, size_t{kAuxiliaryPieceMax}, size_t{kAuxiliaryPieceMax + 1}, size_t{2 * kAuxiliaryPieceMax}}) {
+  for (const size_t size :
+       {size_t{0}, size_t{kAuxiliaryPieceMax}, size_t{kAuxiliaryPieceMax + 1}, size_t{2 * kAuxiliaryPieceMax}}) {
     const Bytes file(size, std::byte{6});
     size_t bytes = 0, messages = 0;
     visit_auxiliary_messages(path, file, [&](const AuxiliaryMessage& sent) {
@@ -140,7 +143,8 @@ TEST(AuxiliaryFile, APieceMustHaveAValidOffsetAndSize) {
   EXPECT_EQ(verdict(2 * kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 0, path), AuxiliaryDecodeStatus::kMalformed);
   EXPECT_EQ(verdict(0, 5, 5, path), AuxiliaryDecodeStatus::kMalformed) << "it fits into one message";
   EXPECT_EQ(verdict(0, UINT64_MAX, 5, path), AuxiliaryDecodeStatus::kMalformed);
-  EXPECT_EQ(verdict(kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 5, "pg_replslot/s/state"), AuxiliaryDecodeStatus::kTooLarge);
+  EXPECT_EQ(verdict(kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 5, "pg_replslot/s/state"),
+            AuxiliaryDecodeStatus::kTooLarge);
 }
 
 // Set HELIUM_WRITE_GOLDEN=DIR to regenerate the golden files.
@@ -148,7 +152,8 @@ TEST(AuxiliaryFile, TheGoldenMessagesAreReadAndWritten) {
   const Bytes content(5, std::byte{'x'});
   for (const auto& [golden, message] :
        {std::pair{kGolden, AuxiliaryMessage{"pg_replslot/golden/state", false, content}},
-        std::pair{kGoldenPiece, AuxiliaryMessage{"pg_stat/golden.stat", false, content, kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5}}}) {
+        std::pair{kGoldenPiece, AuxiliaryMessage{"pg_stat/golden.stat", false, content, kAuxiliaryPieceMax,
+                                                 kAuxiliaryPieceMax + 5}}}) {
     const Bytes main = encode_auxiliary_message(message, kKey);
     if (const char* dir = getenv("HELIUM_WRITE_GOLDEN")) {
       std::ofstream file(std::string(dir) + "/" + golden, std::ios::binary);

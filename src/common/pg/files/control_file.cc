@@ -31,20 +31,20 @@ constexpr size_t kRedo = 0, kThisTli = 8, kPrevTli = 12, kFullPageWrites = 16, k
 // Field offsets in struct ControlFileData. See the table in docs/formats/control_file.md.
 namespace control_at {
 constexpr size_t kSystemIdentifier = 0, kControlVersion = 8, kCatalogVersion = 12, kState = 16, kTime = 24,
-                 kCheckpointLsn = 32, kCheckpoint = 40, kUnloggedLsn = 128, kMinRecoveryPoint = 136, kMinRecoveryPointTli = 144,
-                 kBackupStartPoint = 152, kBackupEndPoint = 160, kBackupEndRequired = 168, kWalLevel = 172,
-                 kWalLogHints = 176, kMaxConnections = 180, kMaxWorkerProcesses = 184, kMaxWalSenders = 188,
-                 kMaxPreparedXacts = 192, kMaxLocksPerXact = 196, kTrackCommitTimestamp = 200, kMaxAlign = 204,
-                 kFloatFormat = 208, kBlockSize = 216, kRelSegSize = 220, kWalBlockSize = 224, kWalSegSize = 228,
-                 kNameDataLen = 232, kIndexMaxKeys = 236, kToastMaxChunk = 240, kLargeObjectBlock = 244,
-                 kFloat8ByVal = 248, kChecksumVersion = 252;
+                 kCheckpointLsn = 32, kCheckpoint = 40, kUnloggedLsn = 128, kMinRecoveryPoint = 136,
+                 kMinRecoveryPointTli = 144, kBackupStartPoint = 152, kBackupEndPoint = 160, kBackupEndRequired = 168,
+                 kWalLevel = 172, kWalLogHints = 176, kMaxConnections = 180, kMaxWorkerProcesses = 184,
+                 kMaxWalSenders = 188, kMaxPreparedXacts = 192, kMaxLocksPerXact = 196, kTrackCommitTimestamp = 200,
+                 kMaxAlign = 204, kFloatFormat = 208, kBlockSize = 216, kRelSegSize = 220, kWalBlockSize = 224,
+                 kWalSegSize = 228, kNameDataLen = 232, kIndexMaxKeys = 236, kToastMaxChunk = 240,
+                 kLargeObjectBlock = 244, kFloat8ByVal = 248, kChecksumVersion = 252;
 }
 static_assert(control_at::kCheckpoint + kCheckpointSize + 8 == control_at::kMinRecoveryPoint);
 
 struct Layout {
   uint32_t control_version;
   uint32_t catalog_version;  // As in the released versions. It distinguishes 14, 15 and 16.
-  size_t nonce_at;  // Version 18 inserted default_char_signedness before the nonce.
+  size_t nonce_at;           // Version 18 inserted default_char_signedness before the nonce.
   size_t crc_at;
 };
 
@@ -97,7 +97,8 @@ Result<Checkpoint> decode_checkpoint(ByteView bytes, int pg_version) {
   namespace at = checkpoint_at;
   HELIUM_TRY(layout_of(pg_version));
   if (bytes.size() < kCheckpointSize) {
-    return fail(ErrorCode::kTruncated, fmt::format("checkpoint data is too short: {} bytes, expected {}", bytes.size(), kCheckpointSize));
+    return fail(ErrorCode::kTruncated,
+                fmt::format("checkpoint data is too short: {} bytes, expected {}", bytes.size(), kCheckpointSize));
   }
   const auto u32 = [&](size_t offset) { return load<uint32_t>(bytes.data() + offset); };
   const auto u64 = [&](size_t offset) { return load<uint64_t>(bytes.data() + offset); };
@@ -128,22 +129,24 @@ Result<ControlFile> ControlFile::parse(ByteView file, int pg_version) {
   if (file.size() < layout.crc_at + sizeof(uint32_t)) {
     return fail(ErrorCode::kTruncated, fmt::format("pg_control is too short: {} bytes", file.size()));
   }
-  if (file.size() > kFileSize) return fail(ErrorCode::kCorrupt, fmt::format("pg_control is too large: {} bytes, expected 8192", file.size()));
+  if (file.size() > kFileSize)
+    return fail(ErrorCode::kCorrupt, fmt::format("pg_control is too large: {} bytes, expected 8192", file.size()));
   const auto u32 = [&](size_t offset) { return load<uint32_t>(file.data() + offset); };
   if (const uint32_t version = u32(at::kControlVersion); version != layout.control_version) {
-    return fail(ErrorCode::kInvalid, fmt::format("pg_control has format version {}, but PostgreSQL {} uses format version {}", version, pg_version,
-                                                 layout.control_version));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("pg_control has format version {}, but PostgreSQL {} uses format version {}", version,
+                            pg_version, layout.control_version));
   }
   if (crc32c(file.first(layout.crc_at)) != u32(layout.crc_at)) {
     return fail(ErrorCode::kCorrupt, "pg_control has an incorrect checksum");
   }
   if (const uint32_t catalog = u32(at::kCatalogVersion); catalog != layout.catalog_version) {
-    return fail(ErrorCode::kInvalid, fmt::format("pg_control has catalog version {}, but released versions of PostgreSQL {} use {}", catalog,
-                                                 pg_version, layout.catalog_version));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("pg_control has catalog version {}, but released versions of PostgreSQL {} use {}", catalog,
+                            pg_version, layout.catalog_version));
   }
   if (u32(at::kMaxAlign) != 8 || load<double>(file.data() + at::kFloatFormat) != 1234567.0) {
-    return fail(ErrorCode::kInvalid,
-                "pg_control shows that the cluster was created on an incompatible architecture",
+    return fail(ErrorCode::kInvalid, "pg_control shows that the cluster was created on an incompatible architecture",
                 "Copy the data with pg_dump and pg_restore instead.");
   }
   if (u32(at::kBlockSize) != pg::kBlockSize || u32(at::kRelSegSize) != kRelSegBlocks ||
@@ -181,13 +184,16 @@ Result<Bytes> blank_control_file(int pg_version) {
   return bytes;
 }
 
-uint64_t ControlFile::system_identifier() const { return load<uint64_t>(bytes_.data() + control_at::kSystemIdentifier); }
+uint64_t ControlFile::system_identifier() const {
+  return load<uint64_t>(bytes_.data() + control_at::kSystemIdentifier);
+}
 void ControlFile::set_system_identifier(uint64_t value) { store(bytes_.data() + control_at::kSystemIdentifier, value); }
 uint32_t ControlFile::catalog_version() const { return load<uint32_t>(bytes_.data() + control_at::kCatalogVersion); }
 bool ControlFile::is_shut_down() const { return load<uint32_t>(bytes_.data() + control_at::kState) == kStateShutDown; }
 Lsn ControlFile::checkpoint_lsn() const { return Lsn(load<uint64_t>(bytes_.data() + control_at::kCheckpointLsn)); }
 Checkpoint ControlFile::checkpoint() const {
-  const auto decoded = decode_checkpoint(ByteView(bytes_).subspan(control_at::kCheckpoint, kCheckpointSize), pg_version_);
+  const auto decoded =
+      decode_checkpoint(ByteView(bytes_).subspan(control_at::kCheckpoint, kCheckpointSize), pg_version_);
   CHECK(decoded.has_value());
   return *decoded;
 }
@@ -205,10 +211,13 @@ int32_t ControlFile::max_wal_senders() const { return load<int32_t>(bytes_.data(
 int32_t ControlFile::max_prepared_xacts() const { return load<int32_t>(bytes_.data() + control_at::kMaxPreparedXacts); }
 int32_t ControlFile::max_locks_per_xact() const { return load<int32_t>(bytes_.data() + control_at::kMaxLocksPerXact); }
 
-ServerLimits ControlFile::limits() const { return *decode_server_limits(ByteView(bytes_).subspan(control_at::kMaxConnections)); }
+ServerLimits ControlFile::limits() const {
+  return *decode_server_limits(ByteView(bytes_).subspan(control_at::kMaxConnections));
+}
 
 void ControlFile::allow_hot_standby(const ServerLimits& limits) {
-  for (size_t i = 0; i < limits.size(); ++i) store(bytes_.data() + control_at::kMaxConnections + i * sizeof(int32_t), limits[i]);
+  for (size_t i = 0; i < limits.size(); ++i)
+    store(bytes_.data() + control_at::kMaxConnections + i * sizeof(int32_t), limits[i]);
   store(bytes_.data() + control_at::kWalLevel, std::max(wal_level(), 1));
 }
 
@@ -216,7 +225,8 @@ Result<ServerLimits> decode_server_limits(ByteView main_data) {
   ByteReader reader(main_data);
   ServerLimits limits;
   for (int32_t& limit : limits) limit = static_cast<int32_t>(reader.u32());
-  if (reader.failed()) return fail(ErrorCode::kCorrupt, fmt::format("PARAMETER_CHANGE record is too short: {} bytes", main_data.size()));
+  if (reader.failed())
+    return fail(ErrorCode::kCorrupt, fmt::format("PARAMETER_CHANGE record is too short: {} bytes", main_data.size()));
   return limits;
 }
 
@@ -277,7 +287,9 @@ static Bytes with_control_crc(Bytes file, int pg_version) {
 
 Bytes ControlFile::encode() const { return with_control_crc(bytes_, pg_version_); }
 
-Lsn unlogged_lsn(const ControlFile& control) { return Lsn(load<uint64_t>(control.encode().data() + control_at::kUnloggedLsn)); }
+Lsn unlogged_lsn(const ControlFile& control) {
+  return Lsn(load<uint64_t>(control.encode().data() + control_at::kUnloggedLsn));
+}
 
 Bytes encode_with_unlogged_lsn(const ControlFile& control, int pg_version, Lsn lsn) {
   Bytes file = control.encode();

@@ -19,8 +19,8 @@ struct Checkpoint {
   uint32_t this_tli = 1;
   uint32_t prev_tli = 1;
   bool full_page_writes = true;
-  int32_t wal_level = 1;                  // Stored only in version 17 and later.
-  uint64_t next_full_xid = 0;             // epoch << 32 | xid
+  int32_t wal_level = 1;       // Stored only in version 17 and later.
+  uint64_t next_full_xid = 0;  // epoch << 32 | xid
   uint32_t next_oid = 0;
   uint32_t next_multi = 0;
   uint32_t next_multi_offset = 0;
@@ -28,7 +28,7 @@ struct Checkpoint {
   uint32_t oldest_xid_db = 0;
   uint32_t oldest_multi = 0;
   uint32_t oldest_multi_db = 0;
-  int64_t time = 0;                       // pg_time_t, seconds since 1970
+  int64_t time = 0;  // pg_time_t, seconds since 1970
   uint32_t oldest_commit_ts_xid = 0;
   uint32_t newest_commit_ts_xid = 0;
   uint32_t oldest_active_xid = 0;
@@ -61,8 +61,8 @@ class ControlFile {
   uint64_t system_identifier() const;
   void set_system_identifier(uint64_t value);
   uint32_t catalog_version() const;
-  bool is_shut_down() const;              // The state is DB_SHUTDOWNED.
-  Lsn checkpoint_lsn() const;             // The start of the checkpoint record.
+  bool is_shut_down() const;   // The state is DB_SHUTDOWNED.
+  Lsn checkpoint_lsn() const;  // The start of the checkpoint record.
   Checkpoint checkpoint() const;
   bool data_checksums() const;
   bool wal_log_hints() const;

@@ -162,10 +162,22 @@ TEST(ControlFile, ParameterChangesAreApplied) {
 }
 
 TEST(Checkpoint, RoundTripAndTruncation) {
-  Checkpoint checkpoint{.redo = Lsn(1), .this_tli = 2, .prev_tli = 3, .full_page_writes = false, .next_full_xid = 4,
-                        .next_oid = 5, .next_multi = 6, .next_multi_offset = 7, .oldest_xid = 8, .oldest_xid_db = 9,
-                        .oldest_multi = 10, .oldest_multi_db = 11, .time = -12, .oldest_commit_ts_xid = 13,
-                        .newest_commit_ts_xid = 14, .oldest_active_xid = 15};
+  Checkpoint checkpoint{.redo = Lsn(1),
+                        .this_tli = 2,
+                        .prev_tli = 3,
+                        .full_page_writes = false,
+                        .next_full_xid = 4,
+                        .next_oid = 5,
+                        .next_multi = 6,
+                        .next_multi_offset = 7,
+                        .oldest_xid = 8,
+                        .oldest_xid_db = 9,
+                        .oldest_multi = 10,
+                        .oldest_multi_db = 11,
+                        .time = -12,
+                        .oldest_commit_ts_xid = 13,
+                        .newest_commit_ts_xid = 14,
+                        .oldest_active_xid = 15};
   for (const int version : {15, 17}) {
     if (version == 17) checkpoint.wal_level = 2;
     const Bytes bytes = encode_checkpoint(checkpoint, version);

@@ -20,8 +20,9 @@ std::optional<uint32_t> parse_decimal(std::string_view text) {
 
 std::string database_dir(uint32_t spcnode, uint32_t dbnode, int pg_version, uint32_t catalog_version) {
   if (spcnode == kGlobalTablespace) return "global";
-  const std::string tablespace =
-      spcnode == kDefaultTablespace ? "base" : fmt::format("pg_tblspc/{}/PG_{}_{}", spcnode, pg_version, catalog_version);
+  const std::string tablespace = spcnode == kDefaultTablespace
+                                     ? "base"
+                                     : fmt::format("pg_tblspc/{}/PG_{}_{}", spcnode, pg_version, catalog_version);
   return dbnode == 0 ? tablespace : fmt::format("{}/{}", tablespace, dbnode);
 }
 
@@ -32,7 +33,8 @@ std::string rel_file_name(const RelFile& file) {
 
 Result<int> parse_version_file(std::string_view text) {
   text = text.substr(0, text.find('\n')).substr(0, 8);
-  if (const int version = static_cast<int>(parse_decimal(text).value_or(0)); is_supported_pg_version(version)) return version;
+  if (const int version = static_cast<int>(parse_decimal(text).value_or(0)); is_supported_pg_version(version))
+    return version;
   return fail(ErrorCode::kInvalid,
               fmt::format("the cluster uses PostgreSQL {}, but Helium supports only versions {} to {}", text,
                           kOldestPgVersion, kNewestPgVersion),

@@ -23,9 +23,11 @@ Bytes encode_origin_file(const std::vector<OriginProgress>& origins) {
 
 Result<std::vector<OriginProgress>> decode_origin_file(ByteView bytes) {
   if (bytes.size() < 8 || (bytes.size() - 8) % kEntrySize != 0)
-    return fail(ErrorCode::kCorrupt, "replication origin checkpoint file has an invalid size of " + std::to_string(bytes.size()) + " bytes");
+    return fail(ErrorCode::kCorrupt,
+                "replication origin checkpoint file has an invalid size of " + std::to_string(bytes.size()) + " bytes");
   ByteReader in(bytes);
-  if (in.u32() != kOriginMagic) return fail(ErrorCode::kCorrupt, "replication origin checkpoint file has an invalid magic number");
+  if (in.u32() != kOriginMagic)
+    return fail(ErrorCode::kCorrupt, "replication origin checkpoint file has an invalid magic number");
   if (load<uint32_t>(bytes.data() + bytes.size() - 4) != crc32c(bytes.first(bytes.size() - 4)))
     return fail(ErrorCode::kCorrupt, "replication origin checkpoint file has an incorrect checksum");
   std::vector<OriginProgress> origins((bytes.size() - 8) / kEntrySize);

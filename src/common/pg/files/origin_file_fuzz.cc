@@ -12,6 +12,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   (void)pg::decode_origin_file(bytes);
   if (size < 4) return 0;
   store(bytes.data() + size - 4, crc32c(ByteView(bytes).first(size - 4)));
-  if (const auto origins = pg::decode_origin_file(bytes)) CHECK(*pg::decode_origin_file(pg::encode_origin_file(*origins)) == *origins);
+  if (const auto origins = pg::decode_origin_file(bytes))
+    CHECK(*pg::decode_origin_file(pg::encode_origin_file(*origins)) == *origins);
   return 0;
 }

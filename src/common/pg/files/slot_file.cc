@@ -20,7 +20,8 @@ Result<SlotFile> decode_slot_file(ByteView bytes) {
   const uint32_t checksum = reader.u32();
   const uint32_t version = reader.u32();
   const uint32_t length = reader.u32();
-  if (reader.failed() || magic != kSlotMagic) return fail(ErrorCode::kCorrupt, "replication slot state file has an invalid header");
+  if (reader.failed() || magic != kSlotMagic)
+    return fail(ErrorCode::kCorrupt, "replication slot state file has an invalid header");
   if (version < kVersionMin || version > kVersionMax)
     return fail(ErrorCode::kTooNew, fmt::format("replication slot state file has unsupported version {}", version));
   if (length != reader.remaining() || Crc32c().add(bytes.subspan(kChecksummedFrom)).value() != checksum)

@@ -60,19 +60,28 @@ constexpr RestrictedSetting kRestrictedSettings[] = {
     {"logging_collector", SettingRule::kManaged, "", "Helium writes the server log to the endpoint's postgres.log"},
     {"restart_after_crash", SettingRule::kMustBeOff, "", "Helium restarts the endpoint itself after a crash"},
     {"fsync", SettingRule::kMustBeOn, "", "Helium relies on it to make commits durable on the safekeepers"},
-    {"wal_sync_method", SettingRule::kMustEqual, "fdatasync", "Helium relies on it to make commits durable on the safekeepers"},
+    {"wal_sync_method", SettingRule::kMustEqual, "fdatasync",
+     "Helium relies on it to make commits durable on the safekeepers"},
     {"wal_level", SettingRule::kMustNotBe, "minimal", "Helium's storage needs every change to be WAL-logged"},
     {"debug_io_direct", SettingRule::kMustEqual, "", "direct I/O would bypass Helium's storage"},
     {"io_method", SettingRule::kMustNotBe, "io_uring", "io_uring would bypass Helium's storage"},
     {"file_copy_method", SettingRule::kMustNotBe, "clone", "cloning files would bypass Helium's storage"},
-    {"restore_command", SettingRule::kMustEqual, "", "endpoints get their WAL from Helium's storage, not from an archive"},
-    {"primary_conninfo", SettingRule::kMustEqual, "", "endpoints get their WAL from Helium's storage, not from another server"},
-    {"primary_slot_name", SettingRule::kMustEqual, "", "endpoints get their WAL from Helium's storage, not from another server"},
-    {"recovery_target", SettingRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
-    {"recovery_target_lsn", SettingRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
-    {"recovery_target_name", SettingRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
-    {"recovery_target_time", SettingRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
-    {"recovery_target_xid", SettingRule::kMustEqual, "", "in Helium you recover to an earlier point by creating a branch at that point"},
+    {"restore_command", SettingRule::kMustEqual, "",
+     "endpoints get their WAL from Helium's storage, not from an archive"},
+    {"primary_conninfo", SettingRule::kMustEqual, "",
+     "endpoints get their WAL from Helium's storage, not from another server"},
+    {"primary_slot_name", SettingRule::kMustEqual, "",
+     "endpoints get their WAL from Helium's storage, not from another server"},
+    {"recovery_target", SettingRule::kMustEqual, "",
+     "in Helium you recover to an earlier point by creating a branch at that point"},
+    {"recovery_target_lsn", SettingRule::kMustEqual, "",
+     "in Helium you recover to an earlier point by creating a branch at that point"},
+    {"recovery_target_name", SettingRule::kMustEqual, "",
+     "in Helium you recover to an earlier point by creating a branch at that point"},
+    {"recovery_target_time", SettingRule::kMustEqual, "",
+     "in Helium you recover to an earlier point by creating a branch at that point"},
+    {"recovery_target_xid", SettingRule::kMustEqual, "",
+     "in Helium you recover to an earlier point by creating a branch at that point"},
 };
 
 std::string describe_refusal(const RestrictedSetting& restriction, std::string_view value, std::string_view advice) {
@@ -94,9 +103,12 @@ std::string check_restriction(const RestrictedSetting& restriction, std::string_
   switch (restriction.rule) {
     case SettingRule::kManaged: return describe_refusal(restriction, value, "Remove the setting");
     case SettingRule::kMustBeOn:
-      return parse_boolean(value) == true ? "" : describe_refusal(restriction, value, "Remove the setting or set it to on");
+      return parse_boolean(value) == true ? ""
+                                          : describe_refusal(restriction, value, "Remove the setting or set it to on");
     case SettingRule::kMustBeOff:
-      return parse_boolean(value) == false ? "" : describe_refusal(restriction, value, "Remove the setting or set it to off");
+      return parse_boolean(value) == false
+                 ? ""
+                 : describe_refusal(restriction, value, "Remove the setting or set it to off");
     case SettingRule::kMustEqual: {
       if (to_lower_text(trim_text(value)) == restriction.value) return "";
       std::string advice = "Remove the setting";
@@ -104,7 +116,9 @@ std::string check_restriction(const RestrictedSetting& restriction, std::string_
       return describe_refusal(restriction, value, advice);
     }
     case SettingRule::kMustNotBe:
-      return to_lower_text(trim_text(value)) != restriction.value ? "" : describe_refusal(restriction, value, "Choose another value");
+      return to_lower_text(trim_text(value)) != restriction.value
+                 ? ""
+                 : describe_refusal(restriction, value, "Choose another value");
   }
   return "";
 }
@@ -153,8 +167,8 @@ std::optional<std::string> parse_setting_value(std::string_view rest) {
 }
 
 constexpr bool is_name_character(char c) {
-  return (lower_ascii(c) >= 'a' && lower_ascii(c) <= 'z') || (c >= '0' && c <= '9') || c == '_' || c == '$' || c == '.' ||
-         static_cast<unsigned char>(c) >= 0x80;
+  return (lower_ascii(c) >= 'a' && lower_ascii(c) <= 'z') || (c >= '0' && c <= '9') || c == '_' || c == '$' ||
+         c == '.' || static_cast<unsigned char>(c) >= 0x80;
 }
 
 }  // namespace

@@ -29,9 +29,10 @@ struct SystemSetting {
   std::string value;
   friend bool operator==(const SystemSetting&, const SystemSetting&) = default;
 };
-// Returns the file's settings in file order. If `unparsed_lines` is not null, it receives the lines that could not be parsed as
-// settings.
-std::vector<SystemSetting> parse_system_settings(std::string_view text, std::vector<std::string>* unparsed_lines = nullptr);
+// Returns the file's settings in file order. If `unparsed_lines` is not null, it receives the lines that could not be
+// parsed as settings.
+std::vector<SystemSetting> parse_system_settings(std::string_view text,
+                                                 std::vector<std::string>* unparsed_lines = nullptr);
 
 // Returns `value` as a single-quoted string for postgresql.conf.
 std::string quote_setting(std::string_view value);

@@ -33,7 +33,8 @@ void clamp_fsm_page(MutableByteView page, uint32_t blkno, uint32_t main_nblocks)
   std::ranges::fill(page.subspan(kFsmSlotsAt + used), std::byte{0});
   const MutableByteView nodes = page.subspan(kFsmNodesAt);
   const auto value = [&](size_t node) { return node < nodes.size() ? nodes[node] : std::byte{0}; };
-  for (size_t node = kFsmSlotsAt - kFsmNodesAt; node-- > 0;) nodes[node] = std::max(value(2 * node + 1), value(2 * node + 2));
+  for (size_t node = kFsmSlotsAt - kFsmNodesAt; node-- > 0;)
+    nodes[node] = std::max(value(2 * node + 1), value(2 * node + 2));
 }
 
 }  // namespace helium::pg

@@ -96,7 +96,8 @@ constexpr ItemId decode_item_id(uint32_t raw) {
                 static_cast<uint16_t>(raw >> 17)};
 }
 constexpr uint32_t encode_item_id(ItemId id) {
-  return (id.offset & 0x7FFFu) | static_cast<uint32_t>(id.flags) << 15 | static_cast<uint32_t>(id.length & 0x7FFF) << 17;
+  return (id.offset & 0x7FFFu) | static_cast<uint32_t>(id.flags) << 15 |
+         static_cast<uint32_t>(id.length & 0x7FFF) << 17;
 }
 
 // Like PageGetMaxOffsetNumber, returns the number of item ids. Returns 0 for a new page.

@@ -51,7 +51,8 @@ enum class PageClass : uint8_t {
   kMayDifferFromWal,
 };
 inline PageClass page_class(ByteView page, uint32_t blkno) {
-  if (load<uint64_t>(page.data()) == 0 && std::memcmp(page.data(), page.data() + 8, kBlockSize - 8) == 0) return PageClass::kZeros;
+  if (load<uint64_t>(page.data()) == 0 && std::memcmp(page.data(), page.data() + 8, kBlockSize - 8) == 0)
+    return PageClass::kZeros;
   const PageKind kind = page_kind(page, blkno);
   if (kind == PageKind::kSequence || (kind == PageKind::kBrin && page_id(page) == kBrinRevmapPageId))
     return PageClass::kMayDifferFromWal;

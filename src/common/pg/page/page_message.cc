@@ -53,7 +53,8 @@ AuxiliaryDecodeStatus decode_page_message(ByteView payload, const AuxiliaryKey& 
   const ByteView bits = in.raw(kChunkCount / 8);
   message.page = {};
   for (size_t chunk = 0; chunk < kChunkCount && !in.failed(); ++chunk)
-    if ((bits[chunk / 8] & chunk_bit(chunk)) != std::byte{0}) std::ranges::copy(in.raw(kChunkBytes), &message.page[chunk * kChunkBytes]);
+    if ((bits[chunk / 8] & chunk_bit(chunk)) != std::byte{0})
+      std::ranges::copy(in.raw(kChunkBytes), &message.page[chunk * kChunkBytes]);
   const ByteView hmac = in.raw(Sha256::kSize);
   if (!in.done() || version != kPageMessageVersion || fork >= kForkCount || message.blkno == UINT32_MAX)
     return AuxiliaryDecodeStatus::kMalformed;

@@ -16,7 +16,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   bytes.insert(bytes.end(), code.begin(), code.end());
   if (pg::decode_page_message(bytes, key, message) != pg::AuxiliaryDecodeStatus::kValid) return 0;
   const pg::EncodedPageMessage encoded = pg::encode_page_message(message, key);
-  CHECK(pg::decode_page_message(encoded.view().subspan(pg::kPageMessagePayloadAt), key, again) == pg::AuxiliaryDecodeStatus::kValid);
+  CHECK(pg::decode_page_message(encoded.view().subspan(pg::kPageMessagePayloadAt), key, again) ==
+        pg::AuxiliaryDecodeStatus::kValid);
   CHECK(again == message);
   pg::clamp_fsm_page(message.page, message.blkno, message.rel.relnode);
   return 0;

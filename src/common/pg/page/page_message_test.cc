@@ -27,7 +27,8 @@ PageMessage sparse_message() {
 // Set HELIUM_WRITE_GOLDEN=DIR to regenerate the golden file.
 TEST(PageMessage, TheGoldenMessageIsWritten) {
   const EncodedPageMessage main = encode_page_message(sparse_message(), kPageKey);
-  if (const char* dir = getenv("HELIUM_WRITE_GOLDEN")) std::ofstream(std::string(dir) + "/page_message_v1.bin") << as_text(main.view());
+  if (const char* dir = getenv("HELIUM_WRITE_GOLDEN"))
+    std::ofstream(std::string(dir) + "/page_message_v1.bin") << as_text(main.view());
   EXPECT_TRUE(std::ranges::equal(testing::read_fixture("page_message_v1.bin"), main.view()));
   EXPECT_EQ(main.size - kPageMessagePayloadAt, 42u + 2 * 64 + 32);
 }
@@ -37,7 +38,8 @@ TEST(PageMessage, FullSparseAndEmptyPagesRoundTrip) {
   for (size_t i = 0; i < kBlockSize; ++i) full.page[i] = static_cast<std::byte>(i % 251);
   for (const PageMessage& message : {full, sparse_message(), PageMessage{}}) {
     const EncodedPageMessage main = encode_page_message(message, kPageKey);
-    ASSERT_EQ(decode_page_message(main.view().subspan(kPageMessagePayloadAt), kPageKey, read), AuxiliaryDecodeStatus::kValid);
+    ASSERT_EQ(decode_page_message(main.view().subspan(kPageMessagePayloadAt), kPageKey, read),
+              AuxiliaryDecodeStatus::kValid);
     EXPECT_TRUE(read == message);
   }
 }
@@ -57,18 +59,20 @@ TEST(PageMessage, RejectsAWrongKeyAWrongLengthAndAnyFlippedBit) {
 }
 
 TEST(FreeSpaceMap, TruncatedSizeMatchesPostgres) {
-  for (const auto& [main, map] : {std::pair{0u, 2u}, {1, 3}, {4069, 3}, {4070, 4}, {4069 * 4069, 4072}, {4069 * 4069 + 1, 4073}})
+  for (const auto& [main, map] :
+       {std::pair{0u, 2u}, {1, 3}, {4069, 3}, {4070, 4}, {4069 * 4069, 4072}, {4069 * 4069 + 1, 4073}})
     EXPECT_EQ(fsm_nblocks_for(main), map) << main;
 }
 
 TEST(FreeSpaceMap, AClampedPageHasSlotsOnlyForExistingBlocks) {
-  const std::array<uint32_t, 3> cases[] = {{0, 0, 0},    {0, 1, 1},    {1, 4069, 1},           {1, 4070, 2},
-                                           {2, 7, 7},    {2, 5000, 4069}, {3, 4069, 0},        {3, 4071, 2},
-                                           {4071, 4069 * 4069, 0},        {4072, 4069 * 4069 + 5, 5}};
+  const std::array<uint32_t, 3> cases[] = {
+      {0, 0, 0},       {0, 1, 1},    {1, 4069, 1}, {1, 4070, 2},           {2, 7, 7},
+      {2, 5000, 4069}, {3, 4069, 0}, {3, 4071, 2}, {4071, 4069 * 4069, 0}, {4072, 4069 * 4069 + 5, 5}};
   for (const auto& [blkno, main, slots] : cases) {
     Bytes page(kBlockSize, std::byte{9});
     clamp_fsm_page(page, blkno, main);
-    EXPECT_EQ(std::ranges::count(ByteView(page).subspan(kFsmSlotsAt), std::byte{9}), int64_t{slots}) << blkno << " " << main;
+    EXPECT_EQ(std::ranges::count(ByteView(page).subspan(kFsmSlotsAt), std::byte{9}), int64_t{slots})
+        << blkno << " " << main;
     EXPECT_EQ(page[kFsmNodesAt], slots > 0 ? std::byte{9} : std::byte{0}) << "the root";
   }
 }

@@ -40,14 +40,17 @@ std::optional<PageResidue> heap_residue(ByteView page, uint32_t oldest_xid) {
     if (!is_tuple(page, id)) return {};
     const std::byte* tuple = page.data() + id.offset;
     const auto infomask = load<uint16_t>(tuple + kTupleInfomaskAt);
-    const bool xmin_may_be_running = !(infomask & kXminHintBits) && may_be_running(load<uint32_t>(tuple + kTupleXminAt));
+    const bool xmin_may_be_running =
+        !(infomask & kXminHintBits) && may_be_running(load<uint32_t>(tuple + kTupleXminAt));
     const bool xmax_may_be_running =
-        !(infomask & kXmaxHintBits) && ((infomask & kXmaxIsMulti) || may_be_running(load<uint32_t>(tuple + kTupleXmaxAt)));
+        !(infomask & kXmaxHintBits) &&
+        ((infomask & kXmaxIsMulti) || may_be_running(load<uint32_t>(tuple + kTupleXmaxAt)));
     if (!xmin_may_be_running && !xmax_may_be_running) continue;
     if (load<uint16_t>(tuple + kTupleCtidNumberAt) == kSpeculativeToken) return {};
-    const PageResidue::CommandIdRange command{number, number, load<uint32_t>(tuple + kTupleCidAt), (infomask & kComboCid) != 0};
-    const bool extends_last_range = !commands.empty() && commands.back().last + 1 == number && commands.back().cid == command.cid &&
-                         commands.back().is_combo == command.is_combo;
+    const PageResidue::CommandIdRange command{number, number, load<uint32_t>(tuple + kTupleCidAt),
+                                              (infomask & kComboCid) != 0};
+    const bool extends_last_range = !commands.empty() && commands.back().last + 1 == number &&
+                                    commands.back().cid == command.cid && commands.back().is_combo == command.is_combo;
     if (!extends_last_range) commands.push_back(command);
     commands.back().last = number == count ? UINT16_MAX : number;
   }

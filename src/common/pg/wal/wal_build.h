@@ -17,7 +17,7 @@ namespace helium::pg {
 uint16_t wal_page_magic(int pg_version);
 
 struct WalPageHeader {
-  Lsn page_lsn;             // The start of the page.
+  Lsn page_lsn;  // The start of the page.
   uint64_t system_identifier = 0;
   uint32_t remaining_len = 0;  // xlp_rem_len. A nonzero value sets XLP_FIRST_IS_CONTRECORD.
   int pg_version = 15;
@@ -28,9 +28,9 @@ Bytes encode_wal_page_header(const WalPageHeader& header);
 // A shutdown checkpoint appended at `x`, the end of the last record. It includes all WAL bytes in [x, end_lsn), with
 // any page headers in that range, and may cross a page or segment boundary.
 struct SyntheticCheckpoint {
-  Lsn record_start;   // x, or the position after the page header if x is the start of a page.
-  Lsn end_lsn;        // The record's aligned EndRecPtr.
-  Bytes wal;          // The bytes of [x, end_lsn).
+  Lsn record_start;       // x, or the position after the page header if x is the start of a page.
+  Lsn end_lsn;            // The record's aligned EndRecPtr.
+  Bytes wal;              // The bytes of [x, end_lsn).
   Checkpoint checkpoint;  // The checkpoint as written, with redo = record_start.
 };
 SyntheticCheckpoint build_shutdown_checkpoint(Lsn x, Lsn prev_record_start, Checkpoint checkpoint,

@@ -72,8 +72,8 @@ Status decode_image_header(ByteReader& reader, int pg_version, BlockImage& image
   const bool hole_given = image.hole_offset != 0 && image.hole_length != 0;
   const bool hole_absent = image.hole_offset == 0 && image.hole_length == 0;
   if ((has_hole ? !hole_given : !hole_absent) || image.hole_offset + image.hole_length > static_cast<int>(kBlockSize)) {
-    return malformed(fmt::format("page image of {} bytes has an invalid hole of {} bytes at offset {}", length, image.hole_length,
-                                 image.hole_offset));
+    return malformed(fmt::format("page image of {} bytes has an invalid hole of {} bytes at offset {}", length,
+                                 image.hole_length, image.hole_offset));
   }
   return {};
 }
@@ -96,7 +96,8 @@ Status decode_block_header(ByteReader& reader, uint8_t id, int pg_version, Decod
   block.will_init = (fork_flags & kWillInit) != 0;
   block.has_data = (fork_flags & kHasData) != 0;
   if (block.has_data != (pending.data_length > 0)) {
-    return malformed(fmt::format("HAS_DATA flag of block reference {} does not match its data length {}", id, pending.data_length));
+    return malformed(
+        fmt::format("HAS_DATA flag of block reference {} does not match its data length {}", id, pending.data_length));
   }
   if ((fork_flags & kHasImage) != 0) {
     HELIUM_TRY(decode_image_header(reader, pg_version, block.image.emplace(), pending.image_length));
@@ -106,7 +107,8 @@ Status decode_block_header(ByteReader& reader, uint8_t id, int pg_version, Decod
     block.rel.dbnode = reader.u32();
     block.rel.relnode = reader.u32();
   } else if (record.blocks.size() == 1) {
-    return malformed(fmt::format("block reference {} has the SAME_REL flag, but there is no previous block reference", id));
+    return malformed(
+        fmt::format("block reference {} has the SAME_REL flag, but there is no previous block reference", id));
   } else {
     block.rel = record.blocks.end()[-2].rel;
   }
@@ -144,7 +146,8 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
   record.rmgr = reader.u8();
   reader.raw(2 + sizeof(uint32_t));  // Skip the padding and the CRC, which the stream decoder checks.
   if (reader.failed() || total_len != bytes.size()) {
-    return malformed(fmt::format("header declares a length of {} bytes, but the record has {}", total_len, bytes.size()));
+    return malformed(
+        fmt::format("header declares a length of {} bytes, but the record has {}", total_len, bytes.size()));
   }
 
   std::array<PendingBlock, kBlockIdMax + 1> pending;  // Indexed like record.blocks, and initialized on use.
@@ -172,7 +175,8 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
     if (reader.failed()) return malformed("headers are truncated");
   }
   if (reader.failed() || reader.remaining() != declared_size) {
-    return malformed(fmt::format("headers declare {} bytes of data, but {} bytes follow", declared_size, reader.remaining()));
+    return malformed(
+        fmt::format("headers declare {} bytes of data, but {} bytes follow", declared_size, reader.remaining()));
   }
 
   for (size_t i = 0; i < record.blocks.size(); ++i) {
@@ -185,7 +189,8 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
   return {};
 }
 
-void peek_block_refs(ByteView wal, Lsn at, size_t records, const std::function<void(const RelTag&, uint32_t blkno)>& visit) {
+void peek_block_refs(ByteView wal, Lsn at, size_t records,
+                     const std::function<void(const RelTag&, uint32_t blkno)>& visit) {
   constexpr size_t kBlockHeaderSize = 20;  // The size without an image: id, flags, length, relation and block number.
   for (Lsn end = at; records > 0; --records) {
     const Lsn start = wal_record_start_after(end);
@@ -207,7 +212,8 @@ void peek_block_refs(ByteView wal, Lsn at, size_t records, const std::function<v
 
 Status restore_image(const BlockImage& image, MutableByteView page) {
   CHECK(page.size() == kBlockSize);
-  if (image.hole_offset + image.hole_length > static_cast<int>(kBlockSize)) return malformed("hole of the page image extends past the end of the page");
+  if (image.hole_offset + image.hole_length > static_cast<int>(kBlockSize))
+    return malformed("hole of the page image extends past the end of the page");
   const size_t content_length = kBlockSize - image.hole_length;
   std::array<std::byte, kBlockSize> buffer;
   const MutableByteView target = MutableByteView(buffer).first(content_length);
@@ -218,11 +224,12 @@ Status restore_image(const BlockImage& image, MutableByteView page) {
     case ImageCompression::kPglz: decompressed = pglz_decompress(image.bytes, target); break;
     case ImageCompression::kLz4:
       decompressed = LZ4_decompress_safe(reinterpret_cast<const char*>(image.bytes.data()),
-                                 reinterpret_cast<char*>(target.data()), static_cast<int>(image.bytes.size()),
-                                 static_cast<int>(target.size())) == static_cast<int>(target.size());
+                                         reinterpret_cast<char*>(target.data()), static_cast<int>(image.bytes.size()),
+                                         static_cast<int>(target.size())) == static_cast<int>(target.size());
       break;
     case ImageCompression::kZstd:
-      decompressed = ZSTD_decompress(target.data(), target.size(), image.bytes.data(), image.bytes.size()) == target.size();
+      decompressed =
+          ZSTD_decompress(target.data(), target.size(), image.bytes.data(), image.bytes.size()) == target.size();
       break;
   }
   if (!decompressed) return malformed("could not decompress the page image");

@@ -23,32 +23,32 @@ namespace helium::pg {
 enum class ImageCompression : uint8_t { kNone, kPglz, kLz4, kZstd };
 
 struct BlockImage {
-  bool apply = false;             // BKPIMAGE_APPLY. Without it the image is only for consistency checking.
+  bool apply = false;  // BKPIMAGE_APPLY. Without it the image is only for consistency checking.
   ImageCompression compression = ImageCompression::kNone;
   uint16_t hole_offset = 0;
   uint16_t hole_length = 0;
-  ByteView bytes;                 // The image as stored in the record, possibly compressed and without its hole.
+  ByteView bytes;  // The image as stored in the record, possibly compressed and without its hole.
 };
 
 struct BlockRef {
-  uint8_t id = 0;                 // block_id, 0 to 32
+  uint8_t id = 0;  // block_id, 0 to 32
   RelTag rel;
   uint32_t blkno = 0;
   uint8_t flags = 0;  // The upper bits of fork_flags: BKPBLOCK_HAS_IMAGE 0x10, HAS_DATA 0x20, WILL_INIT 0x40.
   bool will_init = false;
   std::optional<BlockImage> image;
   bool has_data = false;
-  ByteView data;                  // The block's data, which can be present together with an image.
+  ByteView data;  // The block's data, which can be present together with an image.
 };
 
 struct DecodedRecord {
-  uint32_t xid = 0;               // xl_xid
-  Lsn prev_lsn;                   // xl_prev
-  uint8_t info = 0;               // All of xl_info. The resource manager's own bits are info & 0xF0.
+  uint32_t xid = 0;  // xl_xid
+  Lsn prev_lsn;      // xl_prev
+  uint8_t info = 0;  // All of xl_info. The resource manager's own bits are info & 0xF0.
   uint8_t rmgr = 0;
-  uint16_t origin_id = 0;         // The replication origin, or 0 if there is none.
+  uint16_t origin_id = 0;  // The replication origin, or 0 if there is none.
   std::optional<uint32_t> toplevel_xid;
-  std::vector<BlockRef> blocks;   // Sorted by id. Ids can have gaps, and the absence of an id is meaningful.
+  std::vector<BlockRef> blocks;  // Sorted by id. Ids can have gaps, and the absence of an id is meaningful.
   ByteView main_data;
 
   uint8_t op() const { return info & 0xF0; }
@@ -68,7 +68,8 @@ Status decode_record(ByteView record, int pg_version, DecodedRecord& out);
 // Calls `visit` with the first block reference of each of the next `records` records, so that the caller can prefetch
 // memory. `wal` starts at `at`, which must be a record boundary. Nothing is validated, so some blocks are omitted and
 // some are wrong.
-void peek_block_refs(ByteView wal, Lsn at, size_t records, const std::function<void(const RelTag&, uint32_t blkno)>& visit);
+void peek_block_refs(ByteView wal, Lsn at, size_t records,
+                     const std::function<void(const RelTag&, uint32_t blkno)>& visit);
 
 // Restores the 8192-byte page from an image and fills the hole with zeros. Returns kCorrupt if the length is wrong or
 // decompression fails.

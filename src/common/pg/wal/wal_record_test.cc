@@ -32,8 +32,8 @@ struct RecordBuilder {
     headers.u32(blkno);
     payload.raw(as_bytes(data));
   }
-  void image_block(uint8_t id, RelTag rel, uint32_t blkno, uint8_t bimg_info, uint16_t hole_offset, uint16_t hole_length,
-                   ByteView image) {
+  void image_block(uint8_t id, RelTag rel, uint32_t blkno, uint8_t bimg_info, uint16_t hole_offset,
+                   uint16_t hole_length, ByteView image) {
     headers.u8(id);
     headers.u8(0x10);
     headers.u16(0);
@@ -152,7 +152,8 @@ TEST(WalRecord, EveryTruncationIsRefused) {
     const auto record = decode_record(shortened, 15);
     if (!record) continue;
     size_t parts = kWalRecordHeader + record->main_data.size();
-    for (const BlockRef& block : record->blocks) parts += block.data.size() + (block.image ? block.image->bytes.size() : 0);
+    for (const BlockRef& block : record->blocks)
+      parts += block.data.size() + (block.image ? block.image->bytes.size() : 0);
     EXPECT_LE(parts, size);
   }
 }
@@ -333,8 +334,9 @@ std::vector<std::string> describe_fixture(int pg_version) {
     EXPECT_TRUE(record) << to_string((*view)->start_lsn) << ": " << record.error().message;
     if (!record) return lines;
     const std::string type = record_type_name(record->rmgr, record->info, pg_version);
-    std::string line = fmt::format("{} {} {} {} {} {}", to_string((*view)->start_lsn), (*view)->bytes.size(), record->xid,
-                                   to_string(record->prev_lsn), rmgr_name(record->rmgr), type.substr(type.find('/') + 1));
+    std::string line =
+        fmt::format("{} {} {} {} {} {}", to_string((*view)->start_lsn), (*view)->bytes.size(), record->xid,
+                    to_string(record->prev_lsn), rmgr_name(record->rmgr), type.substr(type.find('/') + 1));
     for (const BlockRef& block : record->blocks) {
       line += fmt::format(" {}:{}:{}", block.id, to_string(block.rel), block.blkno);
       if (block.image) {

@@ -18,20 +18,23 @@ Result<WalSegmentInfo> read_segment_info(ByteView segment) {
   result.system_identifier = reader.u64();
   const uint32_t segment_size = reader.u32();
   const uint32_t page_size = reader.u32();
-  if (reader.failed()) return fail(ErrorCode::kTruncated, fmt::format("WAL segment is too short: {} bytes", segment.size()));
+  if (reader.failed())
+    return fail(ErrorCode::kTruncated, fmt::format("WAL segment is too short: {} bytes", segment.size()));
   result.pg_version = pg_version_of_wal_magic(magic);
   if (result.pg_version == 0 || (info & kXlpLongHeader) == 0 || wal_segment_offset(result.start_lsn) != 0) {
     return fail(ErrorCode::kCorrupt, "file does not start with a WAL segment header of PostgreSQL 14 to 18");
   }
   if (segment_size != kWalSegmentSize || page_size != kWalPageSize) {
-    return fail(ErrorCode::kCorrupt, fmt::format("WAL has segment size {} and page size {}, but only {} and {} are supported",
-                                                 segment_size, page_size, kWalSegmentSize, kWalPageSize));
+    return fail(ErrorCode::kCorrupt,
+                fmt::format("WAL has segment size {} and page size {}, but only {} and {} are supported", segment_size,
+                            page_size, kWalSegmentSize, kWalPageSize));
   }
   return result;
 }
 
 Result<Lsn> find_first_record(ByteView wal, Lsn start) {
-  if (wal_page_offset(start) != 0) return fail(ErrorCode::kInvalid, to_string(start) + " is not the start of a WAL page");
+  if (wal_page_offset(start) != 0)
+    return fail(ErrorCode::kInvalid, to_string(start) + " is not the start of a WAL page");
   for (Lsn page = start; page - start < wal.size(); page = page + kWalPageSize) {
     const uint32_t header_size = wal_page_header_size(page);
     const ByteView bytes = wal.subspan(page - start);

@@ -18,7 +18,7 @@ constexpr size_t kInfoAt = 16;                     // xl_info
 constexpr size_t kRmgrAt = 17;                     // xl_rmid
 constexpr size_t kCrcAt = 20;                      // xl_crc, the last field of the header
 constexpr uint8_t kXlogSwitch = 0x40;
-constexpr size_t kMaxRetainedCapacity = 1 << 20;          // A record buffer larger than this is freed after use.
+constexpr size_t kMaxRetainedCapacity = 1 << 20;  // A record buffer larger than this is freed after use.
 
 constexpr Lsn align8(Lsn lsn) { return Lsn((lsn.bytes() + 7) & ~uint64_t{7}); }
 
@@ -28,7 +28,8 @@ bool is_switch(ByteView record) {
 }
 
 bool has_valid_checksum(ByteView record) {
-  return Crc32c().add(record.subspan(kWalRecordHeader)).add(record.first(kCrcAt)).value() == load<uint32_t>(record.data() + kCrcAt);
+  return Crc32c().add(record.subspan(kWalRecordHeader)).add(record.first(kCrcAt)).value() ==
+         load<uint32_t>(record.data() + kCrcAt);
 }
 
 }  // namespace
@@ -39,19 +40,19 @@ struct WalStreamDecoder::Impl {
   Impl(Lsn start, int pg_version)
       : cursor(start), record_end(start), magic(pg_version == 0 ? 0 : wal_page_magic(pg_version)) {}
 
-  Lsn cursor;        // The next byte to consume.
-  ByteView unread;   // The bytes from `cursor` on, in the caller's buffer or in `unread_copy`.
-  Bytes unread_copy;        // A copy of the bytes that were unread when next() needed more input.
+  Lsn cursor;         // The next byte to consume.
+  ByteView unread;    // The bytes from `cursor` on, in the caller's buffer or in `unread_copy`.
+  Bytes unread_copy;  // A copy of the bytes that were unread when next() needed more input.
 
-  Lsn record_end;    // The end of the last record returned.
-  Lsn last_start;    // The start of the last record returned.
+  Lsn record_end;                  // The end of the last record returned.
+  Lsn last_start;                  // The start of the last record returned.
   uint64_t system_identifier = 0;  // Taken from the first long page header. Later ones must match.
   uint16_t magic;  // The magic of the requested version, or else of the first page header. 0 until it is known.
 
   // The record that is being assembled.
   bool in_record = false;
   Lsn record_start;
-  uint32_t total_len = 0;          // 0 until the record's first four bytes have been read.
+  uint32_t total_len = 0;  // 0 until the record's first four bytes have been read.
   bool header_checked = false;
   Bytes record;
   std::optional<Error> error;
@@ -130,7 +131,8 @@ Result<bool> WalStreamDecoder::Impl::read_page_header() {
     return corrupt(fmt::format("WAL page at {} has invalid flags {:04X}", to_string(cursor), info));
   }
   if (Lsn(page_lsn) != cursor) {
-    return corrupt(fmt::format("WAL page at {} has unexpected page address {}", to_string(cursor), to_string(Lsn(page_lsn))));
+    return corrupt(
+        fmt::format("WAL page at {} has unexpected page address {}", to_string(cursor), to_string(Lsn(page_lsn))));
   }
   if (segment_start) {
     const auto system_id = load<uint64_t>(header + 24);
@@ -150,8 +152,8 @@ Result<bool> WalStreamDecoder::Impl::read_page_header() {
   if (in_record) {
     const uint64_t missing = total_len - record.size();
     if (!continues || remaining != missing) {
-      return corrupt(fmt::format("WAL page at {} has a continuation of {} bytes, but the record at {} needs {} more", to_string(cursor),
-                                 continues ? remaining : 0, to_string(record_start), missing));
+      return corrupt(fmt::format("WAL page at {} has a continuation of {} bytes, but the record at {} needs {} more",
+                                 to_string(cursor), continues ? remaining : 0, to_string(record_start), missing));
     }
   } else if (continues) {
     return corrupt(fmt::format("WAL page at {} starts with an unexpected record continuation", to_string(cursor)));
@@ -200,7 +202,8 @@ inline std::optional<ByteView> WalStreamDecoder::Impl::complete_record_at_cursor
 // The fast path for the common case of a valid record on the same page as the previous one. Returns an empty view if
 // the caller must take the slow path.
 inline ByteView WalStreamDecoder::Impl::next_fast_path() {
-  if (error || !record.empty() || cursor != record_end || !last_start.is_valid() || wal_page_offset(cursor) == 0) return {};
+  if (error || !record.empty() || cursor != record_end || !last_start.is_valid() || wal_page_offset(cursor) == 0)
+    return {};
   const ByteView bytes = complete_record_at_cursor().value_or(ByteView());
   if (bytes.empty() || Lsn(load<uint64_t>(bytes.data() + 8)) != last_start ||
       load<uint8_t>(bytes.data() + kRmgrAt) > kLastBuiltinRmgr || !has_valid_checksum(bytes)) {
@@ -292,7 +295,9 @@ Result<std::optional<WalRecordView>> WalStreamDecoder::next() {
   return record;
 }
 void WalStreamDecoder::rewind() { impl_->rewind(); }
-ByteView WalStreamDecoder::unread_bytes() const { return impl_->cursor == impl_->record_end ? impl_->rest() : ByteView(); }
+ByteView WalStreamDecoder::unread_bytes() const {
+  return impl_->cursor == impl_->record_end ? impl_->rest() : ByteView();
+}
 Lsn WalStreamDecoder::fed_lsn() const { return impl_->cursor + impl_->rest().size(); }
 Lsn WalStreamDecoder::record_end_lsn() const { return impl_->record_end; }
 Lsn WalStreamDecoder::last_record_start() const { return impl_->last_start; }

@@ -23,8 +23,8 @@
 namespace helium::pg {
 
 struct WalRecordView {
-  Lsn start_lsn;   // The first byte of the record header.
-  Lsn end_lsn;     // EndRecPtr
+  Lsn start_lsn;  // The first byte of the record header.
+  Lsn end_lsn;    // EndRecPtr
   // The whole record (header and data) as contiguous bytes. Valid until the next call on the decoder, and only while
   // the caller keeps the fed bytes alive.
   ByteView bytes;

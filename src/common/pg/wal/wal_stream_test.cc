@@ -21,7 +21,8 @@ StreamWriter four_pages(Lsn start = Lsn(0x1500000 + 8192 + 200)) {
 
 TEST(WalStream, RecordsAreReassembledForAnyChunkSize) {
   const StreamWriter writer = four_pages();
-  for (const size_t piece : {size_t{1}, size_t{3}, size_t{8}, size_t{24}, size_t{1000}, size_t{8192}, writer.wal().size()}) {
+  for (const size_t piece :
+       {size_t{1}, size_t{3}, size_t{8}, size_t{24}, size_t{1000}, size_t{8192}, writer.wal().size()}) {
     SCOPED_TRACE(::testing::Message() << "pieces of " << piece);
     WalStreamDecoder decoder(writer.start());
     expect_same_records(decode_all(decoder, writer.wal(), piece), writer.records());
@@ -87,7 +88,8 @@ TEST(WalStream, RewindDiscardsAPartialRecord) {
     WalStreamDecoder decoder(writer.start());
     auto found = decode_all(decoder, ByteView(writer.wal()).first(cut), 64);
     decoder.rewind();
-    for (auto& record : decode_all(decoder, ByteView(writer.wal()).subspan(decoder.record_end_lsn() - writer.start()), 64)) {
+    for (auto& record :
+         decode_all(decoder, ByteView(writer.wal()).subspan(decoder.record_end_lsn() - writer.start()), 64)) {
       found.push_back(std::move(record));
     }
     expect_same_records(found, writer.records());
@@ -117,7 +119,7 @@ TEST(WalStream, ARecordThatFillsItsPageEndsAtTheNextPagesStart) {
   for (const Lsn start : {writer.records()[0].end, writer.records()[1].start}) {
     WalStreamDecoder second(start);
     expect_same_records(decode_all(second, ByteView(writer.wal()).subspan(start - writer.start()), 100),
-                std::span(writer.records()).subspan(1));
+                        std::span(writer.records()).subspan(1));
   }
 }
 
@@ -197,7 +199,8 @@ TEST(WalStream, ATornRecordWithoutTheOverwriteFlagIsAnError) {
 TEST(WalStream, ARecordWithAnIncorrectPrevLinkIsRejected) {
   StreamWriter writer(Lsn(0x1500000 + 8192 + 200));
   writer.append(10);
-  const Bytes stale = build_record(static_cast<uint8_t>(Rmgr::kLogicalMsg), 0, 1, Lsn(0x1500000 + 8192 + 100), Bytes(5));
+  const Bytes stale =
+      build_record(static_cast<uint8_t>(Rmgr::kLogicalMsg), 0, 1, Lsn(0x1500000 + 8192 + 100), Bytes(5));
   writer.append_record(stale);
   WalStreamDecoder decoder(writer.start());
   std::optional<Error> error;
@@ -242,7 +245,8 @@ TEST(WalStream, RejectsPagesOfAnotherAddressClusterOrVersion) {
     return error ? error->message : std::string();
   };
   EXPECT_NE(error_with(first, 0xFF).find("magic"), std::string::npos);
-  EXPECT_NE(error_with(second, 0x10 ^ 0x0D).find("magic"), std::string::npos) << "a page of version 14 among those of 15";
+  EXPECT_NE(error_with(second, 0x10 ^ 0x0D).find("magic"), std::string::npos)
+      << "a page of version 14 among those of 15";
   EXPECT_NE(error_with(first + 2, kXlpLongHeader).find("flags"), std::string::npos);
   EXPECT_NE(error_with(second + 2, kXlpLongHeader).find("flags"), std::string::npos);
   EXPECT_NE(error_with(first + 9, 0x20).find("unexpected page address"), std::string::npos);
@@ -270,7 +274,8 @@ TEST(WalStream, EvenTheFirstPageMustHaveTheRequestedVersion) {
     }
     EXPECT_EQ(records, 0u);
     ASSERT_TRUE(error) << wanted;
-    EXPECT_NE(error->message.find("is from PostgreSQL 15, expected PostgreSQL " + std::to_string(wanted)), std::string::npos)
+    EXPECT_NE(error->message.find("is from PostgreSQL 15, expected PostgreSQL " + std::to_string(wanted)),
+              std::string::npos)
         << error->message;
   }
 }

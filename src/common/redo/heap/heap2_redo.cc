@@ -94,7 +94,8 @@ Status redo_multi_insert(const BlockRedo& redo) {
     HELIUM_TRY(insert_heap_tuple(redo, offnum, header, data.subspan(at, size)));
     at += size;
   }
-  if (at != data.size()) return redo_error("block data has {} tuples followed by {} extra bytes", ntuples, data.size() - at);
+  if (at != data.size())
+    return redo_error("block data has {} tuples followed by {} extra bytes", ntuples, data.size() - at);
   if (flags & kInsertAllVisibleCleared) clear_all_visible(redo.page);
   if (flags & kInsertAllFrozenSet) set_all_visible(redo.page);
   redo.set_lsn();

@@ -14,8 +14,8 @@ constexpr uint8_t kHasRedirects = 0x20;
 constexpr uint8_t kHasDead = 0x40;
 constexpr uint8_t kHasUnused = 0x80;
 
-// xl_heap_prune up to 16: conflict horizon u32, nredirected u16, ndead u16, 16 adds isCatalogRel. Block data: redirects,
-// dead items, and what remains is unused items.
+// xl_heap_prune up to 16: conflict horizon u32, nredirected u16, ndead u16, 16 adds isCatalogRel. Block data:
+// redirects, dead items, and what remains is unused items.
 Result<HeapPrune> parse_prune(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(8));
   const size_t nredirected = redo.main_field<uint16_t>(4);
@@ -25,7 +25,8 @@ Result<HeapPrune> parse_prune(const BlockRedo& redo) {
   prune.redirects = data.raw(4 * nredirected);
   prune.dead = data.raw(2 * ndead);
   if (data.failed())
-    return redo_error("{} redirects and {} dead items do not fit in {} bytes of block data", nredirected, ndead, redo.ref.data.size());
+    return redo_error("{} redirects and {} dead items do not fit in {} bytes of block data", nredirected, ndead,
+                      redo.ref.data.size());
   prune.unused = data.raw(data.remaining());
   return prune;
 }
@@ -37,7 +38,8 @@ Result<HeapPrune> parse_vacuum(const BlockRedo& redo) {
   ByteReader data(redo.ref.data);
   HeapPrune prune{.changes_items = true};
   prune.unused = data.raw(2 * nunused);
-  if (data.failed()) return redo_error("{} offset numbers do not fit in {} bytes of record data", nunused, redo.ref.data.size());
+  if (data.failed())
+    return redo_error("{} offset numbers do not fit in {} bytes of record data", nunused, redo.ref.data.size());
   return prune;
 }
 
@@ -55,9 +57,12 @@ Result<HeapPrune> parse_freeze_page(const BlockRedo& redo) {
   ByteReader data(redo.ref.data);
   HeapPrune prune{.nplans = redo.main_field<uint16_t>(4)};
   prune.plans = data.raw(prune.nplans * kFreezePlanSize);
-  if (data.failed()) return redo_error("{} freeze plans do not fit in {} bytes of block data", prune.nplans, redo.ref.data.size());
+  if (data.failed())
+    return redo_error("{} freeze plans do not fit in {} bytes of block data", prune.nplans, redo.ref.data.size());
   if (redo.context.pg_version >= 16) prune.offsets = data.raw(2 * count_frozen(prune));
-  if (data.failed()) return redo_error("{} freeze plans for {} tuples do not fit in {} bytes of block data", prune.nplans, count_frozen(prune), redo.ref.data.size());
+  if (data.failed())
+    return redo_error("{} freeze plans for {} tuples do not fit in {} bytes of block data", prune.nplans,
+                      count_frozen(prune), redo.ref.data.size());
   return prune;
 }
 
@@ -80,7 +85,8 @@ Result<HeapPrune> parse_prune_and_freeze(const BlockRedo& redo) {
   if (flags & kHasUnused) prune.unused = data.raw(size_t{data.u16()} * 2);
   if (!data.failed()) prune.offsets = data.raw(2 * count_frozen(prune));
   if (data.failed() || data.remaining() > 0)
-    return redo_error("prune record with flags {:#04x} and {} freeze plans does not match its {} bytes of block data", flags, prune.nplans, redo.ref.data.size());
+    return redo_error("prune record with flags {:#04x} and {} freeze plans does not match its {} bytes of block data",
+                      flags, prune.nplans, redo.ref.data.size());
   if (!prune.moves_tuples && (prune.redirects.size() > 0 || prune.dead.size() > 0))
     return redo_error("prune record with flags {:#04x} has redirects or dead items, but no cleanup lock", flags);
   return prune;

@@ -21,15 +21,15 @@
 namespace helium::redo {
 
 struct HeapPrune {
-  ByteView redirects;          // pairs of u16: from, to
-  ByteView dead;               // u16 each
-  ByteView unused;             // u16 each
-  bool moves_tuples = false;   // The page is defragmented.
-  bool truncates_unused = true;     // Trailing unused line pointers are removed (in 14, only when no tuples move).
-  bool changes_items = false;  // False if the record only freezes tuples.
+  ByteView redirects;            // pairs of u16: from, to
+  ByteView dead;                 // u16 each
+  ByteView unused;               // u16 each
+  bool moves_tuples = false;     // The page is defragmented.
+  bool truncates_unused = true;  // Trailing unused line pointers are removed (in 14, only when no tuples move).
+  bool changes_items = false;    // False if the record only freezes tuples.
   uint32_t nplans = 0;
-  ByteView plans;              // kFreezePlanSize each
-  ByteView offsets;            // u16 each: the plans' tuples, in the plans' order; empty before 16
+  ByteView plans;    // kFreezePlanSize each
+  ByteView offsets;  // u16 each: the plans' tuples, in the plans' order; empty before 16
 };
 inline constexpr size_t kFreezePlanSize = 12;
 
@@ -38,9 +38,9 @@ struct FreezePlan {
   uint32_t xmax = 0;
   uint16_t infomask2 = 0;
   uint16_t infomask = 0;
-  uint8_t flags = 0;           // kFreezeXvac, kInvalidXvac
-  uint16_t offset = 0;         // 14 and 15: the offset number of the tuple.
-  uint16_t ntuples = 1;        // 16 and later: the number of entries of HeapPrune::offsets that use this plan.
+  uint8_t flags = 0;     // kFreezeXvac, kInvalidXvac
+  uint16_t offset = 0;   // 14 and 15: the offset number of the tuple.
+  uint16_t ntuples = 1;  // 16 and later: the number of entries of HeapPrune::offsets that use this plan.
 };
 inline constexpr uint8_t kFreezeXvac = 0x02;
 inline constexpr uint8_t kInvalidXvac = 0x04;

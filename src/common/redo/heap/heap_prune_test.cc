@@ -43,7 +43,8 @@ Bytes join(Bytes a, const Bytes& b) {
 Status prune(int version, PageBytes& page) {
   if (version >= 17) {
     const Bytes data = pack<uint16_t, uint16_t, uint16_t, uint16_t, uint16_t, uint16_t, uint16_t>(1, 1, 2, 1, 3, 1, 5);
-    return apply_prune(version, kHeap2Prune, pack<uint8_t, uint8_t, uint32_t>(0, 0x04 | 0x08 | 0x20 | 0x40 | 0x80, 690), data, page);
+    return apply_prune(version, kHeap2Prune, pack<uint8_t, uint8_t, uint32_t>(0, 0x04 | 0x08 | 0x20 | 0x40 | 0x80, 690),
+                       data, page);
   }
   Bytes main = pack<uint32_t, uint16_t, uint16_t>(690, 1, 1);
   if (version == 16) main.push_back(std::byte{0});
@@ -73,10 +74,10 @@ TEST(HeapPrune, VacuumTruncatesUnusedLinePointersAndMovesNoTuple) {
     PageBytes page = page_of_five_tuples();
     for (const uint16_t dead : {4, 5}) pg::set_page_item_id(page, dead, pg::ItemId{0, ItemFlags::kDead, 0});
     const PageBytes before = page;
-    const Status status = version >= 17
-                              ? apply_prune(version, kHeap2FreezePage, pack<uint8_t, uint8_t>(2, 0x80),
-                                      pack<uint16_t, uint16_t, uint16_t>(2, 4, 5), page)
-                              : apply_prune(version, kHeap2Vacuum, pack<uint16_t>(2), pack<uint16_t, uint16_t>(4, 5), page);
+    const Status status =
+        version >= 17 ? apply_prune(version, kHeap2FreezePage, pack<uint8_t, uint8_t>(2, 0x80),
+                                    pack<uint16_t, uint16_t, uint16_t>(2, 4, 5), page)
+                      : apply_prune(version, kHeap2Vacuum, pack<uint16_t>(2), pack<uint16_t, uint16_t>(4, 5), page);
     ASSERT_TRUE(status) << version << ": " << status.error().message;
     EXPECT_EQ(pg::page_item_count(page), 3) << version;
     EXPECT_EQ(pg::page_upper(page), pg::page_upper(before));
@@ -99,9 +100,10 @@ Status freeze(int version, PageBytes& page, bool one_offset_too_few = false) {
   Bytes offsets = pack<uint16_t, uint16_t>(2, 4);
   if (!one_offset_too_few) offsets = join(offsets, pack<uint16_t>(5));
   if (version == 16)
-    return apply_prune(version, kHeap2FreezePage, pack<uint32_t, uint16_t, uint8_t>(700, 2, 0), join(data, offsets), page);
+    return apply_prune(version, kHeap2FreezePage, pack<uint32_t, uint16_t, uint8_t>(700, 2, 0), join(data, offsets),
+                       page);
   return apply_prune(version, kHeap2Vacuum, pack<uint8_t, uint8_t, uint32_t>(1, 0x10 | 0x08, 700),
-               join(join(pack<uint16_t, uint16_t>(2, 0), data), offsets), page);
+                     join(join(pack<uint16_t, uint16_t>(2, 0), data), offsets), page);
 }
 
 TEST(HeapPrune, AllVersionsFreezeAlike) {
@@ -133,9 +135,12 @@ TEST(HeapPrune, ARecordWhosePartsDoNotFitItsBytesIsRefused) {
   // Invalid records of version 18, in order: a count without items, leftover bytes, redirects without a cleanup lock,
   // and a truncated conflict horizon.
   EXPECT_FALSE(apply_prune(18, kHeap2Prune, pack<uint8_t, uint8_t>(0, 0x84), pack<uint16_t>(1), page));
-  EXPECT_FALSE(apply_prune(18, kHeap2Prune, pack<uint8_t, uint8_t>(0, 0x84), pack<uint16_t, uint16_t, uint16_t>(1, 5, 4), page));
-  EXPECT_FALSE(apply_prune(18, kHeap2Prune, pack<uint8_t, uint8_t>(0, 0x20), pack<uint16_t, uint16_t, uint16_t>(1, 1, 2), page));
-  EXPECT_FALSE(apply_prune(18, kHeap2Prune, pack<uint8_t, uint8_t, uint8_t>(0, 0x8C, 1), pack<uint16_t, uint16_t>(1, 5), page));
+  EXPECT_FALSE(
+      apply_prune(18, kHeap2Prune, pack<uint8_t, uint8_t>(0, 0x84), pack<uint16_t, uint16_t, uint16_t>(1, 5, 4), page));
+  EXPECT_FALSE(
+      apply_prune(18, kHeap2Prune, pack<uint8_t, uint8_t>(0, 0x20), pack<uint16_t, uint16_t, uint16_t>(1, 1, 2), page));
+  EXPECT_FALSE(
+      apply_prune(18, kHeap2Prune, pack<uint8_t, uint8_t, uint8_t>(0, 0x8C, 1), pack<uint16_t, uint16_t>(1, 5), page));
   EXPECT_TRUE(apply_prune(18, kHeap2Prune, pack<uint8_t, uint8_t>(0, 0x84), pack<uint16_t, uint16_t>(1, 5), page));
 }
 

@@ -18,8 +18,8 @@ Status redo_insert(const BlockRedo& redo) {
   const auto flags = redo.main_field<uint8_t>(kInsertFlagsAt);
   const ByteView data = redo.ref.data;
   if (data.size() < kWalTupleHeaderSize) return redo_error("tuple data is too short: {} bytes", data.size());
-  const auto header = WalTupleHeader{load<uint16_t>(data.data()), load<uint16_t>(data.data() + 2),
-                                       load<uint8_t>(data.data() + 4)};
+  const auto header =
+      WalTupleHeader{load<uint16_t>(data.data()), load<uint16_t>(data.data() + 2), load<uint8_t>(data.data() + 4)};
   HELIUM_TRY(insert_heap_tuple(redo, offnum, header, data.subspan(kWalTupleHeaderSize)));
   if (flags & kInsertAllVisibleCleared) clear_all_visible(redo.page);
   redo.set_lsn();
@@ -88,7 +88,8 @@ Status insert_new_tuple(const BlockRedo& redo, const UpdateRecord& update, bool 
   uint32_t suffix = 0;
   if (update.flags & kUpdatePrefixFromOld) prefix = data.u16();
   if (update.flags & kUpdateSuffixFromOld) suffix = data.u16();
-  if ((prefix > 0 || suffix > 0) && !same_page) return redo_error("update reuses a prefix or suffix of a tuple on another page");
+  if ((prefix > 0 || suffix > 0) && !same_page)
+    return redo_error("update reuses a prefix or suffix of a tuple on another page");
   WalTupleHeader header{};
   header.infomask2 = data.u16();
   header.infomask = data.u16();
@@ -110,7 +111,8 @@ Status insert_new_tuple(const BlockRedo& redo, const UpdateRecord& update, bool 
     HELIUM_ASSIGN(const MutableByteView old_tuple, get_heap_tuple(redo.page, update.old_offnum));
     const uint32_t old_hoff = HeapTuple(old_tuple.data()).hoff();
     if (old_hoff + prefix > old_tuple.size() || suffix > old_tuple.size())
-      return redo_error("prefix length {} or suffix length {} exceeds the old tuple of {} bytes", prefix, suffix, old_tuple.size());
+      return redo_error("prefix length {} or suffix length {} exceeds the old tuple of {} bytes", prefix, suffix,
+                        old_tuple.size());
     size_t bitmap = 0;  // null bitmap and padding go before the prefix
     if (prefix > 0) {
       if (header.hoff < kHeapTupleHeaderSize || header.hoff - kHeapTupleHeaderSize > rest.size())
@@ -130,13 +132,19 @@ Status insert_new_tuple(const BlockRedo& redo, const UpdateRecord& update, bool 
 // Block 0 holds the new row version. The old version is in block 1, or also in block 0 if there is no block 1.
 Status redo_update(const BlockRedo& redo, bool hot) {
   HELIUM_TRY(redo.check_main_data_size(kUpdateSize));
-  const UpdateRecord update{redo.main_field<uint32_t>(0), redo.main_field<uint16_t>(4), redo.main_field<uint8_t>(6),
-                            redo.main_field<uint8_t>(kUpdateFlagsAt), redo.main_field<uint32_t>(8), redo.main_field<uint16_t>(12), hot};
+  const UpdateRecord update{redo.main_field<uint32_t>(0),
+                            redo.main_field<uint16_t>(4),
+                            redo.main_field<uint8_t>(6),
+                            redo.main_field<uint8_t>(kUpdateFlagsAt),
+                            redo.main_field<uint32_t>(8),
+                            redo.main_field<uint16_t>(12),
+                            hot};
   const pg::BlockRef* new_block = redo.record.block(0);
   const pg::BlockRef* old_block = redo.record.block(1);
   if (new_block == nullptr) return redo_error("block reference 0 is missing");
   const bool same_page = old_block == nullptr;
-  if (!same_page && (hot || old_block->blkno == new_block->blkno)) return redo_error("update within one page has two block references");
+  if (!same_page && (hot || old_block->blkno == new_block->blkno))
+    return redo_error("update within one page has two block references");
 
   if (redo.ref.id == 1) {
     HELIUM_TRY(update_old_tuple(redo, update, new_block->blkno));
@@ -186,7 +194,8 @@ Status redo_inplace(const BlockRedo& redo) {
   HELIUM_ASSIGN(const MutableByteView bytes, get_heap_tuple(redo.page, offnum));
   const uint32_t hoff = HeapTuple(bytes.data()).hoff();
   if (hoff + redo.ref.data.size() != bytes.size())
-    return redo_error("in-place update of {} bytes does not match the tuple of {} bytes with t_hoff {}", redo.ref.data.size(), bytes.size(), hoff);
+    return redo_error("in-place update of {} bytes does not match the tuple of {} bytes with t_hoff {}",
+                      redo.ref.data.size(), bytes.size(), hoff);
   if (!redo.ref.data.empty()) std::memcpy(bytes.data() + hoff, redo.ref.data.data(), redo.ref.data.size());
   redo.set_lsn();
   return {};

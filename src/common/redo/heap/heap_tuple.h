@@ -41,8 +41,8 @@ inline constexpr uint16_t kHeapXmaxBits =
 inline constexpr uint16_t kHeapKeysUpdated = 0x2000;
 inline constexpr uint16_t kHeapHotUpdated = 0x4000;
 
-inline constexpr uint16_t kSpecTokenOffset = 0xFFFE;         // t_ctid of a speculative insertion
-inline constexpr uint16_t kMovedPartitionsOffset = 0xFFFD;   // with block 0xFFFFFFFF: moved to another partition
+inline constexpr uint16_t kSpecTokenOffset = 0xFFFE;        // t_ctid of a speculative insertion
+inline constexpr uint16_t kMovedPartitionsOffset = 0xFFFD;  // with block 0xFFFFFFFF: moved to another partition
 
 // XLHL_ bits: infobits_set of delete, update and lock records.
 inline constexpr uint8_t kXlhlXmaxIsMulti = 0x01;

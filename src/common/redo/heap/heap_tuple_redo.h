@@ -57,7 +57,9 @@ inline Status insert_heap_tuple(const BlockRedo& redo, uint16_t offnum, WalTuple
 inline void clear_all_visible(MutableByteView page) {
   pg::set_page_flags(page, pg::page_flags(page) & static_cast<uint16_t>(~pg::kPdAllVisible));
 }
-inline void set_all_visible(MutableByteView page) { pg::set_page_flags(page, pg::page_flags(page) | pg::kPdAllVisible); }
+inline void set_all_visible(MutableByteView page) {
+  pg::set_page_flags(page, pg::page_flags(page) | pg::kPdAllVisible);
+}
 
 // Sets pd_prune_xid to `xid` unless it already holds an older xid, like PageSetPrunable.
 inline void set_prunable(MutableByteView page, uint32_t xid) {

@@ -37,7 +37,8 @@ Status redo_create(const BlockRedo& redo) {
 }
 
 // Sets the revmap entry for the range that contains `heap_blkno` to (blkno, offset).
-Status set_revmap(const BlockRedo& redo, uint32_t pages_per_range, uint32_t heap_blkno, uint32_t blkno, uint16_t offset) {
+Status set_revmap(const BlockRedo& redo, uint32_t pages_per_range, uint32_t heap_blkno, uint32_t blkno,
+                  uint16_t offset) {
   HELIUM_TRY(check_page_type(redo.page, kBrinRevmapPage));
   if (pages_per_range == 0) return redo_error("record has a pages_per_range of 0");
   const uint32_t index = heap_blkno / pages_per_range % kRevmapItems;
@@ -103,7 +104,8 @@ Status redo_revmap_extend(const BlockRedo& redo) {
   return {};
 }
 
-// xl_brin_desummarize: pages per range u32, heap block u32, offset number u16. Block 0: the revmap, 1: the regular page.
+// xl_brin_desummarize: pages per range u32, heap block u32, offset number u16. Block 0: the revmap, 1: the regular
+// page.
 Status redo_desummarize(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(10));
   if (redo.ref.id == 1) return remove_summary(redo, redo.main_field<uint16_t>(8));

@@ -5,7 +5,8 @@
 namespace helium::redo {
 
 Status IndexTupleBuffer::resize(uint32_t size) {
-  if (size < kIndexTupleHeader || size > kIndexSizeMask) return redo_error("invalid index tuple size of {} bytes", size);
+  if (size < kIndexTupleHeader || size > kIndexSizeMask)
+    return redo_error("invalid index tuple size of {} bytes", size);
   std::memset(bytes_.data(), 0, size);
   size_ = size;
   return {};
@@ -55,14 +56,16 @@ Result<IndexTupleBuffer> remove_from_posting(ByteView posting, ByteView deleted)
     }
     std::memcpy(kept.data() + nkept++ * kTidSize, list.tids.data() + i * kTidSize, kTidSize);
   }
-  if (next != ndeleted || nkept == 0) return redo_error("cannot delete {} TIDs from a posting list of {} TIDs", ndeleted, list.count());
+  if (next != ndeleted || nkept == 0)
+    return redo_error("cannot delete {} TIDs from a posting list of {} TIDs", ndeleted, list.count());
   return form_posting(posting, list.key_size, std::span(kept).first(nkept * kTidSize));
 }
 
 Result<IndexTupleBuffer> swap_posting(IndexTupleBuffer& new_item, ByteView posting, uint32_t index) {
   if (!is_posting(posting)) return redo_error("not a posting list tuple");
   HELIUM_ASSIGN(const TidList list, tid_list_of(posting));
-  if (index == 0 || index >= list.count()) return redo_error("cannot split a posting list of {} TIDs at position {}", list.count(), index);
+  if (index == 0 || index >= list.count())
+    return redo_error("cannot split a posting list of {} TIDs at position {}", list.count(), index);
   HELIUM_ASSIGN(IndexTupleBuffer result, IndexTupleBuffer::copy_of(posting));
   std::byte* tids = result.data() + list.key_size;
   std::byte last[kTidSize];

@@ -29,7 +29,9 @@ constexpr uint8_t kMetaCleanup = 0xE0;
 enum class Role : uint8_t { kNone, kMeta, kChild, kMain, kRight, kFarRight, kParent, kLeft, kLeaf };
 
 Role role_of(uint8_t op, uint8_t id) {
-  const auto pick = [id](std::initializer_list<Role> roles) { return id < roles.size() ? roles.begin()[id] : Role::kNone; };
+  const auto pick = [id](std::initializer_list<Role> roles) {
+    return id < roles.size() ? roles.begin()[id] : Role::kNone;
+  };
   switch (op) {
     case kInsertLeaf:
     case kInsertPost:
@@ -56,7 +58,8 @@ Status restore_items(MutableByteView page, ByteView data) {
   while (!data.empty()) {
     HELIUM_ASSIGN(const ByteView tuple, index_tuple_at(data));
     const size_t size = pg::max_align(static_cast<uint32_t>(tuple.size()));
-    if (size > data.size() || count == kMaxItemIds) return redo_error("invalid index tuples in the last {} bytes of block data", data.size());
+    if (size > data.size() || count == kMaxItemIds)
+      return redo_error("invalid index tuples in the last {} bytes of block data", data.size());
     items[count++] = data.first(size);
     data = data.subspan(size);
   }
@@ -72,7 +75,8 @@ Status restore_meta(const BlockRedo& redo) {
   constexpr size_t kMetadataSize = 25;
   constexpr uint32_t kMetaSize = 48;  // BTMetaPageData
   HELIUM_TRY(redo.check_will_init(true));
-  if (redo.ref.data.size() < kMetadataSize) return redo_error("btree metadata is too short: {} bytes", redo.ref.data.size());
+  if (redo.ref.data.size() < kMetadataSize)
+    return redo_error("btree metadata is too short: {} bytes", redo.ref.data.size());
   const std::byte* from = redo.ref.data.data();
   BtreeOpaque opaque = init_btree_page(redo.page);
   std::byte* meta = redo.page.data() + pg::kPageHeaderSize;
@@ -132,7 +136,9 @@ Status redo_insert(const BlockRedo& redo, bool posting) {
     redo.set_lsn();
     return {};
   }
-  if (redo.ref.data.size() < 2 || offnum < 2) return redo_error("invalid posting list split at offset number {} with {} bytes of block data", offnum, redo.ref.data.size());
+  if (redo.ref.data.size() < 2 || offnum < 2)
+    return redo_error("invalid posting list split at offset number {} with {} bytes of block data", offnum,
+                      redo.ref.data.size());
   const uint32_t posting_offset = load<uint16_t>(redo.ref.data.data());
   HELIUM_ASSIGN(const ByteView logged_item, index_tuple_at(redo.ref.data.subspan(2)));
   HELIUM_ASSIGN(IndexTupleBuffer new_item, IndexTupleBuffer::copy_of(logged_item));
@@ -192,7 +198,8 @@ Status redo_split_left(const BlockRedo& redo, const SplitRecord& split) {
     HELIUM_ASSIGN(const ByteView logged_item, take_tuple());
     HELIUM_ASSIGN(new_item, IndexTupleBuffer::copy_of(logged_item));
     if (split.posting_offset != 0) {
-      if (split.new_item_offset < 2) return redo_error("invalid posting list split before offset number {}", split.new_item_offset);
+      if (split.new_item_offset < 2)
+        return redo_error("invalid posting list split before offset number {}", split.new_item_offset);
       replace_at = split.new_item_offset - 1u;
       HELIUM_ASSIGN(const ByteView old_posting, get_index_tuple(redo.page, static_cast<uint16_t>(replace_at)));
       HELIUM_ASSIGN(new_posting, swap_posting(new_item, old_posting, split.posting_offset));
@@ -205,7 +212,9 @@ Status redo_split_left(const BlockRedo& redo, const SplitRecord& split) {
   const MutableByteView left(left_bytes);
   HELIUM_TRY(init_page_copy_special(left, redo.page));
   uint32_t next = kBtreeHighKey;
-  const auto append = [&](ByteView tuple) { return add_item(left, tuple, static_cast<uint16_t>(next++), AddMode::kIndex); };
+  const auto append = [&](ByteView tuple) {
+    return add_item(left, tuple, static_cast<uint16_t>(next++), AddMode::kIndex);
+  };
   HELIUM_TRY(append(high_key));
   uint32_t offset = old_opaque.first_data_key();
   for (; offset < split.first_right; ++offset) {
@@ -260,7 +269,8 @@ struct PendingPosting {
     }
     // The size limit applies only to merged tuples. A single tuple is kept unchanged.
     const uint32_t merged = pg::max_align(key_size + (ntids + list.count()) * kTidSize);
-    if (merged > (nitems == 0 ? pg::kBlockSize : kMaxSize)) return redo_error("posting list tuple is too large: {} bytes", merged);
+    if (merged > (nitems == 0 ? pg::kBlockSize : kMaxSize))
+      return redo_error("posting list tuple is too large: {} bytes", merged);
     std::memcpy(tids.data() + ntids * kTidSize, list.tids.data(), list.tids.size());
     ntids += list.count();
     ++nitems;
@@ -271,7 +281,8 @@ struct PendingPosting {
     if (nitems == 1) {
       HELIUM_TRY(add_item(page, base, number, AddMode::kIndex));
     } else {
-      HELIUM_ASSIGN(const IndexTupleBuffer tuple, form_posting(base, key_size, std::span(tids).first(ntids * kTidSize)));
+      HELIUM_ASSIGN(const IndexTupleBuffer tuple,
+                    form_posting(base, key_size, std::span(tids).first(ntids * kTidSize)));
       HELIUM_TRY(add_item(page, tuple.view(), number, AddMode::kIndex));
     }
     nitems = 0;
@@ -283,7 +294,9 @@ struct PendingPosting {
 Status redo_dedup(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(2));
   const uint32_t nintervals = redo.main_field<uint16_t>(0);
-  if (redo.ref.data.size() < nintervals * 4) return redo_error("{} deduplication intervals do not fit in {} bytes of block data", nintervals, redo.ref.data.size());
+  if (redo.ref.data.size() < nintervals * 4)
+    return redo_error("{} deduplication intervals do not fit in {} bytes of block data", nintervals,
+                      redo.ref.data.size());
   const auto interval_base = [&](uint32_t i) { return load<uint16_t>(redo.ref.data.data() + 4 * i); };
   const auto interval_items = [&](uint32_t i) { return load<uint16_t>(redo.ref.data.data() + 4 * i + 2); };
   HELIUM_ASSIGN(const BtreeOpaque old_opaque, btree_opaque(redo.page));
@@ -299,8 +312,9 @@ Status redo_dedup(const BlockRedo& redo) {
   const uint32_t count = pg::page_item_count(redo.page);
   for (uint32_t offset = old_opaque.first_data_key(); offset <= count; ++offset) {
     HELIUM_ASSIGN(const ByteView tuple, get_index_tuple(redo.page, static_cast<uint16_t>(offset)));
-    const bool is_in_interval = pending.nitems > 0 && interval < nintervals && pending.base_offset == interval_base(interval) &&
-                       pending.nitems < interval_items(interval);
+    const bool is_in_interval = pending.nitems > 0 && interval < nintervals &&
+                                pending.base_offset == interval_base(interval) &&
+                                pending.nitems < interval_items(interval);
     if (!is_in_interval) {
       if (pending.nitems > 1) ++interval;
       if (pending.nitems > 0) HELIUM_TRY(pending.finish(new_page));
@@ -310,7 +324,8 @@ Status redo_dedup(const BlockRedo& redo) {
   }
   if (pending.nitems > 1) ++interval;
   if (pending.nitems > 0) HELIUM_TRY(pending.finish(new_page));
-  if (interval != nintervals) return redo_error("found only {} of {} deduplication intervals on the page", interval, nintervals);
+  if (interval != nintervals)
+    return redo_error("found only {} of {} deduplication intervals on the page", interval, nintervals);
   HELIUM_ASSIGN(BtreeOpaque opaque, btree_opaque(new_page));
   opaque.clear_flags(kBtpHasGarbage);
   std::memcpy(redo.page.data(), new_page.data(), pg::kBlockSize);
@@ -340,7 +355,9 @@ Status redo_delete_items(const BlockRedo& redo, DeletedBy by) {
     HELIUM_ASSIGN(const IndexTupleBuffer tuple, remove_from_posting(posting, tids));
     HELIUM_TRY(overwrite_index_item(redo.page, offset, tuple.view()));
   }
-  if (data.failed()) return redo_error("{} deleted and {} updated items do not fit in {} bytes of block data", ndeleted, nupdated, redo.ref.data.size());
+  if (data.failed())
+    return redo_error("{} deleted and {} updated items do not fit in {} bytes of block data", ndeleted, nupdated,
+                      redo.ref.data.size());
   HELIUM_TRY(delete_index_items(redo.page, deleted));
   HELIUM_ASSIGN(BtreeOpaque opaque, btree_opaque(redo.page));
   opaque.clear_flags(kBtpHasGarbage);
@@ -354,7 +371,8 @@ Status redo_delete_items(const BlockRedo& redo, DeletedBy by) {
 Status redo_mark_page_halfdead(const BlockRedo& redo, Role role) {
   HELIUM_TRY(redo.check_main_data_size(20));
   if (role == Role::kMain)
-    return init_half_dead_leaf(redo, redo.main_field<uint32_t>(8), redo.main_field<uint32_t>(12), redo.main_field<uint32_t>(16));
+    return init_half_dead_leaf(redo, redo.main_field<uint32_t>(8), redo.main_field<uint32_t>(12),
+                               redo.main_field<uint32_t>(16));
   const auto offset = redo.main_field<uint16_t>(0);
   if (offset == 0 || offset == UINT16_MAX) return redo_error("invalid offset number {} for a downlink", offset);
   const auto next = static_cast<uint16_t>(offset + 1);
@@ -380,7 +398,8 @@ Status redo_unlink_page(const BlockRedo& redo, Role role) {
     case Role::kLeft: return set_link(redo, Link::kNext, right);
     case Role::kRight: return set_link(redo, Link::kPrev, left);
     case Role::kLeaf:
-      return init_half_dead_leaf(redo, redo.main_field<uint32_t>(24), redo.main_field<uint32_t>(28), redo.main_field<uint32_t>(32));
+      return init_half_dead_leaf(redo, redo.main_field<uint32_t>(24), redo.main_field<uint32_t>(28),
+                                 redo.main_field<uint32_t>(32));
     default: break;
   }
   HELIUM_TRY(redo.check_will_init(true));

@@ -18,7 +18,9 @@ PageBytes btree_page(uint16_t flags, uint32_t level) {
   return page;
 }
 // A tuple of 16 bytes that points to block `child`.
-Bytes downlink(uint16_t child) { return pack<uint16_t, uint16_t, uint16_t, uint16_t, uint64_t>(0, child, 0, 16, child); }
+Bytes downlink(uint16_t child) {
+  return pack<uint16_t, uint16_t, uint16_t, uint16_t, uint64_t>(0, child, 0, 16, child);
+}
 
 // Inserting the downlink for a split page also moves the fast root.
 TEST(BtreeRedo, AnInsertThatMovesTheFastRootChangesPageChildAndMetapage) {

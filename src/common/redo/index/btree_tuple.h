@@ -69,8 +69,8 @@ inline bool is_posting(ByteView tuple) {
 
 // The heap TIDs of a non-pivot tuple: its posting list, or its own TID.
 struct TidList {
-  ByteView tids;         // 6 bytes each
-  uint32_t key_size = 0; // bytes of the tuple before its posting list; the whole tuple if it has none
+  ByteView tids;          // 6 bytes each
+  uint32_t key_size = 0;  // bytes of the tuple before its posting list; the whole tuple if it has none
   uint32_t count() const { return static_cast<uint32_t>(tids.size() / kTidSize); }
 };
 inline Result<TidList> tid_list_of(ByteView tuple) {
@@ -78,7 +78,8 @@ inline Result<TidList> tid_list_of(ByteView tuple) {
   const uint32_t count = load<uint16_t>(tuple.data() + 4) & kBtreeOffsetMask;
   const uint32_t start = tid_blkno(tuple.data());
   if (start < kIndexTupleHeader || start > tuple.size() || count * kTidSize > tuple.size() - start)
-    return redo_error("posting list of {} TIDs at offset {} does not fit in its tuple of {} bytes", count, start, tuple.size());
+    return redo_error("posting list of {} TIDs at offset {} does not fit in its tuple of {} bytes", count, start,
+                      tuple.size());
   return TidList{tuple.subspan(start, count * kTidSize), start};
 }
 

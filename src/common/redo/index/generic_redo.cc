@@ -15,7 +15,8 @@ Status redo_generic(const BlockRedo& redo) {
     const uint32_t length = delta.u16();
     const ByteView bytes = delta.raw(length);
     if (delta.failed()) return redo_error("page delta of {} bytes at offset {} is truncated", length, offset);
-    if (offset + length > pg::kBlockSize) return redo_error("page delta of {} bytes at offset {} extends past the end of the page", length, offset);
+    if (offset + length > pg::kBlockSize)
+      return redo_error("page delta of {} bytes at offset {} extends past the end of the page", length, offset);
     std::ranges::copy(bytes, redo.page.begin() + offset);
   }
   // The delta does not cover the hole, so zero it.

@@ -16,7 +16,8 @@ constexpr size_t kListHeader = 8;
 
 Result<uint64_t> tid_number(const std::byte* tid) {
   const auto offset = load<uint16_t>(tid + 4);
-  if (offset == 0 || offset >= 1u << kOffsetBits) return redo_error("posting list contains invalid offset number {}", offset);
+  if (offset == 0 || offset >= 1u << kOffsetBits)
+    return redo_error("posting list contains invalid offset number {}", offset);
   return uint64_t{tid_blkno(tid)} << kOffsetBits | offset;
 }
 
@@ -38,7 +39,8 @@ Result<ByteView> gin_list_at(ByteView bytes) {
   if (bytes.size() < kListHeader) return redo_error("posting list is too short: {} bytes", bytes.size());
   const uint32_t length = load<uint16_t>(bytes.data() + kLengthAt);
   const size_t size = kListHeader + length + length % 2;
-  if (size > bytes.size()) return redo_error("posting list needs {} bytes, but only {} are available", size, bytes.size());
+  if (size > bytes.size())
+    return redo_error("posting list needs {} bytes, but only {} are available", size, bytes.size());
   return bytes.first(size);
 }
 

@@ -63,7 +63,8 @@ Result<Opaque> opaque_of(const BlockRedo& redo) {
 Result<Opaque> opaque_of(const BlockRedo& redo, uint16_t with, uint16_t without) {
   HELIUM_ASSIGN(const Opaque opaque, opaque_of(redo));
   if (!opaque.has(with) || (opaque.flags() & without) != 0)
-    return redo_error("unexpected page flags {:#x}, expected {:#x} to be set and {:#x} to be clear", opaque.flags(), with, without);
+    return redo_error("unexpected page flags {:#x}, expected {:#x} to be set and {:#x} to be clear", opaque.flags(),
+                      with, without);
   return opaque;
 }
 
@@ -107,7 +108,8 @@ Status redo_create_posting_tree(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(4));
   const auto size = redo.main_field<uint32_t>(0);
   if (size > kMaxDataSize || redo.record.main_data.size() - 4 < size)
-    return redo_error("invalid posting list size of {} bytes in a record with {} bytes of main data", size, redo.record.main_data.size());
+    return redo_error("invalid posting list size of {} bytes in a record with {} bytes of main data", size,
+                      redo.record.main_data.size());
   init_gin_page(redo.page, kData | kLeaf | kCompressed);
   std::ranges::copy(redo.record.main_data.subspan(4, size), redo.page.begin() + kDataAt);
   set_data_size(redo.page, size);
@@ -120,7 +122,8 @@ Status redo_create_posting_tree(const BlockRedo& redo) {
 class ListWriter {
  public:
   Status append(ByteView list) {
-    if (list.size() > kMaxDataSize - size_) return redo_error("posting lists of {} bytes do not fit on the page", size_ + list.size());
+    if (list.size() > kMaxDataSize - size_)
+      return redo_error("posting lists of {} bytes do not fit on the page", size_ + list.size());
     std::ranges::copy(list, bytes_.begin() + size_);
     size_ += static_cast<uint32_t>(list.size());
     return {};
@@ -156,7 +159,8 @@ Status recompress_leaf(const BlockRedo& redo) {
   enum : uint8_t { kDelete = 1, kInsertList = 2, kReplace = 3, kAddItems = 4 };
   HELIUM_ASSIGN(const Opaque opaque, opaque_of(redo, kData | kLeaf, kDeleted));
   if (!opaque.has(kCompressed)) HELIUM_TRY(compress_leaf(redo, opaque));
-  if (pg::page_lower(redo.page) < kDataAt) return redo_error("corrupted page pointers: lower {}", pg::page_lower(redo.page));
+  if (pg::page_lower(redo.page) < kDataAt)
+    return redo_error("corrupted page pointers: lower {}", pg::page_lower(redo.page));
   ByteView old = redo.page.subspan(kDataAt, pg::page_lower(redo.page) - kDataAt);
   ListWriter lists;
   ByteReader record(redo.ref.data);
@@ -165,7 +169,9 @@ Status recompress_leaf(const BlockRedo& redo) {
   for (uint32_t i = 0; i < actions; ++i) {
     const uint32_t target_list = record.u8();
     const uint8_t action = record.u8();
-    if (record.failed() || target_list < number) return redo_error("action {} of {}, on posting list {}, is truncated or out of order", i + 1, actions, target_list);
+    if (record.failed() || target_list < number)
+      return redo_error("action {} of {}, on posting list {}, is truncated or out of order", i + 1, actions,
+                        target_list);
     for (; number < target_list; ++number) {
       HELIUM_ASSIGN(const ByteView list, gin_list_at(old));
       HELIUM_TRY(lists.append(list));
@@ -219,11 +225,13 @@ Result<Opaque> inner_data_page(const BlockRedo& redo, uint32_t number) {
 // ginxlogInsertDataInternal: offset number u16, posting item. The item previously at that offset is redirected to the
 // right sibling.
 Status insert_posting_item(const BlockRedo& redo, uint32_t right_child) {
-  if (redo.ref.data.size() < 2 + kPostingItemSize) return redo_error("block data is too short: {} bytes", redo.ref.data.size());
+  if (redo.ref.data.size() < 2 + kPostingItemSize)
+    return redo_error("block data is too short: {} bytes", redo.ref.data.size());
   const uint32_t number = load<uint16_t>(redo.ref.data.data());
   HELIUM_ASSIGN(Opaque opaque, inner_data_page(redo, number));
   const uint32_t count = opaque.maxoff();
-  if ((count + 1) * kPostingItemSize > kMaxDataSize) return redo_error("not enough free space on the page for posting item {}", count + 1);
+  if ((count + 1) * kPostingItemSize > kMaxDataSize)
+    return redo_error("not enough free space on the page for posting item {}", count + 1);
   std::byte* at = posting_item(redo.page, number);
   set_tid_blkno(at, right_child);
   std::memmove(at + kPostingItemSize, at, (count - number + 1) * kPostingItemSize);
@@ -270,7 +278,9 @@ Status redo_insert(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(2));
   const auto flags = redo.main_field<uint16_t>(0);
   const bool leaf = (flags & kIsLeaf) != 0;
-  if (redo.ref.id == 1) return leaf ? Status(redo_error("insertion into a leaf page references a child page")) : clear_incomplete_split(redo);
+  if (redo.ref.id == 1)
+    return leaf ? Status(redo_error("insertion into a leaf page references a child page"))
+                : clear_incomplete_split(redo);
   uint32_t right_child = kNoBlock;
   if (!leaf) {
     HELIUM_TRY(redo.check_main_data_size(10));
@@ -296,7 +306,8 @@ Status redo_delete_page(const BlockRedo& redo) {
     opaque.set_right_link(redo.main_field<uint32_t>(4));
   } else {
     opaque.set_flags(opaque.flags() | kDeleted);
-    pg::set_page_prune_xid(redo.page, redo.main_field<uint32_t>(8));  // GIN stores the xid that controls page reuse here.
+    pg::set_page_prune_xid(redo.page,
+                           redo.main_field<uint32_t>(8));  // GIN stores the xid that controls page reuse here.
   }
   return set_lsn_and_succeed(redo);
 }

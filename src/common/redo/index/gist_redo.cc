@@ -83,7 +83,8 @@ Status redo_page_update(const BlockRedo& redo) {
   const uint32_t deleted = redo.main_field<uint16_t>(0);
   const uint32_t inserted = redo.main_field<uint16_t>(2);
   HELIUM_TRY(opaque_of(redo));
-  if (redo.ref.data.size() < 2 * deleted) return redo_error("{} offset numbers do not fit in {} bytes of record data", deleted, redo.ref.data.size());
+  if (redo.ref.data.size() < 2 * deleted)
+    return redo_error("{} offset numbers do not fit in {} bytes of record data", deleted, redo.ref.data.size());
   ByteView tuples = redo.ref.data.subspan(2 * deleted);
   if (deleted == 1 && inserted == 1) {
     HELIUM_ASSIGN(const ByteView tuple, take_index_tuple(tuples));
@@ -106,7 +107,8 @@ Status redo_delete(const BlockRedo& redo) {
   const ByteView offsets = redo.record.main_data.subspan(offsets_at);
   HELIUM_ASSIGN(Opaque opaque, opaque_of(redo));
   if (!offsets.empty()) {
-    if (offsets.size() < 2 * deleted) return redo_error("{} offset numbers do not fit in {} bytes of record data", deleted, offsets.size());
+    if (offsets.size() < 2 * deleted)
+      return redo_error("{} offset numbers do not fit in {} bytes of record data", deleted, offsets.size());
     HELIUM_TRY(delete_index_items(redo.page, offsets.first(2 * deleted)));
   }
   opaque.clear_flags(kHasGarbage);
@@ -127,13 +129,15 @@ Status redo_page_split(const BlockRedo& redo) {
   if (redo.ref.data.size() < 4) return redo_error("block data is too short: {} bytes", redo.ref.data.size());
   const pg::BlockRef* first = redo.record.block(1);
   const pg::BlockRef* next = number < pages ? redo.record.block(static_cast<uint8_t>(number + 1)) : nullptr;
-  if (first == nullptr || (number < pages && next == nullptr)) return redo_error("block reference for a page of the split is missing");
+  if (first == nullptr || (number < pages && next == nullptr))
+    return redo_error("block reference for a page of the split is missing");
   const bool root = redo.ref.blkno == kRootBlkno;
   const bool root_split = first->blkno == kRootBlkno;
 
   Opaque opaque = init_gist_page(redo.page, redo.main_field<uint8_t>(16) != 0 && !root ? kLeaf : 0);
   HELIUM_ASSIGN(const uint32_t count, append_tuples(redo.page, redo.ref.data.subspan(4)));
-  if (count != load<uint32_t>(redo.ref.data.data())) return redo_error("block data has {} tuples, which does not match its tuple count", count);
+  if (count != load<uint32_t>(redo.ref.data.data()))
+    return redo_error("block data has {} tuples, which does not match its tuple count", count);
   opaque.set_nsn(redo.main_field<uint64_t>(8));
   opaque.set_right_link(root ? kNoBlock : next != nullptr ? next->blkno : redo.main_field<uint32_t>(0));
   if (next != nullptr && !root_split && redo.main_field<uint8_t>(20) != 0) opaque.set_flags(kFollowRight);
@@ -150,7 +154,8 @@ Status redo_page_delete(const BlockRedo& redo) {
   } else {
     // A deleted page has no items. It stores the xid after which no scan can reach it.
     constexpr uint16_t kContentsEnd = pg::kPageHeaderSize + 8;
-    if (pg::page_upper(redo.page) < kContentsEnd) return redo_error("corrupted page pointers: upper {}", pg::page_upper(redo.page));
+    if (pg::page_upper(redo.page) < kContentsEnd)
+      return redo_error("corrupted page pointers: upper {}", pg::page_upper(redo.page));
     opaque.set_flags(kDeleted);
     pg::set_page_lower(redo.page, kContentsEnd);
     store(redo.page.data() + pg::kPageHeaderSize, redo.main_field<uint64_t>(0));
@@ -164,7 +169,8 @@ Status redo_page_delete(const BlockRedo& redo) {
 Status redo_gist(const BlockRedo& redo) {
   const uint8_t op = redo.record.op();
   const bool two_blocks = op == kPageUpdate || op == kPageDelete;
-  if (op != kPageSplit && redo.ref.id >= (two_blocks ? 2 : 1)) return redo_error("unexpected block reference {}", redo.ref.id);
+  if (op != kPageSplit && redo.ref.id >= (two_blocks ? 2 : 1))
+    return redo_error("unexpected block reference {}", redo.ref.id);
   switch (op) {
     case kPageUpdate: return redo_page_update(redo);
     case kDelete: return redo_delete(redo);

@@ -93,7 +93,8 @@ Result<std::byte*> meta_of(const BlockRedo& redo) {
 }
 
 Result<uint32_t> block_u32(const BlockRedo& redo, size_t at) {
-  if (redo.ref.data.size() < at + 4) return redo_error("block data is too short: {} bytes, expected at least {}", redo.ref.data.size(), at + 4);
+  if (redo.ref.data.size() < at + 4)
+    return redo_error("block data is too short: {} bytes, expected at least {}", redo.ref.data.size(), at + 4);
   return load<uint32_t>(redo.ref.data.data() + at);
 }
 
@@ -137,7 +138,8 @@ Status redo_init_meta(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(14));
   const double tuples = redo.main_field<double>(0);
   const auto fill_factor = redo.main_field<uint16_t>(12);
-  if (fill_factor == 0 || std::isnan(tuples)) return redo_error("cannot size a hash index for {} tuples at a fill factor of {}", tuples, fill_factor);
+  if (fill_factor == 0 || std::isnan(tuples))
+    return redo_error("cannot size a hash index for {} tuples at a fill factor of {}", tuples, fill_factor);
   const uint32_t buckets = initial_buckets(tuples / fill_factor);
   const uint32_t spare = spare_index(buckets);
   const uint32_t high_mask = std::bit_ceil(buckets + 1) - 1;
@@ -308,7 +310,8 @@ Status redo_split_complete(const BlockRedo& redo) {
 Status add_moved_tuples(const BlockRedo& redo, uint32_t count) {
   HELIUM_TRY(opaque_of(redo));
   if (count == 0) return {};
-  if (redo.ref.data.size() < 2 * count) return redo_error("{} offset numbers do not fit in {} bytes of record data", count, redo.ref.data.size());
+  if (redo.ref.data.size() < 2 * count)
+    return redo_error("{} offset numbers do not fit in {} bytes of record data", count, redo.ref.data.size());
   ByteView tuples = redo.ref.data.subspan(2 * count);
   for (uint32_t i = 0; i < count; ++i) {
     HELIUM_ASSIGN(const ByteView tuple, index_tuple_at(tuples));
@@ -363,9 +366,7 @@ Status redo_squeeze(const BlockRedo& redo) {
       if (target_is_prev) return set_link(kNextAt, next);
       if (count == 0 && redo.context.pg_version >= 17) return {};  // The block was registered only for locking.
       return set_lsn_and_succeed(redo);
-    case 2:
-      init_hash_page(redo.page, kNoBlock, kNoBucket, kUnusedPage);
-      return set_lsn_and_succeed(redo);
+    case 2: init_hash_page(redo.page, kNoBlock, kNoBucket, kUnusedPage); return set_lsn_and_succeed(redo);
     case 3: return target_is_prev ? Status{} : set_link(kNextAt, next);
     case 4: return set_link(kPrevAt, prev);
     case 5: return set_bitmap_bit(redo, false);
@@ -418,7 +419,8 @@ Status redo_vacuum_one_page(const BlockRedo& redo) {
   }
   HELIUM_ASSIGN(std::byte* const opaque, opaque_of(redo));
   if (!offsets.empty()) {
-    if (offsets.size() < 2 * count) return redo_error("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
+    if (offsets.size() < 2 * count)
+      return redo_error("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
     HELIUM_TRY(delete_index_items(redo.page, offsets.first(2 * count)));
   }
   clear_flag(opaque, kHasDeadTuples);

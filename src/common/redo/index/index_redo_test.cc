@@ -50,9 +50,9 @@ TEST(HashRedo, ANewOverflowPageMayNeedANewBitmap) {
   EXPECT_EQ(at<uint16_t>(bitmap, 8192 - 4), 0x0004);
 
   PageBytes meta = hash_page(0x0008);
-  put<uint32_t>(meta, 24 + 36, 3);                    // splitpoint
-  put<uint32_t>(meta, 24 + 44, 1);                    // bitmaps
-  put<uint32_t>(meta, 24 + 52 + 4 * 3, 10);           // spares at that splitpoint
+  put<uint32_t>(meta, 24 + 36, 3);           // splitpoint
+  put<uint32_t>(meta, 24 + 44, 1);           // bitmaps
+  put<uint32_t>(meta, 24 + 52 + 4 * 3, 10);  // spares at that splitpoint
   ASSERT_TRUE(add.redo(4, meta));
   EXPECT_EQ(at<uint32_t>(meta, 24 + 40), 32768u);
   EXPECT_EQ(at<uint32_t>(meta, 24 + 44), 2u);
@@ -80,8 +80,12 @@ TEST(HashRedo, OutOfRangeMetapageCountersAreRejected) {
 
 TEST(HashRedo, InitialBucketsFollowTheSplitpoints) {
   // tuples, fill factor → buckets, splitpoint
-  const std::array<std::tuple<double, uint16_t, uint32_t, uint32_t>, 6> cases{{
-      {0, 10, 2, 1}, {-5, 10, 2, 1}, {50, 10, 8, 3}, {5130, 10, 640, 10}, {1e5, 10, 10240, 26}, {1e300, 1, 0x40000000, 93}}};
+  const std::array<std::tuple<double, uint16_t, uint32_t, uint32_t>, 6> cases{{{0, 10, 2, 1},
+                                                                               {-5, 10, 2, 1},
+                                                                               {50, 10, 8, 3},
+                                                                               {5130, 10, 640, 10},
+                                                                               {1e5, 10, 10240, 26},
+                                                                               {1e300, 1, 0x40000000, 93}}};
   for (const auto& [tuples, factor, buckets, splitpoint] : cases) {
     TestRecord init(Rmgr::kHash, 0x00, pack<double, uint32_t, uint16_t>(tuples, 400, factor));
     init.block(0, 0, {}, /*will_init=*/true);
@@ -131,7 +135,7 @@ TEST(GinRedo, PostingListsRoundTripAndMustBeAscending) {
   EXPECT_FALSE(decode_gin_tids(tid(1, 2) + tid(1, 2)));
   EXPECT_FALSE(decode_gin_tids(tid(1, 0)));
   EXPECT_FALSE(decode_gin_tids(tid(1, 2048)));
-  const Bytes stuck = tid(1, 1) + pack<uint16_t, uint8_t, uint8_t>(1, 0, 0);              // a difference of 0
+  const Bytes stuck = tid(1, 1) + pack<uint16_t, uint8_t, uint8_t>(1, 0, 0);  // a difference of 0
   EXPECT_FALSE(decode_gin_list(stuck));
   // Every byte has the continuation bit set.
   const Bytes endless = tid(1, 1) + pack<uint16_t, uint64_t>(8, UINT64_MAX);
@@ -192,7 +196,8 @@ TEST(GinRedo, PostingItemsStayInsideOfTheirPage) {
 // ---- GiST
 
 TEST(GistRedo, ASplitThatCompletesAnOlderOneTouchesTheLeftChild) {
-  TestRecord split(Rmgr::kGist, 0x30, pack<uint32_t, uint32_t, uint64_t, uint8_t, uint8_t, uint16_t, uint32_t>(9, 0, 5, 0, 0, 2, 1));
+  TestRecord split(Rmgr::kGist, 0x30,
+                   pack<uint32_t, uint32_t, uint64_t, uint8_t, uint8_t, uint16_t, uint32_t>(9, 0, 5, 0, 0, 2, 1));
   split.block(0, 4).block(1, 6, pack<uint32_t>(0), true).block(2, 7, pack<uint32_t>(0), true);
   PageBytes child = empty_page(16);
   put<uint16_t>(child, 8192 - 4, 0x0009);
@@ -226,13 +231,16 @@ PageBytes spgist_page(std::initializer_list<Bytes> tuples) {
   for (const Bytes& tuple : tuples) EXPECT_TRUE(add_item(page, tuple, number++, AddMode::kIndex));
   return page;
 }
-ByteView item(const PageBytes& page, uint16_t number) { return pg::page_item(ByteView(page), pg::page_item_id(page, number)); }
+ByteView item(const PageBytes& page, uint16_t number) {
+  return pg::page_item(ByteView(page), pg::page_item_id(page, number));
+}
 
 TEST(SpgistRedo, ANodeThatMovesTheTupleLeavesARedirectAndMovesTheParentsLink) {
   for (const int8_t parent_at : {0, 1, 2}) {
     TestRecord add(Rmgr::kSpgist, 0x30,
                    pack<uint16_t, uint16_t, uint8_t, int8_t, uint16_t, uint16_t, uint16_t, uint32_t, uint32_t>(
-                       1, 2, 0, parent_at, parent_at == 0 ? 2 : 1, 1, 0, 777, 0) + inner_tuple(50));
+                       1, 2, 0, parent_at, parent_at == 0 ? 2 : 1, 1, 0, 777, 0) +
+                       inner_tuple(50));
     add.block(0, 30).block(1, 31).block(2, 32);
     PageBytes old_page = spgist_page({inner_tuple(40), inner_tuple(44)});
     PageBytes new_page = spgist_page({inner_tuple(60)});
@@ -253,7 +261,8 @@ TEST(SpgistRedo, ANodeThatMovesTheTupleLeavesARedirectAndMovesTheParentsLink) {
 }
 
 TEST(SpgistRedo, ASplitTuplesPostfixMayGoToANewPage) {
-  TestRecord split(Rmgr::kSpgist, 0x40, pack<uint16_t, uint16_t, uint8_t, uint8_t>(1, 1, 1, 0) + inner_tuple(5) + inner_tuple(8));
+  TestRecord split(Rmgr::kSpgist, 0x40,
+                   pack<uint16_t, uint16_t, uint8_t, uint8_t>(1, 1, 1, 0) + inner_tuple(5) + inner_tuple(8));
   split.block(0, 30).block(1, 31, {}, /*will_init=*/true);
   PageBytes page{};
   ASSERT_TRUE(split.redo(1, page));
@@ -266,21 +275,25 @@ TEST(SpgistRedo, ASplitTuplesPostfixMayGoToANewPage) {
 TEST(SpgistRedo, ANodeOrATupleThatIsNotThereIsRefused) {
   const auto add_leaf = [](uint16_t parent, uint16_t node) {
     auto record = std::make_unique<TestRecord>(
-        Rmgr::kSpgist, 0x10, pack<uint8_t, uint8_t, uint16_t, uint16_t, uint16_t, uint16_t>(0, 0, 1, 0, parent, node) +
-                                 pack<uint32_t, uint16_t>(16 << 2, 0) + tid(1, 1) + pack<uint32_t>(0));
+        Rmgr::kSpgist, 0x10,
+        pack<uint8_t, uint8_t, uint16_t, uint16_t, uint16_t, uint16_t>(0, 0, 1, 0, parent, node) +
+            pack<uint32_t, uint16_t>(16 << 2, 0) + tid(1, 1) + pack<uint32_t>(0));
     record->block(0, 30).block(1, 31);
     return record;
   };
   const PageBytes parent = spgist_page({inner_tuple(1)});
   EXPECT_EQ(redo_outcome(*add_leaf(1, 1), 1, parent), "replayed");
   EXPECT_NE(redo_outcome(*add_leaf(1, 2), 1, parent).find("node 2 of 2"), std::string::npos);
-  EXPECT_NE(redo_outcome(*add_leaf(2, 0), 1, parent).find("offset number 2 on a page with 1 line pointers"), std::string::npos);
+  EXPECT_NE(redo_outcome(*add_leaf(2, 0), 1, parent).find("offset number 2 on a page with 1 line pointers"),
+            std::string::npos);
   EXPECT_NE(redo_outcome(*add_leaf(1, 0), 0, parent).find("item 1 is not a placeholder"), std::string::npos);
   Bytes corrupt_tuple = inner_tuple(1);
   store<uint32_t>(corrupt_tuple.data(), 3u << 3);  // The header claims three nodes, but only two fit.
-  EXPECT_NE(redo_outcome(*add_leaf(1, 2), 1, spgist_page({corrupt_tuple})).find("index tuple size of 0 bytes"), std::string::npos);
+  EXPECT_NE(redo_outcome(*add_leaf(1, 2), 1, spgist_page({corrupt_tuple})).find("index tuple size of 0 bytes"),
+            std::string::npos);
   store<uint32_t>(corrupt_tuple.data(), 3u << 3 | 0xFFF8u << 16);  // a prefix longer than the tuple
-  EXPECT_NE(redo_outcome(*add_leaf(1, 0), 1, spgist_page({corrupt_tuple})).find("outside of its tuple"), std::string::npos);
+  EXPECT_NE(redo_outcome(*add_leaf(1, 0), 1, spgist_page({corrupt_tuple})).find("outside of its tuple"),
+            std::string::npos);
 }
 
 // ---- BRIN and generic
@@ -298,12 +311,14 @@ TEST(BrinRedo, EmptyRangesAndMissingSummariesAreRejected) {
   EXPECT_EQ(at<uint32_t>(revmap, 24 + 2 * 6), UINT32_MAX) << "a map page has 1360 entries";
   PageBytes regular = empty_page(8);
   put<uint16_t>(regular, 8192 - 2, 0xF093);
-  EXPECT_NE(redo_outcome(desummarize, 1, regular).find("offset number 3 on a page with 0 line pointers"), std::string::npos);
+  EXPECT_NE(redo_outcome(desummarize, 1, regular).find("offset number 3 on a page with 0 line pointers"),
+            std::string::npos);
 }
 
 TEST(GenericRedo, EachBlockHasChangesOfItsOwnAndTheHoleIsEmptied) {
   TestRecord generic(Rmgr::kGeneric, 0x00, {});
-  generic.block(0, 2, pack<uint16_t, uint16_t, uint32_t>(8000, 4, 0x11)).block(1, 3, pack<uint16_t, uint16_t, uint16_t>(8002, 2, 7));
+  generic.block(0, 2, pack<uint16_t, uint16_t, uint32_t>(8000, 4, 0x11))
+      .block(1, 3, pack<uint16_t, uint16_t, uint16_t>(8002, 2, 7));
   PageBytes page = empty_page(8);
   pg::set_page_upper(page, 4096);
   put<uint32_t>(page, 100, 9);
@@ -311,7 +326,8 @@ TEST(GenericRedo, EachBlockHasChangesOfItsOwnAndTheHoleIsEmptied) {
   EXPECT_EQ(at<uint16_t>(page, 8002), 7);
   EXPECT_EQ(at<uint32_t>(page, 100), 0u);
   TestRecord outside(Rmgr::kGeneric, 0x00, {});
-  outside.block(0, 2, pack<uint16_t, uint16_t, uint16_t>(8191, 2, 7)).block(1, 3, pack<uint16_t, uint16_t, uint8_t>(8, 2, 7));
+  outside.block(0, 2, pack<uint16_t, uint16_t, uint16_t>(8191, 2, 7))
+      .block(1, 3, pack<uint16_t, uint16_t, uint8_t>(8, 2, 7));
   EXPECT_NE(redo_outcome(outside, 0, empty_page(8)).find("page delta of 2 bytes at offset 8191"), std::string::npos);
   EXPECT_NE(redo_outcome(outside, 1, empty_page(8)).find("is truncated"), std::string::npos);
 }

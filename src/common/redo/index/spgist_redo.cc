@@ -54,7 +54,8 @@ class Opaque {
 
 Result<Opaque> opaque_of(MutableByteView page) {
   HELIUM_ASSIGN(std::byte* const at, special_area(page, kOpaqueSize));
-  if (load<uint16_t>(at + 6) != kPageId) return redo_error("page id {:#x} is not that of an SP-GiST page", load<uint16_t>(at + 6));
+  if (load<uint16_t>(at + 6) != kPageId)
+    return redo_error("page id {:#x} is not that of an SP-GiST page", load<uint16_t>(at + 6));
   return Opaque(at);
 }
 
@@ -74,7 +75,8 @@ Status init_or_check_page(const BlockRedo& redo, bool init, uint16_t flags) {
 }
 
 Result<ByteView> tuple_of_size(ByteView bytes, size_t size, size_t min_size) {
-  if (size < min_size || size > bytes.size()) return redo_error("invalid tuple size of {} bytes with {} bytes available", size, bytes.size());
+  if (size < min_size || size > bytes.size())
+    return redo_error("invalid tuple size of {} bytes with {} bytes available", size, bytes.size());
   return bytes.first(size);
 }
 // Returns the inner tuple at the start of `bytes`.
@@ -162,8 +164,8 @@ class OffsetArray {
   ByteView bytes_;
 };
 
-// Arguments of replace_with_dead_tuples(), which replaces tuples with dead tuples like spgPageIndexMultiDelete. The first listed tuple gets
-// the state `first`, and the others get `rest`.
+// Arguments of replace_with_dead_tuples(), which replaces tuples with dead tuples like spgPageIndexMultiDelete. The
+// first listed tuple gets the state `first`, and the others get `rest`.
 struct DeadTupleSpec {
   State first;
   State rest;
@@ -252,13 +254,15 @@ Status redo_move_leafs(const BlockRedo& redo) {
   ByteReader data(redo.record.main_data.subspan(kHeaderSize));
   const OffsetArray deleted(data.raw(2 * moves));
   const OffsetArray inserted(data.raw(2 * inserts));
-  if (data.failed()) return redo_error("{} moved tuples do not fit in {} bytes of main data", moves, redo.record.main_data.size());
+  if (data.failed())
+    return redo_error("{} moved tuples do not fit in {} bytes of main data", moves, redo.record.main_data.size());
   HELIUM_ASSIGN(const uint32_t destination, blkno_of(redo, 1));
   const LinkTarget target{destination, inserted[inserts - 1]};
   if (redo.ref.id == 0) {
     const BuildState state = state_at(redo, 12);
-    HELIUM_TRY(replace_with_dead_tuples(redo.page, deleted,
-                    {state.is_build ? State::kPlaceholder : State::kRedirect, State::kPlaceholder, target, state.xid}));
+    HELIUM_TRY(replace_with_dead_tuples(
+        redo.page, deleted,
+        {state.is_build ? State::kPlaceholder : State::kRedirect, State::kPlaceholder, target, state.xid}));
     return set_lsn_and_succeed(redo);
   }
   if (redo.ref.id == 2) {
@@ -288,7 +292,8 @@ Status redo_add_node(const BlockRedo& redo) {
   HELIUM_ASSIGN(const ByteView tuple, inner_tuple_at(redo.record.main_data.subspan(kHeaderSize)));
   const pg::BlockRef* moved_to = redo.record.block(1);
   if (moved_to == nullptr) {
-    if (redo.ref.id != 0) return redo_error("record has block reference {}, but block reference 1 is missing", redo.ref.id);
+    if (redo.ref.id != 0)
+      return redo_error("record has block reference {}, but block reference 1 is missing", redo.ref.id);
     HELIUM_TRY(replace(redo.page, tuple, old_offset));
     return set_lsn_and_succeed(redo);
   }
@@ -355,14 +360,29 @@ Result<PickSplit> parse_picksplit(const BlockRedo& redo) {
   const OffsetArray deleted(data.raw(2 * deletes));
   const OffsetArray inserted(data.raw(2 * inserts));
   const ByteView selectors = data.raw(inserts);
-  if (data.failed()) return redo_error("{} deletions and {} insertions do not fit in {} bytes of main data", deletes, inserts, redo.record.main_data.size());
+  if (data.failed())
+    return redo_error("{} deletions and {} insertions do not fit in {} bytes of main data", deletes, inserts,
+                      redo.record.main_data.size());
   const ByteView tuples = data.raw(data.remaining());
   HELIUM_ASSIGN(const ByteView inner, inner_tuple_at(tuples));
   HELIUM_ASSIGN(const uint32_t inner_blkno, blkno_of(redo, 2));
   const auto flag = [&redo](size_t at) { return redo.main_field<uint8_t>(at) != 0; };
-  return PickSplit{flag(0), flag(6), flag(7), flag(10), flag(11), flag(12), redo.main_field<uint16_t>(8),
-                   redo.main_field<uint16_t>(14), redo.main_field<uint16_t>(16), state_at(redo, 20), inner_blkno, deleted, inserted,
-                   selectors, inner, tuples.subspan(inner.size())};
+  return PickSplit{flag(0),
+                   flag(6),
+                   flag(7),
+                   flag(10),
+                   flag(11),
+                   flag(12),
+                   redo.main_field<uint16_t>(8),
+                   redo.main_field<uint16_t>(14),
+                   redo.main_field<uint16_t>(16),
+                   state_at(redo, 20),
+                   inner_blkno,
+                   deleted,
+                   inserted,
+                   selectors,
+                   inner,
+                   tuples.subspan(inner.size())};
 }
 
 Status add_picked_leafs(const BlockRedo& redo, const PickSplit& split, bool destination) {
@@ -381,11 +401,13 @@ Status redo_picksplit(const BlockRedo& redo) {
   const LinkTarget inner{split.inner_blkno, split.inner_offset};
   switch (redo.ref.id) {
     case 0: {
-      if (split.root) return redo_error("unexpected block reference 0");  // A split root is logged only as the inner page.
+      if (split.root)
+        return redo_error("unexpected block reference 0");  // A split root is logged only as the inner page.
       HELIUM_TRY(init_or_check_page(redo, split.new_source, leaf_flags(split.nulls)));
       if (!split.new_source) {
         const State first = split.state.is_build ? State::kPlaceholder : State::kRedirect;
-        HELIUM_TRY(replace_with_dead_tuples(redo.page, split.deleted, {first, State::kPlaceholder, inner, split.state.xid}));
+        HELIUM_TRY(
+            replace_with_dead_tuples(redo.page, split.deleted, {first, State::kPlaceholder, inner, split.state.xid}));
       }
       return add_picked_leafs(redo, split, /*destination=*/false);
     }
@@ -418,7 +440,8 @@ Status redo_vacuum_leaf(const BlockRedo& redo) {
   const OffsetArray to = numbers(4);
   const OffsetArray links_at = numbers(6);
   const OffsetArray links_to = numbers(6);
-  if (data.failed()) return redo_error("offset numbers do not fit in {} bytes of main data", redo.record.main_data.size());
+  if (data.failed())
+    return redo_error("offset numbers do not fit in {} bytes of main data", redo.record.main_data.size());
   HELIUM_TRY(replace_with_dead_tuples(redo.page, dead, {State::kDead, State::kDead, {}}));
   HELIUM_TRY(replace_with_dead_tuples(redo.page, placeholders, {State::kPlaceholder, State::kPlaceholder, {}}));
   for (uint32_t i = 0; i < from.size(); ++i) {
@@ -442,7 +465,8 @@ Status redo_vacuum_root(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(kHeaderSize));
   const uint32_t count = redo.main_field<uint16_t>(0);
   const ByteView offsets = redo.record.main_data.subspan(kHeaderSize);
-  if (offsets.size() < 2 * count) return redo_error("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
+  if (offsets.size() < 2 * count)
+    return redo_error("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
   HELIUM_TRY(opaque_of(redo.page));
   HELIUM_TRY(delete_index_items(redo.page, offsets.first(2 * count)));
   return set_lsn_and_succeed(redo);
@@ -456,11 +480,11 @@ Status redo_vacuum_redirect(const BlockRedo& redo) {
   const uint32_t count = redo.main_field<uint16_t>(0);
   const uint32_t first = redo.main_field<uint16_t>(2);
   const ByteView offsets = redo.record.main_data.subspan(offsets_at);
-  if (offsets.size() < 2 * count) return redo_error("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
+  if (offsets.size() < 2 * count)
+    return redo_error("{} offset numbers do not fit in {} bytes of record data", count, offsets.size());
   HELIUM_ASSIGN(Opaque opaque, opaque_of(redo.page));
   for (uint32_t i = 0; i < count; ++i) {
-    HELIUM_ASSIGN(const MutableByteView tuple,
-                  get_tuple(redo.page, load<uint16_t>(offsets.data() + 2 * i), kDeadSize));
+    HELIUM_ASSIGN(const MutableByteView tuple, get_tuple(redo.page, load<uint16_t>(offsets.data() + 2 * i), kDeadSize));
     store(tuple.data(), load<uint32_t>(tuple.data()) | static_cast<uint32_t>(State::kPlaceholder));
     set_tid(tuple.data() + 6, kNoBlock, 0);
   }
@@ -468,7 +492,8 @@ Status redo_vacuum_redirect(const BlockRedo& redo) {
   opaque.add_placeholders(static_cast<int>(count));
   if (first != 0) {
     const uint32_t last = pg::page_item_count(redo.page);
-    if (first > last || last > kMaxItemIds) return redo_error("invalid range of placeholders from {} to {}", first, last);
+    if (first > last || last > kMaxItemIds)
+      return redo_error("invalid range of placeholders from {} to {}", first, last);
     std::array<uint16_t, kMaxItemIds> removed;
     const auto listed = std::span(removed).first(last - first + 1);
     for (uint32_t i = 0; i < listed.size(); ++i) listed[i] = static_cast<uint16_t>(first + i);

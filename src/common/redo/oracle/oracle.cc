@@ -31,7 +31,8 @@ RelTag main_fork(RelTag rel) {
 bool vm_bits_are_subset(const PageBytes& a, const PageBytes& of) {
   for (size_t i = pg::kPageHeaderSize; i < a.size(); ++i)
     if ((a[i] & ~of[i]) != std::byte{0}) return false;
-  return std::memcmp(a.data() + 10, of.data() + 10, pg::kPageHeaderSize - 10) == 0;  // the header, without LSN and checksum
+  return std::memcmp(a.data() + 10, of.data() + 10, pg::kPageHeaderSize - 10) ==
+         0;  // the header, without LSN and checksum
 }
 
 }  // namespace
@@ -101,7 +102,8 @@ void Oracle::replay_block(const pg::WalRecordView& view, const pg::DecodedRecord
       return;
     }
   }
-  const std::string where = fmt::format("{} at {} blk {}, LSN {}", type, pg::to_string(ref.rel), ref.blkno, to_string(end));
+  const std::string where =
+      fmt::format("{} at {} blk {}, LSN {}", type, pg::to_string(ref.rel), ref.blkno, to_string(end));
   const bool image_is_page = ref.image && (ref.image->apply || redo_takes_check_image(record, ref, *page));
   if (options_.on_redo) options_.on_redo(type, ref, *page, view.bytes);
   if (Status status = redo_block(record, ref, context(ref.rel, ref.blkno, end), *page); !status) {
@@ -136,9 +138,10 @@ void Oracle::compare(const pg::DecodedRecord& record, const pg::BlockRef& ref, P
   // still set in our page.
   if (offset && ref.rel.forknum == Fork::kVm && vm_bits_are_subset(image, page)) return;
   ++counts.differences;
-  record_problem(counts, offset ? fmt::format("{}: differs at byte {}: ours {:#04x}, PostgreSQL's {:#04x}", where, *offset,
-                                    static_cast<int>(redo_masked[*offset]), static_cast<int>(image_masked[*offset]))
-                      : where + ": could not mask the page for comparison");
+  record_problem(counts,
+                 offset ? fmt::format("{}: differs at byte {}: ours {:#04x}, PostgreSQL's {:#04x}", where, *offset,
+                                      static_cast<int>(redo_masked[*offset]), static_cast<int>(image_masked[*offset]))
+                        : where + ": could not mask the page for comparison");
   pg::set_page_lsn(image, pg::page_lsn(page));
   page = image;  // Continue from the image, so that the difference is counted only once.
 }
@@ -217,7 +220,8 @@ void Oracle::replay_slru(const pg::DecodedRecord& record, Lsn end) {
     if (inserted && !effect.will_init && base_)
       page->second = base_->read_slru_page(effect.segment, effect.page_in_segment).value_or(PageBytes{});
     ++counts.applied;
-    if (Status status = redo_slru_page(record, effect.segment, effect.page_in_segment, context({}, 0, end), page->second);
+    if (Status status =
+            redo_slru_page(record, effect.segment, effect.page_in_segment, context({}, 0, end), page->second);
         !status) {
       ++counts.refused;
       record_problem(counts, status.error().message);
@@ -313,11 +317,13 @@ Result<OracleRun> replay_wal(Oracle& oracle, ByteView segments) {
   return replay.run;
 }
 
-Result<OracleRun> replay_wal_directory(Oracle& oracle, const std::filesystem::path& directory, std::optional<Lsn> start) {
+Result<OracleRun> replay_wal_directory(Oracle& oracle, const std::filesystem::path& directory,
+                                       std::optional<Lsn> start) {
   std::vector<std::filesystem::path> paths;
   for (const auto& entry : std::filesystem::directory_iterator(directory)) {
     const std::string name = entry.path().filename();
-    if (name.size() == 24 && name.find_first_not_of("0123456789ABCDEF") == std::string::npos) paths.push_back(entry.path());
+    if (name.size() == 24 && name.find_first_not_of("0123456789ABCDEF") == std::string::npos)
+      paths.push_back(entry.path());
   }
   std::sort(paths.begin(), paths.end());
   SegmentReplay replay{oracle, start, {}, {}};

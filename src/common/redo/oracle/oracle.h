@@ -47,12 +47,12 @@ class DataDirectory {
 };
 
 struct OracleCounts {
-  uint64_t compared = 0;     // redo ran on our page, and the result was compared with the check image
+  uint64_t compared = 0;  // redo ran on our page, and the result was compared with the check image
   uint64_t differences = 0;
-  uint64_t refused = 0;      // redo_block() failed
-  uint64_t applied = 0;      // redo ran, but there is no image to compare with
-  uint64_t images = 0;       // the page was restored from an image
-  uint64_t adopted = 0;      // the old page was unknown, so the check image was used as the page
+  uint64_t refused = 0;  // redo_block() failed
+  uint64_t applied = 0;  // redo ran, but there is no image to compare with
+  uint64_t images = 0;   // the page was restored from an image
+  uint64_t adopted = 0;  // the old page was unknown, so the check image was used as the page
   std::string first_problem;
 };
 
@@ -63,7 +63,8 @@ struct OracleOptions {
   std::optional<std::filesystem::path> base;
   // Called before each redo_block() on a known page, with the block reference and the page before redo. Used to collect
   // fuzzing seeds and benchmark samples.
-  std::function<void(const std::string& type, const pg::BlockRef& block, const PageBytes& page, ByteView record)> on_redo;
+  std::function<void(const std::string& type, const pg::BlockRef& block, const PageBytes& page, ByteView record)>
+      on_redo;
   // Called for each record that has no block references.
   std::function<void(const std::string& type, ByteView record)> on_record_without_block;
 };
@@ -108,8 +109,8 @@ class Oracle {
   std::optional<DataDirectory> base_;
   std::map<BlockKey, std::unique_ptr<PageBytes>> pages_;
   std::map<SlruKey, PageBytes> slru_pages_;
-  std::set<pg::RelTag> created_;                     // Relations created in this WAL. Their unknown pages are zeros.
-  std::map<pg::RelTag, uint32_t> base_limit_;        // Blocks from this number on are no longer read from `base`.
+  std::set<pg::RelTag> created_;               // Relations created in this WAL. Their unknown pages are zeros.
+  std::map<pg::RelTag, uint32_t> base_limit_;  // Blocks from this number on are no longer read from `base`.
   // Maps the (tablespace, database) of each copied database to that of its source.
   std::map<std::pair<uint32_t, uint32_t>, std::pair<uint32_t, uint32_t>> copied_from_;
   CopiedMaps copied_maps_;
@@ -126,7 +127,8 @@ struct OracleRun {
 // segments in memory, of which the last may be truncated. replay_wal_directory() reads segment files. Replay begins at
 // `start` (a record boundary) if given, and otherwise at the first record that begins in the first segment.
 Result<OracleRun> replay_wal(Oracle& oracle, ByteView segments);
-Result<OracleRun> replay_wal_directory(Oracle& oracle, const std::filesystem::path& directory, std::optional<Lsn> start);
+Result<OracleRun> replay_wal_directory(Oracle& oracle, const std::filesystem::path& directory,
+                                       std::optional<Lsn> start);
 
 // Formats the counts as a table with one line per record type and a final line of totals.
 std::string format_counts(const std::map<std::string, OracleCounts>& counts);

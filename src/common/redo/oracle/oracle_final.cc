@@ -37,15 +37,18 @@ Rmgr classify_page(ByteView page) {
 
 // Compares the fields that are masked in check images but are reliable in a stopped cluster: PD_ALL_VISIBLE, the delete
 // xid of a GIN page, and GiST's NSN and follow-right flag.
-std::optional<std::string> compare_masked_fields(Rmgr kind, const PageBytes& redo_page, const PageBytes& postgres_page) {
+std::optional<std::string> compare_masked_fields(Rmgr kind, const PageBytes& redo_page,
+                                                 const PageBytes& postgres_page) {
   const auto all_visible = [](const PageBytes& page) { return (pg::page_flags(page) & pg::kPdAllVisible) != 0; };
   if (kind == Rmgr::kHeap && all_visible(redo_page) != all_visible(postgres_page))
     return fmt::format("PD_ALL_VISIBLE: ours {}, PostgreSQL's {}", all_visible(redo_page), all_visible(postgres_page));
-  if (kind == Rmgr::kGin && pg::page_prune_xid(redo_page) != pg::page_prune_xid(postgres_page)) return "GIN delete xid differs";
+  if (kind == Rmgr::kGin && pg::page_prune_xid(redo_page) != pg::page_prune_xid(postgres_page))
+    return "GIN delete xid differs";
   if (kind != Rmgr::kGist) return std::nullopt;
   const size_t nsn_at = pg::kBlockSize - 16;
   if (std::memcmp(redo_page.data() + nsn_at, postgres_page.data() + nsn_at, 8) != 0) return "GiST NSN differs";
-  if (((redo_page[nsn_at + 12] ^ postgres_page[nsn_at + 12]) & std::byte{0x08}) != std::byte{0}) return "GiST follow-right flag differs";
+  if (((redo_page[nsn_at + 12] ^ postgres_page[nsn_at + 12]) & std::byte{0x08}) != std::byte{0})
+    return "GiST follow-right flag differs";
   return std::nullopt;
 }
 
@@ -77,12 +80,14 @@ OracleCounts Oracle::check_map_bits() const {
     RelTag heap = key.rel;
     heap.forknum = pg::Fork::kMain;
     const uint64_t first = uint64_t{key.blkno} * kHeapBlocksPerVmPage;
-    const auto end = pages_.lower_bound({heap, static_cast<uint32_t>(std::min<uint64_t>(first + kHeapBlocksPerVmPage, UINT32_MAX))});
+    const auto end =
+        pages_.lower_bound({heap, static_cast<uint32_t>(std::min<uint64_t>(first + kHeapBlocksPerVmPage, UINT32_MAX))});
     for (auto at = pages_.lower_bound({heap, static_cast<uint32_t>(first)}); at != end; ++at) {
       if (get_vm_bits(*map, at->first.blkno) == 0) continue;
       ++counts.compared;
       if ((pg::page_flags(*at->second) & pg::kPdAllVisible) == 0)
-        count_difference(counts, fmt::format("{} blk {}: visibility map bit is set, but PD_ALL_VISIBLE is not", pg::to_string(heap), at->first.blkno));
+        count_difference(counts, fmt::format("{} blk {}: visibility map bit is set, but PD_ALL_VISIBLE is not",
+                                             pg::to_string(heap), at->first.blkno));
     }
   }
   return counts;
@@ -107,7 +112,8 @@ std::map<std::string, OracleCounts> Oracle::compare_with(const std::filesystem::
     }
     const Rmgr kind = vm ? Rmgr::kHeap : classify_page(*postgres_page);
     if (is_never_logged(kind, key.blkno) || is_empty_spgist(kind, *page, *postgres_page)) continue;
-    OracleCounts& counts = result[vm ? "final visibility map" : fmt::format("final {}", pg::rmgr_name(static_cast<uint8_t>(kind)))];
+    OracleCounts& counts =
+        result[vm ? "final visibility map" : fmt::format("final {}", pg::rmgr_name(static_cast<uint8_t>(kind)))];
     ++counts.compared;
     PageBytes redo_masked = *page;
     PageBytes postgres_masked = *postgres_page;
@@ -115,8 +121,9 @@ std::map<std::string, OracleCounts> Oracle::compare_with(const std::filesystem::
     const Status redo_mask_status = mask_page(static_cast<uint8_t>(kind), 0, key.rel, key.blkno, redo_masked);
     const Status postgres_mask_status = mask_page(static_cast<uint8_t>(kind), 0, key.rel, key.blkno, postgres_masked);
     if (const auto offset = compare_pages(redo_masked, postgres_masked))
-      count_difference(counts, fmt::format("{}: differs at byte {}: ours {:#04x}, PostgreSQL's {:#04x}", where, *offset,
-                                           static_cast<int>(redo_masked[*offset]), static_cast<int>(postgres_masked[*offset])));
+      count_difference(counts,
+                       fmt::format("{}: differs at byte {}: ours {:#04x}, PostgreSQL's {:#04x}", where, *offset,
+                                   static_cast<int>(redo_masked[*offset]), static_cast<int>(postgres_masked[*offset])));
     else if (!redo_mask_status || !postgres_mask_status)
       count_difference(counts, where + ": could not mask the page for comparison");
     else if (const auto field_difference = vm ? std::nullopt : compare_masked_fields(kind, *page, *postgres_page))
@@ -128,9 +135,10 @@ std::map<std::string, OracleCounts> Oracle::compare_with(const std::filesystem::
     OracleCounts& counts = result[fmt::format("final {}", pg::slru_dir(key.first.kind))];
     ++counts.compared;
     if (const auto offset = compare_pages(page, *postgres_page))
-      count_difference(counts, fmt::format("{} page {}: differs at byte {}: ours {:#04x}, PostgreSQL's {:#04x}",
-                                           pg::to_string(key.first), key.second, *offset,
-                                           static_cast<int>(page[*offset]), static_cast<int>((*postgres_page)[*offset])));
+      count_difference(counts,
+                       fmt::format("{} page {}: differs at byte {}: ours {:#04x}, PostgreSQL's {:#04x}",
+                                   pg::to_string(key.first), key.second, *offset, static_cast<int>(page[*offset]),
+                                   static_cast<int>((*postgres_page)[*offset])));
   }
   result["final map bits and PD_ALL_VISIBLE"] = check_map_bits();
   return result;

@@ -58,17 +58,16 @@ void print_types_without_comparison(const Oracle& oracle, int pg_version) {
     if (known != oracle.counts().end() && known->second.compared > 0) continue;
     missing += (count++ == 0 ? "" : ", ") + type;
   }
-  fmt::print("compared {} of {} block types that have native redo; not covered by this run: {}\n\n", types.size() - count, types.size(),
-             missing.empty() ? "none" : missing);
+  fmt::print("compared {} of {} block types that have native redo; not covered by this run: {}\n\n",
+             types.size() - count, types.size(), missing.empty() ? "none" : missing);
 }
 
 Result<bool> run(Arguments arguments) {
   FuzzSeeds seeds{arguments.fuzz_seeds, {}};
   if (!arguments.fuzz_seeds.empty()) {
     std::filesystem::create_directories(seeds.directory);
-    arguments.options.on_redo = [&](const std::string& type, const pg::BlockRef&, const PageBytes& page, ByteView record) {
-      seeds.add(type, page, record);
-    };
+    arguments.options.on_redo = [&](const std::string& type, const pg::BlockRef&, const PageBytes& page,
+                                    ByteView record) { seeds.add(type, page, record); };
   }
   std::optional<Lsn> start;
   if (!arguments.base.empty()) {
@@ -103,13 +102,18 @@ int main(int argc, char** argv) {
   helium::redo::Arguments arguments;
   CLI::App app{"Compares Helium's redo with the check images in a stock cluster's WAL (wal_consistency_checking=all)."};
   app.add_option("--wal", arguments.wal, "The pg_wal directory to replay.")->required();
-  app.add_option("--base", arguments.base, "Copy of the cleanly stopped data directory from before the WAL was written.");
-  app.add_option("--final", arguments.final_directory, "Cleanly stopped data directory from after the WAL was written, to compare with.");
+  app.add_option("--base", arguments.base,
+                 "Copy of the cleanly stopped data directory from before the WAL was written.");
+  app.add_option("--final", arguments.final_directory,
+                 "Cleanly stopped data directory from after the WAL was written, to compare with.");
   app.add_option("--start", arguments.start, "LSN of the first record. The default is the checkpoint of --base.");
   app.add_option("--pg-version", arguments.options.pg_version, "Major version of PostgreSQL that wrote the WAL.");
-  app.add_option("--fuzz-seeds", arguments.fuzz_seeds, "Write one redo_fuzz input for each record type to this directory.");
-  app.add_flag("--hints", arguments.options.data_checksums_or_wal_log_hints, "The cluster has data checksums or wal_log_hints enabled.");
-  app.add_flag("--commit-ts", arguments.options.track_commit_timestamp, "The cluster has track_commit_timestamp enabled.");
+  app.add_option("--fuzz-seeds", arguments.fuzz_seeds,
+                 "Write one redo_fuzz input for each record type to this directory.");
+  app.add_flag("--hints", arguments.options.data_checksums_or_wal_log_hints,
+               "The cluster has data checksums or wal_log_hints enabled.");
+  app.add_flag("--commit-ts", arguments.options.track_commit_timestamp,
+               "The cluster has track_commit_timestamp enabled.");
   CLI11_PARSE(app, argc, argv);
   const auto passed = helium::redo::run(arguments);
   if (!passed) {

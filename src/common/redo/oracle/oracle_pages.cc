@@ -30,7 +30,8 @@ std::filesystem::path DataDirectory::relation_path(const pg::RelTag& rel, uint32
   if (rel.spcnode == pg::kGlobalTablespace) return path_ / "global" / name;
   if (rel.spcnode == pg::kDefaultTablespace) return path_ / "base" / std::to_string(rel.dbnode) / name;
   std::error_code ignored;
-  for (const auto& entry : std::filesystem::directory_iterator(path_ / "pg_tblspc" / std::to_string(rel.spcnode), ignored))
+  for (const auto& entry :
+       std::filesystem::directory_iterator(path_ / "pg_tblspc" / std::to_string(rel.spcnode), ignored))
     return entry.path() / std::to_string(rel.dbnode) / name;
   return path_ / "pg_tblspc" / std::to_string(rel.spcnode) / name;
 }

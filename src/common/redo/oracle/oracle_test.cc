@@ -27,15 +27,16 @@ void replay_without_a_difference(const std::string& name, int version, std::map<
   for (const auto& [type, counts] : oracle.counts()) compared[type] += counts.compared;
 }
 
-bool is_index_type(const std::string& type) { return !type.starts_with("HEAP") && !type.starts_with("BTREE") && type != "SEQ/LOG"; }
+bool is_index_type(const std::string& type) {
+  return !type.starts_with("HEAP") && !type.starts_with("BTREE") && type != "SEQ/LOG";
+}
 
 // Kinds of blocks that no recorded WAL contains. Each has a dedicated test in btree_redo_test.cc, index_redo_test.cc or
 // vm_redo_test.cc.
 const std::set<std::string> kNotRecorded = {
-    "BTREE/INSERT_META", "BTREE/INSERT_META blk 1", "BTREE/INSERT_META blk 2", "BTREE/UNLINK_PAGE_META blk 1",
+    "BTREE/INSERT_META",        "BTREE/INSERT_META blk 1",  "BTREE/INSERT_META blk 2", "BTREE/UNLINK_PAGE_META blk 1",
     "HASH/ADD_OVFL_PAGE blk 2", "HASH/ADD_OVFL_PAGE blk 3", "HASH/SQUEEZE_PAGE blk 4", "GIN/SPLIT blk 3",
-    "GIST/PAGE_SPLIT", "SPGIST/ADD_NODE blk 1", "SPGIST/ADD_NODE blk 2",
-    "HEAP2/LOCK_UPDATED blk 1"};
+    "GIST/PAGE_SPLIT",          "SPGIST/ADD_NODE blk 1",    "SPGIST/ADD_NODE blk 2",   "HEAP2/LOCK_UPDATED blk 1"};
 
 // Goal: redo agrees with PostgreSQL for every kind of block that records change.
 // Method: replay the WAL of a stock cluster of each version (tests/redo_oracle/fixture*.sql), and compare each page
@@ -60,8 +61,8 @@ TEST_P(RecordedWal, ReplaysWithoutADifferenceAndShowsEveryKindOfBlock) {
 // Goal: the oracle detects a visibility map bit whose heap page is not all-visible.
 // Method: VISIBLE sets both. A corrupt INSERT then reinitializes the page without the flag that clears the map bit.
 TEST(Oracle, DetectsAMapBitWithoutPdAllVisible) {
-  const auto record = [](uint8_t rmgr, uint8_t info, std::initializer_list<std::pair<uint8_t, uint8_t>> blocks, ByteView data,
-                         ByteView main) {
+  const auto record = [](uint8_t rmgr, uint8_t info, std::initializer_list<std::pair<uint8_t, uint8_t>> blocks,
+                         ByteView data, ByteView main) {
     ByteWriter wal;
     wal.u32(0);
     wal.u32(700);
@@ -114,24 +115,24 @@ TEST(Oracle, DetectsAWrongPageByte) {
   const Bytes data = testing::heap_tuple_data("right");
   const Bytes main = testing::pack<uint16_t, uint8_t>(1, 0);
   ByteWriter wal;
-  wal.u32(0);                     // total length, below
-  wal.u32(700);                   // xid
-  wal.u64(0);                     // prev
-  wal.u8(0x80);                   // info: INSERT+INIT
+  wal.u32(0);    // total length, below
+  wal.u32(700);  // xid
+  wal.u64(0);    // prev
+  wal.u8(0x80);  // info: INSERT+INIT
   wal.u8(static_cast<uint8_t>(pg::Rmgr::kHeap));
   wal.u16(0);
-  wal.u32(0);                     // CRC, which decode_record() does not check
-  wal.u8(0);                      // block 0
-  wal.u8(0x10 | 0x20 | 0x40);     // image, data, WILL_INIT; main fork
+  wal.u32(0);                  // CRC, which decode_record() does not check
+  wal.u8(0);                   // block 0
+  wal.u8(0x10 | 0x20 | 0x40);  // image, data, WILL_INIT; main fork
   wal.u16(static_cast<uint16_t>(data.size()));
-  wal.u16(8192);                  // image length
-  wal.u16(0);                     // hole offset
-  wal.u8(0);                      // bimg_info: no hole, not applied
+  wal.u16(8192);  // image length
+  wal.u16(0);     // hole offset
+  wal.u8(0);      // bimg_info: no hole, not applied
   wal.u32(1663);
   wal.u32(5);
   wal.u32(16385);
-  wal.u32(0);                     // blkno
-  wal.u8(255);                    // short main data
+  wal.u32(0);   // blkno
+  wal.u8(255);  // short main data
   wal.u8(static_cast<uint8_t>(main.size()));
   wal.raw(image);
   wal.raw(data);
@@ -142,8 +143,9 @@ TEST(Oracle, DetectsAWrongPageByte) {
   ASSERT_TRUE(oracle.replay(pg::WalRecordView{Lsn(0x900), Lsn(0x1000), wal.view()}));
   EXPECT_EQ(oracle.total().compared, 1u);
   EXPECT_EQ(oracle.total().differences, 1u);
-  EXPECT_NE(oracle.total().first_problem.find("HEAP/INSERT+INIT at 1663/5/16385 blk 0, LSN 0/1000: differs at byte 8184"),
-            std::string::npos)
+  EXPECT_NE(
+      oracle.total().first_problem.find("HEAP/INSERT+INIT at 1663/5/16385 blk 0, LSN 0/1000: differs at byte 8184"),
+      std::string::npos)
       << oracle.total().first_problem;
 }
 

@@ -24,8 +24,8 @@ struct RecordedFile {
   int version;
 };
 inline constexpr RecordedFile kWorkloads[] = {{"workload_14", 14}, {"workload_15", 15}, {"workload_16", 16},
-                                              {"workload_17", 17}, {"workload_18", 18},
-                                              {"maps_17", 17},     {"maps_18", 18}};
+                                              {"workload_17", 17}, {"workload_18", 18}, {"maps_17", 17},
+                                              {"maps_18", 18}};
 inline constexpr RecordedFile kIndexes[] = {{"indexes_15", 15}, {"indexes_16", 16}, {"indexes_18", 18}};
 
 class RecordedFuzz {
@@ -81,7 +81,8 @@ class RecordedFuzz {
   static void replay(const pg::DecodedRecord& record, int version, const PageBytes& old_page) {
     for (const pg::BlockRef& ref : record.blocks) {
       PageBytes page = old_page;
-      if (!redo_block(record, ref, RedoContext{Lsn::max(), version, true, ref.blkno, ref.rel}, page)) CHECK(page == old_page);
+      if (!redo_block(record, ref, RedoContext{Lsn::max(), version, true, ref.blkno, ref.rel}, page))
+        CHECK(page == old_page);
       (void)mask_page(record.rmgr, record.info, ref.rel, ref.blkno, page);
     }
     for_each_vm_effect(record, version, [&](const VmPage& vm) {

@@ -27,7 +27,8 @@ struct TestRecord {
   }
   TestRecord(const TestRecord&) = delete;
   TestRecord& operator=(const TestRecord&) = delete;
-  TestRecord& block(uint8_t id, uint32_t blkno, Bytes data = {}, bool will_init = false, pg::Fork fork = pg::Fork::kMain) {
+  TestRecord& block(uint8_t id, uint32_t blkno, Bytes data = {}, bool will_init = false,
+                    pg::Fork fork = pg::Fork::kMain) {
     block_data[id] = std::move(data);
     pg::BlockRef ref;
     ref.id = id;

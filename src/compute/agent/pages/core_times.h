@@ -12,8 +12,8 @@ namespace helium::agent {
 // CPU time summed over the cores, in clock ticks since boot.
 struct CoreTimes {
   uint64_t cores = 0;
-  uint64_t idle = 0;  // Includes iowait.
-  uint64_t total = 0;   // Includes steal time.
+  uint64_t idle = 0;   // Includes iowait.
+  uint64_t total = 0;  // Includes steal time.
 };
 
 // `root` is the directory that contains proc and sys. Returns nullopt if the times cannot be read, or if a cgroup

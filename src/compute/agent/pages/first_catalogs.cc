@@ -36,14 +36,16 @@ std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstra
   constexpr std::string_view kBase = "base/";
   std::set<uint32_t> databases;
   for (const std::string& dir : bootstrap.dirs)
-    if (dir.starts_with(kBase)) databases.insert(static_cast<uint32_t>(std::strtoul(dir.c_str() + kBase.size(), nullptr, 10)));
+    if (dir.starts_with(kBase))
+      databases.insert(static_cast<uint32_t>(std::strtoul(dir.c_str() + kBase.size(), nullptr, 10)));
   std::vector<vfs::RelationId> catalogs;
   for (const uint32_t relnode : kFirstSharedCatalogs) catalogs.push_back({0, pg::kGlobalTablespace, relnode});
   const auto add = [&](uint32_t database) {
     for (const uint32_t relnode : kFirstCatalogs) catalogs.push_back({database, pg::kDefaultTablespace, relnode});
   };
   const auto first_user_database = databases.lower_bound(pg::kFirstNormalObjectId);
-  if (first_user_database != databases.begin()) add(*std::prev(first_user_database));  // initdb creates "postgres" last.
+  if (first_user_database != databases.begin())
+    add(*std::prev(first_user_database));  // initdb creates "postgres" last.
   if (first_user_database != databases.end()) add(*first_user_database);
   return catalogs;
 }

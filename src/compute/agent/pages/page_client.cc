@@ -31,7 +31,8 @@ bool is_retryable_code(ErrorCode code) {
 }
 
 bool is_permanent_refusal(ErrorCode code) {
-  return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kTooNew || code == ErrorCode::kCorrupt;
+  return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kTooNew ||
+         code == ErrorCode::kCorrupt;
 }
 
 Result<wire::ServerMessage> receive_message(const Fd& socket, Bytes& payload) {
@@ -72,9 +73,11 @@ PageClient::Metrics PageClient::metrics() const {
 std::optional<PageClient::OutstandingRequest> PageClient::oldest_outstanding() const {
   const MutexLock lock(mutex_);
   if (pending_.empty()) return std::nullopt;
-  const Pending& oldest = std::ranges::min_element(pending_, {}, [](const auto& each) { return each.second.first_id; })->second;
+  const Pending& oldest =
+      std::ranges::min_element(pending_, {}, [](const auto& each) { return each.second.first_id; })->second;
   if (socket_) return OutstandingRequest{oldest.first_id, oldest.reason.empty() ? "no response" : oldest.reason};
-  return OutstandingRequest{oldest.first_id, connect_error_.empty() ? "no connection" : "no connection: " + connect_error_};
+  return OutstandingRequest{oldest.first_id,
+                            connect_error_.empty() ? "no connection" : "no connection: " + connect_error_};
 }
 
 void PageClient::set_pageservers(std::vector<HostPort> pageservers) {
@@ -195,7 +198,8 @@ Result<PageClient::Connection> PageClient::connect_any() {
     for (const uint16_t older : {kVersionWithoutHistory, kVersionWithoutProgress})
       if (!link && link.error().code == ErrorCode::kTooNew) link = connect(pageserver, older);
     if (link || is_fatal(link.error())) return link;
-    if (!best_error || is_permanent_refusal(best_error->code)) best_error = std::move(link).error().context("pageserver at " + to_string(pageserver));
+    if (!best_error || is_permanent_refusal(best_error->code))
+      best_error = std::move(link).error().context("pageserver at " + to_string(pageserver));
   }
   return fail(std::move(*best_error));
 }
@@ -210,7 +214,8 @@ Result<PageClient::Connection> PageClient::connect(const HostPort& pageserver, u
 Status PageClient::handshake(const Fd& socket, uint16_t version) {
   set_recv_timeout(socket, kHandshakeTimeout);
   Bytes handshake_bytes;
-  if (own_cluster().is_known() || auth::is_enabled()) handshake_bytes = wire::encode(wire::ClusterName{own_cluster(), auth::own_client_token().token});
+  if (own_cluster().is_known() || auth::is_enabled())
+    handshake_bytes = wire::encode(wire::ClusterName{own_cluster(), auth::own_client_token().token});
   const auto last_terms = std::span(options_.history).last(std::min(options_.history.size(), wire::kMaxHelloTerms));
   const Bytes hello = wire::encode(
       wire::Hello{options_.timeline, options_.term, options_.primary, version, {last_terms.begin(), last_terms.end()}});
@@ -275,7 +280,8 @@ void PageClient::run_reader() {
         changed_.notify_all();
       }
       if (is_fatal(ended.error())) return report_fatal_error(ended.error());
-      log::info("pageserver connection lost", {{"pageserver", to_string(connection->pageserver)}, {"error", ended.error()}});
+      log::info("pageserver connection lost",
+                {{"pageserver", to_string(connection->pageserver)}, {"error", ended.error()}});
     } else {
       const Error& error = connection.error();
       if (is_fatal(error)) return report_fatal_error(error);

@@ -56,7 +56,7 @@ class PageClient {
     std::function<void()> on_fenced;  // Called once, on the reader thread, before any callback sees kFenced.
     // False for other clients, such as tools. Their reads are served at exactly the requested LSN, or fail.
     bool primary = true;
-    TermHistory history{};            // The term history with which the primary was elected.
+    TermHistory history{};  // The term history with which the primary was elected.
     // Called instead of on_fenced if the pageserver holds WAL of another history. All requests then fail with kExists.
     std::function<void(const Error&)> on_history_conflict{};
   };
@@ -66,8 +66,8 @@ class PageClient {
   struct Metrics {
     uint64_t requests = 0;
     uint64_t responses = 0;
-    uint64_t connects = 0;   // Successful handshakes.
-    uint64_t retries = 0;    // Requests resent after a retryable error.
+    uint64_t connects = 0;  // Successful handshakes.
+    uint64_t retries = 0;   // Requests resent after a retryable error.
     uint64_t in_flight = 0;
   };
 

@@ -23,7 +23,8 @@ class FakePageserver {
  public:
   using Serve = std::function<void(const Fd& socket, int connection)>;
 
-  explicit FakePageserver(Serve serve, uint16_t version = wire::kPageServiceVersion) : serve_(std::move(serve)), version_(version) {
+  explicit FakePageserver(Serve serve, uint16_t version = wire::kPageServiceVersion)
+      : serve_(std::move(serve)), version_(version) {
     Result<Fd> listener = tcp_listen({"127.0.0.1", 0});
     listener_ = std::move(*listener);
     thread_ = std::thread([this] { run(); });
@@ -67,8 +68,10 @@ class FakePageserver {
       }
       const auto hello = receive(*socket);
       if (!hello) continue;
-      if (std::get<wire::Hello>(*hello).version > version_) reply(*socket, wire::ErrorReply{0, {ErrorCode::kTooNew, "too new"}});
-      else serve_(*socket, connection);
+      if (std::get<wire::Hello>(*hello).version > version_)
+        reply(*socket, wire::ErrorReply{0, {ErrorCode::kTooNew, "too new"}});
+      else
+        serve_(*socket, connection);
       shutdown_socket(*socket);
     }
   }
@@ -159,7 +162,8 @@ TEST(PageClient, SwitchesToANewPageserverAndResetsTheProgress) {
 }
 
 TEST(PageClient, APageserverThatLacksTheTenantIsSkipped) {
-  FakePageserver one([](const Fd& socket, int) { FakePageserver::reply(socket, wire::ErrorReply{0, {ErrorCode::kNotFound, "no"}}); });
+  FakePageserver one(
+      [](const Fd& socket, int) { FakePageserver::reply(socket, wire::ErrorReply{0, {ErrorCode::kNotFound, "no"}}); });
   FakePageserver two(responding_with(2));
   PageClient client({.pageservers = {one.address(), two.address()}});
   EXPECT_EQ(responder(client), 2u);
@@ -295,7 +299,8 @@ FakePageserver::Serve page_server(ReceivedRequest& requested) {
   };
 }
 
-std::map<uint32_t, std::byte> fetch(PageserverSource& source, const pg::RelTag& rel, std::vector<uint32_t> blknos, Lsn since) {
+std::map<uint32_t, std::byte> fetch(PageserverSource& source, const pg::RelTag& rel, std::vector<uint32_t> blknos,
+                                    Lsn since) {
   Mutex mutex;
   CondVar changed;
   std::map<uint32_t, std::byte> pages;
@@ -332,7 +337,8 @@ TEST(PageserverSource, BlockingReadsDoNotWaitForPrefetches) {
     }
   });
   PageClient client(options_for(server)), ahead(options_for(silent));
-  PageserverSource source({.client = &client, .start_lsn = Lsn(8), .shipped_lsn = [] { return Lsn(8); }, .prefetch_connection = &ahead});
+  PageserverSource source(
+      {.client = &client, .start_lsn = Lsn(8), .shipped_lsn = [] { return Lsn(8); }, .prefetch_connection = &ahead});
   while (!ahead.connected()) std::this_thread::sleep_for(milliseconds(1));
   source.request_pages(kRel, {1, 2}, Lsn(), vfs::Priority::kPrefetch, [](auto) {});
   EXPECT_EQ(fetch(source, kRel, {3}, Lsn()).size(), 1u);
@@ -355,7 +361,8 @@ TEST(PageserverSource, ARetriedPageIsOneWaitWithItsReason) {
   PageserverSource source({&client, Lsn(8), [] { return Lsn(8); }});
   source.request_pages(kRel, {1}, Lsn(), vfs::Priority::kAwaited, [](auto) {});
   std::optional<PageClient::OutstandingRequest> oldest;
-  while (client.metrics().responses < 2 || !(oldest = client.oldest_outstanding())) std::this_thread::sleep_for(milliseconds(1));
+  while (client.metrics().responses < 2 || !(oldest = client.oldest_outstanding()))
+    std::this_thread::sleep_for(milliseconds(1));
   client.stop();
   EXPECT_EQ(oldest->id, 1u);
   EXPECT_EQ(oldest->reason, "the object store is away");

@@ -38,9 +38,10 @@ pg::Rmgr rmgr_of(PageKind kind) {
 }
 
 // nextval() logs a value that lies ahead, with a log_cnt of 0, and then counts down log_cnt on its own page until it
-// reaches that value. Only this difference is harmless, and it is removed from `stored_copy`. Any other difference in the
-// two fields means that the next compute would hand out a value again, or that a record is missing.
-std::optional<PageDifference> mask_values_logged_ahead(ByteView local_copy, MutableByteView stored_copy, Direction direction) {
+// reaches that value. Only this difference is harmless, and it is removed from `stored_copy`. Any other difference in
+// the two fields means that the next compute would hand out a value again, or that a record is missing.
+std::optional<PageDifference> mask_values_logged_ahead(ByteView local_copy, MutableByteView stored_copy,
+                                                       Direction direction) {
   const std::optional<pg::SequenceTuple> local = pg::find_sequence_tuple(local_copy);
   const std::optional<pg::SequenceTuple> stored = pg::find_sequence_tuple(stored_copy);
   if (!local || !stored) return {};
@@ -62,7 +63,9 @@ std::optional<PageDifference> compare_gist_nsn(ByteView local, ByteView remote) 
   const uint64_t local_nsn = load<uint64_t>(local.data() + special);
   const uint64_t remote_nsn = load<uint64_t>(remote.data() + special);
   if (local_nsn != remote_nsn) return PageDifference{"nsn", special};
-  const auto flags = [&](ByteView page) { return load<uint16_t>(page.data() + special + kGistFlagsAt) & kGistFollowRight; };
+  const auto flags = [&](ByteView page) {
+    return load<uint16_t>(page.data() + special + kGistFlagsAt) & kGistFollowRight;
+  };
   if (flags(local) != flags(remote)) return PageDifference{"nsn", static_cast<uint32_t>(special + kGistFlagsAt)};
   return {};
 }
@@ -116,7 +119,8 @@ std::optional<PageDifference> compare_relation_pages(const pg::RelTag& rel, uint
       stored_copy.assign(remote.begin(), remote.end());
     }
     if (kind == PageKind::kSpgist && blkno == 0) {
-      for (Bytes* page : {&local_copy, &stored_copy}) std::fill_n(page->begin() + kSpgistHintsAt, kSpgistHintsSize, std::byte{0});
+      for (Bytes* page : {&local_copy, &stored_copy})
+        std::fill_n(page->begin() + kSpgistHintsAt, kSpgistHintsSize, std::byte{0});
     }
   }
   if (comparable && kind == PageKind::kSequence) {
@@ -151,7 +155,8 @@ std::optional<PageDifference> compare_slru_pages(ByteView local, ByteView remote
   return PageDifference{"slru", *offset};
 }
 
-std::optional<std::string> compare_evicted_page(const vfs::BlockFile& file, uint32_t blkno, ByteView local, ByteView stored) {
+std::optional<std::string> compare_evicted_page(const vfs::BlockFile& file, uint32_t blkno, ByteView local,
+                                                ByteView stored) {
   if (!redo::compare_pages(local, stored)) return "";
   // Map and SLRU pages are evicted only if they were not modified locally, and they can change without a new LSN.
   const auto* rel = std::get_if<pg::RelTag>(&file);
@@ -160,9 +165,10 @@ std::optional<std::string> compare_evicted_page(const vfs::BlockFile& file, uint
   if (became_visible || pg::page_lsn(stored) > pg::page_lsn(local)) return {};
   const auto difference = compare_relation_pages(*rel, blkno, pg::page_kind(local, blkno), local, stored);
   if (!difference) return "";
-  return fmt::format("{}: byte {} is {:02x} at LSN {} in the cache, but {:02x} at LSN {} in storage", difference->kind, difference->offset,
-                     static_cast<unsigned>(local[difference->offset]), to_string(pg::page_lsn(local)),
-                     static_cast<unsigned>(stored[difference->offset]), to_string(pg::page_lsn(stored)));
+  return fmt::format("{}: byte {} is {:02x} at LSN {} in the cache, but {:02x} at LSN {} in storage", difference->kind,
+                     difference->offset, static_cast<unsigned>(local[difference->offset]),
+                     to_string(pg::page_lsn(local)), static_cast<unsigned>(stored[difference->offset]),
+                     to_string(pg::page_lsn(stored)));
 }
 
 }  // namespace helium::agent

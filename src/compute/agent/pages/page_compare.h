@@ -48,7 +48,8 @@ std::optional<PageDifference> compare_slru_pages(ByteView local, ByteView remote
 // Implements vfs::ComparePages for a page that is being evicted, while PostgreSQL runs and without catalog access.
 // Storage's page may have changes that exist locally only in shared buffers. Returns "" if the pages match, nullopt if
 // they cannot be compared, and otherwise a description of the difference.
-std::optional<std::string> compare_evicted_page(const vfs::BlockFile& file, uint32_t blkno, ByteView local, ByteView stored);
+std::optional<std::string> compare_evicted_page(const vfs::BlockFile& file, uint32_t blkno, ByteView local,
+                                                ByteView stored);
 
 // Returns true for a page that was added to a relation but never WAL-logged. Such a page is all zeros, or is empty and
 // has no LSN. Storage may lack it or have zeros for it.

@@ -105,8 +105,10 @@ Bytes page_of_a_sequence(uint64_t last_value, uint64_t log_cnt) {
 }
 
 TEST(PageCompare, ASequenceLogsAhead) {
-  EXPECT_FALSE(compare_relation_pages(kMain, 0, PageKind::kSequence, page_of_a_sequence(100, 32), page_of_a_sequence(132, 0)));
-  EXPECT_TRUE(compare_relation_pages(kMain, 0, PageKind::kSequence, page_of_a_sequence(100, 0), page_of_a_sequence(132, 0)));
+  EXPECT_FALSE(
+      compare_relation_pages(kMain, 0, PageKind::kSequence, page_of_a_sequence(100, 32), page_of_a_sequence(132, 0)));
+  EXPECT_TRUE(
+      compare_relation_pages(kMain, 0, PageKind::kSequence, page_of_a_sequence(100, 0), page_of_a_sequence(132, 0)));
 }
 
 TEST(PageCompare, ASequenceThatWouldRepeatValuesDiffers) {
@@ -133,8 +135,10 @@ TEST(PageCompare, MapsOfCopiedTablesMayHaveFewerBitsAtStorageAndNeverMore) {
   const Bytes stored_copy = page_with(0);
   EXPECT_TRUE(is_map_of_copied_table(copied, PageKind::kHeap, local_copy, stored_copy));
   EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kHeap, stored_copy, local_copy));
-  EXPECT_FALSE(is_map_of_copied_table({1663, 5, 1259, pg::Fork::kVm}, PageKind::kHeap, local_copy, stored_copy)) << "initdb's database";
-  EXPECT_FALSE(is_map_of_copied_table({1663, 20000, 20001, pg::Fork::kVm}, PageKind::kHeap, local_copy, stored_copy)) << "made in it";
+  EXPECT_FALSE(is_map_of_copied_table({1663, 5, 1259, pg::Fork::kVm}, PageKind::kHeap, local_copy, stored_copy))
+      << "initdb's database";
+  EXPECT_FALSE(is_map_of_copied_table({1663, 20000, 20001, pg::Fork::kVm}, PageKind::kHeap, local_copy, stored_copy))
+      << "made in it";
   EXPECT_FALSE(is_map_of_copied_table({1663, 20000, 17000, pg::Fork::kMain}, PageKind::kHeap, local_copy, stored_copy));
 }
 
@@ -150,7 +154,8 @@ TEST(PageCompare, RevmapsOfCopiedIndexesMayLackEntriesAtStorageAndHaveNoOthers) 
   EXPECT_TRUE(is_map_of_copied_table(copied, PageKind::kBrin, local_copy, empty));
   EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kBrin, empty, local_copy));
   EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kBrin, local_copy, other));
-  EXPECT_FALSE(is_map_of_copied_table({1663, 20000, 20001, pg::Fork::kMain}, PageKind::kBrin, local_copy, empty)) << "made in it";
+  EXPECT_FALSE(is_map_of_copied_table({1663, 20000, 20001, pg::Fork::kMain}, PageKind::kBrin, local_copy, empty))
+      << "made in it";
   EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kOther, local_copy, empty));
   Bytes regular = empty;
   redo::init_brin_page(regular, redo::kBrinRegularPage);

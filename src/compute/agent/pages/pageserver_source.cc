@@ -21,12 +21,15 @@ wire::ReadAt PageserverSource::read_at(Lsn not_modified_since) const {
   return {std::max(needed, options_.shipped_lsn()), needed};
 }
 
-void PageserverSource::request_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) {
+void PageserverSource::request_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since,
+                                        SizesDone done) {
   options_.client->send(wire::RelInfoRequest{0, spcnode, dbnode, relnode, read_at(not_modified_since)},
                         [done](Result<const wire::ServerMessage*> message) {
                           const auto reply = PageClient::reply_of<wire::RelInfoReply>(message);
-                          if (reply) done(reply->nblocks);
-                          else done(fail(reply.error()));
+                          if (reply)
+                            done(reply->nblocks);
+                          else
+                            done(fail(reply.error()));
                         });
 }
 
@@ -42,7 +45,7 @@ void PageserverSource::request_rels(uint32_t spcnode, uint32_t dbnode, RelsDone 
 }
 
 void PageserverSource::request_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
-                                 vfs::Priority priority, PagesDone done) {
+                                     vfs::Priority priority, PagesDone done) {
   fetch({file, std::move(blknos), not_modified_since, priority, std::move(done), {}});
 }
 
@@ -57,11 +60,12 @@ bool PageserverSource::can_serve(Lsn lsn) {
 
 void PageserverSource::fetch(const Fetch& full_request) {
   const bool uses_prefetch_client = full_request.priority == vfs::Priority::kPrefetch && options_.prefetch_connection &&
-                          (options_.prefetch_connection->connected() || !options_.client->connected());
+                                    (options_.prefetch_connection->connected() || !options_.client->connected());
   PageClient& client = uses_prefetch_client ? *options_.prefetch_connection : *options_.client;
   for (auto from = full_request.blknos.begin(); from != full_request.blknos.end();) {
     const auto to = from + std::min<ptrdiff_t>(full_request.blknos.end() - from, wire::kMaxPagesPerRequest);
-    Fetch part{full_request.file, {from, to}, full_request.not_modified_since, full_request.priority, full_request.done, full_request.retry};
+    Fetch part{full_request.file,     {from, to},        full_request.not_modified_since,
+               full_request.priority, full_request.done, full_request.retry};
     client.send(
         wire::GetPagesRequest{0, full_request.file, read_at(full_request.not_modified_since), {from, to}},
         [this, request = std::move(part)](Result<const wire::ServerMessage*> message) {
@@ -95,12 +99,14 @@ void PageserverSource::on_response(const Fetch& request, const Result<wire::GetP
   if (retry_blknos.empty()) return;
   retry.delay = kListBackoff.next(retry.delay);
   if (retry.first_id == 0) retry.first_id = reply->request_id;
-  fetch({request.file, std::move(retry_blknos), request.not_modified_since, request.priority, request.done, std::move(retry)});
+  fetch({request.file, std::move(retry_blknos), request.not_modified_since, request.priority, request.done,
+         std::move(retry)});
 }
 
 PageClient::Metrics PageserverSource::client_metrics() const {
   const PageClient::Metrics a = options_.client->metrics();
-  const PageClient::Metrics b = options_.prefetch_connection ? options_.prefetch_connection->metrics() : PageClient::Metrics();
+  const PageClient::Metrics b =
+      options_.prefetch_connection ? options_.prefetch_connection->metrics() : PageClient::Metrics();
   return {a.requests + b.requests, a.responses + b.responses, a.connects + b.connects, a.retries + b.retries,
           a.in_flight + b.in_flight};
 }

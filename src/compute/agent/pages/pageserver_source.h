@@ -37,10 +37,11 @@ class PageserverSource : public vfs::PageSource {
 
   explicit PageserverSource(Options options) : options_(std::move(options)) {}
 
-  void request_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) override;
+  void request_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since,
+                        SizesDone done) override;
   void request_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) override;
-  void request_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, vfs::Priority priority,
-                 PagesDone done) override;
+  void request_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
+                     vfs::Priority priority, PagesDone done) override;
   bool can_serve(Lsn lsn) override;
 
   Metrics metrics() const;

@@ -25,20 +25,23 @@ class SpinPolicy {
 
   // Returns how long to spin during the next period. Call it once per period with this run's cumulative counters.
   // `read` is not called while the compute is idle.
-  std::chrono::microseconds decide(const vfs::WalChannel::Counts& counts, const std::function<std::optional<CoreTimes>()>& read) {
+  std::chrono::microseconds decide(const vfs::WalChannel::Counts& counts,
+                                   const std::function<std::optional<CoreTimes>()>& read) {
     const vfs::WalChannel::Counts last = std::exchange(counts_, counts);
     const bool mostly_timed_out = 2 * (counts.spin_timeouts - last.spin_timeouts) > counts.spins - last.spins;
     backoff_periods_ = mostly_timed_out ? kBackoffPeriods : std::max(backoff_periods_ - 1, 0);
     const bool is_worthwhile = counts.syncs - last.syncs >= kSyncsMin && backoff_periods_ == 0;
     const std::optional<CoreTimes> before = std::exchange(times_, is_worthwhile ? read() : std::nullopt);
-    if (!before || !times_) spin_periods_ = 0;
-    else spin_periods_ = were_idle(*before, *times_) ? kSpinPeriods : std::max(spin_periods_ - 1, 0);
+    if (!before || !times_)
+      spin_periods_ = 0;
+    else
+      spin_periods_ = were_idle(*before, *times_) ? kSpinPeriods : std::max(spin_periods_ - 1, 0);
     return spin_periods_ > 0 ? kSpin : std::chrono::microseconds(0);
   }
 
  private:
-  static constexpr uint64_t kSyncsMin = 20;  // Minimum number of syncs per period.
-  static constexpr int kBackoffPeriods = 25;    // Periods without spinning after most spins timed out.
+  static constexpr uint64_t kSyncsMin = 20;   // Minimum number of syncs per period.
+  static constexpr int kBackoffPeriods = 25;  // Periods without spinning after most spins timed out.
   // Periods that spinning continues without idle time. Spinning hides the idle time that it uses, and only a period
   // without spinning reveals it again.
   static constexpr int kSpinPeriods = 5;

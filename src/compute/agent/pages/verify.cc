@@ -32,7 +32,7 @@ struct RelInfo {
   std::string name;
   PageKind kind{};
   char persistence = 'p';
-  Direction direction = Direction::kUnknown;  // Set for sequences only.
+  Direction direction = Direction::kUnknown;     // Set for sequences only.
   std::array<uint64_t, pg::kForkCount> bytes{};  // Fork sizes as PostgreSQL reports them.
 };
 using Catalog = std::map<RelKey, RelInfo>;
@@ -65,18 +65,21 @@ Result<Catalog> read_catalog(const EndpointSpec& spec) {
                 main.query("SELECT oid, datname, dattablespace FROM pg_database WHERE datallowconn ORDER BY oid"));
   for (const auto& database : databases) {
     HELIUM_ASSIGN(PgConnection connection, PgConnection::connect(spec.pg_address, database[1]));
-    HELIUM_ASSIGN(const auto rows,
-                  connection.query("SELECT CASE WHEN c.reltablespace = 0 THEN " + database[2] +
-                                   " ELSE c.reltablespace END, c.relisshared, pg_relation_filenode(c.oid), c.relkind, " +
-                                   kAccessMethod + ", c.relpersistence, c.relname, pg_relation_size(c.oid, 'main'), "
-                                   "pg_relation_size(c.oid, 'vm'), pg_relation_size(c.oid, 'init'), "
-                                   "(SELECT seqincrement > 0 FROM pg_sequence WHERE seqrelid = c.oid) "
-                                   "FROM pg_class c LEFT JOIN pg_am am ON am.oid = c.relam "
-                                   "WHERE pg_relation_filenode(c.oid) IS NOT NULL AND c.relpersistence <> 't'"));
+    HELIUM_ASSIGN(
+        const auto rows,
+        connection.query("SELECT CASE WHEN c.reltablespace = 0 THEN " + database[2] +
+                         " ELSE c.reltablespace END, c.relisshared, pg_relation_filenode(c.oid), c.relkind, " +
+                         kAccessMethod +
+                         ", c.relpersistence, c.relname, pg_relation_size(c.oid, 'main'), "
+                         "pg_relation_size(c.oid, 'vm'), pg_relation_size(c.oid, 'init'), "
+                         "(SELECT seqincrement > 0 FROM pg_sequence WHERE seqrelid = c.oid) "
+                         "FROM pg_class c LEFT JOIN pg_am am ON am.oid = c.relam "
+                         "WHERE pg_relation_filenode(c.oid) IS NOT NULL AND c.relpersistence <> 't'"));
     for (const auto& row : rows) {
       const bool shared = row[1] == "t";
       const RelKey key{static_cast<uint32_t>(to_number(row[0])),
-                       shared ? 0 : static_cast<uint32_t>(to_number(database[0])), static_cast<uint32_t>(to_number(row[2]))};
+                       shared ? 0 : static_cast<uint32_t>(to_number(database[0])),
+                       static_cast<uint32_t>(to_number(row[2]))};
       RelInfo info;
       info.name = database[1] + "." + row[6];
       info.kind = page_kind(row[3][0], row[4]);
@@ -128,8 +131,9 @@ class Round {
       if (page && is_unlogged_empty_page(*page)) {
         report_.unlogged_tail_blocks++;
       } else {
-        add_difference(block_name(rel, name, blkno), "size",
-               fmt::format("{} blocks on the compute, {} on the pageserver, and this block is not empty", local, remote));
+        add_difference(
+            block_name(rel, name, blkno), "size",
+            fmt::format("{} blocks on the compute, {} on the pageserver, and this block is not empty", local, remote));
         return;
       }
     }
@@ -152,7 +156,7 @@ class Round {
         report_.fork_sizes_compared++;
         if (local < remote_blocks) {
           add_difference(fmt::format("{} ({})", to_string(rel), info.name), "size",
-                 fmt::format("{} blocks on the compute, {} on the pageserver", local, remote_blocks));
+                         fmt::format("{} blocks on the compute, {} on the pageserver", local, remote_blocks));
         } else if (local > remote_blocks) {
           check_tail(rel, info.name, remote_blocks, local);
         }
@@ -173,7 +177,8 @@ class Round {
       report_.slru_segments_compared++;
       slru_pages_[segment] = size.second;
       if (size.first == size.second) continue;
-      add_difference(to_string(segment), "slru_size", fmt::format("{} pages on the compute, {} on the pageserver", size.first, size.second));
+      add_difference(to_string(segment), "slru_size",
+                     fmt::format("{} pages on the compute, {} on the pageserver", size.first, size.second));
     }
     return {};
   }
@@ -203,7 +208,8 @@ class Round {
     std::vector<uint32_t> blknos;
     run_.cache()->inspector().visit_blocks(file, [&](const vfs::CachedBlock& block) {
       const bool is_cached = block.state == vfs::BlockState::kPresent || block.state == vfs::BlockState::kZero;
-      if (!is_cached || block.blkno >= remote_nblocks) return;  // compare_sizes() has checked the blocks past storage's end.
+      if (!is_cached || block.blkno >= remote_nblocks)
+        return;  // compare_sizes() has checked the blocks past storage's end.
       if (!known && block.written) {
         report_.blocks_unclassified++;
         return;
@@ -211,13 +217,15 @@ class Round {
       blknos.push_back(block.blkno);
     });
     for (size_t at = 0; at < blknos.size(); at += kFetchBatch) {
-      compare_blocks(file, kind, name, {blknos.begin() + static_cast<ptrdiff_t>(at),
-                                        blknos.begin() + static_cast<ptrdiff_t>(std::min(blknos.size(), at + kFetchBatch))});
+      compare_blocks(file, kind, name,
+                     {blknos.begin() + static_cast<ptrdiff_t>(at),
+                      blknos.begin() + static_cast<ptrdiff_t>(std::min(blknos.size(), at + kFetchBatch))});
     }
     return {};
   }
 
-  void compare_blocks(const vfs::BlockFile& file, PageKind kind, const std::string& name, std::vector<uint32_t> blknos) {
+  void compare_blocks(const vfs::BlockFile& file, PageKind kind, const std::string& name,
+                      std::vector<uint32_t> blknos) {
     for (const auto& [blkno, page] : vfs::wait_for_pages(*run_.source(), file, blknos, lsn_)) {
       const auto* rel = std::get_if<pg::RelTag>(&file);
       const auto what = [&] {
@@ -242,13 +250,14 @@ class Round {
       }
       if (difference->kind == "sequence") {
         add_difference(what(), difference->kind,
-               fmt::format("{} on the compute, {} on the pageserver", describe_sequence(*local), describe_sequence(*page)));
+                       fmt::format("{} on the compute, {} on the pageserver", describe_sequence(*local),
+                                   describe_sequence(*page)));
         continue;
       }
       add_difference(what(), difference->kind,
-             fmt::format("first difference at byte {}: {:02x} on the compute, {:02x} on the pageserver", difference->offset,
-                         static_cast<unsigned>((*local)[difference->offset]),
-                         static_cast<unsigned>((*page)[difference->offset])));
+                     fmt::format("first difference at byte {}: {:02x} on the compute, {:02x} on the pageserver",
+                                 difference->offset, static_cast<unsigned>((*local)[difference->offset]),
+                                 static_cast<unsigned>((*page)[difference->offset])));
     }
   }
 
@@ -305,7 +314,8 @@ std::string to_json(const VerifyReport& report) {
       {"blocks_unclassified", report.blocks_unclassified},
       {"differences", report.differences.size()},
       {"first_differences", shown},
-  }.dump();
+  }
+      .dump();
 }
 
 }  // namespace helium::agent

@@ -27,13 +27,13 @@ namespace helium::agent {
 
 struct VerifyReport {
   struct Difference {
-    std::string what;    // "1663/5/16384 block 7", "pg_xact/0000 page 3"
-    std::string kind;    // page, all_visible, nsn, slru, size, slru_size, error
+    std::string what;  // "1663/5/16384 block 7", "pg_xact/0000 page 3"
+    std::string kind;  // page, all_visible, nsn, slru, size, slru_size, error
     std::string detail;
   };
   Lsn lsn;
   uint64_t rounds = 0;
-  uint64_t relations = 0;             // Permanent relations in all databases that accept connections.
+  uint64_t relations = 0;  // Permanent relations in all databases that accept connections.
   uint64_t fork_sizes_compared = 0;
   uint64_t blocks_compared = 0;
   std::array<uint64_t, pg::kForkCount> blocks_by_fork{};

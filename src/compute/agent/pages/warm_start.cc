@@ -20,11 +20,13 @@ Result<pg::ControlFile> read_local_control(int pg_version) {
 
 Status check_seal(const vfs::CacheSeal& saved, const vfs::CacheSeal& current) {
   if (saved == current) return {};
-  if (saved.timeline != current.timeline) return fail(ErrorCode::kInvalid, "the saved cache belongs to another timeline");
-  if (saved.lsn == current.lsn) return fail(ErrorCode::kInvalid, "the saved cache belongs to another history of the "
-                                                            "timeline");
-  return fail(ErrorCode::kInvalid,
-              fmt::format("the timeline has changed since the stop: from {} to {}", to_string(saved.lsn), to_string(current.lsn)));
+  if (saved.timeline != current.timeline)
+    return fail(ErrorCode::kInvalid, "the saved cache belongs to another timeline");
+  if (saved.lsn == current.lsn)
+    return fail(ErrorCode::kInvalid, "the saved cache belongs to another history of the "
+                                     "timeline");
+  return fail(ErrorCode::kInvalid, fmt::format("the timeline has changed since the stop: from {} to {}",
+                                               to_string(saved.lsn), to_string(current.lsn)));
 }
 
 }  // namespace
@@ -37,13 +39,15 @@ Status WarmStart::try_to_adopt(const vfs::CacheSeal& current, vfs::CacheServer& 
   HELIUM_TRY(check_seal(saved->manifest().head().seal, current));
   HELIUM_ASSIGN(const pg::ControlFile control, read_local_control(spec_.pg_version));
   HELIUM_ASSIGN(const Fd file, open_file(local_control_path(), O_WRONLY));
-  HELIUM_TRY(pwrite_all(file, pg::encode_with_unlogged_lsn(control, spec_.pg_version, saved->manifest().head().unlogged_lsn), 0));
+  HELIUM_TRY(pwrite_all(
+      file, pg::encode_with_unlogged_lsn(control, spec_.pg_version, saved->manifest().head().unlogged_lsn), 0));
   return cache.adopt(std::move(*saved));
 }
 
 void WarmStart::adopt(Lsn start_lsn, const FileRequirements& requirements, vfs::CacheServer& cache) {
   const Status adopted = try_to_adopt({spec_.timeline.timeline, start_lsn, requirements.cache_token}, cache);
-  if (adopted) return log::info("warm start: reusing the saved cache", {{"adopted_bytes", cache.metrics().adopted_bytes}});
+  if (adopted)
+    return log::info("warm start: reusing the saved cache", {{"adopted_bytes", cache.metrics().adopted_bytes}});
   why_cold_ = adopted.error().message;
   log::info("cold start: the cache is empty", {{"why", why_cold_}});
   discard_saved_cache(".");
@@ -61,12 +65,14 @@ void WarmStart::prewarm(const FileRequirements& requirements, vfs::CacheServer& 
 bool WarmStart::save(const vfs::CacheSeal& seal, vfs::CacheServer& cache) const {
   log::info("saving the cache for the next start", {{"present_bytes", cache.metrics().present_bytes}});
   const Result<pg::ControlFile> control = read_local_control(spec_.pg_version);
-  const Status saved = control ? cache.save(kSavedCache, seal, pg::unlogged_lsn(*control)) : Status(fail(control.error()));
+  const Status saved =
+      control ? cache.save(kSavedCache, seal, pg::unlogged_lsn(*control)) : Status(fail(control.error()));
   if (saved) {
     log::info("saved the cache", {{"lsn", seal.lsn}});
     return true;
   }
-  log::warn("could not save the cache: the next start will be cold, with empty unlogged tables", {{"error", saved.error()}});
+  log::warn("could not save the cache: the next start will be cold, with empty unlogged tables",
+            {{"error", saved.error()}});
   discard_saved_cache(".");
   return false;
 }

@@ -31,7 +31,9 @@ Status BootstrapFiles::write(const wire::BootstrapPiece& piece) {
   const std::filesystem::path path = pgdata_ / piece.path;
   std::error_code error;
   std::filesystem::create_directories(path.parent_path(), error);
-  if (error) return fail(ErrorCode::kIo, fmt::format("could not create directory '{}': {}", path.parent_path().string(), error.message()));
+  if (error)
+    return fail(ErrorCode::kIo,
+                fmt::format("could not create directory '{}': {}", path.parent_path().string(), error.message()));
   HELIUM_ASSIGN(const Fd file, open_file(path, O_CREAT | O_WRONLY, static_cast<int>(piece.mode & 0700)));
   if (Status written = pwrite_all(file, piece.content, piece.offset); !written)
     return fail(std::move(written).error().context(fmt::format("write '{}'", path.string())));
@@ -42,7 +44,8 @@ Status BootstrapFiles::write(const wire::BootstrapPiece& piece) {
 Status BootstrapFiles::mark_restored(const std::string& path, uint64_t size) {
   if (pg::auxiliary_kind(path) == pg::AuxiliaryKind::kNone) return {};
   const timespec times[2] = {{0, UTIME_OMIT}, pg::auxiliary_mark(static_cast<int64_t>(size))};
-  if (::utimensat(AT_FDCWD, (pgdata_ / path).c_str(), times, 0) != 0) return fail_errno(fmt::format("set the modification time of '{}'", path), errno);
+  if (::utimensat(AT_FDCWD, (pgdata_ / path).c_str(), times, 0) != 0)
+    return fail_errno(fmt::format("set the modification time of '{}'", path), errno);
   return {};
 }
 

@@ -42,7 +42,7 @@ class BootstrapFilesTest : public testing::Test {
     return {std::move(path), 0600, 0, size, std::move(content)};
   }
   bool marked(const std::string& path) const {
-    struct stat file {};
+    struct stat file{};
     return ::stat((pgdata_ / path).c_str(), &file) == 0 && pg::is_auxiliary_mark(file.st_mtim, file.st_size);
   }
 
@@ -82,7 +82,8 @@ TEST_F(BootstrapFilesTest, TwoPhaseFilesAreCounted) {
 }
 
 TEST_F(BootstrapFilesTest, PiecesMakeAFileWhateverTheirOrder) {
-  const std::string mapping = "pg_logical/mappings/map-5-4eb-0_16B5A50-2f1-2f2", snapshot = "pg_logical/snapshots/0-30.snap";
+  const std::string mapping = "pg_logical/mappings/map-5-4eb-0_16B5A50-2f1-2f2",
+                    snapshot = "pg_logical/snapshots/0-30.snap";
   BootstrapFiles files(pgdata_);
   ASSERT_TRUE(files.add({mapping, 0600, 4, 6, Bytes(2, std::byte{'b'})}));
   ASSERT_TRUE(files.add(whole(snapshot, Bytes(3, std::byte{'s'}))));

@@ -30,10 +30,28 @@ constexpr size_t kLocationMax = 1024;  // MAXPGPATH
 
 // The directories that initdb creates, except base/1, which the pageserver lists like every other database.
 constexpr const char* kDataDirs[] = {
-    "base",         "global",        "pg_commit_ts",         "pg_dynshmem",         "pg_logical",  "pg_logical/mappings",
-    "pg_logical/snapshots", "pg_multixact", "pg_multixact/members", "pg_multixact/offsets", "pg_notify",   "pg_replslot",
-    "pg_serial",    "pg_snapshots",  "pg_stat",              "pg_stat_tmp",         "pg_subtrans", "pg_tblspc",
-    "pg_twophase",  "pg_wal",        "pg_wal/archive_status", "pg_xact",
+    "base",
+    "global",
+    "pg_commit_ts",
+    "pg_dynshmem",
+    "pg_logical",
+    "pg_logical/mappings",
+    "pg_logical/snapshots",
+    "pg_multixact",
+    "pg_multixact/members",
+    "pg_multixact/offsets",
+    "pg_notify",
+    "pg_replslot",
+    "pg_serial",
+    "pg_snapshots",
+    "pg_stat",
+    "pg_stat_tmp",
+    "pg_subtrans",
+    "pg_tblspc",
+    "pg_twophase",
+    "pg_wal",
+    "pg_wal/archive_status",
+    "pg_xact",
 };
 
 Status make_dir(const fs::path& path) {
@@ -56,7 +74,8 @@ Status move_to_trash(const fs::path& endpoint_dir, const char* name) {
   if (::access(dir.c_str(), F_OK) != 0) return {};  // This is the endpoint's first run.
   HELIUM_TRY(make_dir(trash));
   const fs::path target = trash / fmt::format("{}-{:016x}", name, random_u64());
-  if (::rename(dir.c_str(), target.c_str()) != 0) return fail_errno(fmt::format("move '{}' to the trash directory", dir.string()), errno);
+  if (::rename(dir.c_str(), target.c_str()) != 0)
+    return fail_errno(fmt::format("move '{}' to the trash directory", dir.string()), errno);
   return {};
 }
 
@@ -69,7 +88,8 @@ void remove_while(const fs::path& dir, Predicate should_continue) {
     if (!it->is_directory(error)) ::unlink(it->path().c_str());
   }
   fs::remove_all(dir, error);
-  if (error) log::info("could not remove the files of earlier runs", {{"folder", dir.string()}, {"error", error.message()}});
+  if (error)
+    log::info("could not remove the files of earlier runs", {{"folder", dir.string()}, {"error", error.message()}});
 }
 
 // Deletes the files of earlier runs in place, because a full disk has no space even for a trash directory.
@@ -87,8 +107,9 @@ Status recreate_dirs(const fs::path& endpoint_dir) {
 }
 
 Result<vfs::FreeSpace> get_free_space(const fs::path& dir) {
-  struct statvfs disk {};
-  if (::statvfs(dir.c_str(), &disk) != 0) return fail_errno(fmt::format("get the free disk space of '{}'", dir.string()), errno);
+  struct statvfs disk{};
+  if (::statvfs(dir.c_str(), &disk) != 0)
+    return fail_errno(fmt::format("get the free disk space of '{}'", dir.string()), errno);
   vfs::FreeSpace free{.bytes = uint64_t{disk.f_bavail} * disk.f_frsize};
   if (disk.f_files != 0) free.files = disk.f_favail;
   return free;
@@ -104,7 +125,8 @@ Status shrink_saved_cache(const fs::path& endpoint_dir) {
     const uint32_t end = saved->end();
     if (vfs::may_start(free) || !vfs::may_start({free.bytes + uint64_t{end} * vfs::kBlockSize, free.files})) return {};
     if (saved->truncate_to(end - std::min(end, kStepSlots)) && saved->end() < end) continue;
-    log::warn("the disk is full: discarding the saved cache, so unlogged tables will be empty", {{"free_bytes", free.bytes}});
+    log::warn("the disk is full: discarding the saved cache, so unlogged tables will be empty",
+              {{"free_bytes", free.bytes}});
     break;
   }
   discard_saved_cache(endpoint_dir);
@@ -120,13 +142,16 @@ Status check_free_space(const fs::path& endpoint_dir) {
   const fs::path absolute = fs::absolute(endpoint_dir / "", path_error).lexically_normal().parent_path();
   const std::string shown = (path_error ? endpoint_dir : absolute).string();
   if (free.bytes < vfs::bytes_to_start()) {
-    return fail(ErrorCode::kNoSpace, fmt::format("not enough disk space to start: {} MB are needed in '{}', but only "
-                                                 "{} MB are free",
-                                                 vfs::bytes_to_start() >> 20, shown, free.bytes >> 20),
+    return fail(ErrorCode::kNoSpace,
+                fmt::format("not enough disk space to start: {} MB are needed in '{}', but only "
+                            "{} MB are free",
+                            vfs::bytes_to_start() >> 20, shown, free.bytes >> 20),
                 "Free some space on that disk.");
   }
-  return fail(ErrorCode::kNoSpace, fmt::format("not enough inodes to start: up to {} files are needed in '{}', but "
-                                               "only {} inodes are free", vfs::kFilesToStart, shown, free.files),
+  return fail(ErrorCode::kNoSpace,
+              fmt::format("not enough inodes to start: up to {} files are needed in '{}', but "
+                          "only {} inodes are free",
+                          vfs::kFilesToStart, shown, free.files),
               "Remove some files from that disk.");
 }
 
@@ -188,7 +213,8 @@ Status make_empty_dirs(const fs::path& endpoint_dir) {
   remove_earlier_runs(endpoint_dir, [] { return true; });
   HELIUM_TRY(shrink_saved_cache(endpoint_dir));
   HELIUM_TRY(check_free_space(endpoint_dir));
-  if (Status created = recreate_dirs(endpoint_dir); created || created.error().code != ErrorCode::kNoSpace) return created;
+  if (Status created = recreate_dirs(endpoint_dir); created || created.error().code != ErrorCode::kNoSpace)
+    return created;
   remove_while(endpoint_dir / kSavedCache, [] { return true; });
   return recreate_dirs(endpoint_dir);
 }
@@ -244,7 +270,8 @@ Result<std::vector<Tablespace>> tablespaces_of(const wire::BootstrapReply& boots
     const vfs::MappedPath path = vfs::map_path(file.path.c_str());
     const std::string location(reinterpret_cast<const char*>(file.content.data()), file.content.size());
     if (path.kind != vfs::PathKind::kTablespaceLink || !is_tablespace_location(location)) {
-      return fail(ErrorCode::kInvalid, fmt::format("the pageserver sent an invalid tablespace link '{}' to '{}'", file.path, location));
+      return fail(ErrorCode::kInvalid,
+                  fmt::format("the pageserver sent an invalid tablespace link '{}' to '{}'", file.path, location));
     }
     tablespaces.push_back({path.spcnode, location});
   }
@@ -277,16 +304,16 @@ Status write_data_directory(const fs::path& pgdata, const DataDirectoryInput& in
   HELIUM_TRY(make_data_dirs(pgdata, static_cast<int>(input.bootstrap.pg_version)));
   HELIUM_TRY(write_bootstrap_files(pgdata, input.bootstrap));
 
-  HELIUM_ASSIGN(pg::ControlFile control, pg::ControlFile::parse(input.bootstrap.control_file,
-                                                                static_cast<int>(input.bootstrap.pg_version)));
+  HELIUM_ASSIGN(pg::ControlFile control,
+                pg::ControlFile::parse(input.bootstrap.control_file, static_cast<int>(input.bootstrap.pg_version)));
   control.set_system_identifier(input.bootstrap.system_identifier);
   control.set_shutdown_checkpoint(input.checkpoint.record_start, input.checkpoint.checkpoint, input.now_seconds);
   HELIUM_TRY(write_unsynced(pgdata / "global" / "pg_control", control.encode()));
 
-  HELIUM_TRY(write_wal_segments(pgdata / "pg_wal",
-                                pg::build_sparse_pieces(input.bootstrap.lsn, input.checkpoint.wal,
-                                                        input.bootstrap.system_identifier,
-                                                        static_cast<int>(input.bootstrap.pg_version))));
+  HELIUM_TRY(write_wal_segments(
+      pgdata / "pg_wal",
+      pg::build_sparse_pieces(input.bootstrap.lsn, input.checkpoint.wal, input.bootstrap.system_identifier,
+                              static_cast<int>(input.bootstrap.pg_version))));
 
   return write_configuration(pgdata, input.settings);
 }

@@ -75,8 +75,8 @@ struct DataDirectoryInput {
   const PgSettings& settings;
   int64_t now_seconds = 0;
 };
-// Fills `pgdata`, which must be empty except for tablespace links (compute/vfs/shared/tablespace_files.h). A base backup copies the
-// configuration files in it, so the endpoint's real pg_hba.conf is stored next to `pgdata` instead.
+// Fills `pgdata`, which must be empty except for tablespace links (compute/vfs/shared/tablespace_files.h). A base
+// backup copies the configuration files in it, so the endpoint's real pg_hba.conf is stored next to `pgdata` instead.
 Status write_data_directory(const std::filesystem::path& pgdata, const DataDirectoryInput& input);
 
 // Writes the endpoint's real pg_hba.conf and returns it open for reading. The file trusts local connections, so it must

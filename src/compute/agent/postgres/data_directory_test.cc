@@ -31,8 +31,10 @@ class DataDirectoryTest : public testing::Test {
 };
 
 TEST(SafePath, StaysInside) {
-  for (const char* good : {"PG_VERSION", "base/5/pg_filenode.map", "a..b/c"}) EXPECT_TRUE(is_safe_relative_path(good)) << good;
-  for (const char* bad : {"", "/etc/passwd", "../x", "a/../b", "a//b", "a/", "./a", ".."}) EXPECT_FALSE(is_safe_relative_path(bad)) << bad;
+  for (const char* good : {"PG_VERSION", "base/5/pg_filenode.map", "a..b/c"})
+    EXPECT_TRUE(is_safe_relative_path(good)) << good;
+  for (const char* bad : {"", "/etc/passwd", "../x", "a/../b", "a//b", "a/", "./a", ".."})
+    EXPECT_FALSE(is_safe_relative_path(bad)) << bad;
 }
 
 TEST_F(DataDirectoryTest, FilesOfEarlierRunsAreMovedToTheTrashAndRemoved) {
@@ -67,8 +69,9 @@ TEST_F(DataDirectoryTest, FilesOfEarlierRunsAreRemovedToFreeSpace) {
   const Status refused = make_empty_dirs(dir_);
   ASSERT_FALSE(refused);
   EXPECT_EQ(refused.error().code, ErrorCode::kNoSpace);
-  EXPECT_TRUE(refused.error().message.starts_with("not enough disk space to start: 64 MB are needed in '" + dir_.string()) &&
-              refused.error().message.ends_with("60 MB are free") && refused.error().hint.contains("Free some space"))
+  EXPECT_TRUE(
+      refused.error().message.starts_with("not enough disk space to start: 64 MB are needed in '" + dir_.string()) &&
+      refused.error().message.ends_with("60 MB are free") && refused.error().hint.contains("Free some space"))
       << refused.error().message;
   ::umount(dir_.c_str());
 }
@@ -149,7 +152,7 @@ TEST_F(DataDirectoryTest, WalSegmentsAreFullSizeSparseFiles) {
     const Result<Bytes> back = read_file(path);
     ASSERT_TRUE(back);
     EXPECT_EQ(*back, expected[segno - 1]);
-    struct stat status {};
+    struct stat status{};
     ASSERT_EQ(::stat(path.c_str(), &status), 0);
     EXPECT_LT(static_cast<uint64_t>(status.st_blocks) * 512, pg::kWalSegmentSize / 8);
   }
@@ -184,9 +187,9 @@ TEST_F(DataDirectoryTest, OnlyLinksInTheResponseAreTablespaces) {
   ASSERT_TRUE(tablespaces) << tablespaces.error().message;
   EXPECT_EQ(*tablespaces, (std::vector<Tablespace>{{16400, "/mnt/fast"}, {16401, "/b"}}));
   for (const wire::BootstrapFile& bad :
-       {link("pg_tblspc/16400", ""), link("pg_tblspc/16400", "relative"), link("pg_tblspc/16400", std::string_view("/a\0b", 4)),
-        link("pg_tblspc/16400", "/" + std::string(1023, 'x')), link("base/5", "/a"), link("pg_tblspc/../x", "/a"),
-        link("/etc/passwd", "/a")}) {
+       {link("pg_tblspc/16400", ""), link("pg_tblspc/16400", "relative"),
+        link("pg_tblspc/16400", std::string_view("/a\0b", 4)), link("pg_tblspc/16400", "/" + std::string(1023, 'x')),
+        link("base/5", "/a"), link("pg_tblspc/../x", "/a"), link("/etc/passwd", "/a")}) {
     bootstrap.files = {bad};
     EXPECT_FALSE(tablespaces_of(bootstrap)) << bad.path;
   }

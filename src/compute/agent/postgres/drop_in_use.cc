@@ -86,12 +86,13 @@ Result<PgConnection> connect_to_database(const HostPort& postgres, PgConnection&
 // event trigger may call a function that a tenant can replace, and PostgreSQL has a setting for this only from 17 on.
 // After an error the caller must close the connection.
 Status without_event_triggers(PgConnection& connection, const std::function<Status()>& work) {
-  HELIUM_ASSIGN(const auto triggers, run_api_statement(connection, "BEGIN; SELECT oid, evtenabled FROM pg_event_trigger"));
+  HELIUM_ASSIGN(const auto triggers,
+                run_api_statement(connection, "BEGIN; SELECT oid, evtenabled FROM pg_event_trigger"));
   if (!triggers.empty()) HELIUM_TRY(run_api_statement(connection, "UPDATE pg_event_trigger SET evtenabled = 'D'"));
   HELIUM_TRY(work());
   for (const auto& row : triggers) {
     HELIUM_TRY(run_api_statement(connection, fmt::format("UPDATE pg_event_trigger SET evtenabled = '{}' WHERE oid = {}",
-                                                      row[1], oid_literal(row[0]))));
+                                                         row[1], oid_literal(row[0]))));
   }
   HELIUM_TRY(run_api_statement(connection, "COMMIT"));
   return {};
@@ -114,21 +115,25 @@ Status remove_role_dependencies(PgConnection& connection, const std::string& rol
 // concurrently.
 Status terminate_processes(PgConnection& main, const std::string& pids) {
   HELIUM_TRY(run_api_statement(main, fmt::format("SELECT pg_terminate_backend(pid) FROM ({0}) p (pid); "
-                                              "SELECT pg_terminate_backend(pid, 5000) FROM ({0}) p (pid)", pids)));
+                                                 "SELECT pg_terminate_backend(pid, 5000) FROM ({0}) p (pid)",
+                                                 pids)));
   return {};
 }
 
 Status drop_role_and_dependencies(const HostPort& postgres, PgConnection& main, const std::string& role) {
   const std::string sessions = "SELECT pid FROM pg_stat_get_activity(NULL) WHERE usesysid = " + role;
   HELIUM_TRY(terminate_processes(main, sessions));
-  HELIUM_ASSIGN(const auto databases,
-                run_api_statement(main, "SELECT DISTINCT dbid FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass "
-                                     "AND dbid <> 0 AND refobjid = " + role));
+  HELIUM_ASSIGN(
+      const auto databases,
+      run_api_statement(main, "SELECT DISTINCT dbid FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass "
+                              "AND dbid <> 0 AND refobjid = " +
+                                  role));
   for (const auto& row : databases) {
     HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, oid_literal(row[0])));
     HELIUM_TRY(remove_role_dependencies(connection, role));
   }
-  HELIUM_TRY(remove_role_dependencies(main, role));  // This handles shared objects: databases, tablespaces and memberships.
+  HELIUM_TRY(
+      remove_role_dependencies(main, role));  // This handles shared objects: databases, tablespaces and memberships.
   HELIUM_TRY(run_generated(main, fmt::format("SELECT 'DROP ROLE ' || {}::regrole", role)));
   return terminate_processes(main, sessions);  // The first call missed logins that were still in progress.
 }
@@ -139,7 +144,8 @@ Status remove_database_dependencies(const HostPort& postgres, PgConnection& main
       "SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xact() WHERE dbid = " + database;
   const std::string drops =
       "SELECT format('ALTER SUBSCRIPTION %1$I DISABLE; ALTER SUBSCRIPTION %1$I SET (slot_name = NONE); "
-      "DROP SUBSCRIPTION %1$I', subname) FROM pg_subscription WHERE subdbid = " + database;
+      "DROP SUBSCRIPTION %1$I', subname) FROM pg_subscription WHERE subdbid = " +
+      database;
   HELIUM_ASSIGN(const auto needed, run_api_statement(main, fmt::format("{} UNION ALL {} LIMIT 1", rollbacks, drops)));
   if (needed.empty()) return {};
   HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, database));
@@ -161,7 +167,8 @@ Status drop_role_in_use(const HostPort& postgres, uint32_t role_oid) {
   // A connection pool would log in again at once, and lock or create objects.
   const auto set_login = [&](std::string_view to) {
     return run_api_statement(main, fmt::format("UPDATE pg_authid SET rolcanlogin = {0} WHERE oid = {1} "
-                                            "AND rolcanlogin <> {0} RETURNING oid", to, role));
+                                               "AND rolcanlogin <> {0} RETURNING oid",
+                                               to, role));
   };
   HELIUM_ASSIGN(const auto could_log_in, set_login("false"));
   const Status done = drop_role_and_dependencies(postgres, main, role);

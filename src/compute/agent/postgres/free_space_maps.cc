@@ -25,8 +25,8 @@ std::vector<FreeSpaceMaps::Block> written_map_blocks(const vfs::CacheInspector& 
 
 }  // namespace
 
-FreeSpaceMaps::Changes FreeSpaceMaps::changes(const vfs::CacheInspector& cache, const pg::AuxiliaryKey& key, Lsn copied_lsn,
-                                              size_t max_bytes) {
+FreeSpaceMaps::Changes FreeSpaceMaps::changes(const vfs::CacheInspector& cache, const pg::AuxiliaryKey& key,
+                                              Lsn copied_lsn, size_t max_bytes) {
   std::vector<Block> blocks = written_map_blocks(cache);
   std::erase_if(saved_, [&](const auto& saved) { return !std::ranges::binary_search(blocks, saved.first); });
   std::ranges::rotate(blocks, std::ranges::upper_bound(blocks, last_saved_));

@@ -23,10 +23,12 @@ Result<FileRequirements> fetch_files(PageClient& client, Lsn lsn, const Endpoint
   do {
     Result<wire::BootstrapFilesReply> batch =
         client.call<wire::BootstrapFilesReply>(wire::BootstrapFilesRequest{0, lsn, cursor});
-    if (!batch) return fail(std::move(batch).error().context(fmt::format("get the files of the timeline at {}", to_string(lsn))));
+    if (!batch)
+      return fail(std::move(batch).error().context(fmt::format("get the files of the timeline at {}", to_string(lsn))));
     for (const wire::BootstrapPiece& piece : batch->pieces) {
       if (spec.mode != EndpointMode::kPrimary && pg::auxiliary_kind(piece.path) != pg::AuxiliaryKind::kNone) {
-        if (!spec.warm_start.prewarms) return files.finish();  // The two-phase files come first, so all have been received.
+        if (!spec.warm_start.prewarms)
+          return files.finish();  // The two-phase files come first, so all have been received.
         if (piece.path != pg::kHotBlocksFile) continue;
       }
       HELIUM_TRY(files.add(piece));
@@ -81,8 +83,8 @@ Result<SettingsInput> LocalFiles::settings_input(const wire::BootstrapReply& boo
   return input;
 }
 
-Status LocalFiles::write(const wire::BootstrapReply& bootstrap, const std::optional<RecoveryStart>& recovery, PageClient& client,
-                         vfs::CacheServer& cache) {
+Status LocalFiles::write(const wire::BootstrapReply& bootstrap, const std::optional<RecoveryStart>& recovery,
+                         PageClient& client, vfs::CacheServer& cache) {
   const int64_t now = static_cast<int64_t>(::time(nullptr));
   HELIUM_ASSIGN(requirements_, fetch_files(client, bootstrap.lsn, spec_));
   HELIUM_ASSIGN(SettingsInput input, settings_input(bootstrap));
@@ -92,7 +94,8 @@ Status LocalFiles::write(const wire::BootstrapReply& bootstrap, const std::optio
   HELIUM_TRY(make_tablespaces(bootstrap, cache));
   HELIUM_TRY(write_data_directory(kPgdata, {bootstrap, checkpoint_, settings_, now}));
   if (recovery) HELIUM_TRY(write_recovery_files(kPgdata, bootstrap, *recovery));
-  for (const wire::SlruSize& slru : bootstrap.slru_segments) HELIUM_TRY(cache.add_slru_segment(slru.segment, slru.npages));
+  for (const wire::SlruSize& slru : bootstrap.slru_segments)
+    HELIUM_TRY(cache.add_slru_segment(slru.segment, slru.npages));
   HELIUM_ASSIGN(const pg::ControlFile control, pg::ControlFile::parse(bootstrap.control_file, spec_.pg_version));
   is_branch_ = bootstrap.is_branch;
   message_key_ = auxiliary_key(control, spec_.timeline.timeline);
@@ -103,7 +106,7 @@ Status LocalFiles::write(const wire::BootstrapReply& bootstrap, const std::optio
 }
 
 PostgresCommand LocalFiles::complete_command(PostgresCommand command, const std::vector<std::string>& arguments,
-                                      const vfs::CacheServer& cache) const {
+                                             const vfs::CacheServer& cache) const {
   command.arguments = arguments;
   command.environment = cache.child_environment();
   // Sets the default host for dblink and postgres_fdw. They must use TCP, because the Unix socket trusts the clients

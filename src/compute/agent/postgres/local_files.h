@@ -52,7 +52,8 @@ class LocalFiles {
  private:
   SettingsInput endpoint_settings() const;
   Result<SettingsInput> settings_input(const wire::BootstrapReply& bootstrap) const;
-  PostgresCommand complete_command(PostgresCommand command, const std::vector<std::string>& arguments, const vfs::CacheServer& cache) const;
+  PostgresCommand complete_command(PostgresCommand command, const std::vector<std::string>& arguments,
+                                   const vfs::CacheServer& cache) const;
 
   const EndpointSpec& spec_;
   SavedSettings saved_settings_;

@@ -34,7 +34,8 @@ Result<PgConnection> PgConnection::connect(const HostPort& address, const std::s
   };
   Result<PgConnection> connection = log_in();
   if (connection) return connection;
-  return fail(ErrorCode::kUnavailable, fmt::format("could not connect to database {}: {}", database, connection.error().message));
+  return fail(ErrorCode::kUnavailable,
+              fmt::format("could not connect to database {}: {}", database, connection.error().message));
 }
 
 // Sends a Terminate message, so that PostgreSQL does not count the session as abandoned.
@@ -46,7 +47,8 @@ Result<PgConnection::Rows> PgConnection::query(const std::string& sql) {
   // If sending fails, reading the response reports why.
   (void)socket_->send(wire::MessageWriter().begin('Q').text(sql).end().view());
   Result<Rows> rows = read_response(std::nullopt);
-  return rows ? std::move(rows) : fail(ErrorCode::kInternal, fmt::format("{}: {}", sql.substr(0, 60), rows.error().message));
+  return rows ? std::move(rows)
+              : fail(ErrorCode::kInternal, fmt::format("{}: {}", sql.substr(0, 60), rows.error().message));
 }
 
 // Reads all messages up to ReadyForQuery.

@@ -28,9 +28,9 @@ struct PostgresCommand {
   std::vector<std::string> arguments;    // The arguments after -D.
   std::vector<std::string> environment;  // "NAME=value", added to a cleaned copy of ours
   std::vector<int> inherited_fds;
-  int library_fd = -1;                   // libhelium_vfs.so
-  int pgdata_fd = -1;                    // the data directory
-  int log_fd = -1;                       // stdout and stderr
+  int library_fd = -1;  // libhelium_vfs.so
+  int pgdata_fd = -1;   // the data directory
+  int log_fd = -1;      // stdout and stderr
   friend bool operator==(const PostgresCommand&, const PostgresCommand&) = default;
 };
 

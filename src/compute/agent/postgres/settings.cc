@@ -52,7 +52,8 @@ bool valid_name(std::string_view name) {
   if (name.empty() || name.size() > 200) return false;
   const auto letter = [](unsigned char c) { return std::isalpha(c) || c == '_' || c >= 0x80; };
   if (!letter(name.front()) || name.back() == '.') return false;
-  return std::ranges::all_of(name, [&](unsigned char c) { return letter(c) || std::isdigit(c) || c == '$' || c == '.'; });
+  return std::ranges::all_of(name,
+                             [&](unsigned char c) { return letter(c) || std::isdigit(c) || c == '$' || c == '.'; });
 }
 
 constexpr int32_t kWalLevelReplica = 1;  // WalLevel
@@ -61,20 +62,11 @@ constexpr int32_t kWalLevelLogical = 2;
 // Defaults that precede the user's settings in postgresql.conf. They are what initdb writes for this cluster, and what
 // suits a compute.
 constexpr std::pair<std::string_view, std::string_view> kDefaults[] = {
-    {"max_connections", "100"},
-    {"shared_buffers", "128MB"},
-    {"dynamic_shared_memory_type", "posix"},
-    {"min_wal_size", "80MB"},
-    {"datestyle", "iso, mdy"},
-    {"timezone", "Etc/UTC"},
-    {"log_timezone", "Etc/UTC"},
-    {"lc_messages", "C.UTF-8"},
-    {"lc_monetary", "C.UTF-8"},
-    {"lc_numeric", "C.UTF-8"},
-    {"lc_time", "C.UTF-8"},
-    {"default_text_search_config", "pg_catalog.english"},
-    {"log_line_prefix", "%m [%p] "},
-    {"wal_level", "replica"},
+    {"max_connections", "100"},      {"shared_buffers", "128MB"}, {"dynamic_shared_memory_type", "posix"},
+    {"min_wal_size", "80MB"},        {"datestyle", "iso, mdy"},   {"timezone", "Etc/UTC"},
+    {"log_timezone", "Etc/UTC"},     {"lc_messages", "C.UTF-8"},  {"lc_monetary", "C.UTF-8"},
+    {"lc_numeric", "C.UTF-8"},       {"lc_time", "C.UTF-8"},      {"default_text_search_config", "pg_catalog.english"},
+    {"log_line_prefix", "%m [%p] "}, {"wal_level", "replica"},
 };
 
 }  // namespace
@@ -86,12 +78,14 @@ Status check_user_setting(const std::string& name, const std::string& value) {
   if (value.find('\0') != std::string::npos) {
     return fail(ErrorCode::kInvalid, fmt::format("the value of setting {} contains a zero byte", name));
   }
-  if (std::string refusal = pg::setting_error(name, value); !refusal.empty()) return fail(ErrorCode::kInvalid, std::move(refusal));
+  if (std::string refusal = pg::setting_error(name, value); !refusal.empty())
+    return fail(ErrorCode::kInvalid, std::move(refusal));
   return {};
 }
 
 Status check_saved_setting(const pg::SystemSetting& saved) {
-  if (!valid_name(saved.name)) return fail(ErrorCode::kInvalid, fmt::format("'{}' is not the name of a PostgreSQL setting", saved.name));
+  if (!valid_name(saved.name))
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not the name of a PostgreSQL setting", saved.name));
   if (std::string refusal = pg::system_setting_error(saved.name, saved.value); !refusal.empty())
     return fail(ErrorCode::kInvalid, std::move(refusal));
   return {};
@@ -102,8 +96,8 @@ namespace {
 // A numeric setting for which the timeline requires a minimum.
 struct Minimum {
   std::string name;
-  int64_t configured = 0;  // The user's value, or else PostgreSQL's default.
-  bool is_from_auto_conf = false;    // The value is from postgresql.auto.conf, which overrides postgresql.conf.
+  int64_t configured = 0;          // The user's value, or else PostgreSQL's default.
+  bool is_from_auto_conf = false;  // The value is from postgresql.auto.conf, which overrides postgresql.conf.
   int64_t required = 0;
   const char* what = "";
 };
@@ -114,13 +108,16 @@ std::vector<Minimum> minimums_of(const SettingsInput& input) {
       {"max_replication_slots", 10, false, input.minimums.replication_slots, "replication slots"},
   };
   if (input.pg_version >= 18)
-    minimums.push_back({"max_active_replication_origins", 10, false, input.minimums.replication_origins, "replication origins"});
+    minimums.push_back(
+        {"max_active_replication_origins", 10, false, input.minimums.replication_origins, "replication origins"});
   else if (input.minimums.replication_origins > input.minimums.replication_slots)
     minimums.back() = {"max_replication_slots", 10, false, input.minimums.replication_origins, "replication origins"};
   if (input.mode != EndpointMode::kStandby) return minimums;
   constexpr pg::ServerLimits kDefaultLimits = {100, 8, 10, 0, 64};
   minimums.erase(minimums.begin());  // The primary's limit already covers all prepared transactions.
-  for (size_t i = 0; i < kDefaultLimits.size(); ++i) minimums.push_back({pg::kServerLimitNames[i], kDefaultLimits[i], false, input.minimums.primary_limits[i], "as the primary's limit"});
+  for (size_t i = 0; i < kDefaultLimits.size(); ++i)
+    minimums.push_back({pg::kServerLimitNames[i], kDefaultLimits[i], false, input.minimums.primary_limits[i],
+                        "as the primary's limit"});
   return minimums;
 }
 
@@ -160,8 +157,10 @@ struct Effective {
   bool wal_level_from_auto_conf = false;
 };
 
-Status apply_setting(const std::string& name, const std::string& value, bool is_from_auto_conf, PgSettings& result, Effective& effective) {
-  if (const auto minimum = std::ranges::find(effective.minimums, name, &Minimum::name); minimum != effective.minimums.end()) {
+Status apply_setting(const std::string& name, const std::string& value, bool is_from_auto_conf, PgSettings& result,
+                     Effective& effective) {
+  if (const auto minimum = std::ranges::find(effective.minimums, name, &Minimum::name);
+      minimum != effective.minimums.end()) {
     const std::optional<int64_t> number = parse_number(value);
     if (!is_from_auto_conf && (!number || *number < 0)) {
       return fail(ErrorCode::kInvalid, fmt::format("setting {} = '{}' is not a number", name, value));
@@ -240,18 +239,22 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
   };
   for (const auto& [name, value] : recovery_settings(input)) {
     if (const auto user_value = input.user.find(name); user_value != input.user.end() && user_value->second != value) {
-      return fail(ErrorCode::kInvalid, fmt::format("setting {} is not allowed, because Helium manages the recovery of"
-                                                   " a read-only endpoint", name),
+      return fail(ErrorCode::kInvalid,
+                  fmt::format("setting {} is not allowed, because Helium manages the recovery of"
+                              " a read-only endpoint",
+                              name),
                   "Remove the setting.");
     }
     force(name, value);
   }
   for (const Minimum& minimum : effective.minimums) {
     for (size_t i = 0; i < result.limits.size(); ++i) {
-      if (minimum.name == pg::kServerLimitNames[i]) result.limits[i] = static_cast<int32_t>(std::max(minimum.configured, minimum.required));
+      if (minimum.name == pg::kServerLimitNames[i])
+        result.limits[i] = static_cast<int32_t>(std::max(minimum.configured, minimum.required));
     }
     if (minimum.configured >= minimum.required) continue;
-    conf += fmt::format("\n# The timeline has {} {}\n{} = {}\n", minimum.required, minimum.what, minimum.name, minimum.required);
+    conf += fmt::format("\n# The timeline has {} {}\n{} = {}\n", minimum.required, minimum.what, minimum.name,
+                        minimum.required);
     if (minimum.is_from_auto_conf) force(minimum.name, std::to_string(minimum.required));
   }
   if (input.minimums.logical_decoding && result.wal_level < kWalLevelLogical) {

@@ -31,16 +31,16 @@ inline constexpr const char* kRelaySocket = ".s.PGSQL.1";
 
 // The minimum settings that the timeline's state requires.
 struct SettingMinimums {
-  int32_t replication_origins = 0;    // Origins with saved progress. PostgreSQL must have capacity for all of them.
+  int32_t replication_origins = 0;  // Origins with saved progress. PostgreSQL must have capacity for all of them.
   int32_t replication_slots = 0;
   bool logical_decoding = false;      // True if at least one slot is logical.
   int32_t prepared_transactions = 0;  // Two-phase files at the start. PostgreSQL must recover all of them.
-  pg::ServerLimits primary_limits{};      // Standbys only: the primary's limits.
+  pg::ServerLimits primary_limits{};  // Standbys only: the primary's limits.
 };
 
 struct SettingsInput {
   std::map<std::string, std::string> user;  // names in lower case
-  std::vector<pg::SystemSetting> saved;      // ALTER SYSTEM settings that have passed check_saved_setting().
+  std::vector<pg::SystemSetting> saved;     // ALTER SYSTEM settings that have passed check_saved_setting().
   int pg_version = 15;
   HostPort pg_address;
   SettingMinimums minimums;
@@ -58,7 +58,7 @@ struct PgSettings {
   pg::ServerLimits limits{};              // Used by standbys only.
   bool archives = false;
   bool summarizes = false;
-  bool sends_feedback = false;            // hot_standby_feedback
+  bool sends_feedback = false;  // hot_standby_feedback
 };
 
 // Rejects a setting whose name or value is not allowed. The error is one line that explains what to do.

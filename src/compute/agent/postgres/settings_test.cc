@@ -36,14 +36,22 @@ TEST(Settings, UserSettingsFollowTheDefaultsAndAreQuoted) {
   const Result<PgSettings> settings = make_settings(with({{"search_path", "a'b\\c\nd"}, {"shared_buffers", "1GB"}}));
   ASSERT_TRUE(settings);
   EXPECT_NE(settings->postgresql_conf.find("search_path = 'a''b\\\\c\\nd'\n"), std::string::npos);
-  EXPECT_LT(settings->postgresql_conf.find("shared_buffers = '128MB'"), settings->postgresql_conf.find("shared_buffers = '1GB'"));
+  EXPECT_LT(settings->postgresql_conf.find("shared_buffers = '128MB'"),
+            settings->postgresql_conf.find("shared_buffers = '1GB'"));
 }
 
 TEST(Settings, WhatWouldBreakTheFileLayerIsRefusedWithTheReason) {
   const std::vector<std::pair<const char*, const char*>> bad = {
-      {"fsync", "off"},           {"fsync", "0"},         {"wal_sync_method", "open_sync"}, {"wal_level", "minimal"},
-      {"restart_after_crash", "true"},  {"data_directory", "/x"},
-      {"port", "1"},              {"debug_io_direct", "wal"}, {"io_method", "io_uring"},    {"restore_command", "cp"},
+      {"fsync", "off"},
+      {"fsync", "0"},
+      {"wal_sync_method", "open_sync"},
+      {"wal_level", "minimal"},
+      {"restart_after_crash", "true"},
+      {"data_directory", "/x"},
+      {"port", "1"},
+      {"debug_io_direct", "wal"},
+      {"io_method", "io_uring"},
+      {"restore_command", "cp"},
   };
   for (const auto& [name, value] : bad) {
     const Status status = check_user_setting(name, value);
@@ -57,14 +65,16 @@ TEST(Settings, WhatWouldBreakTheFileLayerIsRefusedWithTheReason) {
 
 TEST(Settings, TheSameSettingsInTheirAllowedValuesPass) {
   const std::vector<std::pair<const char*, const char*>> good = {
-      {"fsync", "on"},         {"fsync", "yes"},        {"wal_sync_method", "FDATASYNC"}, {"wal_level", "logical"},
-      {"archive_mode", "off"}, {"full_page_writes", "on"}, {"my.setting", "x"},           {"restore_command", ""},
+      {"fsync", "on"},          {"fsync", "yes"},        {"wal_sync_method", "FDATASYNC"},
+      {"wal_level", "logical"}, {"archive_mode", "off"}, {"full_page_writes", "on"},
+      {"my.setting", "x"},      {"restore_command", ""},
   };
   for (const auto& [name, value] : good) EXPECT_TRUE(check_user_setting(name, value)) << name;
 }
 
 TEST(Settings, NamesThatCouldInjectALineAreRefused) {
-  for (const char* name : {"", "a b", "a=b", "a\nfsync", "'a'", "1a", "a.", "a#"}) EXPECT_FALSE(check_user_setting(name, "1")) << name;
+  for (const char* name : {"", "a b", "a=b", "a\nfsync", "'a'", "1a", "a.", "a#"})
+    EXPECT_FALSE(check_user_setting(name, "1")) << name;
 }
 
 TEST(Settings, FullPageWritesIsCopiedToTheCheckpoint) {
@@ -81,7 +91,8 @@ TEST(Settings, TheFilesAreSafeForAStockServer) {
   ASSERT_TRUE(settings);
   EXPECT_TRUE(forced(*settings, "full_page_writes=off"));
   for (const std::string& text : {settings->postgresql_conf, settings->auto_conf}) {
-    for (const char* name : {"full_page_writes", "restart_after_crash", "wal_init_zero", "listen_addresses", "hba_file"})
+    for (const char* name :
+         {"full_page_writes", "restart_after_crash", "wal_init_zero", "listen_addresses", "hba_file"})
       EXPECT_EQ(text.find(std::string(name) + " ="), std::string::npos) << name;
   }
   EXPECT_NE(settings->postgresql_conf.find("work_mem = '7MB'"), std::string::npos);
@@ -103,7 +114,8 @@ TEST(Settings, AlterSystemSettingsTakePriorityAndHaveTheirOwnFile) {
   input.minimums.logical_decoding = true;
   settings = make_settings(input);
   ASSERT_TRUE(settings);
-  EXPECT_TRUE(forced(*settings, "max_prepared_transactions=3")) << "postgresql.auto.conf would win over postgresql.conf";
+  EXPECT_TRUE(forced(*settings, "max_prepared_transactions=3"))
+      << "postgresql.auto.conf would win over postgresql.conf";
   EXPECT_TRUE(forced(*settings, "wal_level=logical"));
   EXPECT_EQ(settings->wal_level, 2);
   input.saved = {{"max_prepared_transactions", "1e1"}};
@@ -119,7 +131,8 @@ TEST(Settings, JobsOfPgCronRunInThisServer) {
   EXPECT_FALSE(chosen(make_settings(with({}))));
   EXPECT_FALSE(chosen(make_settings(with({{"shared_preload_libraries", "pg_crontab, auto_explain"}}))));
   EXPECT_TRUE(chosen(make_settings(with({{"shared_preload_libraries", "auto_explain, \"pg_cron\""}}))));
-  EXPECT_FALSE(chosen(make_settings(with({{"shared_preload_libraries", "pg_cron"}, {"cron.use_background_workers", "off"}}))));
+  EXPECT_FALSE(
+      chosen(make_settings(with({{"shared_preload_libraries", "pg_cron"}, {"cron.use_background_workers", "off"}}))));
   SettingsInput saved = with({});
   saved.saved = {{"shared_preload_libraries", "pg_cron"}};
   EXPECT_TRUE(chosen(make_settings(saved)));
@@ -152,8 +165,10 @@ TEST(Settings, ConsistencyCheckingIsSetOnlyByTheUser) {
   const Result<PgSettings> settings = make_settings(with({}));
   ASSERT_TRUE(settings);
   EXPECT_EQ(settings->postgresql_conf.find("wal_consistency_checking"), std::string::npos);
-  for (const std::string& argument : settings->command_line) EXPECT_FALSE(argument.starts_with("wal_consistency_checking"));
-  EXPECT_NE(make_settings(with({{"wal_consistency_checking", "all"}}))->postgresql_conf.find("wal_consistency_checking = 'all'\n"),
+  for (const std::string& argument : settings->command_line)
+    EXPECT_FALSE(argument.starts_with("wal_consistency_checking"));
+  EXPECT_NE(make_settings(with({{"wal_consistency_checking", "all"}}))
+                ->postgresql_conf.find("wal_consistency_checking = 'all'\n"),
             std::string::npos);
 }
 
@@ -171,12 +186,14 @@ TEST(Settings, PreparedTransactionsRaiseTheirLimit) {
 TEST(Settings, ReplicationOriginsRaiseTheirLimit) {
   SettingsInput input = with({});
   input.minimums.replication_origins = 10;
-  EXPECT_EQ(make_settings(input)->postgresql_conf.find("max_replication_slots"), std::string::npos) << "PostgreSQL's own is 10";
+  EXPECT_EQ(make_settings(input)->postgresql_conf.find("max_replication_slots"), std::string::npos)
+      << "PostgreSQL's own is 10";
   input.minimums.replication_origins = 11;
   EXPECT_NE(make_settings(input)->postgresql_conf.find("\nmax_replication_slots = 11\n"), std::string::npos);
   input.user["max_replication_slots"] = "3";
   const std::string conf = make_settings(input)->postgresql_conf;
-  EXPECT_GT(conf.find("\nmax_replication_slots = 11\n"), conf.find("max_replication_slots = '3'")) << "the last one counts";
+  EXPECT_GT(conf.find("\nmax_replication_slots = 11\n"), conf.find("max_replication_slots = '3'"))
+      << "the last one counts";
   input.pg_version = 18;
   EXPECT_NE(make_settings(input)->postgresql_conf.find("\nmax_active_replication_origins = 11\n"), std::string::npos);
 }
@@ -185,7 +202,8 @@ TEST(Settings, ReplicationSlotsRaiseTheirLimitAndTheWalLevel) {
   SettingsInput input = with({{"wal_level", "replica"}, {"max_replication_slots", "3"}});
   input.minimums.replication_slots = 4;
   std::string conf = make_settings(input)->postgresql_conf;
-  EXPECT_GT(conf.find("\nmax_replication_slots = 4\n"), conf.find("max_replication_slots = '3'")) << "the last one counts";
+  EXPECT_GT(conf.find("\nmax_replication_slots = 4\n"), conf.find("max_replication_slots = '3'"))
+      << "the last one counts";
   EXPECT_EQ(conf.find("wal_level = 'logical'"), std::string::npos) << "physical ones do not need it";
   EXPECT_EQ(make_settings(input)->wal_level, 1);
   input.minimums.logical_decoding = true;

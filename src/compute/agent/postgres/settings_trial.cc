@@ -143,8 +143,9 @@ Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<
 
   to_parent.reset();
   Result<Trial> trial = watch_trial(pid, from_child);
-  if (!kill_and_reap_descendants(kTrialEndSeconds)) return fail(ErrorCode::kTimeout, "could not stop the PostgreSQL that tested the "
-                                                                           "settings");
+  if (!kill_and_reap_descendants(kTrialEndSeconds))
+    return fail(ErrorCode::kTimeout, "could not stop the PostgreSQL that tested the "
+                                     "settings");
   return trial;
 }
 
@@ -165,15 +166,16 @@ Status try_settings(const std::string& postgres_program, const SettingsInput& in
   std::vector<std::string> arguments{postgres_program, "-D", fmt::format("/proc/self/fd/{}", dir.get())};
   arguments.insert(arguments.end(), settings.command_line.begin(), settings.command_line.end());
   // Allow no connections, and send the log to stderr in a known format, whatever the endpoint's log settings are.
-  for (const char* each : {"listen_addresses=", "unix_socket_directories=.", "log_destination=stderr", "log_line_prefix=[%p] "}) {
+  for (const char* each :
+       {"listen_addresses=", "unix_socket_directories=.", "log_destination=stderr", "log_line_prefix=[%p] "}) {
     arguments.insert(arguments.end(), {"-c", each});
   }
   const Result<Trial> trial = run_trial(std::move(arguments), user, dir);
   std::filesystem::remove_all(kTrialDir, ignored);
   if (!trial) return fail(trial.error());
   if (trial->would_run) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL refuses the endpoint's settings: {}",
-                                               extract_errors(trial->output)));
+  return fail(ErrorCode::kInvalid,
+              fmt::format("PostgreSQL refuses the endpoint's settings: {}", extract_errors(trial->output)));
 }
 
 }  // namespace helium::agent

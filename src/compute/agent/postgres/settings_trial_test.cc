@@ -49,7 +49,8 @@ class SettingsTrial : public testing::Test {
 };
 
 TEST_F(SettingsTrial, SettingsThatPostgresAcceptsPass) {
-  const Status tried = try_settings(kPostgres, with_settings({{"work_mem", "7MB"}, {"application_name", "it's \\ here"}, {"my.own", "x"}}));
+  const Status tried = try_settings(
+      kPostgres, with_settings({{"work_mem", "7MB"}, {"application_name", "it's \\ here"}, {"my.own", "x"}}));
   EXPECT_TRUE(tried) << tried.error().message;
   EXPECT_TRUE(try_settings(kPostgres, with_settings({})));
 }
@@ -59,16 +60,18 @@ TEST_F(SettingsTrial, APostgresThatExitsBetweenTwoPollsPasses) {
   const std::filesystem::path program = dir_ / "postgres", unseen = dir_ / "unseen";
   std::filesystem::create_directory(unseen);
   std::filesystem::permissions(unseen, std::filesystem::perms::all);
-  std::ofstream(program) << "#!/bin/sh\ncp -rp $2/. " << unseen / "data"
-                         << "\nexec " << kPostgres << " \"$@\" -D " << unseen / "data";
+  std::ofstream(program) << "#!/bin/sh\ncp -rp $2/. " << unseen / "data" << "\nexec " << kPostgres << " \"$@\" -D "
+                         << unseen / "data";
   std::filesystem::permissions(program, std::filesystem::perms{0755});
   const Status tried = try_settings(program, with_settings({}));
   EXPECT_TRUE(tried) << tried.error().message;
 }
 
 TEST_F(SettingsTrial, RejectedSettingsAreReportedWithThePostgresMessage) {
-  for (const auto& [name, value] : std::map<std::string, std::string>{
-           {"shared_buffers", "lots"}, {"no_such_setting", "1"}, {"max_connections", "-5"}, {"log_min_messages", "loud"}}) {
+  for (const auto& [name, value] : std::map<std::string, std::string>{{"shared_buffers", "lots"},
+                                                                      {"no_such_setting", "1"},
+                                                                      {"max_connections", "-5"},
+                                                                      {"log_min_messages", "loud"}}) {
     const Status tried = try_settings(kPostgres, with_settings({{name, value}}));
     ASSERT_FALSE(tried) << name;
     EXPECT_EQ(tried.error().code, ErrorCode::kInvalid);
@@ -88,7 +91,9 @@ TEST_F(SettingsTrial, WhatAlterSystemSetIsTriedAsWell) {
 
 // All of these settings pass the configuration file's own validation.
 TEST_F(SettingsTrial, FailuresAfterReadingTheConfigurationAreFoundToo) {
-  struct Case { const char *name, *value, *message; };
+  struct Case {
+    const char *name, *value, *message;
+  };
   for (const Case& each : {Case{"shared_preload_libraries", "nosuch", "\"nosuch\""}, Case{"ssl", "on", "certificate"},
                            Case{"shared_buffers", "900GB", "shared memory"},
                            Case{"superuser_reserved_connections", "100", "superuser_reserved_connections"}}) {

@@ -17,7 +17,7 @@ constexpr std::string_view kSegmentsPrefix = "/dev/shm/helium-segments-";
 // removed before the lock was taken.
 Fd lock_segments(const std::string& path) {
   Fd dir(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
-  struct stat status {};
+  struct stat status{};
   if (!dir || ::fstat(dir.get(), &status) != 0 || status.st_uid != ::geteuid()) return {};
   if (::flock(dir.get(), LOCK_EX | LOCK_NB) != 0 || ::access(path.c_str(), F_OK) != 0) return {};
   return dir;
@@ -44,7 +44,8 @@ void SharedMemoryDir::remove_orphans_if_low_on_space() {
 
 void SharedMemoryDir::remove_orphans() {
   std::error_code error, ignored;
-  for (std::filesystem::directory_iterator entry("/dev/shm", error), end; !error && entry != end; entry.increment(error)) {
+  for (std::filesystem::directory_iterator entry("/dev/shm", error), end; !error && entry != end;
+       entry.increment(error)) {
     if (!entry->path().native().starts_with(kSegmentsPrefix)) continue;
     if (const Fd locked = lock_segments(entry->path())) std::filesystem::remove_all(entry->path(), ignored);
   }

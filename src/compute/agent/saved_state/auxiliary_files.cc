@@ -29,7 +29,7 @@ std::vector<std::string> auxiliary_paths(const fs::path& pgdata) {
 
 // Returns the file's content, or nullopt if the file is already in WAL, does not exist, or is too large.
 Result<std::optional<Bytes>> read_if_unsaved(const fs::path& pgdata, const std::string& path) {
-  struct stat file {};
+  struct stat file{};
   if (::stat((pgdata / path).c_str(), &file) != 0 || !S_ISREG(file.st_mode)) return std::nullopt;
   if (pg::is_auxiliary_mark(file.st_mtim, file.st_size)) return std::nullopt;
   const uint64_t max_bytes = pg::auxiliary_size_max(pg::auxiliary_kind(path));
@@ -61,7 +61,9 @@ std::vector<std::string> auxiliary_paths_in(const fs::path& pgdata, const char* 
 
 std::vector<Bytes> encode_file_changes(const FileChanges& changes, const pg::AuxiliaryKey& key) {
   std::vector<Bytes> messages;
-  const auto add = [&](const pg::AuxiliaryMessage& message) { messages.push_back(pg::encode_auxiliary_message(message, key)); };
+  const auto add = [&](const pg::AuxiliaryMessage& message) {
+    messages.push_back(pg::encode_auxiliary_message(message, key));
+  };
   for (const auto& [path, content] : changes) {
     // A file that is sent in several pieces is removed first. Otherwise a crash between two pieces could mix them with
     // the pieces of an earlier file of the same size.
@@ -73,7 +75,8 @@ std::vector<Bytes> encode_file_changes(const FileChanges& changes, const pg::Aux
 
 Status check_auxiliary_path(const std::string& path, uint64_t size) {
   const auto is_under = [&](std::string_view dir) { return path.starts_with(dir); };
-  if ((!is_under("pg_replslot/") && !is_under("pg_logical/") && !is_under("pg_stat/")) || path == pg::kOriginFile) return {};
+  if ((!is_under("pg_replslot/") && !is_under("pg_logical/") && !is_under("pg_stat/")) || path == pg::kOriginFile)
+    return {};
   const pg::AuxiliaryKind kind = pg::auxiliary_kind(path);
   if (kind == pg::AuxiliaryKind::kNone)
     return fail(ErrorCode::kInvalid, fmt::format("the pageserver sent an invalid file path '{}'", path));
@@ -82,8 +85,9 @@ Status check_auxiliary_path(const std::string& path, uint64_t size) {
   return {};
 }
 
-Result<ShutdownWal> build_shutdown_wal(const fs::path& pgdata, Lsn end_of_wal, int pg_version, const TimelineId& timeline,
-                               const std::vector<SequenceState>& sequences, const std::vector<Bytes>& messages) {
+Result<ShutdownWal> build_shutdown_wal(const fs::path& pgdata, Lsn end_of_wal, int pg_version,
+                                       const TimelineId& timeline, const std::vector<SequenceState>& sequences,
+                                       const std::vector<Bytes>& messages) {
   HELIUM_ASSIGN(const Bytes control_bytes, read_file(pgdata / "global" / "pg_control"));
   HELIUM_ASSIGN(const pg::ControlFile control, pg::ControlFile::parse(control_bytes, pg_version));
   ShutdownWal last{{}, end_of_wal};

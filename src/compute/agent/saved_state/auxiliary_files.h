@@ -28,17 +28,17 @@ pg::AuxiliaryKey auxiliary_key(const pg::ControlFile& control, const TimelineId&
 // Returns the auxiliary files in one directory, as sorted paths relative to `pgdata`.
 std::vector<std::string> auxiliary_paths_in(const std::filesystem::path& pgdata, const char* dir);
 
-// Maps a path to its new content, or to nullopt if the file was removed. encode_file_changes() encodes such changes as the main
-// data of logical message records.
+// Maps a path to its new content, or to nullopt if the file was removed. encode_file_changes() encodes such changes as
+// the main data of logical message records.
 using FileChanges = std::map<std::string, std::optional<Bytes>>;
 std::vector<Bytes> encode_file_changes(const FileChanges& changes, const pg::AuxiliaryKey& key);
 
 // Rejects a path under pg_replslot, pg_logical or pg_stat that a Helium compute would never have written to WAL.
 Status check_auxiliary_path(const std::string& path, uint64_t size);
 
-// The WAL that the agent appends after the shutdown checkpoint, once PostgreSQL has exited. build_shutdown_wal() creates
-// records for the given sequences, for the given logical messages (passed as main data), and for each auxiliary file
-// that is not in WAL yet. The WAL is empty if PostgreSQL did not shut down cleanly.
+// The WAL that the agent appends after the shutdown checkpoint, once PostgreSQL has exited. build_shutdown_wal()
+// creates records for the given sequences, for the given logical messages (passed as main data), and for each auxiliary
+// file that is not in WAL yet. The WAL is empty if PostgreSQL did not shut down cleanly.
 struct ShutdownWal {
   Bytes wal;
   Lsn end;
@@ -46,7 +46,7 @@ struct ShutdownWal {
   int sequences = 0;
 };
 Result<ShutdownWal> build_shutdown_wal(const std::filesystem::path& pgdata, Lsn end_of_wal, int pg_version,
-                               const TimelineId& timeline, const std::vector<SequenceState>& sequences = {},
-                               const std::vector<Bytes>& messages = {});
+                                       const TimelineId& timeline, const std::vector<SequenceState>& sequences = {},
+                                       const std::vector<Bytes>& messages = {});
 
 }  // namespace helium::agent

@@ -37,7 +37,8 @@ Bytes fixture(const std::string& name) {
 }
 
 TEST(AuxiliaryFiles, OnlyAllowlistedPathsAreWritten) {
-  for (const char* good : {"pg_replslot/s/state", "pg_logical/replorigin_checkpoint", "pg_stat/pgstat.stat", "PG_VERSION"})
+  for (const char* good :
+       {"pg_replslot/s/state", "pg_logical/replorigin_checkpoint", "pg_stat/pgstat.stat", "PG_VERSION"})
     EXPECT_TRUE(check_auxiliary_path(good, 100)) << good;
   for (const char* bad : {"pg_replslot/s/other", "pg_logical/x", "pg_stat/x", "pg_replslot/a/b/state"})
     EXPECT_FALSE(check_auxiliary_path(bad, 100)) << bad;
@@ -50,20 +51,23 @@ class ShutdownWalTest : public testing::Test {
     char name[] = "/tmp/helium-lastwal-XXXXXX";
     pgdata_ = ::mkdtemp(name);
     for (const char* dir : {"global", "pg_wal", "pg_replslot", "pg_replslot/s", "pg_stat", "pg_logical",
-                               "pg_logical/snapshots", "pg_logical/mappings"})
+                            "pg_logical/snapshots", "pg_logical/mappings"})
       fs::create_directory(pgdata_ / dir);
     auto control = *pg::ControlFile::parse(fixture("pg15/pg_control.bin"), 15);
-    checkpoint_ = pg::build_shutdown_checkpoint(kX, Lsn(0x2000028), control.checkpoint(), control.system_identifier(), 15);
+    checkpoint_ =
+        pg::build_shutdown_checkpoint(kX, Lsn(0x2000028), control.checkpoint(), control.system_identifier(), 15);
     control.set_shutdown_checkpoint(checkpoint_.record_start, checkpoint_.checkpoint, 1);
     write("global/pg_control", control.encode());
-    EXPECT_TRUE(write_wal_segments(pgdata_ / "pg_wal", pg::build_sparse_pieces(kX, checkpoint_.wal, control.system_identifier(), 15)));
+    EXPECT_TRUE(write_wal_segments(pgdata_ / "pg_wal",
+                                   pg::build_sparse_pieces(kX, checkpoint_.wal, control.system_identifier(), 15)));
     key_ = auxiliary_key(control, timeline_);
   }
   ~ShutdownWalTest() override { fs::remove_all(pgdata_); }
 
   void write(const std::string& path, ByteView content) { ASSERT_TRUE(write_durable(pgdata_ / path, content)); }
   void mark(const std::string& path) {
-    const timespec times[2] = {{0, UTIME_OMIT}, pg::auxiliary_mark(static_cast<int64_t>(fs::file_size(pgdata_ / path)))};
+    const timespec times[2] = {{0, UTIME_OMIT},
+                               pg::auxiliary_mark(static_cast<int64_t>(fs::file_size(pgdata_ / path)))};
     ASSERT_EQ(::utimensat(AT_FDCWD, (pgdata_ / path).c_str(), times, 0), 0);
   }
   Result<ShutdownWal> build(Lsn end, const std::vector<SequenceState>& sequences = {}) {
@@ -94,8 +98,8 @@ TEST_F(ShutdownWalTest, ContainsTheFilesThatAreNotInWalYet) {
   pg::WalStreamDecoder decoder(checkpoint_.end_lsn, 15);
   decoder.feed(last->wal);
   const std::pair<std::string, ByteView> expected[] = {{"pg_logical/snapshots/0-40.snap", as_bytes("new")},
-                                                     {"pg_replslot/s/state", as_bytes("slot")},
-                                                     {"pg_stat/pgstat.stat", large}};
+                                                       {"pg_replslot/s/state", as_bytes("slot")},
+                                                       {"pg_stat/pgstat.stat", large}};
   Lsn prev = checkpoint_.record_start;
   for (const auto& [path, content] : expected) {
     const auto view = decoder.next();

@@ -38,15 +38,20 @@ Result<SavedSettings> load_saved_settings(const fs::path& endpoint_dir) {
   return saved;
 }
 
-Status disable_saved_settings(const fs::path& endpoint_dir) { return rename_settings_file(endpoint_dir, kSavedSettingsFile, kDisabledSettingsFile); }
+Status disable_saved_settings(const fs::path& endpoint_dir) {
+  return rename_settings_file(endpoint_dir, kSavedSettingsFile, kDisabledSettingsFile);
+}
 
 Status restore_saved_settings(const fs::path& endpoint_dir) {
   if (::access((endpoint_dir / kDisabledSettingsFile).c_str(), F_OK) != 0) return {};
   // ALTER SYSTEM may have written a new file just before the agent saw that the server was running.
   const bool is_replaced = ::access((endpoint_dir / kSavedSettingsFile).c_str(), F_OK) == 0;
-  return rename_settings_file(endpoint_dir, kDisabledSettingsFile, is_replaced ? kRejectedSettingsFile : kSavedSettingsFile);
+  return rename_settings_file(endpoint_dir, kDisabledSettingsFile,
+                              is_replaced ? kRejectedSettingsFile : kSavedSettingsFile);
 }
 
-Status reject_saved_settings(const fs::path& endpoint_dir) { return rename_settings_file(endpoint_dir, kDisabledSettingsFile, kRejectedSettingsFile); }
+Status reject_saved_settings(const fs::path& endpoint_dir) {
+  return rename_settings_file(endpoint_dir, kDisabledSettingsFile, kRejectedSettingsFile);
+}
 
 }  // namespace helium::agent

@@ -1,10 +1,11 @@
 // Manages the settings that ALTER SYSTEM made in earlier runs. They are saved as postgresql.auto.conf next to
 // endpoint.json.
 //
-// The file layer writes this copy when ALTER SYSTEM syncs its own file (compute/vfs/preload/postgres/system_settings.h), and each run
-// starts with it. PostgreSQL validates values when they are set, but does not check that it can start with them. So if
-// the server does not start, the file is renamed to kDisabledSettingsFile. If the server then starts without it, the file becomes
-// kRejectedSettingsFile. Otherwise the file is restored, also if the compute exited in the meantime.
+// The file layer writes this copy when ALTER SYSTEM syncs its own file
+// (compute/vfs/preload/postgres/system_settings.h), and each run starts with it. PostgreSQL validates values when they
+// are set, but does not check that it can start with them. So if the server does not start, the file is renamed to
+// kDisabledSettingsFile. If the server then starts without it, the file becomes kRejectedSettingsFile. Otherwise the
+// file is restored, also if the compute exited in the meantime.
 //
 // Errors: kIo. Threads: not thread-safe.
 
@@ -32,7 +33,8 @@ Result<SavedSettings> load_saved_settings(const std::filesystem::path& endpoint_
 
 // Renames the file, so that the next run starts without these settings.
 Status disable_saved_settings(const std::filesystem::path& endpoint_dir);
-// Restores the file if it was set aside. If ALTER SYSTEM has written a newer one, renames it to kRejectedSettingsFile instead.
+// Restores the file if it was set aside. If ALTER SYSTEM has written a newer one, renames it to kRejectedSettingsFile
+// instead.
 Status restore_saved_settings(const std::filesystem::path& endpoint_dir);
 // Makes that permanent. Call it after PostgreSQL has started without the settings.
 Status reject_saved_settings(const std::filesystem::path& endpoint_dir);

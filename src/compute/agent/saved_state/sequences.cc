@@ -20,7 +20,8 @@ std::vector<SequenceState> read_sequences(vfs::CacheServer& cache) {
   std::vector<SequenceState> sequences;
   cache.inspector().visit_files([&](const vfs::CachedFile& file) {
     const auto* rel = std::get_if<pg::RelTag>(&file.id);
-    if (rel == nullptr || rel->forknum != pg::Fork::kMain || file.segno != 0 || file.nblocks != 1 || file.unlogged) return;
+    if (rel == nullptr || rel->forknum != pg::Fork::kMain || file.segno != 0 || file.nblocks != 1 || file.unlogged)
+      return;
     bool written = false;
     cache.inspector().visit_blocks(file.id, [&](const vfs::CachedBlock& block) { written |= block.written; });
     if (!written) return;

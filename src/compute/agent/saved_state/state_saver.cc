@@ -57,7 +57,8 @@ Status StateSaver::start(PageClient& client, Lsn start_lsn) {
     HELIUM_TRY(old_wal_.resume_archive(pg::wal_segment_number(saved_archive_lsn_.value_or(start_lsn)),
                                        pg::wal_segment_number(files_.checkpoint().end_lsn)));
   }
-  if (spec_.pg_version >= 17) HELIUM_TRY(summaries_.resume(settings.summarizes, files_.checkpoint().record_start, old_wal_));
+  if (spec_.pg_version >= 17)
+    HELIUM_TRY(summaries_.resume(settings.summarizes, files_.checkpoint().record_start, old_wal_));
   inherits_subscriptions_ = files_.is_branch() && !files_.requirements().owns_subscriptions;
   if (inherits_subscriptions_) {
     HELIUM_ASSIGN(holds_subscriptions_, block_subscriptions(kPgdata, client, start_lsn));
@@ -75,13 +76,16 @@ void StateSaver::stop() { thread_ = {}; }
 
 void StateSaver::run(const std::stop_token& stop) {
   const auto log_failure = [&](const char* what, const Status& status) {
-    if (!status && !stop.stop_requested()) log::info("could not save state, will retry", {{"what", what}, {"error", status.error()}});
+    if (!status && !stop.stop_requested())
+      log::info("could not save state, will retry", {{"what", what}, {"error", status.error()}});
   };
   if (holds_subscriptions_) {
     const Status detached = detach_subscriptions(kPgdata, spec_.pg_address);
     holds_subscriptions_ = !detached;
-    if (!detached) log::warn("could not disable the inherited subscriptions: no subscription will run until the next "
-                             "start", {{"error", detached.error()}});
+    if (!detached)
+      log::warn("could not disable the inherited subscriptions: no subscription will run until the next "
+                "start",
+                {{"error", detached.error()}});
   }
   int password_tries = 30;
   auto saved = std::chrono::steady_clock::now(), listed = saved;
@@ -90,8 +94,9 @@ void StateSaver::run(const std::stop_token& stop) {
       const Status password_set = set_admin_password(spec_.pg_address);
       log_failure("cloud_admin's password", password_set);
       has_password_ = password_set.has_value();
-      if (!password_set && --password_tries == 0) log::warn("could not set the password of cloud_admin; 'helium psql' works "
-                                                     "without it");
+      if (!password_set && --password_tries == 0)
+        log::warn("could not set the password of cloud_admin; 'helium psql' works "
+                  "without it");
     }
     log_failure("files", write_to_wal(pending_changes(), stop));
     ready_ = true;
@@ -128,7 +133,8 @@ FileChanges StateSaver::pending_changes() const {
 // Returns the list of hot blocks if it has changed. No list is saved during prewarm, because the list being prewarmed
 // is more complete.
 FileChanges StateSaver::hot_blocks() const {
-  if (!spec_.warm_start.saves_cache || !ready_ || cache_.metrics().prewarm.state == vfs::PrewarmState::kRunning) return {};
+  if (!spec_.warm_start.saves_cache || !ready_ || cache_.metrics().prewarm.state == vfs::PrewarmState::kRunning)
+    return {};
   const auto hot = cache_.hot_blocks(spec_.timeline.timeline, pg::auxiliary_size_max(pg::AuxiliaryKind::kAgentState));
   if (!hot || hot->forks.empty()) return {};
   Bytes list = vfs::encode_hot_blocks(*hot);
@@ -143,7 +149,8 @@ Status StateSaver::write_to_wal(const FileChanges& changes, const std::stop_toke
     if (path == pg::kHotBlocksFile) saved_hot_blocks_ = *content;
     if (path == pg::kAdminPasswordFile) saved_password_marker_ = true;
     if (path == pg::kOwnSubscriptionsFile) inherits_subscriptions_ = false;
-    if (path == pg::kArchivePositionFile) saved_archive_lsn_ = content ? std::optional(ByteReader(*content).lsn()) : std::nullopt;
+    if (path == pg::kArchivePositionFile)
+      saved_archive_lsn_ = content ? std::optional(ByteReader(*content).lsn()) : std::nullopt;
     if (pg::auxiliary_kind(path) == pg::AuxiliaryKind::kStatistics) saved_statistics_.insert(path);
   }
   return {};
@@ -156,7 +163,8 @@ Status StateSaver::save_statistics(const std::stop_token& stop) {
 
 Status StateSaver::save_maps(const std::stop_token& stop) {
   HELIUM_ASSIGN(const Lsn copied_lsn, cache_.outbox().copy_position(stop));
-  const FreeSpaceMaps::Changes changes = maps_.changes(cache_.inspector(), files_.message_key(), copied_lsn, kMapsBytesPerRound);
+  const FreeSpaceMaps::Changes changes =
+      maps_.changes(cache_.inspector(), files_.message_key(), copied_lsn, kMapsBytesPerRound);
   HELIUM_TRY(cache_.outbox().insert_messages(changes.messages, stop));
   maps_.mark_saved(changes);
   return {};
@@ -164,7 +172,8 @@ Status StateSaver::save_maps(const std::stop_token& stop) {
 
 std::vector<Bytes> StateSaver::shutdown_messages(Lsn end_of_wal) {
   FileChanges changes;
-  if (spec_.warm_start.saves_cache) store(changes[pg::kCacheTokenFile].emplace(sizeof cache_token_).data(), cache_token_);
+  if (spec_.warm_start.saves_cache)
+    store(changes[pg::kCacheTokenFile].emplace(sizeof cache_token_).data(), cache_token_);
   // A failed start may have been an attempt without some settings. The state that belongs to those settings must not be
   // deleted.
   if (!has_served_) return encode_file_changes(changes, files_.message_key());
@@ -174,7 +183,8 @@ std::vector<Bytes> StateSaver::shutdown_messages(Lsn end_of_wal) {
     if (::access((std::filesystem::path(kPgdata) / path).c_str(), F_OK) != 0) changes[path] = std::nullopt;
   std::vector<Bytes> messages = encode_file_changes(changes, files_.message_key());
   FreeSpaceMaps::Changes maps = maps_.changes(cache_.inspector(), files_.message_key(), end_of_wal, kLastMapsBytes);
-  if (!maps.is_complete) log::info("some free space map changes were not saved; VACUUM will find that free space again");
+  if (!maps.is_complete)
+    log::info("some free space map changes were not saved; VACUUM will find that free space again");
   std::ranges::move(maps.messages, std::back_inserter(messages));
   return messages;
 }

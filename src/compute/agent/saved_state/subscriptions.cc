@@ -44,7 +44,8 @@ Result<bool> block_subscriptions(const std::filesystem::path& pgdata, PageClient
 Status detach_subscriptions(const std::filesystem::path& pgdata, const HostPort& postgres) {
   HELIUM_ASSIGN(PgConnection connection, connect_without_logging(postgres));
   HELIUM_ASSIGN(const auto rows, connection.query(kDetach));
-  for (const auto& row : rows) log::info("disabled an inherited subscription and cleared its slot name", {{"subscription", row[0]}});
+  for (const auto& row : rows)
+    log::info("disabled an inherited subscription and cleared its slot name", {{"subscription", row[0]}});
   ::unlink((pgdata / vfs::kLauncherHold).c_str());
   return {};
 }

@@ -14,7 +14,7 @@ namespace helium::agent {
 
 struct Activity {
   std::vector<std::string> keeps_awake;  // Reasons not to suspend, such as "open transaction".
-  std::string fingerprint;  // Changes between two polls if a session started, ended or ran a statement.
+  std::string fingerprint;               // Changes between two polls if a session started, ended or ran a statement.
 };
 
 // Polls PostgreSQL's activity. `own_sessions` is the number of sessions that the caller has opened so far, which do not
@@ -28,7 +28,8 @@ class IdleTracker {
 
   // Records one poll. Returns true if there was activity since the previous one.
   bool observe(Clock::time_point now, Activity activity) {
-    const bool is_active = !activity.keeps_awake.empty() || !last_.keeps_awake.empty() || activity.fingerprint != last_.fingerprint;
+    const bool is_active =
+        !activity.keeps_awake.empty() || !last_.keeps_awake.empty() || activity.fingerprint != last_.fingerprint;
     if (is_active) active_at_ = now;
     polled_at_ = now;
     last_ = std::move(activity);

@@ -79,22 +79,26 @@ class CatalogChange {
     HELIUM_ASSIGN(const SqlName role, role_name("name"));
     std::string options;
     if (const std::string verifier = change_.value("verifier", ""); !verifier.empty()) {
-      if (!auth::parse_verifier(verifier)) return fail(ErrorCode::kInvalid, "\"verifier\" is not a SCRAM-SHA-256 verifier");
+      if (!auth::parse_verifier(verifier))
+        return fail(ErrorCode::kInvalid, "\"verifier\" is not a SCRAM-SHA-256 verifier");
       options = " PASSWORD " + sql_quoted(verifier, '\'');
     }
     HELIUM_ASSIGN(const bool exists, has_rows("pg_authid WHERE rolname = " + role.literal()));
     HELIUM_TRY(check_unchanged("pg_authid", "rolname", role, kUsableVerifier, change_.value("verifier", "")));
     if (exists) return run("ALTER ROLE " + role.identifier() + options);
     // Up to PostgreSQL 15, a role with CREATEROLE can gain the rights of the operating system user.
-    HELIUM_ASSIGN(const bool createrole_is_safe, has_rows("current_setting('server_version_num') v WHERE v::int >= 160000"));
+    HELIUM_ASSIGN(const bool createrole_is_safe,
+                  has_rows("current_setting('server_version_num') v WHERE v::int >= 160000"));
     return run(fmt::format("CREATE ROLE {} {} CREATEDB{}{}", role.identifier(),
-                           change_.value("no_login", false) ? "NOLOGIN" : "LOGIN", createrole_is_safe ? " CREATEROLE" : "", options));
+                           change_.value("no_login", false) ? "NOLOGIN" : "LOGIN",
+                           createrole_is_safe ? " CREATEROLE" : "", options));
   }
   // Does nothing unless the role still has the verifier that is to be replaced. The role is named by its oid, because
   // its name may be invalid UTF-8.
   Status set_password() {
     return run(fmt::format("UPDATE pg_authid SET rolpassword = nullif({}, '') WHERE {} = {} AND NOT rolsuper "
-                           "AND oid = {}", literal("verifier"), kUsableVerifier, literal("replaces"),
+                           "AND oid = {}",
+                           literal("verifier"), kUsableVerifier, literal("replaces"),
                            change_.at("oid").get<uint32_t>()));
   }
   Status drop_role() {
@@ -119,10 +123,12 @@ class CatalogChange {
   Status rename_database() {
     HELIUM_ASSIGN(const SqlName from, database_name("name"));
     HELIUM_ASSIGN(const SqlName to, database_name("new_name"));
-    HELIUM_ASSIGN(const bool has_old_name, has_rows(fmt::format("pg_database WHERE datname = {}{}", from.literal(), and_oid())));
+    HELIUM_ASSIGN(const bool has_old_name,
+                  has_rows(fmt::format("pg_database WHERE datname = {}{}", from.literal(), and_oid())));
     if (has_old_name && from.text != to.text)
       return run(fmt::format("ALTER DATABASE {} RENAME TO {}", from.identifier(), to.identifier()));
-    HELIUM_ASSIGN(const bool has_new_name, has_rows(fmt::format("pg_database WHERE datname = {}{}", to.literal(), and_oid())));
+    HELIUM_ASSIGN(const bool has_new_name,
+                  has_rows(fmt::format("pg_database WHERE datname = {}{}", to.literal(), and_oid())));
     if (!has_new_name) return fail(ErrorCode::kNotFound, fmt::format("database {} does not exist", from.identifier()));
     return {};
   }
@@ -141,8 +147,7 @@ class CatalogChange {
                   connection_.query(fmt::format("SELECT oid, {} FROM {} WHERE {}", has_name, catalog, condition)));
     if (rows.empty()) return 0;
     if (rows[0][1] == "t") return static_cast<uint32_t>(std::stoul(rows[0][0]));
-    return fail(ErrorCode::kExists, fmt::format("{} was renamed in PostgreSQL",
-                                                name.identifier()),
+    return fail(ErrorCode::kExists, fmt::format("{} was renamed in PostgreSQL", name.identifier()),
                 "Make the change with SQL.");
   }
   // Checks that a change with the field "replaces" does not undo what SQL did after the change was requested. With an
@@ -158,7 +163,8 @@ class CatalogChange {
     HELIUM_ASSIGN(const bool is_as_expected,
                   has_rows(fmt::format("{} WHERE oid = {} AND {} IN ({}, {})", catalog, oid, value, old, new_literal)));
     if (is_as_expected) return {};
-    return fail(ErrorCode::kExists, fmt::format("{} was created, changed or dropped with SQL in the meantime", name.identifier()),
+    return fail(ErrorCode::kExists,
+                fmt::format("{} was created, changed or dropped with SQL in the meantime", name.identifier()),
                 "Check its current state, and send the request again if it is still needed.");
   }
   std::string and_oid() const {
@@ -169,7 +175,8 @@ class CatalogChange {
   Result<SqlName> name(const char* field) const {
     SqlName given{change_.value(field, "")};
     if (!given.text.empty() && given.text.size() <= wire::kSqlNameBytes && !given.text.contains('\0')) return given;
-    return fail(ErrorCode::kInvalid, fmt::format("\"{}\" must be 1 to {} bytes long and must not contain a zero byte", field, wire::kSqlNameBytes));
+    return fail(ErrorCode::kInvalid, fmt::format("\"{}\" must be 1 to {} bytes long and must not contain a zero byte",
+                                                 field, wire::kSqlNameBytes));
   }
   Result<SqlName> role_name(const char* field) {
     HELIUM_ASSIGN(SqlName role, name(field));
@@ -190,7 +197,9 @@ class CatalogChange {
     HELIUM_ASSIGN(const auto found, connection_.query("SELECT FROM " + rows));
     return !found.empty();
   }
-  Result<bool> has_database(const SqlName& database) { return has_rows("pg_database WHERE datname = " + database.literal()); }
+  Result<bool> has_database(const SqlName& database) {
+    return has_rows("pg_database WHERE datname = " + database.literal());
+  }
   Status run(const std::string& sql) {
     HELIUM_TRY(run_api_statement(connection_, sql));
     return {};
@@ -255,16 +264,16 @@ std::string catalog_query(std::string_view lsn) {
 Result<std::string> catalog_json(PgConnection& connection) {
   constexpr const char* kLsn = "SELECT CASE WHEN pg_is_in_recovery() THEN '0/0' ELSE pg_current_wal_flush_lsn() END";
   HELIUM_ASSIGN(const auto lsn, connection.query(kLsn));
-  HELIUM_ASSIGN(const auto rows,
-                connection.query("SET LOCAL client_encoding = UTF8; " +
-                                 catalog_query(sql_quoted(lsn.at(0).at(0), '\''))));
+  HELIUM_ASSIGN(const auto rows, connection.query("SET LOCAL client_encoding = UTF8; " +
+                                                  catalog_query(sql_quoted(lsn.at(0).at(0), '\''))));
   return rows.at(0).at(0);
 }
 
 Result<std::vector<wire::LinkRole>> read_roles(PgConnection& connection, const std::optional<std::string>& name) {
   const std::string condition = name ? " AND namesend(rolname) = " + sql_quoted("\\x" + *name, '\'') : "";
   HELIUM_ASSIGN(const auto rows, connection.query(fmt::format(kReadRoles, kIsSuperuser, condition, kRolesCopyRows)));
-  if (rows.size() == kRolesCopyRows) return fail(ErrorCode::kInvalid, "there are too many roles to save a copy of them");
+  if (rows.size() == kRolesCopyRows)
+    return fail(ErrorCode::kInvalid, "there are too many roles to save a copy of them");
   std::vector<wire::LinkRole> roles;
   for (const std::vector<std::string>& row : rows) {
     if (auth::parse_verifier(row[3]))

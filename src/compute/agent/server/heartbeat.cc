@@ -23,9 +23,11 @@ class ProgressCheck {
     if (compute_.is_saving()) return now - saving_since_ < kSaveTimeout;
     saving_since_ = now;
     uint64_t worker_iterations = worker_iterations_ + 1;
-    if (const std::shared_ptr<ComputeRun> compute_run = compute_.current_run(); compute_run && compute_run->cache() != nullptr) {
+    if (const std::shared_ptr<ComputeRun> compute_run = compute_.current_run();
+        compute_run && compute_run->cache() != nullptr) {
       (void)compute_run->waits();
-      if (compute_.state().status == ComputeStatus::kRunning) worker_iterations = compute_run->cache()->metrics().worker_iterations;
+      if (compute_.state().status == ComputeStatus::kRunning)
+        worker_iterations = compute_run->cache()->metrics().worker_iterations;
     }
     const uint64_t main_iterations = compute_.main_loop_iterations();
     if (main_iterations == main_iterations_ || worker_iterations == worker_iterations_) return false;
@@ -46,7 +48,8 @@ Heartbeat::Heartbeat(const Compute& compute) {
   ::unlink(wire::kHeartbeatFile);
   Result<Fd> file = open_file(wire::kHeartbeatFile, O_CREAT | O_EXCL | O_WRONLY, 0600);
   if (!file) {
-    log::info("could not create the heartbeat file: the agent will not be replaced if it hangs", {{"error", file.error()}});
+    log::info("could not create the heartbeat file: the agent will not be replaced if it hangs",
+              {{"error", file.error()}});
     return;
   }
   file_ = std::move(*file);

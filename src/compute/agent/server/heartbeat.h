@@ -1,4 +1,5 @@
-// Heartbeat: updates the agent's heartbeat file (common/wire/agent_heartbeat.h) for as long as the agent makes progress.
+// Heartbeat: updates the agent's heartbeat file (common/wire/agent_heartbeat.h) for as long as the agent makes
+// progress.
 //
 // Progress means that the main loop runs, that the cache's workers run, and that the status can be collected. Waiting
 // for storage does not stop any of these.

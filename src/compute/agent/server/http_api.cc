@@ -29,7 +29,8 @@ prometheus::MetricFamily histogram_family(const char* name, const char* help, co
   prometheus::ClientMetric metric;
   metric.histogram.sample_sum = micros_to_seconds(waits.sum_micros);
   for (size_t i = 0; i < waits.counts.size(); ++i) {
-    const double bound = i < waits.kBounds ? micros_to_seconds(waits.bound_micros(i)) : std::numeric_limits<double>::infinity();
+    const double bound =
+        i < waits.kBounds ? micros_to_seconds(waits.bound_micros(i)) : std::numeric_limits<double>::infinity();
     metric.histogram.sample_count += waits.counts[i];
     metric.histogram.bucket.push_back({metric.histogram.sample_count, bound});
   }
@@ -75,54 +76,79 @@ class ComputeMetrics : public prometheus::Registry {
     counter("helium_compute_page_requests_total", "Requests to the pageserver", client.requests);
     counter("helium_compute_page_retries_total", "Pageserver requests retried after an error", client.retries);
     counter("helium_compute_page_connects_total", "Connections made to the pageserver", client.connects);
-    gauge("helium_compute_page_requests_in_flight", "Pageserver requests that are waiting for a response", static_cast<double>(client.in_flight));
+    gauge("helium_compute_page_requests_in_flight", "Pageserver requests that are waiting for a response",
+          static_cast<double>(client.in_flight));
     const vfs::CacheMetrics cache = compute_run->cache()->metrics();
     counter("helium_compute_cache_requests_total", "Requests from PostgreSQL processes to compute_ctl", cache.requests);
     counter("helium_compute_cache_blocks_wanted_total", "Blocks that a process waited for", cache.blocks_awaited);
-    counter("helium_compute_cache_blocks_readahead_total", "Blocks fetched ahead of a sequential reader", cache.blocks_readahead);
+    counter("helium_compute_cache_blocks_readahead_total", "Blocks fetched ahead of a sequential reader",
+            cache.blocks_readahead);
     counter("helium_compute_cache_blocks_filled_total", "Blocks written into the cache", cache.blocks_filled);
-    counter("helium_compute_cache_fills_void_total", "Fetched blocks that were discarded because they changed during "
-                                                     "the fetch", cache.fills_discarded);
+    counter("helium_compute_cache_fills_void_total",
+            "Fetched blocks that were discarded because they changed during "
+            "the fetch",
+            cache.fills_discarded);
     counter("helium_compute_cache_fetch_errors_total", "Fetches that failed", cache.fetch_errors);
-    counter("helium_compute_cache_hits_total", "Blocks that PostgreSQL read from the cache without a fetch", cache.hits);
-    counter("helium_compute_cache_misses_total", "Blocks that had to be fetched when PostgreSQL read them", cache.misses);
-    families.push_back(histogram_family("helium_compute_cache_fetch_seconds", "Time that processes waited for block fetches", cache.fetches));
+    counter("helium_compute_cache_hits_total", "Blocks that PostgreSQL read from the cache without a fetch",
+            cache.hits);
+    counter("helium_compute_cache_misses_total", "Blocks that had to be fetched when PostgreSQL read them",
+            cache.misses);
+    families.push_back(histogram_family("helium_compute_cache_fetch_seconds",
+                                        "Time that processes waited for block fetches", cache.fetches));
     for (size_t i = 0; i < vfs::kWaitKindNames.size(); ++i) {
       const auto kind = static_cast<vfs::WaitKind>(i);
       const auto oldest = std::ranges::find(cache.waits, kind, &vfs::ProcessWait::kind);
-      gauge(fmt::format("helium_compute_{}_waiters", vfs::kWaitKindNames[i]).c_str(), "Processes that are currently waiting",
+      gauge(fmt::format("helium_compute_{}_waiters", vfs::kWaitKindNames[i]).c_str(),
+            "Processes that are currently waiting",
             static_cast<double>(std::ranges::count(cache.waits, kind, &vfs::ProcessWait::kind)));
-      gauge(fmt::format("helium_compute_{}_longest_wait_seconds", vfs::kWaitKindNames[i]).c_str(), "Longest wait among the processes that are "
-                                                                                                   "currently waiting",
+      gauge(fmt::format("helium_compute_{}_longest_wait_seconds", vfs::kWaitKindNames[i]).c_str(),
+            "Longest wait among the processes that are "
+            "currently waiting",
             oldest == cache.waits.end() ? 0 : oldest->seconds);
     }
-    gauge("helium_compute_cache_arena_bytes", "Shared memory in use for block states", static_cast<double>(cache.arena_bytes_used));
-    gauge("helium_compute_cache_budget_bytes", "Disk space that the cache may use", static_cast<double>(cache.budget_bytes));
+    gauge("helium_compute_cache_arena_bytes", "Shared memory in use for block states",
+          static_cast<double>(cache.arena_bytes_used));
+    gauge("helium_compute_cache_budget_bytes", "Disk space that the cache may use",
+          static_cast<double>(cache.budget_bytes));
     gauge("helium_compute_cache_size_bytes", "Disk space that the cache uses", static_cast<double>(cache.size_bytes));
-    gauge("helium_compute_cache_present_bytes", "Size of the blocks in the cache", static_cast<double>(cache.present_bytes));
+    gauge("helium_compute_cache_present_bytes", "Size of the blocks in the cache",
+          static_cast<double>(cache.present_bytes));
     for (size_t i = 0; i < cache.unevictable_bytes.size(); ++i)
-      gauge(fmt::format("helium_compute_cache_staying_{}_bytes", vfs::kUnevictableReasons[i]).c_str(), "Size of the blocks that cannot be evicted for this"
-                                                                                                  " reason",
+      gauge(fmt::format("helium_compute_cache_staying_{}_bytes", vfs::kUnevictableReasons[i]).c_str(),
+            "Size of the blocks that cannot be evicted for this"
+            " reason",
             static_cast<double>(cache.unevictable_bytes[i]));
-    gauge("helium_compute_cache_unstored_bytes", "Size of the written blocks that storage has not confirmed yet", static_cast<double>(cache.unstored_bytes));
-    gauge("helium_compute_cache_residue_bytes", "Memory used for data of evicted blocks that WAL redo would not "
-                                                "restore", static_cast<double>(cache.residue_bytes));
+    gauge("helium_compute_cache_unstored_bytes", "Size of the written blocks that storage has not confirmed yet",
+          static_cast<double>(cache.unstored_bytes));
+    gauge("helium_compute_cache_residue_bytes",
+          "Memory used for data of evicted blocks that WAL redo would not "
+          "restore",
+          static_cast<double>(cache.residue_bytes));
     counter("helium_compute_cache_blocks_evicted_total", "Blocks evicted from the cache", cache.blocks_evicted);
-    counter("helium_compute_cache_blocks_evicted_unsettled_total", "Blocks evicted while the transactions that wrote "
-                                                                   "them were running",
+    counter("helium_compute_cache_blocks_evicted_unsettled_total",
+            "Blocks evicted while the transactions that wrote "
+            "them were running",
             cache.blocks_evicted_unsettled);
-    counter("helium_compute_cache_blocks_carried_total", "Pages of index builds that were written to WAL so that they"
-                                                         " could be evicted", cache.blocks_sent);
-    counter("helium_compute_cache_room_waits_total", "Times that a writer waited for free space in the cache", cache.space_waits);
+    counter("helium_compute_cache_blocks_carried_total",
+            "Pages of index builds that were written to WAL so that they"
+            " could be evicted",
+            cache.blocks_sent);
+    counter("helium_compute_cache_room_waits_total", "Times that a writer waited for free space in the cache",
+            cache.space_waits);
     counter("helium_compute_cache_samples_total", "Samples of the write clock", cache.samples);
-    counter("helium_compute_cache_horizons_total", "Write clock samples that the pageserver has caught up with", cache.horizons);
-    counter("helium_compute_cache_chunks_folded_total", "Chunks of absent blocks whose memory was released", cache.chunks_folded);
-    gauge("helium_compute_cache_adopted_bytes", "Size of the saved cache that a warm start reused", static_cast<double>(cache.adopted_bytes));
+    counter("helium_compute_cache_horizons_total", "Write clock samples that the pageserver has caught up with",
+            cache.horizons);
+    counter("helium_compute_cache_chunks_folded_total", "Chunks of absent blocks whose memory was released",
+            cache.chunks_folded);
+    gauge("helium_compute_cache_adopted_bytes", "Size of the saved cache that a warm start reused",
+          static_cast<double>(cache.adopted_bytes));
     counter("helium_compute_cache_blocks_prewarmed_total", "Hot blocks of an earlier run that prewarm fetched",
             cache.prewarm.fetched);
     if (cache.stress_compared != 0) {
-      counter("helium_compute_cache_stress_compared_total", "Blocks compared with storage at eviction", cache.stress_compared);
-      counter("helium_compute_cache_stress_differences_total", "Blocks that differed from storage at eviction", cache.stress_differences);
+      counter("helium_compute_cache_stress_compared_total", "Blocks compared with storage at eviction",
+              cache.stress_compared);
+      counter("helium_compute_cache_stress_differences_total", "Blocks that differed from storage at eviction",
+              cache.stress_differences);
     }
     counter("helium_compute_wal_writes_total", "Writes by PostgreSQL to pg_wal", cache.wal_writes);
     const vfs::WalChannel::Counts wal = compute_run->cache()->wal().counts();
@@ -132,11 +158,14 @@ class ComputeMetrics : public prometheus::Registry {
 
     if (const auto* replica = dynamic_cast<const ReplicaWal*>(&compute_run->role())) {
       const ReplicaWal::Progress standby = replica->progress();
-      gauge("helium_compute_standby_connected", "1 while the standby is connected to a safekeeper", standby.safekeeper_id != 0);
-      gauge("helium_compute_standby_replayed_lsn", "End of the last record replayed", static_cast<double>(standby.replayed_lsn.bytes()));
+      gauge("helium_compute_standby_connected", "1 while the standby is connected to a safekeeper",
+            standby.safekeeper_id != 0);
+      gauge("helium_compute_standby_replayed_lsn", "End of the last record replayed",
+            static_cast<double>(standby.replayed_lsn.bytes()));
       gauge("helium_compute_standby_lag_bytes", "Committed WAL that is not replayed",
             static_cast<double>(standby.commit_lsn - standby.replayed_lsn));
-      gauge("helium_compute_standby_lag_seconds", "Age of the oldest committed WAL that is not replayed", standby.lag.count());
+      gauge("helium_compute_standby_lag_seconds", "Age of the oldest committed WAL that is not replayed",
+            standby.lag.count());
     }
     const PrimaryWal* primary = compute_run->primary();
     if (primary == nullptr) return families;
@@ -145,18 +174,20 @@ class ComputeMetrics : public prometheus::Registry {
           static_cast<double>(primary->shipped_lsn().bytes()));
     gauge("helium_compute_commit_lsn", "LSN up to which a majority of the safekeepers has flushed WAL",
           static_cast<double>(primary->commit_lsn().bytes()));
-    gauge("helium_compute_commit_lag_bytes", "WAL that was sent but is not yet flushed by a majority of the "
-                                             "safekeepers",
+    gauge("helium_compute_commit_lag_bytes",
+          "WAL that was sent but is not yet flushed by a majority of the "
+          "safekeepers",
           static_cast<double>(lag_in_bytes(primary->commit_lsn(), primary->shipped_lsn())));
     const Backpressure pressure = primary->throttle()->pressure();
     for (const LagKind kind : kLagKinds) {
       if (!pressure.positions[kind].is_valid()) continue;
-      gauge(fmt::format("helium_compute_{}_lag_bytes", kLagNames[kind]).c_str(), "Lag of the pageserver in bytes of committed WAL",
-            static_cast<double>(pressure.lag_bytes[kind]));
+      gauge(fmt::format("helium_compute_{}_lag_bytes", kLagNames[kind]).c_str(),
+            "Lag of the pageserver in bytes of committed WAL", static_cast<double>(pressure.lag_bytes[kind]));
     }
-    gauge("helium_compute_backpressure_delay_seconds", "Current backpressure delay per megabyte of WAL", pressure.delay_per_mb.count());
-    add("helium_compute_backpressure_seconds_total", "Total time that backpressure has delayed WAL", prometheus::MetricType::Counter,
-        primary->throttle()->waited().count());
+    gauge("helium_compute_backpressure_delay_seconds", "Current backpressure delay per megabyte of WAL",
+          pressure.delay_per_mb.count());
+    add("helium_compute_backpressure_seconds_total", "Total time that backpressure has delayed WAL",
+        prometheus::MetricType::Counter, primary->throttle()->waited().count());
     return families;
   }
 
@@ -167,7 +198,9 @@ class ComputeMetrics : public prometheus::Registry {
 void add_warm_start_status(json& body, const ComputeRun& compute_run) {
   constexpr const char* kStates[] = {"none", "running", "done", "full"};
   const vfs::CacheMetrics cache = compute_run.cache()->metrics();
-  body["start"] = {{"warm", compute_run.why_cold().empty()}, {"why_cold", compute_run.why_cold()}, {"adopted_bytes", cache.adopted_bytes}};
+  body["start"] = {{"warm", compute_run.why_cold().empty()},
+                   {"why_cold", compute_run.why_cold()},
+                   {"adopted_bytes", cache.adopted_bytes}};
   body["start"]["steps_ms"] = {{"elected", compute_run.phases().elected_ms},
                                {"bootstrapped", compute_run.phases().bootstrapped_ms},
                                {"prepared", compute_run.phases().prepared_ms}};
@@ -179,7 +212,8 @@ void add_warm_start_status(json& body, const ComputeRun& compute_run) {
 
 void add_cache_status(json& body, const vfs::CacheMetrics& cache) {
   json unevictable;
-  for (size_t i = 0; i < cache.unevictable_bytes.size(); ++i) unevictable[std::string(vfs::kUnevictableReasons[i])] = cache.unevictable_bytes[i];
+  for (size_t i = 0; i < cache.unevictable_bytes.size(); ++i)
+    unevictable[std::string(vfs::kUnevictableReasons[i])] = cache.unevictable_bytes[i];
   body["cache"] = {{"budget_bytes", cache.budget_bytes},
                    {"size_bytes", cache.size_bytes},
                    {"present_bytes", cache.present_bytes},
@@ -220,10 +254,12 @@ void add_primary_status(json& body, const PrimaryWal& primary, const EndpointSpe
   json members = json::array();
   for (const auto& member : primary.safekeepers()) {
     members.push_back({{"id", member.id}, {"connected", member.connected}, {"flush_lsn", to_string(member.flush_lsn)}});
-    if (member.flush_lsn.is_valid()) members.back()["lag_bytes"] = lag_in_bytes(member.flush_lsn, primary.shipped_lsn());
+    if (member.flush_lsn.is_valid())
+      members.back()["lag_bytes"] = lag_in_bytes(member.flush_lsn, primary.shipped_lsn());
   }
   body["safekeepers"] = members;
-  if (const WalThrottle* throttle = primary.throttle()) body["backpressure"] = backpressure_json(*throttle, spec.lag_limits);
+  if (const WalThrottle* throttle = primary.throttle())
+    body["backpressure"] = backpressure_json(*throttle, spec.lag_limits);
 }
 
 void add_read_only_status(json& body, const WalRole& role) {
@@ -273,7 +309,8 @@ std::string status_json(const Compute& compute) {
     if (compute_run->cache() != nullptr) add_warm_start_status(body, *compute_run);
     body["start_lsn"] = to_string(compute_run->role().start_lsn());
     const PageClient* client = compute_run->page_client();
-    body["pageserver"] = {{"address", to_string(compute_run->pageserver())}, {"connected", client != nullptr && client->connected()}};
+    body["pageserver"] = {{"address", to_string(compute_run->pageserver())},
+                          {"connected", client != nullptr && client->connected()}};
     if (compute_run->cache() != nullptr) add_cache_status(body, compute_run->cache()->metrics());
     body["waiting_for"] = describe(compute_run->waits());
     if (const PrimaryWal* primary = compute_run->primary()) add_primary_status(body, *primary, spec);
@@ -289,11 +326,14 @@ http::Response stop(Compute& compute, const http::Request& request) {
     stop_mode = StopMode::kImmediate;
   } else if (mode != request.query.end() && mode->second != "fast") {
     return http::error_response({ErrorCode::kInvalid, fmt::format("invalid stop mode '{}': it must be fast or "
-                                                                  "immediate", mode->second)});
+                                                                  "immediate",
+                                                                  mode->second)});
   }
   compute.request_stop(stop_mode);
   const bool ended = compute.wait_ended(std::chrono::duration_cast<std::chrono::milliseconds>(kStopWait));
-  if (!ended) return http::error_response({.code = ErrorCode::kTimeout, .message = "PostgreSQL is still stopping", .hint = "Try mode=immediate."});
+  if (!ended)
+    return http::error_response(
+        {.code = ErrorCode::kTimeout, .message = "PostgreSQL is still stopping", .hint = "Try mode=immediate."});
   json body{{"status", "stopped"}};
   if (const std::string reason = compute.state().unclean_stop; !reason.empty()) body["unclean"] = reason;
   return {200, body.dump()};
@@ -304,14 +344,17 @@ http::Response verify(Compute& compute, VerifyProgress& progress) {
   if (!compute_run || compute.state().status != ComputeStatus::kRunning) {
     return http::error_response({ErrorCode::kUnavailable, "the compute is not running"});
   }
-  if (compute_run->primary() == nullptr) return http::error_response({ErrorCode::kInvalid, "only a primary's pages can be verified"});
+  if (compute_run->primary() == nullptr)
+    return http::error_response({ErrorCode::kInvalid, "only a primary's pages can be verified"});
   Result<VerifyReport> report = verify_pages(*compute_run, compute.spec(), progress);
   if (!report) return http::error_response(report.error());
   return {200, to_json(*report)};
 }
 
-Result<std::string> change_and_list_catalog(const Compute& compute, AgentSession& session, std::optional<std::string_view> changes) {
-  if (compute.state().status != ComputeStatus::kRunning) return fail(ErrorCode::kUnavailable, "the compute is not running");
+Result<std::string> change_and_list_catalog(const Compute& compute, AgentSession& session,
+                                            std::optional<std::string_view> changes) {
+  if (compute.state().status != ComputeStatus::kRunning)
+    return fail(ErrorCode::kUnavailable, "the compute is not running");
   if (!changes) return session.run(catalog_json);
   HELIUM_ASSIGN(PgConnection connection, connect_without_logging(compute.spec().pg_address));
   HELIUM_TRY(change_catalog(compute.spec().pg_address, connection, *changes));

@@ -1,5 +1,6 @@
 // The compute's management API and metrics. Routes and responses are documented in docs/protocols/compute_spec.md.
-// Ownership: the objects passed to these functions must outlive the server. Threads: the handlers run on the server's threads.
+// Ownership: the objects passed to these functions must outlive the server. Threads: the handlers run on the server's
+// threads.
 
 #pragma once
 

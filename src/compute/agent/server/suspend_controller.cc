@@ -72,7 +72,8 @@ void SuspendController::run(const std::stop_token& stop) {
     const ComputeStatus status = compute_.state().status;
     if (status == ComputeStatus::kStarting) {
       session_.close_if_older({});
-      serve(std::ranges::all_of(links_, [](const auto& link) { return link.second.is_open; }) ? kMaxPollInterval : kOpeningPoll);
+      serve(std::ranges::all_of(links_, [](const auto& link) { return link.second.is_open; }) ? kMaxPollInterval
+                                                                                              : kOpeningPoll);
       continue;
     }
     if (status != ComputeStatus::kRunning) break;
@@ -92,7 +93,8 @@ void SuspendController::run(const std::stop_token& stop) {
       suspend_attempted_.notify_all();
     } else if (const Clock::duration delay = time_until_next_poll(); delay > Clock::duration::zero()) {
       serve(std::min<Clock::duration>(delay, kMaxPollInterval));
-    } else if (const std::chrono::duration<double> timeout(timeout_seconds_.load()); !poll_activity() && timeout.count() > 0) {
+    } else if (const std::chrono::duration<double> timeout(timeout_seconds_.load());
+               !poll_activity() && timeout.count() > 0) {
       is_suspending = activity().idle() >= timeout && try_suspend();
     }
   }
@@ -105,7 +107,9 @@ void SuspendController::run(const std::stop_token& stop) {
 void SuspendController::serve(Clock::duration timeout) {
   std::vector<pollfd> fds{{wakeup_fd_.get(), POLLIN, 0}, {listener_.get(), POLLIN, 0}};
   for (const auto& [fd, link] : links_) fds.push_back({fd, POLLIN, 0});
-  if (::poll(fds.data(), fds.size(), static_cast<int>(std::chrono::ceil<std::chrono::milliseconds>(timeout).count())) <= 0) return;
+  if (::poll(fds.data(), fds.size(), static_cast<int>(std::chrono::ceil<std::chrono::milliseconds>(timeout).count())) <=
+      0)
+    return;
   if (eventfd_t wakeups = 0; fds[0].revents != 0) ::eventfd_read(wakeup_fd_.get(), &wakeups);
   for (const pollfd& each : std::span(fds).subspan(2)) {
     if (each.revents == 0 || receive_messages(links_.at(each.fd))) continue;
@@ -128,7 +132,8 @@ bool SuspendController::receive_messages(Link& link) {
     const auto message = wire::take_link_message(link.received);
     if (!message || !*message) return message.has_value();
     if (const auto* vote = std::get_if<wire::LinkVote>(&**message)) quiesce_.on_vote(link.socket.get(), *vote);
-    if (const auto* request = std::get_if<wire::LinkRoleRequest>(&**message)) send_message(link, read_role(request->name));
+    if (const auto* request = std::get_if<wire::LinkRoleRequest>(&**message))
+      send_message(link, read_role(request->name));
   }
 }
 
@@ -142,7 +147,8 @@ void SuspendController::send_message(Link& link, const wire::LinkMessage& messag
 void SuspendController::open_links() {
   const EndpointSpec& spec = compute_.spec();
   for (auto& [fd, link] : links_) {
-    if (!std::exchange(link.is_open, true)) send_message(link, wire::LinkOpen{spec.pg_address.port, to_string(spec.timeline.timeline)});
+    if (!std::exchange(link.is_open, true))
+      send_message(link, wire::LinkOpen{spec.pg_address.port, to_string(spec.timeline.timeline)});
   }
 }
 
@@ -176,7 +182,8 @@ bool SuspendController::quiesce_proxies() {
   const wire::LinkQuiesce request = quiesce_.begin(polled_links);
   for (const int fd : polled_links) send_message(links_.at(fd), request);
   const Clock::time_point deadline = Clock::now() + kVoteTimeout;
-  for (auto now = Clock::now(); quiesce_.state() == wire::Quiesce::State::kVoting && now < deadline; now = Clock::now()) {
+  for (auto now = Clock::now(); quiesce_.state() == wire::Quiesce::State::kVoting && now < deadline;
+       now = Clock::now()) {
     serve(deadline - now);
   }
   return quiesce_.state() == wire::Quiesce::State::kAgreed;
@@ -194,7 +201,8 @@ bool SuspendController::try_suspend() {
     serve(Clock::duration::zero());  // A client may have connected to a proxy in the meantime.
     is_suspending = is_suspending && quiesce_.state() == wire::Quiesce::State::kAgreed;
     if (is_suspending) {
-      log::info("suspending the endpoint", {{"idle_seconds", std::chrono::duration<double>(activity().idle()).count()}});
+      log::info("suspending the endpoint",
+                {{"idle_seconds", std::chrono::duration<double>(activity().idle()).count()}});
       session_.close_if_older({});
       compute_.request_stop(StopMode::kFast);
       if (roles) save_roles(*roles);
@@ -213,7 +221,8 @@ bool SuspendController::try_suspend() {
 void SuspendController::save_roles(const std::vector<wire::LinkRole>& roles) {
   const std::string copy = wire::encode_roles_copy(to_string(compute_.spec().timeline.timeline), roles);
   if (Status saved = write_durable(wire::kRolesCopy, as_bytes(copy)); !saved) {
-    log::warn("could not save the roles: the next client will wake the endpoint before it is authenticated", {{"error", saved.error()}});
+    log::warn("could not save the roles: the next client will wake the endpoint before it is authenticated",
+              {{"error", saved.error()}});
   }
 }
 

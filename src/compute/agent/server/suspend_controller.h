@@ -22,7 +22,8 @@ namespace helium::agent {
 
 class SuspendController {
  public:
-  explicit SuspendController(Compute& compute) : compute_(compute), timeout_seconds_(compute.spec().suspend_timeout_seconds) {}
+  explicit SuspendController(Compute& compute)
+      : compute_(compute), timeout_seconds_(compute.spec().suspend_timeout_seconds) {}
   ~SuspendController();
 
   // Creates the socket in the endpoint's directory and starts the thread. Call it before PostgreSQL starts.

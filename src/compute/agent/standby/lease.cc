@@ -23,11 +23,13 @@ constexpr std::chrono::seconds kStaticRenewal{60}, kStandbyRenewal{1};
 Result<Lsn> Lease::request_lease(Lsn lsn) {
   using nlohmann::json;
   const bool is_standby = spec_.mode == EndpointMode::kStandby;
-  const std::string path =
-      fmt::format("/v1/tenant/{}/timeline/{}/lsn_lease", to_string(spec_.timeline.tenant), to_string(spec_.timeline.timeline));
+  const std::string path = fmt::format("/v1/tenant/{}/timeline/{}/lsn_lease", to_string(spec_.timeline.tenant),
+                                       to_string(spec_.timeline.timeline));
   json request{{"lsn", to_string(lsn)}};
-  if (is_standby) request["standby"] = spec_.name;
-  else if (!valid_until().empty()) request["renewal"] = true;  // Renews exactly the LSN that was granted.
+  if (is_standby)
+    request["standby"] = spec_.name;
+  else if (!valid_until().empty())
+    request["renewal"] = true;  // Renews exactly the LSN that was granted.
   Result<Lsn> granted = fail(ErrorCode::kUnavailable, "no pageserver has granted a lease");
   for (const HostPort& api : peers_.pageserver_apis()) {
     const Result<std::string> text = http::expect_ok(http::request(api, "POST", path, request.dump(), kLeaseTimeout));
@@ -36,7 +38,8 @@ Result<Lsn> Lease::request_lease(Lsn lsn) {
     if (!response.is_object() || !response["lsn"].is_string() || !response["valid_until"].is_string()) continue;
     granted = parse_lsn(response["lsn"].get<std::string>());
     if (const json& end = response["last_record_lsn"]; end.is_string())
-      peers_.check_term_history(response["term_history"], parse_lsn(end.get<std::string>()).value_or(Lsn()), "the pageserver");
+      peers_.check_term_history(response["term_history"], parse_lsn(end.get<std::string>()).value_or(Lsn()),
+                                "the pageserver");
     renewal_due_at_ = std::chrono::steady_clock::now() + (is_standby ? kStandbyRenewal : kStaticRenewal);
     const MutexLock lock(mutex_);
     valid_until_ = response["valid_until"].get<std::string>();

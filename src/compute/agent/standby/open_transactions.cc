@@ -84,7 +84,8 @@ Status OpenTransactions::check_commit(const pg::DecodedRecord& record, int pg_ve
   for (const uint32_t subxid : end.subxids) {
     if (!xid_precedes(subxid, next_xid) || std::ranges::binary_search(known->second, subxid)) continue;
     return fail(ErrorCode::kInvalid, fmt::format("transaction {} commits subtransaction {}, which was unknown when the "
-                                                 "standby started", end.xid, subxid));
+                                                 "standby started",
+                                                 end.xid, subxid));
   }
   return {};
 }

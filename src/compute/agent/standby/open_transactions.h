@@ -58,8 +58,8 @@ class OpenTransactionScan {
 
  private:
   const int pg_version_;
-  std::vector<redo::RunningXacts> snapshots_;           // without the transactions that ended afterwards
-  std::map<uint32_t, std::vector<uint32_t>> subxids_;   // by top-level transaction, unsorted
+  std::vector<redo::RunningXacts> snapshots_;          // without the transactions that ended afterwards
+  std::map<uint32_t, std::vector<uint32_t>> subxids_;  // by top-level transaction, unsorted
   std::vector<uint32_t> prepared_xids_;
   std::vector<OpenTransactions::Lock> prepared_locks_;
 };

@@ -35,7 +35,8 @@ Status await_ready(PgSocket& socket, Timeout timeout, const std::stop_token& sto
 // which requires none.
 Result<Fd> open_primary_socket(const Peers::Primary& primary) {
   if (!auth::is_enabled()) return tcp_connect(primary.pg_address, kPrimaryTimeout);
-  HELIUM_ASSIGN(const Fd dir, open_file("/proc/" + std::to_string(primary.agent) + "/cwd/sock", O_RDONLY | O_DIRECTORY));
+  HELIUM_ASSIGN(const Fd dir,
+                open_file("/proc/" + std::to_string(primary.agent) + "/cwd/sock", O_RDONLY | O_DIRECTORY));
   HELIUM_ASSIGN(Fd socket, connect_in(dir, ".s.PGSQL." + std::to_string(primary.pg_address.port)));
   ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
   return socket;
@@ -52,8 +53,8 @@ Result<PgSocket> connect_primary(const Peers::Primary& primary, const std::strin
   return socket;
 }
 
-// Receives and discards WAL until kLinkPollInterval has passed or the primary requests a reply. Returns true if any message
-// arrived.
+// Receives and discards WAL until kLinkPollInterval has passed or the primary requests a reply. Returns true if any
+// message arrived.
 Result<bool> discard_wal(PgSocket& socket, Lsn& received_lsn, const std::function<void()>& on_keepalive) {
   bool received_any = false;
   for (const auto until = LinkClock::now() + kLinkPollInterval; LinkClock::now() < until;) {
@@ -89,7 +90,8 @@ Bytes PrimarySubtrans::read(uint32_t segment) {
   if (file) return std::move(*file);
   has_failed_ = true;
   log::info("could not read the primary's pg_subtrans: older subtransactions of open transactions are treated as "
-            "aborted", {{"why", file.error()}});
+            "aborted",
+            {{"why", file.error()}});
   return {};
 }
 
@@ -99,8 +101,13 @@ Result<Bytes> PrimarySubtrans::fetch(uint32_t segment) {
     if (!primary) return fail(ErrorCode::kUnavailable, "no primary is running");
     // Override these settings, because the database's owner may have changed them and this session runs as a superuser.
     const auto connect = [&](const char* database) {
-      return connect_primary(*primary, name_, {{"database", database}, {"search_path", "pg_catalog"}, {"role", "none"},
-                                               {"statement_timeout", "0"}, {"bytea_output", "hex"}}, stop_);
+      return connect_primary(*primary, name_,
+                             {{"database", database},
+                              {"search_path", "pg_catalog"},
+                              {"role", "none"},
+                              {"statement_timeout", "0"},
+                              {"bytea_output", "hex"}},
+                             stop_);
     };
     Result<PgSocket> socket = connect("postgres");
     if (!socket && socket.error().code != ErrorCode::kTimeout) socket = connect("template1");
@@ -155,8 +162,9 @@ Status forward_feedback(const Peers::Primary& primary, const std::string& name,
                         const std::function<FeedbackToSend()>& current, const std::stop_token& stop,
                         const std::function<void()>& on_applied) {
   // wal_sender_timeout limits how long a stopping primary waits for this connection.
-  HELIUM_ASSIGN(PgSocket socket,
-                connect_primary(primary, name, {{"replication", "true"}, {"options", "-c wal_sender_timeout=15s"}}, stop));
+  HELIUM_ASSIGN(
+      PgSocket socket,
+      connect_primary(primary, name, {{"replication", "true"}, {"options", "-c wal_sender_timeout=15s"}}, stop));
   Lsn received_lsn = primary.commit_lsn;
   HELIUM_TRY(walclient::start_copy(socket, "START_REPLICATION " + to_string(received_lsn), kPrimaryTimeout));
   // Each status requests a keepalive, and the walsender processes messages in order. So the first keepalive confirms
@@ -169,7 +177,8 @@ Status forward_feedback(const Peers::Primary& primary, const std::string& name,
     const FeedbackToSend state = current();
     if (stop.stop_requested() || !feedback_has_xmin(state.message)) return socket.send_message('X', {});
     HELIUM_TRY(socket.send_copy_data({state.message}));
-    HELIUM_TRY(socket.send_copy_data({wire::encode_standby_status({received_lsn, Lsn(), state.replayed_lsn, true}, wire::pg_time_now())}));
+    HELIUM_TRY(socket.send_copy_data(
+        {wire::encode_standby_status({received_lsn, Lsn(), state.replayed_lsn, true}, wire::pg_time_now())}));
     HELIUM_ASSIGN(const bool received_any, discard_wal(socket, received_lsn, on_keepalive));
     if (received_any) last_received_at = LinkClock::now();
   }

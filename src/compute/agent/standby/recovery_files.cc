@@ -42,10 +42,12 @@ Status remove_later_prepared(const std::filesystem::path& pg_twophase, const std
 
 }  // namespace
 
-Status write_recovery_files(const std::filesystem::path& pgdata, const wire::BootstrapReply& bootstrap, const RecoveryStart& start) {
+Status write_recovery_files(const std::filesystem::path& pgdata, const wire::BootstrapReply& bootstrap,
+                            const RecoveryStart& start) {
   const std::filesystem::path control_path = pgdata / "global" / "pg_control";
   HELIUM_ASSIGN(const std::string written, read_text_file(control_path));
-  HELIUM_ASSIGN(pg::ControlFile control, pg::ControlFile::parse(as_bytes(written), static_cast<int>(bootstrap.pg_version)));
+  HELIUM_ASSIGN(pg::ControlFile control,
+                pg::ControlFile::parse(as_bytes(written), static_cast<int>(bootstrap.pg_version)));
   control.allow_hot_standby(start.limits);
   if (start.checkpoint) {
     control.set_restartpoint(start.checkpoint->record_start, start.checkpoint->content, bootstrap.lsn);

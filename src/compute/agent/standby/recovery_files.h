@@ -26,11 +26,12 @@ struct RecoveryStart {
   };
   std::optional<Checkpoint> checkpoint;
   std::set<uint32_t> prepared_xids;  // Transactions that the replayed records prepare.
-  pg::ServerLimits limits{};  // The limits of the primaries whose WAL is replayed.
+  pg::ServerLimits limits{};         // The limits of the primaries whose WAL is replayed.
 };
 
 // Modifies the files that write_data_directory() has written.
-Status write_recovery_files(const std::filesystem::path& pgdata, const wire::BootstrapReply& bootstrap, const RecoveryStart& start);
+Status write_recovery_files(const std::filesystem::path& pgdata, const wire::BootstrapReply& bootstrap,
+                            const RecoveryStart& start);
 
 // Makes replay begin at another checkpoint and reach consistency at `consistent_lsn`. Call it after
 // write_recovery_files().

@@ -58,8 +58,8 @@ TEST(ReplayPrologue, JoinsTheRealWalAtEveryPositionAroundPageAndSegmentBoundarie
 TEST(OpenTransactions, ComeFromTheWalAndFromPgSubtransAcrossWraparound) {
   constexpr uint32_t kTop = UINT32_MAX - 1, kEnded = 4, kNext = 10, kHasInfo = 0x80, kHasSubxacts = 2;
   OpenTransactionScan scan(15);
-  ASSERT_TRUE(scan.observe(WordRecord(pg::Rmgr::kStandby, redo::kStandbyRunningXacts, 0,
-                                      {3, 0, 1, 12, kTop, 9, kTop, kEnded, 11}).decoded));
+  ASSERT_TRUE(scan.observe(
+      WordRecord(pg::Rmgr::kStandby, redo::kStandbyRunningXacts, 0, {3, 0, 1, 12, kTop, 9, kTop, kEnded, 11}).decoded));
   ASSERT_TRUE(scan.observe(WordRecord(pg::Rmgr::kXact, redo::kXactAssignment, 0, {kTop, 2, 8, 13}).decoded));
   ASSERT_TRUE(scan.observe(WordRecord(pg::Rmgr::kXact, redo::kXactCommit, kEnded, {0, 0}).decoded));
   pg::Checkpoint checkpoint;

@@ -27,7 +27,8 @@ bool is_xlog_record(const pg::DecodedRecord& record, uint8_t op) {
 
 bool may_remove_blocks(const pg::DecodedRecord& record, int pg_version) {
   const auto rmgr = static_cast<pg::Rmgr>(record.rmgr);
-  if (!redo::is_xact_end(record)) return rmgr == pg::Rmgr::kDbase || (rmgr == pg::Rmgr::kSmgr && record.op() == redo::kSmgrTruncate);
+  if (!redo::is_xact_end(record))
+    return rmgr == pg::Rmgr::kDbase || (rmgr == pg::Rmgr::kSmgr && record.op() == redo::kSmgrTruncate);
   const Result<redo::XactEnd> end = redo::parse_xact_end(record, pg_version);
   return !end || !end->dropped_rels.empty();
 }
@@ -59,11 +60,13 @@ Status ReplicaWal::claim() {
   HELIUM_TRY(peers_.check_histories_agree());
   set_startup_wait(StorageWait{"a safekeeper", "no safekeeper responds", 0});
   for (peers_.poll_safekeepers(); peers_.wal_service().responding.empty(); peers_.poll_safekeepers()) {
-    if (!sleep_unless_stopped(stop_.get_token(), kReplicaPollInterval)) return fail(ErrorCode::kCanceled, "the compute is stopping");
+    if (!sleep_unless_stopped(stop_.get_token(), kReplicaPollInterval))
+      return fail(ErrorCode::kCanceled, "the compute is stopping");
   }
   set_startup_wait(std::nullopt);
-  tasks_.emplace_back(kSafekeeperPollInterval, PeriodicTask::FirstRun::kAfterInterval, [this] { peers_.poll_safekeepers(); },
-                      stop_.get_token());
+  tasks_.emplace_back(
+      kSafekeeperPollInterval, PeriodicTask::FirstRun::kAfterInterval, [this] { peers_.poll_safekeepers(); },
+      stop_.get_token());
   return {};
 }
 
@@ -73,8 +76,8 @@ Result<wire::BootstrapReply> ReplicaWal::bootstrap_at_end(PageClient& client) {
   const Peers::WalService wal = peers_.wal_service();
   // This waits until the pageserver has reached the LSN. The pageserver cannot bootstrap at every record end, so the
   // lease response names the last position at which it can.
-  Result<wire::BootstrapReply> at_end =
-      request_bootstrap(client, spec_, wal.commit_lsn, wal.responding.empty() ? "" : to_string(wal.responding.front().wal));
+  Result<wire::BootstrapReply> at_end = request_bootstrap(
+      client, spec_, wal.commit_lsn, wal.responding.empty() ? "" : to_string(wal.responding.front().wal));
   if (!at_end && at_end.error().code != ErrorCode::kInvalid) return at_end;
   HELIUM_ASSIGN(const Lsn leased, lease_.acquire(wal.commit_lsn, stop_.get_token()));
   if (at_end && at_end->lsn == leased) return at_end;
@@ -87,7 +90,9 @@ Result<wire::BootstrapReply> ReplicaWal::bootstrap(PageClient& client) {
   if (const auto primary = is_long_replay ? peers_.find_primary() : std::nullopt) {
     set_startup_wait(StorageWait{"a checkpoint", "the primary at " + to_string(primary->pg_address), 0});
     const Status checkpointed = request_checkpoint(*primary, spec_.name, stop_.get_token());
-    if (!checkpointed) log::info("could not get a new checkpoint from the primary, so replay begins at an earlier one", {{"error", checkpointed.error()}});
+    if (!checkpointed)
+      log::info("could not get a new checkpoint from the primary, so replay begins at an earlier one",
+                {{"error", checkpointed.error()}});
     set_startup_wait(std::nullopt);
     HELIUM_ASSIGN(reply, bootstrap_at_end(client));
   }
@@ -101,7 +106,9 @@ Result<wire::BootstrapReply> ReplicaWal::bootstrap(PageClient& client) {
   // standby.
   if (reply.lsn == wal.start_lsn) return reply;
   if (Status found = find_checkpoint(reply.checkpoint.redo, wal.commit_lsn); !found) {
-    return fail(found.error().code, fmt::format("could not read the WAL from the last checkpoint at {}: {}", to_string(replay_from_lsn_), found.error().message),
+    return fail(found.error().code,
+                fmt::format("could not read the WAL from the last checkpoint at {}: {}", to_string(replay_from_lsn_),
+                            found.error().message),
                 "Start the branch's primary to create a new checkpoint.");
   }
   return reply;
@@ -118,10 +125,13 @@ Status ReplicaWal::find_checkpoint(Lsn redo, Lsn upto) {
     }
     if (record.end_lsn <= start_lsn()) HELIUM_TRY(scan_->observe(decoded_));
     HELIUM_ASSIGN(recovery_.limits, limits_after(decoded_, recovery_.limits));
-    if (record.end_lsn <= start_lsn() && may_remove_blocks(decoded_, spec_.pg_version)) last_removal_lsn_ = record.end_lsn;
+    if (record.end_lsn <= start_lsn() && may_remove_blocks(decoded_, spec_.pg_version))
+      last_removal_lsn_ = record.end_lsn;
     if (decoded_.rmgr == static_cast<uint8_t>(pg::Rmgr::kXact) && redo::xact_op(decoded_.info) == redo::kXactPrepare)
       recovery_.prepared_xids.insert(decoded_.xid);
-    if (!is_xlog_record(decoded_, redo::kXlogCheckpointShutdown) && !is_xlog_record(decoded_, redo::kXlogCheckpointOnline)) return {};
+    if (!is_xlog_record(decoded_, redo::kXlogCheckpointShutdown) &&
+        !is_xlog_record(decoded_, redo::kXlogCheckpointOnline))
+      return {};
     HELIUM_ASSIGN(const pg::Checkpoint checkpoint, pg::decode_checkpoint(decoded_.main_data, spec_.pg_version));
     if (checkpoint.redo == redo) recovery_.checkpoint = {record.start_lsn, checkpoint};
     return {};
@@ -136,7 +146,8 @@ Status ReplicaWal::find_checkpoint(Lsn redo, Lsn upto) {
       continue;
     }
     const std::string remaining = fmt::format("{} MB remaining", (upto - source.position()) >> 20);
-    set_startup_wait(StorageWait{"WAL", source.safekeeper_id() != 0 ? remaining : source.last_error(), source.position().bytes()});
+    set_startup_wait(
+        StorageWait{"WAL", source.safekeeper_id() != 0 ? remaining : source.last_error(), source.position().bytes()});
     pollfd more{source.fd(), POLLIN, 0};
     ::poll(&more, 1, static_cast<int>(kReplicaPollInterval.count()));
   }
@@ -177,15 +188,18 @@ Status ReplicaWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
   HELIUM_ASSIGN(ReplayPrologue prologue, prepare_prologue());
   const pg::Checkpoint& checkpoint =
       recovery_.checkpoint ? recovery_.checkpoint->content : files.checkpoint().checkpoint;
-  relay_ = std::make_unique<WalRelay>(spec_, peers_, WalRelay::Options{
-      .system_identifier = system_identifier_,
-      .from_lsn = replay_from_lsn_,
-      .consistent_lsn = start_lsn(),
-      .on_record = [this](const pg::WalRecordView& record) { return check_record(record); },
-      .may_send = [this, distance_bytes, &client](Lsn lsn) { return is_near_pageserver(lsn, distance_bytes, client); },
-      .prologue = std::move(prologue),
-      .first_feedback = encode_feedback(files.settings().sends_feedback ? oldest_xmin_after(checkpoint) : 0),
-  });
+  relay_ = std::make_unique<WalRelay>(
+      spec_, peers_,
+      WalRelay::Options{
+          .system_identifier = system_identifier_,
+          .from_lsn = replay_from_lsn_,
+          .consistent_lsn = start_lsn(),
+          .on_record = [this](const pg::WalRecordView& record) { return check_record(record); },
+          .may_send = [this, distance_bytes,
+                       &client](Lsn lsn) { return is_near_pageserver(lsn, distance_bytes, client); },
+          .prologue = std::move(prologue),
+          .first_feedback = encode_feedback(files.settings().sends_feedback ? oldest_xmin_after(checkpoint) : 0),
+      });
   HELIUM_TRY(relay_->listen());
   read_history_.record(LsnHistory::Clock::now(), start_lsn());
   is_started_ = true;
@@ -196,7 +210,8 @@ Status ReplicaWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
   using enum PeriodicTask::FirstRun;
   tasks_.emplace_back(kReplicaPollInterval, kAfterInterval, [this] { renew_lease(); }, stop);
   tasks_.emplace_back(kReplicaPollInterval, kImmediately, [this] { send_feedback(); }, stop);
-  tasks_.emplace_back(kReplicaPollInterval, kAfterInterval, [this] { progress(); }, stop);  // progress() samples the lag.
+  tasks_.emplace_back(
+      kReplicaPollInterval, kAfterInterval, [this] { progress(); }, stop);  // progress() samples the lag.
   return {};
 }
 
@@ -212,7 +227,8 @@ Status ReplicaWal::check_record(const pg::WalRecordView& record) {
   HELIUM_ASSIGN(const pg::ServerLimits needed, limits_after(decoded_, limits_));
   for (size_t i = 0; i < needed.size(); ++i) {
     if (needed[i] == limits_[i]) continue;
-    return fail(ErrorCode::kInvalid, fmt::format("the primary has raised {} to {}", pg::kServerLimitNames[i], needed[i]));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("the primary has raised {} to {}", pg::kServerLimitNames[i], needed[i]));
   }
   return {};
 }

@@ -52,7 +52,7 @@ class ReplicaWal final : public WalRole {
     std::chrono::duration<double> lag{};         // Time since the oldest unreplayed WAL was known to be committed.
     // The safekeeper being followed. If 0, there is none, and commit_lsn may be out of date.
     uint64_t safekeeper_id = 0;
-    std::string feedback;                        // "off", or the feedback's destination, or why it cannot be sent.
+    std::string feedback;                           // "off", or the feedback's destination, or why it cannot be sent.
     uint64_t feedback_xmin = 0, feedback_term = 0;  // as in Peers::Feedback
   };
   Progress progress() const;
@@ -85,18 +85,18 @@ class ReplicaWal final : public WalRole {
   RecoveryStart recovery_;
   uint64_t system_identifier_ = 0;
   Lsn replay_from_lsn_;
-  Lsn last_removal_lsn_;       // End of the last record up to X that drops or truncates a relation.
-  Lsn synthetic_end_lsn_;      // Invalid if replay begins at a real checkpoint.
-  pg::ServerLimits limits_{};  // The limits of this standby's PostgreSQL.
-  std::optional<OpenTransactionScan> scan_;            // until start()
-  Bytes first_record_;                                 // the record at the redo position, until start()
+  Lsn last_removal_lsn_;                     // End of the last record up to X that drops or truncates a relation.
+  Lsn synthetic_end_lsn_;                    // Invalid if replay begins at a real checkpoint.
+  pg::ServerLimits limits_{};                // The limits of this standby's PostgreSQL.
+  std::optional<OpenTransactionScan> scan_;  // until start()
+  Bytes first_record_;                       // the record at the redo position, until start()
   std::optional<OpenTransactions> open_transactions_;  // The transactions that the prologue reported to PostgreSQL.
   const vfs::CacheServer* cache_ = nullptr;
   std::unique_ptr<WalRelay> relay_;
 
   // Decoding buffer, used first by the thread that prepares the run and then by the relay thread.
   pg::DecodedRecord decoded_;
-  LsnHistory read_history_;        // Used only by the lease thread.
+  LsnHistory read_history_;  // Used only by the lease thread.
 
   mutable Mutex mutex_;
   mutable LsnHistory commit_history_ GUARDED_BY(mutex_);

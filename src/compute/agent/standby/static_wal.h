@@ -18,7 +18,9 @@ class StaticWal final : public WalRole {
       : spec_(spec), events_(std::move(events)), lease_(spec, peers) {}
 
   Status claim() override;
-  Result<wire::BootstrapReply> bootstrap(PageClient& client) override { return request_bootstrap(client, spec_, start_lsn(), ""); }
+  Result<wire::BootstrapReply> bootstrap(PageClient& client) override {
+    return request_bootstrap(client, spec_, start_lsn(), "");
+  }
   std::optional<RecoveryStart> recovery() const override { return RecoveryStart(); }
   Status start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) override;
 

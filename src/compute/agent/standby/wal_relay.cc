@@ -64,7 +64,8 @@ Status WalRelay::run(const std::stop_token& stop) {
 Result<Lsn> WalRelay::handshake(walclient::PgSocket& receiver) const {
   HELIUM_TRY(receiver.receive_startup(kReceiverTimeout));
   wire::MessageWriter startup_response;
-  startup_response.authentication_ok().parameter_status("server_version", fmt::format("{}.0 (Helium)", spec_.pg_version));
+  startup_response.authentication_ok().parameter_status("server_version",
+                                                        fmt::format("{}.0 (Helium)", spec_.pg_version));
   HELIUM_TRY(receiver.send(startup_response.ready_for_query().view()));
   while (true) {
     HELIUM_ASSIGN(const auto message, receiver.receive(kReceiverTimeout));
@@ -78,7 +79,8 @@ Result<Lsn> WalRelay::handshake(walclient::PgSocket& receiver) const {
     }
     if (std::holds_alternative<wire::IdentifySystem>(command)) {
       out.row_description({{"systemid", 25}, {"timeline", 23}, {"xlogpos", 25}, {"dbname", 25}})
-          .data_row({std::to_string(options_.system_identifier), "1", to_string(peers_.wal_service().commit_lsn), std::nullopt})
+          .data_row({std::to_string(options_.system_identifier), "1", to_string(peers_.wal_service().commit_lsn),
+                     std::nullopt})
           .command_complete("IDENTIFY_SYSTEM");
     } else {
       out.error_response("ERROR", "0A000", "compute_ctl supports only IDENTIFY_SYSTEM and START_REPLICATION");
@@ -96,8 +98,9 @@ Status WalRelay::stream(walclient::PgSocket& receiver, Lsn requested_lsn, const 
     const Lsn start = source.position(), replayed = replayed_lsn();
     // The limit counts only complete records, because one record may be longer than kAheadBytes.
     const Lsn complete_lsn = decoder_.record_end_lsn();
-    const bool may_read_more = start < decoder_.fed_lsn() ||
-                            (complete_lsn < std::max(replayed, options_.consistent_lsn) + kAheadBytes && options_.may_send(complete_lsn));
+    const bool may_read_more =
+        start < decoder_.fed_lsn() ||
+        (complete_lsn < std::max(replayed, options_.consistent_lsn) + kAheadBytes && options_.may_send(complete_lsn));
     HELIUM_ASSIGN(const ByteView wal, may_read_more ? source.next() : ByteView());
     if (wal.empty()) {
       pollfd fds[] = {{receiver.fd().get(), POLLIN, 0}, {may_read_more ? source.fd() : -1, POLLIN, 0}};
@@ -149,7 +152,9 @@ Status WalRelay::exchange_status(walclient::PgSocket& receiver, CommittedWal& so
     status = {state_.received_lsn, state_.received_lsn, state_.replayed_lsn};
   }
   const auto now = std::chrono::steady_clock::now();
-  if (now - requested_at_ < (status.applied < source.position() ? kStatusIntervalWhileReplaying : kStatusIntervalWhileIdle)) return {};
+  if (now - requested_at_ <
+      (status.applied < source.position() ? kStatusIntervalWhileReplaying : kStatusIntervalWhileIdle))
+    return {};
   requested_at_ = now;
   source.report(status);
   return receiver.send_copy_data({wire::encode_keepalive({source.position(), true}, wire::pg_time_now())});

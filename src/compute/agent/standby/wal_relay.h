@@ -24,12 +24,12 @@ class WalRelay {
 
   struct Options {
     uint64_t system_identifier = 0;
-    Lsn from_lsn;        // The end of a record. PostgreSQL needs no WAL before it.
-    Lsn consistent_lsn;  // PostgreSQL may need all WAL up to here before it replays anything.
-    RecordVisitor on_record;  // Called once for each record, before it is sent. An error ends run().
+    Lsn from_lsn;                       // The end of a record. PostgreSQL needs no WAL before it.
+    Lsn consistent_lsn;                 // PostgreSQL may need all WAL up to here before it replays anything.
+    RecordVisitor on_record;            // Called once for each record, before it is sent. An error ends run().
     std::function<bool(Lsn)> may_send;  // Returns whether WAL from this LSN on may be sent now. It is polled.
-    ReplayPrologue prologue;  // Replaces the WAL up to its end. It may be empty.
-    Bytes first_feedback;     // Used until PostgreSQL sends its own feedback.
+    ReplayPrologue prologue;            // Replaces the WAL up to its end. It may be empty.
+    Bytes first_feedback;               // Used until PostgreSQL sends its own feedback.
   };
   WalRelay(const EndpointSpec& spec, Peers& peers, Options options);
 

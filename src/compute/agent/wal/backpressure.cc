@@ -19,7 +19,8 @@ Status set_lag_limit(ByLag<LagLimit>& limits, std::string_view name, std::string
   LagLimit limit;
   if (text != "off") {
     const size_t colon = text.find(':');
-    limit = {parse_size(text.substr(0, colon)).value_or(0), colon == text.npos ? 0 : parse_size(text.substr(colon + 1)).value_or(0)};
+    limit = {parse_size(text.substr(0, colon)).value_or(0),
+             colon == text.npos ? 0 : parse_size(text.substr(colon + 1)).value_or(0)};
     if (limit.soft_bytes < kMegabyte || limit.hard_bytes <= limit.soft_bytes) {
       return fail(ErrorCode::kInvalid, fmt::format("invalid backpressure limit {}={}", name, text),
                   "Give a soft limit of at least 1MB and a higher hard limit, such as 64MB:512MB, or 'off'.");
@@ -45,7 +46,9 @@ Backpressure compute_backpressure(const ByLag<LagLimit>& limits, Lsn commit_lsn,
   return pressure;
 }
 
-void PendingDelay::add(uint64_t bytes) { megabytes_ = std::min(megabytes_ + static_cast<double>(bytes) / kMegabyte, kLargestMb); }
+void PendingDelay::add(uint64_t bytes) {
+  megabytes_ = std::min(megabytes_ + static_cast<double>(bytes) / kMegabyte, kLargestMb);
+}
 
 Seconds PendingDelay::elapse(Seconds elapsed, Seconds delay_per_mb) {
   megabytes_ = elapsed >= megabytes_ * delay_per_mb ? 0 : megabytes_ - elapsed / delay_per_mb;

@@ -1,5 +1,5 @@
-// Computes how much a compute's WAL is slowed while its pageserver lags (docs/operations/backpressure.md). This code uses no clock
-// and no threads.
+// Computes how much a compute's WAL is slowed while its pageserver lags (docs/operations/backpressure.md). This code
+// uses no clock and no threads.
 //
 // Each of three lags has a soft and a hard limit. Let x be the largest (lag - soft) / (hard - soft). One megabyte of
 // WAL is then delayed by 200 ms * x^2 / (1 - x), and by at most kLongestDelayPerMb. WAL therefore never stops
@@ -35,7 +35,8 @@ struct LagLimit {
   friend bool operator==(const LagLimit&, const LagLimit&) = default;
   bool is_off() const { return *this == LagLimit(); }
 };
-inline constexpr ByLag<LagLimit> kDefaultLagLimits{{{64ull << 20, 512ull << 20}, {1ull << 30, 8ull << 30}, {8ull << 30, 64ull << 30}}};
+inline constexpr ByLag<LagLimit> kDefaultLagLimits{
+    {{64ull << 20, 512ull << 20}, {1ull << 30, 8ull << 30}, {8ull << 30, 64ull << 30}}};
 
 // Parses and sets one limit. `name` is a lag's name such as "received", and `text` is "off" or like "64MB:512MB".
 Status set_lag_limit(ByLag<LagLimit>& limits, std::string_view name, std::string_view text);

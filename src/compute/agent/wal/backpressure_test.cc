@@ -10,7 +10,8 @@ namespace {
 
 constexpr uint64_t kMb = 1 << 20;
 
-Backpressure with_lags_mb(uint64_t received, uint64_t flushed, uint64_t uploaded, const ByLag<LagLimit>& limits = kDefaultLagLimits) {
+Backpressure with_lags_mb(uint64_t received, uint64_t flushed, uint64_t uploaded,
+                          const ByLag<LagLimit>& limits = kDefaultLagLimits) {
   const auto lag = [](uint64_t megabytes) { return Lsn(((1 << 20) - megabytes) * kMb); };
   return compute_backpressure(limits, lag(0), {lag(received), lag(flushed), lag(uploaded)});
 }
@@ -72,7 +73,8 @@ TEST(Backpressure, AFastWriterSettlesAtThePageserversSpeedBelowTheHardLimit) {
     for (int ms = 0; ms <= 120'000; ++ms) {  // The writer could write 1 MB per millisecond.
       received = std::min(written, received + mb_per_second * kMb / 1000);
       if (ms % 50 == 0) reported = received;
-      if (debt.elapse(Seconds(0.001), compute_backpressure(kDefaultLagLimits, written, {reported}).delay_per_mb) < Seconds(0.001)) {
+      if (debt.elapse(Seconds(0.001), compute_backpressure(kDefaultLagLimits, written, {reported}).delay_per_mb) <
+          Seconds(0.001)) {
         debt.add(kMb);
         written = written + kMb;
       }

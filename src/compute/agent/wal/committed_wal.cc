@@ -17,10 +17,12 @@ constexpr Timeout kSourceRetry{200};
 // Connects to the reachable safekeeper whose last failure is the oldest.
 Status CommittedWal::connect() {
   const std::vector<Peers::Safekeeper> responding = peers_.wal_service().responding;
-  const auto best = std::ranges::min_element(responding, {}, [this](const auto& each) { return failures_[each.id].at; });
+  const auto best =
+      std::ranges::min_element(responding, {}, [this](const auto& each) { return failures_[each.id].at; });
   if (best == responding.end() || Clock::now() - failures_[best->id].at < kSourceRetry) return {};
   source_ = *best;
-  HELIUM_ASSIGN(walclient::PgSocket socket, walclient::connect_wal_service(source_.wal, spec_.timeline, kSourceTimeout, spec_.name));
+  HELIUM_ASSIGN(walclient::PgSocket socket,
+                walclient::connect_wal_service(source_.wal, spec_.timeline, kSourceTimeout, spec_.name));
   set_send_timeout(socket.fd(), kSourceTimeout);
   HELIUM_TRY(walclient::start_copy(socket, "START_REPLICATION " + to_string(position_), kSourceTimeout));
   socket_.emplace(std::move(socket));
@@ -51,7 +53,8 @@ Result<ByteView> CommittedWal::receive() {
     const auto* wal = std::get_if<wire::WalData>(&content);
     if (wal == nullptr) continue;
     if (wal->start != position_) {
-      return fail(ErrorCode::kCorrupt, fmt::format("received WAL at {}, but expected {}", to_string(wal->start), to_string(position_)));
+      return fail(ErrorCode::kCorrupt,
+                  fmt::format("received WAL at {}, but expected {}", to_string(wal->start), to_string(position_)));
     }
     peers_.advance_commit_lsn(wal->wal_end);
     position_ = position_ + wal->bytes.size();
@@ -67,7 +70,7 @@ Result<ByteView> CommittedWal::next() {
   socket_.reset();
   const Error& error = wal.error();
   last_error_ = fmt::format("safekeeper {} at {}: {}", source_.id, to_string(source_.wal),
-                         error.message.empty() ? "the connection was closed" : error.message);
+                            error.message.empty() ? "the connection was closed" : error.message);
   // Report expired WAL only when a safekeeper returns that error twice. By then the others have been tried too.
   const Failure before = std::exchange(failures_[source_.id], {Clock::now(), error.code});
   if (error.code == ErrorCode::kLsnTooOld && before.code == error.code) return wal;
@@ -75,7 +78,8 @@ Result<ByteView> CommittedWal::next() {
 }
 
 void CommittedWal::report(const wire::StandbyStatus& status) {
-  if (socket_ && !socket_->send_copy_data({wire::encode_standby_status(status, wire::pg_time_now())})) socket_->shutdown();
+  if (socket_ && !socket_->send_copy_data({wire::encode_standby_status(status, wire::pg_time_now())}))
+    socket_->shutdown();
 }
 
 Status visit_records(pg::WalStreamDecoder& decoder, ByteView wal, const RecordVisitor& visit) {

@@ -51,7 +51,7 @@ class CommittedWal {
   Lsn position_;
   Peers::Safekeeper source_;
   std::optional<walclient::PgSocket> socket_;
-  Clock::time_point progress_at_;          // The last time that the safekeeper sent WAL or had none to send.
+  Clock::time_point progress_at_;         // The last time that the safekeeper sent WAL or had none to send.
   std::map<uint64_t, Failure> failures_;  // The most recent failure, by safekeeper id.
   std::string last_error_ = "no safekeeper responds";
 };

@@ -31,7 +31,9 @@ OldWal::OldWal(Options options)
 
 void OldWal::stop() { thread_ = {}; }
 
-std::filesystem::path OldWal::segment_path(uint64_t segno) const { return options_.pg_wal / pg::wal_segment_name(1, segno); }
+std::filesystem::path OldWal::segment_path(uint64_t segno) const {
+  return options_.pg_wal / pg::wal_segment_name(1, segno);
+}
 
 std::filesystem::path OldWal::status_path(uint64_t segno, const char* suffix) const {
   return options_.pg_wal / "archive_status" / (pg::wal_segment_name(1, segno) + suffix);
@@ -48,8 +50,10 @@ Status OldWal::fill_start_segment(Lsn from) {
 void OldWal::fill_first_page() {
   const Status filled = fill_start_segment(first_page_lsn_);
   has_first_page_ = filled.has_value();
-  if (!filled) log::info("could not fetch the first WAL page: WAL from before the start is readable only after 8 kB "
-                         "of new WAL", {{"error", filled.error()}});
+  if (!filled)
+    log::info("could not fetch the first WAL page: WAL from before the start is readable only after 8 kB "
+              "of new WAL",
+              {{"error", filled.error()}});
 }
 
 // Removes the oldest fetched segments. This is safe for readers, which have the file open. The segment that is being
@@ -68,17 +72,22 @@ Status OldWal::add_segment(uint64_t segno) {
   drop_segments();
   HELIUM_ASSIGN(const uint64_t available, free_disk_bytes(options_.pg_wal));
   if (available < options_.min_free_bytes + pg::kWalSegmentSize)
-    return fail(ErrorCode::kNoSpace, fmt::format("not enough disk space to fetch WAL: only {} MB are free", available >> 20),
+    return fail(ErrorCode::kNoSpace,
+                fmt::format("not enough disk space to fetch WAL: only {} MB are free", available >> 20),
                 "Free some space on the compute's disk.");
   HELIUM_ASSIGN(const Bytes wal, options_.fetch(pg::wal_segment_start(segno), pg::wal_segment_start(segno + 1)));
   // Without a .done file, a checkpoint would have the segment archived again.
-  if (!path_exists(status_path(segno, ".ready"))) HELIUM_TRY(open_file(status_path(segno, ".done"), O_CREAT | O_WRONLY, 0600));
+  if (!path_exists(status_path(segno, ".ready")))
+    HELIUM_TRY(open_file(status_path(segno, ".done"), O_CREAT | O_WRONLY, 0600));
   const std::filesystem::path partial = options_.pg_wal / "fetched.tmp";
   HELIUM_ASSIGN(const Fd file, open_file(partial, O_CREAT | O_WRONLY, 0600));
   Status added = pwrite_all(file, wal, 0);
-  if (added && ::rename(partial.c_str(), segment_path(segno).c_str()) != 0) added = fail_errno("rename fetched WAL", errno);
-  if (added) fetched_.push_back(segno);
-  else ::unlink(partial.c_str());
+  if (added && ::rename(partial.c_str(), segment_path(segno).c_str()) != 0)
+    added = fail_errno("rename fetched WAL", errno);
+  if (added)
+    fetched_.push_back(segno);
+  else
+    ::unlink(partial.c_str());
   return added;
 }
 
@@ -102,7 +111,8 @@ Status OldWal::ensure_segment(uint64_t segno) {
 // ---- Archiving
 
 Status OldWal::resume_archive(uint64_t from, uint64_t upto) {
-  for (uint64_t segno = from; segno < upto; ++segno) HELIUM_TRY(open_file(status_path(segno, ".ready"), O_CREAT | O_WRONLY, 0600));
+  for (uint64_t segno = from; segno < upto; ++segno)
+    HELIUM_TRY(open_file(status_path(segno, ".ready"), O_CREAT | O_WRONLY, 0600));
   const MutexLock lock(mutex_);
   archive_from_ = from;
   return {};
@@ -119,7 +129,8 @@ uint64_t OldWal::archive_segno() const {
 void OldWal::handle_request(vfs::WalRequest request) {
   // Archive only fully committed segments. A segment may end with the start of a record that never reaches the quorum,
   // and the next compute would write different WAL there.
-  if (request.to_archive && options_.commit_lsn() < pg::wal_segment_start(request.segno + 1)) return request.respond(EAGAIN);
+  if (request.to_archive && options_.commit_lsn() < pg::wal_segment_start(request.segno + 1))
+    return request.respond(EAGAIN);
   const MutexLock lock(mutex_);
   if (request.to_archive) archiving_segno_ = request.segno;
   if (!is_missing(request.segno)) return request.respond(0);
@@ -129,14 +140,16 @@ void OldWal::handle_request(vfs::WalRequest request) {
 
 void OldWal::run(const std::stop_token& stop) {
   MutexLock lock(mutex_);
-  while (request_queued_.wait(lock, stop, [&]() REQUIRES(mutex_) { return !requests_.empty(); }) && !stop.stop_requested()) {
+  while (request_queued_.wait(lock, stop, [&]() REQUIRES(mutex_) { return !requests_.empty(); }) &&
+         !stop.stop_requested()) {
     const vfs::WalRequest request = std::move(requests_.front());
     requests_.pop_front();
     lock.unlock();
     const Status fetched = ensure_segment(request.segno);
     // Log the cause here, because the reader only gets a generic PostgreSQL error.
     if (!fetched && std::exchange(last_logged_segno_, request.segno) != request.segno)
-      log::info("could not fetch old WAL", {{"segment", pg::wal_segment_name(1, request.segno)}, {"error", fetched.error()}});
+      log::info("could not fetch old WAL",
+                {{"segment", pg::wal_segment_name(1, request.segno)}, {"error", fetched.error()}});
     request.respond(errno_for_reader(fetched));
     lock.lock();
   }

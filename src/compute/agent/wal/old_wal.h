@@ -75,7 +75,8 @@ class OldWal {
   std::deque<vfs::WalRequest> requests_ GUARDED_BY(mutex_);
   bool has_start_segment_ GUARDED_BY(mutex_) = false;
   uint64_t archive_from_ GUARDED_BY(mutex_) = 0;
-  std::optional<uint64_t> archiving_segno_ GUARDED_BY(mutex_);  // The last segment that the archiver requested. It archives in order.
+  std::optional<uint64_t> archiving_segno_
+      GUARDED_BY(mutex_);  // The last segment that the archiver requested. It archives in order.
   std::jthread thread_;
 };
 

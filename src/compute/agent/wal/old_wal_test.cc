@@ -86,13 +86,15 @@ TEST_F(OldWalTest, ALongFetchSendsStatusMessagesToTheSafekeeper) {
   const Fd listener = tcp_listen({"127.0.0.1", 0}).value();
   const std::jthread safekeeper([&] {
     walclient::PgSocket reader(tcp_accept(listener).value());
-    ASSERT_TRUE(reader.receive_startup(std::chrono::seconds(60)) && reader.send(wire::MessageWriter().ready_for_query().view()));
+    ASSERT_TRUE(reader.receive_startup(std::chrono::seconds(60)) &&
+                reader.send(wire::MessageWriter().ready_for_query().view()));
     for (const Lsn at : {Lsn(8), Lsn(12)}) {  // Send after the query, and again after a keepalive.
       ASSERT_TRUE(reader.receive(std::chrono::seconds(20)).value_or(std::nullopt));
       ASSERT_TRUE(reader.send_copy_data({wire::encode_wal_data_header(at, Lsn(16), 0), as_bytes("some")}));
     }
   });
-  const Result<Bytes> fetched = fetch_wal({{"127.0.0.1", local_port(listener)}}, {{}, Lsn(8), Lsn(16), std::chrono::seconds(60), {}});
+  const Result<Bytes> fetched =
+      fetch_wal({{"127.0.0.1", local_port(listener)}}, {{}, Lsn(8), Lsn(16), std::chrono::seconds(60), {}});
   EXPECT_EQ(as_text(fetched.value_or(Bytes())), "somesome");
 }
 
@@ -101,7 +103,8 @@ TEST_F(OldWalTest, AFetchFromASilentSafekeeperCanBeCanceled) {
   ASSERT_TRUE(silent);
   const HostPort address{"127.0.0.1", local_port(*silent)};
   int requested = 0;
-  const Result<Bytes> fetched = fetch_wal({address, address}, {{}, Lsn(8), Lsn(16), std::chrono::seconds(60), [&] { return ++requested > 3; }});
+  const Result<Bytes> fetched =
+      fetch_wal({address, address}, {{}, Lsn(8), Lsn(16), std::chrono::seconds(60), [&] { return ++requested > 3; }});
   ASSERT_FALSE(fetched);
   EXPECT_EQ(fetched.error().code, ErrorCode::kCanceled) << fetched.error().message;
   EXPECT_EQ(requested, 4) << "the second safekeeper is not asked any more";

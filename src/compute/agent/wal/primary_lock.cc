@@ -23,7 +23,7 @@ struct TermOwner {
 };
 
 struct flock lock_on_terms(short type, uint64_t begin, uint64_t end) {
-  struct flock lock {};
+  struct flock lock{};
   lock.l_type = type;
   lock.l_whence = SEEK_SET;
   lock.l_start = static_cast<off_t>(begin);
@@ -62,8 +62,10 @@ Status PrimaryLock::kill_older_primaries() const {
     if (older.pid <= 0 || living_descendants(older.pid).empty()) continue;
     log::info("killing the PostgreSQL of an older primary", {{"term", older.term}, {"agent_pid", older.pid}});
     if (kill_descendants(older.pid, kOldPrimaryKillTimeout)) continue;
-    return fail(ErrorCode::kTimeout, fmt::format("could not kill the previous primary of this branch (process {}), "
-                                                 "which would serve stale rows", older.pid),
+    return fail(ErrorCode::kTimeout,
+                fmt::format("could not kill the previous primary of this branch (process {}), "
+                            "which would serve stale rows",
+                            older.pid),
                 "Kill that process and its children, then start the endpoint again.");
   }
   if (term_owners(fd_, term_ + 1, wire::kTermMax + 1).empty()) return {};

@@ -19,7 +19,7 @@ using std::chrono::milliseconds;
 constexpr milliseconds kElectionTimeout{5000};  // Timeout of one attempt.
 // Longer than a safekeeper's restart or another compute's election takes.
 constexpr milliseconds kAbandonedTimeout{10000};
-constexpr milliseconds kWalWait{200};            // WAL that is written but not synced is shipped after this time.
+constexpr milliseconds kWalWait{200};  // WAL that is written but not synced is shipped after this time.
 constexpr size_t kLargePieceBytes = 256 * 1024;
 constexpr milliseconds kShutdownWalTimeout{5000};
 constexpr size_t kShutdownWalBytesPerMs = 4096;  // The timeout grows by 1 ms for this many bytes.
@@ -39,7 +39,8 @@ PrimaryWal::PrimaryWal(const EndpointSpec& spec, const Peers& peers, RestartStat
     restart_state_.terms.owned.begin += random_u64() % (wire::kTermsPerStart / 2);
   }
   if (!restart_state_.wal_service.empty()) return;
-  for (const SafekeeperAddress& member : spec_.safekeepers) restart_state_.wal_service.push_back({member.id, member.wal});
+  for (const SafekeeperAddress& member : spec_.safekeepers)
+    restart_state_.wal_service.push_back({member.id, member.wal});
 }
 
 // ---- Start
@@ -99,16 +100,16 @@ Result<wire::BootstrapReply> PrimaryWal::bootstrap(PageClient& client) {
   Result<wire::BootstrapReply> reply = request_bootstrap(client, spec_, elected_.start_lsn, to_string(elected_.donor));
   if (!reply) return reply;
   if (elected_.system_id != 0 && reply->system_identifier != elected_.system_id) {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("the pageserver has system identifier {}, but the safekeepers have {}",
-                            reply->system_identifier, elected_.system_id));
+    return fail(ErrorCode::kInvalid, fmt::format("the pageserver has system identifier {}, but the safekeepers have {}",
+                                                 reply->system_identifier, elected_.system_id));
   }
   return reply;
 }
 
 Result<Bytes> PrimaryWal::fetch_old_wal(Lsn from, Lsn upto) const {
   auto members = safekeepers();
-  std::ranges::stable_sort(members, std::greater(), [](const auto& each) { return std::pair(each.connected, each.flush_lsn); });
+  std::ranges::stable_sort(members, std::greater(),
+                           [](const auto& each) { return std::pair(each.connected, each.flush_lsn); });
   std::vector<HostPort> addresses;
   for (const auto& member : members) addresses.push_back(member.address);
   // The timeout is short for the first page, because a start can proceed without it.
@@ -218,7 +219,8 @@ std::string PrimaryWal::describe_missing_safekeepers(std::optional<Lsn> upto) co
   for (const auto& each : safekeepers()) {
     if (upto ? each.connected && each.flush_lsn >= *upto : each.error.empty()) continue;
     const std::string reason = each.error.empty() ? "no response" : each.error;
-    text += fmt::format("{}safekeeper {} at {}: {}", text.empty() ? "" : ", ", each.id, to_string(each.address), reason);
+    text +=
+        fmt::format("{}safekeeper {} at {}: {}", text.empty() ? "" : ", ", each.id, to_string(each.address), reason);
   }
   return text;
 }
@@ -260,8 +262,8 @@ void PrimaryWal::on_stopped() {
   const Lsn end_of_wal = shipper_->shipped_lsn();
   state_saver_->stop();
   const std::vector<Bytes> messages = state_saver_->shutdown_messages(end_of_wal);
-  const Result<ShutdownWal> last =
-      build_shutdown_wal(kPgdata, end_of_wal, spec_.pg_version, spec_.timeline.timeline, read_sequences(*cache_), messages);
+  const Result<ShutdownWal> last = build_shutdown_wal(kPgdata, end_of_wal, spec_.pg_version, spec_.timeline.timeline,
+                                                      read_sequences(*cache_), messages);
   if (!last) {
     log::warn("could not save the last state of statistics, slots and sequences", {{"error", last.error()}});
     return;
@@ -270,10 +272,12 @@ void PrimaryWal::on_stopped() {
   const milliseconds timeout = kShutdownWalTimeout + milliseconds(last->wal.size() / kShutdownWalBytesPerMs);
   elected_proposer().append(end_of_wal, last->wal);
   // Set the seal even if the wait below times out. The next start checks whether this WAL was committed.
-  if (spec_.warm_start.saves_cache) seal_ = vfs::CacheSeal{spec_.timeline.timeline, last->end, state_saver_->cache_token()};
+  if (spec_.warm_start.saves_cache)
+    seal_ = vfs::CacheSeal{spec_.timeline.timeline, last->end, state_saver_->cache_token()};
   if (const Status committed = elected_proposer().wait_commit(last->end, timeout); !committed) {
     if (fenced()) return;  // The compute that took over continues from what was committed.
-    log::warn("the last state of statistics, slots and sequences may not have been saved", {{"error", committed.error()}});
+    log::warn("the last state of statistics, slots and sequences may not have been saved",
+              {{"error", committed.error()}});
     return;
   }
   log::info("saved statistics, slots and sequences",

@@ -104,12 +104,14 @@ class PrimaryWal final : public WalRole {
   std::chrono::steady_clock::time_point abandoned_since_;
 
   mutable Mutex mutex_;
-  RestartState restart_state_ GUARDED_BY(mutex_);         // The state from before the current proposer was created.
+  RestartState restart_state_ GUARDED_BY(mutex_);  // The state from before the current proposer was created.
   std::shared_ptr<walclient::WalProposer> proposer_ GUARDED_BY(mutex_);
 
   vfs::CacheServer* cache_ = nullptr;
   std::unique_ptr<OldWal> old_wal_;
-  const vfs::WalRequestHandler wal_handler_ = [this](vfs::WalRequest request) { old_wal_->handle_request(std::move(request)); };
+  const vfs::WalRequestHandler wal_handler_ = [this](vfs::WalRequest request) {
+    old_wal_->handle_request(std::move(request));
+  };
   std::unique_ptr<StateSaver> state_saver_;
   std::unique_ptr<WalThrottle> throttle_;
   std::unique_ptr<WalShipper> shipper_;

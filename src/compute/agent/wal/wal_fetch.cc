@@ -16,7 +16,8 @@ constexpr Backoff<Timeout> kConnectTimeouts{Timeout(250), std::chrono::hours(24)
 
 Status check_deadline(const WalFetch& fetch, Clock::time_point deadline) {
   if (fetch.canceled && fetch.canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
-  return Clock::now() < deadline ? Status() : fail(ErrorCode::kUnavailable, "timed out waiting for WAL from the safekeeper");
+  return Clock::now() < deadline ? Status()
+                                 : fail(ErrorCode::kUnavailable, "timed out waiting for WAL from the safekeeper");
 }
 
 // A connection attempt cannot be canceled, so the first attempts have short timeouts.
@@ -24,7 +25,8 @@ Result<walclient::PgSocket> connect_for(const WalFetch& fetch, const HostPort& s
   for (Timeout attempt = kConnectTimeouts.first;; attempt = kConnectTimeouts.next(attempt)) {
     HELIUM_TRY(check_deadline(fetch, deadline));
     const Timeout remaining = std::max(std::chrono::ceil<Timeout>(deadline - Clock::now()), kCancelCheckInterval);
-    auto socket = walclient::connect_wal_service(safekeeper, fetch.timeline, std::min(attempt, remaining), "compute_ctl");
+    auto socket =
+        walclient::connect_wal_service(safekeeper, fetch.timeline, std::min(attempt, remaining), "compute_ctl");
     if (socket || socket.error().code != ErrorCode::kTimeout) return socket;
   }
 }
@@ -45,13 +47,15 @@ Status fetch_from(const HostPort& safekeeper, const WalFetch& fetch, Bytes& wal)
     // Keepalives do not extend the deadline, because the safekeeper may not have WAL up to `upto`.
     if (data == nullptr) continue;
     if (data->start != at())
-      return fail(ErrorCode::kUnavailable, fmt::format("received WAL at {}, but expected {}", to_string(data->start), to_string(at())));
+      return fail(ErrorCode::kUnavailable,
+                  fmt::format("received WAL at {}, but expected {}", to_string(data->start), to_string(at())));
     const ByteView more = data->bytes.first(std::min<uint64_t>(data->bytes.size(), fetch.upto - at()));
     wal.insert(wal.end(), more.begin(), more.end());
     deadline = Clock::now() + fetch.timeout;
     // A safekeeper disconnects a reader that sends no status, even if it is reading. A send error is ignored, because
     // WAL that was already sent is still usable.
-    if (at() < fetch.upto) (void)socket.send_copy_data({wire::encode_standby_status({.written = at()}, wire::pg_time_now())});
+    if (at() < fetch.upto)
+      (void)socket.send_copy_data({wire::encode_standby_status({.written = at()}, wire::pg_time_now())});
   }
   return {};
 }
@@ -71,7 +75,8 @@ Result<Bytes> fetch_wal(const std::vector<HostPort>& safekeepers, const WalFetch
     if (&safekeeper == &safekeepers.front() || error.code == ErrorCode::kLsnTooOld) error = fetched.error();
   }
   if (error.code != ErrorCode::kLsnTooOld) error.code = ErrorCode::kUnavailable;
-  return fail(std::move(error).context(fmt::format("fetch WAL from {} to {}", to_string(fetch.from), to_string(fetch.upto))));
+  return fail(
+      std::move(error).context(fmt::format("fetch WAL from {} to {}", to_string(fetch.from), to_string(fetch.upto))));
 }
 
 }  // namespace helium::agent

@@ -24,7 +24,7 @@ struct WalFetch {
   TenantTimelineId timeline;
   Lsn from;
   Lsn upto;
-  std::chrono::seconds timeout;   // A safekeeper that sends no WAL for this long is abandoned.
+  std::chrono::seconds timeout;    // A safekeeper that sends no WAL for this long is abandoned.
   std::function<bool()> canceled;  // Polled several times a second, and between connection attempts.
 };
 

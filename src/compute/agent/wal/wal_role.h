@@ -28,7 +28,7 @@ class WalRole {
   // PostgreSQL can do no further work.
   struct Events {
     std::function<void(uint64_t newer_term)> on_fenced;  // Ends the compute permanently.
-    std::function<void()> on_restart_needed;                    // Ends this run, and a new one starts.
+    std::function<void()> on_restart_needed;             // Ends this run, and a new one starts.
     std::function<bool()> is_fenced;                     // True if any component has reported fencing.
   };
 
@@ -75,6 +75,7 @@ class WalRole {
 
 // Fetches the timeline's state at exactly `lsn`. `wal_source` is the address of a safekeeper that has WAL up to there,
 // or is empty.
-Result<wire::BootstrapReply> request_bootstrap(PageClient& client, const EndpointSpec& spec, Lsn lsn, std::string wal_source);
+Result<wire::BootstrapReply> request_bootstrap(PageClient& client, const EndpointSpec& spec, Lsn lsn,
+                                               std::string wal_source);
 
 }  // namespace helium::agent

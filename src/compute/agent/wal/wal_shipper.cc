@@ -20,9 +20,7 @@ constexpr uint32_t kRecordLengthMax = 1u << 30;  // Greater than XLogRecordMaxSi
 constexpr uint64_t kUnclearRoundsMin = 100;
 
 // PostgreSQL's flush target lies in the last page that it wrote, so only there may a record be incomplete.
-bool must_be_complete(Lsn record_end, Lsn written_upto) {
-  return record_end + pg::kWalPageSize <= written_upto;
-}
+bool must_be_complete(Lsn record_end, Lsn written_upto) { return record_end + pg::kWalPageSize <= written_upto; }
 
 }  // namespace
 
@@ -64,9 +62,10 @@ Result<WalShipper::NextRecord> WalShipper::next_record(Lsn from, Lsn written_upt
 // checked.
 Result<std::optional<Error>> WalShipper::check_partial_record_header(const NextRecord& record, const Written& written) {
   if (record.end > written.insert_upto) {
-    return Error{ErrorCode::kCorrupt, fmt::format("WAL record at {} would end at {}, after PostgreSQL's insert "
-                                                  "position {}",
-                                                  to_string(record.start), to_string(record.end), to_string(written.insert_upto))};
+    return Error{ErrorCode::kCorrupt,
+                 fmt::format("WAL record at {} would end at {}, after PostgreSQL's insert "
+                             "position {}",
+                             to_string(record.start), to_string(record.end), to_string(written.insert_upto))};
   }
   constexpr size_t kPrevAt = 8, kPrevEnd = 16;  // xl_prev
   const Lsn prev_start = decoder_.last_record_start();
@@ -101,7 +100,8 @@ Result<WalShipper::ShipResult> WalShipper::ship_some(const Written& written) {
   const bool is_after_insert_position = next.start >= written.insert_upto;
   if (next.kind == NextRecord::Kind::kNotWritten) return stop;
   if (next.kind == NextRecord::Kind::kNone) {
-    if (!is_after_insert_position) stop.suspected_damage = Error{ErrorCode::kCorrupt, fmt::format("no WAL record at {}", to_string(next.start))};
+    if (!is_after_insert_position)
+      stop.suspected_damage = Error{ErrorCode::kCorrupt, fmt::format("no WAL record at {}", to_string(next.start))};
     return stop;
   }
   if (next.kind == NextRecord::Kind::kContinues) {

@@ -11,9 +11,10 @@
 // which is not below the target. A record that starts before the insert position has been reserved. If it is invalid,
 // it is either partly copied, and then lies after the target, or damaged, and then may lie before the target. The two
 // cases look the same in the file, so such a write is called *unclear*, and its sync does not return. The syncing
-// process, which holds the WAL write lock, writes the page again from PostgreSQL's buffers (compute/vfs/preload/wal.cc), where
-// a partly copied record is completed within microseconds. A record that stays unclear is damaged. If no part of the
-// record is in the buffers yet, that process reports the record's start as the insert position instead.
+// process, which holds the WAL write lock, writes the page again from PostgreSQL's buffers
+// (compute/vfs/preload/wal.cc), where a partly copied record is completed within microseconds. A record that stays
+// unclear is damaged. If no part of the record is in the buffers yet, that process reports the record's start as the
+// insert position instead.
 //
 // Units: LSNs are record ends, and sequence numbers count writes. Ownership: the callbacks must outlive the shipper.
 // Errors: ship() fails if WAL that PostgreSQL must have completed cannot be read or parsed, or if a record stays
@@ -42,13 +43,13 @@ namespace helium::agent {
 class WalShipper {
  public:
   struct Written {
-    uint64_t seq = 0;    // Number of writes so far.
-    Lsn written_upto;    // The highest end of any write.
-    Lsn insert_upto;     // PostgreSQL's insert position before the write, or a later one.
+    uint64_t seq = 0;  // Number of writes so far.
+    Lsn written_upto;  // The highest end of any write.
+    Lsn insert_upto;   // PostgreSQL's insert position before the write, or a later one.
   };
   struct Options {
     std::filesystem::path wal_dir;
-    Lsn start;                                          // The end of a record. The WAL after it is shipped.
+    Lsn start;           // The end of a record. The WAL after it is shipped.
     int pg_version = 0;  // The timeline's major version, or 0 if unknown. WAL of another version counts as damaged.
     std::function<void(Lsn start, ByteView)> append;    // Passes WAL to the proposer. May block.
     std::function<Lsn()> commit_lsn;                    // Returns the proposer's commit LSN.
@@ -77,7 +78,7 @@ class WalShipper {
     enum class Kind { kNotWritten, kNone, kContinues, kComplete };
     Kind kind = Kind::kNotWritten;
     Lsn start;
-    Lsn end;               // Set for kContinues and kComplete.
+    Lsn end;  // Set for kContinues and kComplete.
   };
   // Returns the WAL from `from` up to at least `upto`. The bytes are valid until the next call.
   Result<ByteView> read(Lsn from, Lsn upto, Lsn written_upto);

@@ -91,7 +91,9 @@ class WalShipperTest : public testing::Test {
     write_at(stream.start, pages);
     written_ = {written_.seq + 1, std::max(written_.written_upto, written), inserted};
   }
-  static Lsn page_end(Lsn lsn) { return Lsn((lsn.bytes() + pg::kWalPageSize - 1) / pg::kWalPageSize * pg::kWalPageSize); }
+  static Lsn page_end(Lsn lsn) {
+    return Lsn((lsn.bytes() + pg::kWalPageSize - 1) / pg::kWalPageSize * pg::kWalPageSize);
+  }
 
   WalShipper make_shipper(Lsn start) {
     return WalShipper(WalShipper::Options{
@@ -184,8 +186,8 @@ TEST_F(WalShipperTest, ASwitchShipsTheRemainderOfItsSegment) {
   Stream stream = make_stream(start, {100});
   Lsn switch_end;
   const Lsn switch_start = pg::wal_record_start_after(stream.end());
-  const Bytes record = pg::build_record(static_cast<uint8_t>(pg::Rmgr::kXlog), 0x40, 0,
-                                        pg::wal_record_start_after(start), {});
+  const Bytes record =
+      pg::build_record(static_cast<uint8_t>(pg::Rmgr::kXlog), 0x40, 0, pg::wal_record_start_after(start), {});
   const Bytes laid = pg::lay_out_record(stream.end(), record, kSystemId, kVersion, &switch_end);
   stream.bytes.insert(stream.bytes.end(), laid.begin(), laid.end());
   const Lsn segment_end(0x2000000);

@@ -30,7 +30,9 @@ Status restore_modification_time(const std::filesystem::path& path) {
 }
 
 // The file name consists of the timeline, the start LSN and the end LSN, in hexadecimal.
-Lsn end_of_summary(const std::string& path) { return Lsn(std::strtoull(path.c_str() + path.rfind('.') - 16, nullptr, 16)); }
+Lsn end_of_summary(const std::string& path) {
+  return Lsn(std::strtoull(path.c_str() + path.rfind('.') - 16, nullptr, 16));
+}
 
 Bytes empty_summary() {
   ByteWriter out;
@@ -47,8 +49,10 @@ std::vector<std::string> WalSummaries::list_files() const { return auxiliary_pat
 Status WalSummaries::resume(bool is_on, Lsn checkpoint_lsn, OldWal& old_wal) {
   for (const std::string& path : list_files()) {
     saved_.insert(path);
-    if (is_on) HELIUM_TRY(restore_modification_time(pgdata_ / path));
-    else ::unlink((pgdata_ / path).c_str());  // With the summarizer off, the file would never expire.
+    if (is_on)
+      HELIUM_TRY(restore_modification_time(pgdata_ / path));
+    else
+      ::unlink((pgdata_ / path).c_str());  // With the summarizer off, the file would never expire.
   }
   if (is_on && !saved_.empty()) {
     // Fetch the segment to continue from, because the summarizer never starts before the oldest segment in pg_wal.
@@ -70,7 +74,7 @@ void WalSummaries::add_changes(FileChanges& changes) const {
     if (!std::ranges::binary_search(paths, path)) changes[path] = std::nullopt;
   for (const std::string& path : paths) {
     if (saved_.contains(path)) continue;
-    struct stat file {};
+    struct stat file{};
     Result<Bytes> content = read_file(pgdata_ / path);
     if (!content || ::stat((pgdata_ / path).c_str(), &file) != 0) return;  // Saving the later files would leave a gap.
     content->resize(content->size() + sizeof(int64_t));
@@ -81,8 +85,10 @@ void WalSummaries::add_changes(FileChanges& changes) const {
 
 void WalSummaries::mark_saved(const FileChanges& changes) {
   for (const auto& [path, content] : changes) {
-    if (!content) saved_.erase(path);
-    else if (path.starts_with(kSummaryDir)) saved_.insert(path);
+    if (!content)
+      saved_.erase(path);
+    else if (path.starts_with(kSummaryDir))
+      saved_.insert(path);
   }
 }
 

@@ -18,14 +18,15 @@ constexpr Seconds kShortestPause{0.001}, kLongestPause{0.02};
 Backpressure WalThrottle::pressure() const {
   const wire::ProgressReply progress = client_.progress();
   return compute_backpressure(is_disabled_ ? ByLag<LagLimit>() : limits_, proposer_.commit_lsn(),
-                     {progress.received_lsn, progress.flushed_lsn, progress.uploaded_lsn});
+                              {progress.received_lsn, progress.flushed_lsn, progress.uploaded_lsn});
 }
 
 void WalThrottle::throttle(uint64_t bytes, walclient::WalProposer::Loop& loop) {
   while (true) {
     poll_pageserver();
     const Clock::time_point now = Clock::now();
-    const Seconds remaining = pending_delay_.elapse(now - std::exchange(delay_updated_at_, now), pressure().delay_per_mb);
+    const Seconds remaining =
+        pending_delay_.elapse(now - std::exchange(delay_updated_at_, now), pressure().delay_per_mb);
     if (remaining < kShortestPause) break;
     loop.run_once(std::chrono::round<Timeout>(std::min(remaining, kLongestPause)));
     waited_seconds_ += Seconds(Clock::now() - now).count();
@@ -38,13 +39,15 @@ void WalThrottle::poll_pageserver() {
   if (now - polled_at_ < kPollWhileLagging) return;
   polled_at_ = now;
   const Backpressure current = pressure();
-  if (current.cause || current.lag_bytes[kReceivedLag] > 0 || now - requested_at_ >= kPollWhileIdle) send_progress_request(now, current);
+  if (current.cause || current.lag_bytes[kReceivedLag] > 0 || now - requested_at_ >= kPollWhileIdle)
+    send_progress_request(now, current);
   log_transitions(now, current);
 }
 
 void WalThrottle::send_progress_request(Clock::time_point now, const Backpressure& current) {
-  wire::ProgressRequest request{.max_unflushed_bytes = std::min(limits_[kFlushedLag].soft_bytes, limits_[kUploadedLag].soft_bytes),
-                                .commit_lsn = proposer_.commit_lsn()};
+  wire::ProgressRequest request{
+      .max_unflushed_bytes = std::min(limits_[kFlushedLag].soft_bytes, limits_[kUploadedLag].soft_bytes),
+      .commit_lsn = proposer_.commit_lsn()};
   if (current.lag_bytes[kReceivedLag] == 0 || current.positions[kReceivedLag] != received_lsn_) {
     received_lsn_ = current.positions[kReceivedLag];
     received_at_ = now;
@@ -67,8 +70,9 @@ std::string WalThrottle::next_wal_source(Lsn commit_lsn) {
 void WalThrottle::log_transitions(Clock::time_point now, const Backpressure& current) {
   if (const std::optional<LagKind> cause = current.cause) {
     if (std::exchange(slowed_at_, now)) return;
-    log::info("throttling writes because the pageserver lags",
-              {{"lag", kLagNames[*cause]}, {"bytes", current.lag_bytes[*cause]}, {"soft_bytes", limits_[*cause].soft_bytes}});
+    log::info(
+        "throttling writes because the pageserver lags",
+        {{"lag", kLagNames[*cause]}, {"bytes", current.lag_bytes[*cause]}, {"soft_bytes", limits_[*cause].soft_bytes}});
   } else if (slowed_at_ && now - *slowed_at_ >= kQuietPeriod) {
     slowed_at_.reset();
     log::info("writes are no longer throttled", {{"waited_seconds_total", waited().count()}});

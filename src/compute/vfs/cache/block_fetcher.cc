@@ -27,9 +27,13 @@ constexpr std::chrono::milliseconds kPrefetchPause{100};
 // --- Limits ---
 
 // Returns whether slots are so scarce that a prefetch would find none, or would take one that is needed.
-bool BlockFetcher::is_short_of_slots() const { return arena_.header().disk_full.load() != 0 || Clock::now() < prefetch_paused_until_; }
+bool BlockFetcher::is_short_of_slots() const {
+  return arena_.header().disk_full.load() != 0 || Clock::now() < prefetch_paused_until_;
+}
 
-uint32_t BlockFetcher::prefetch_limit() const { return is_short_of_slots() ? 0 : std::min(disk_space_.budget() / 8, kMaxPrefetchedBlocks); }
+uint32_t BlockFetcher::prefetch_limit() const {
+  return is_short_of_slots() ? 0 : std::min(disk_space_.budget() / 8, kMaxPrefetchedBlocks);
+}
 
 uint32_t BlockFetcher::prefetch_allowance() {
   const uint32_t limit = prefetch_limit();
@@ -74,7 +78,8 @@ bool BlockFetcher::add_block(Requests& requests, const Arena::KeyedEntry& file, 
 void BlockFetcher::add_window(Requests& requests, const Arena::KeyedEntry& file, BlockRange window) {
   bool has_trigger = false;
   for (uint32_t blkno = window.first; blkno < window.end(); ++blkno)
-    if (add_block(requests, file, blkno, Priority::kPrefetch) && blkno >= window.middle() && !std::exchange(has_trigger, true))
+    if (add_block(requests, file, blkno, Priority::kPrefetch) && blkno >= window.middle() &&
+        !std::exchange(has_trigger, true))
       requests.back()->readahead_triggers.push_back(blkno);
 }
 
@@ -82,19 +87,24 @@ void BlockFetcher::fetch(const Waiter& waiter, const Arena::KeyedEntry& file, Bl
   const BlockId id = block_id(file.ref.index, read.first);
   Requests requests;
   MutexLock lock(mutex_);
-  const bool was_requested = in_flight_.contains(id) && arena_.read_state(arena_.entry(file.ref.index), read.first).plan() != ReadPlan::kRead;
+  const bool was_requested =
+      in_flight_.contains(id) && arena_.read_state(arena_.entry(file.ref.index), read.first).plan() != ReadPlan::kRead;
   read.count = std::max(1u, std::min({read.count, kBlocksPerRequest, prefetch_limit() / 2}));
   if (add_block(requests, file, read.first, Priority::kAwaited)) {
-    for (uint32_t blkno = read.first + 1; blkno < read.end(); ++blkno) add_block(requests, file, blkno, Priority::kAwaited);
+    for (uint32_t blkno = read.first + 1; blkno < read.end(); ++blkno)
+      add_block(requests, file, blkno, Priority::kAwaited);
   } else if (!was_requested) {
     lock.unlock();
     // The block is no longer absent, or is being filled or evicted. The process checks it again.
-    const bool is_full = arena_.touch_cell(arena_.entry(file.ref.index), read.first) == nullptr && arena_.is_alive(file.ref);
+    const bool is_full =
+        arena_.touch_cell(arena_.entry(file.ref.index), read.first) == nullptr && arena_.is_alive(file.ref);
     return mailboxes_.reply(waiter, is_full ? ENOSPC : 0);
   }
   waiters_.emplace(id, waiter);
   ReadStreams& streams = streams_of(file);
-  add_window(requests, file, was_requested ? streams.on_prefetch_hit(read.first, max_window_size()) : streams.on_miss(read, max_window_size()));
+  add_window(requests, file,
+             was_requested ? streams.on_prefetch_hit(read.first, max_window_size())
+                           : streams.on_miss(read, max_window_size()));
   lock.unlock();
   send(requests);
 }
@@ -134,10 +144,10 @@ void BlockFetcher::send(const Requests& requests) {
     }
     outstanding_ += blknos.size();
     source_->request_pages(block_file(key), std::move(blknos), not_modified_since, request->priority,
-                       [this, request](std::span<const FetchedPage> pages) {
-                         handle_response(*request, pages);
-                         outstanding_ -= pages.size();
-                       });
+                           [this, request](std::span<const FetchedPage> pages) {
+                             handle_response(*request, pages);
+                             outstanding_ -= pages.size();
+                           });
   }
 }
 
@@ -156,9 +166,13 @@ std::vector<Fill> BlockFetcher::make_fills(const Request& request, std::span<con
     fill.need = waiters_.contains(block_id(*ticket)) ? SlotPriority::kUrgent : SlotPriority::kEvictable;
     fill.marks = kFetchedMark;
     if (std::ranges::count(request.readahead_triggers, ticket->blkno) != 0) fill.marks |= kReadaheadMark;
-    if (!page) fill.outcome = fail(page.error());
-    else if (page->size() == kBlockSize) fill.page = *page;
-    else fill.outcome = fail(ErrorCode::kCorrupt, "storage returned a page with an invalid size of " + std::to_string(page->size()) + " bytes");
+    if (!page)
+      fill.outcome = fail(page.error());
+    else if (page->size() == kBlockSize)
+      fill.page = *page;
+    else
+      fill.outcome = fail(ErrorCode::kCorrupt,
+                          "storage returned a page with an invalid size of " + std::to_string(page->size()) + " bytes");
   }
   return fills;
 }
@@ -195,8 +209,10 @@ void BlockFetcher::finish_block(const Request& request, const Fill& fill, Replie
 
   const auto latest = in_flight_.find(id);
   if (latest == in_flight_.end()) return;
-  if (latest->second == &request) in_flight_.erase(latest);
-  else if (fill.outcome != FillOutcome::kFilled) return;  // The later request replies to the waiters.
+  if (latest->second == &request)
+    in_flight_.erase(latest);
+  else if (fill.outcome != FillOutcome::kFilled)
+    return;  // The later request replies to the waiters.
   const auto [first, end] = waiters_.equal_range(id);
   const int error = !has_failed ? 0 : is_prefetch ? EAGAIN : Mailboxes::errno_of(fill.outcome.error());
   // A base backup holds no lock, so it may request a block that storage has dropped before PostgreSQL has.
@@ -204,8 +220,10 @@ void BlockFetcher::finish_block(const Request& request, const Fill& fill, Replie
   const auto expects_missing = [&](const auto& waiting) { return is_missing && waiting.second.is_backup; };
   const bool is_unexpected = !std::all_of(first, end, expects_missing);
   if (is_unexpected && has_failed && !is_prefetch && fill.outcome.error().code != ErrorCode::kCanceled)
-    log::warn("could not fetch a block from storage", {{"file", cache_path_of(ticket.file.key)}, {"blkno", ticket.blkno}, {"error", fill.outcome.error()}});
-  for (auto each = first; each != end; ++each) replies.emplace_back(each->second, expects_missing(*each) ? ENOENT : error);
+    log::warn("could not fetch a block from storage",
+              {{"file", cache_path_of(ticket.file.key)}, {"blkno", ticket.blkno}, {"error", fill.outcome.error()}});
+  for (auto each = first; each != end; ++each)
+    replies.emplace_back(each->second, expects_missing(*each) ? ENOENT : error);
   waiters_.erase(first, end);
 }
 

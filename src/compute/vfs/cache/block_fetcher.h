@@ -88,7 +88,8 @@ class BlockFetcher {
 
   mutable Mutex mutex_;
   std::unordered_map<BlockId, const Request*> in_flight_ GUARDED_BY(mutex_);  // The latest request for each block.
-  std::unordered_multimap<BlockId, Waiter> waiters_ GUARDED_BY(mutex_);  // Processes that wait for blocks in in_flight_.
+  std::unordered_multimap<BlockId, Waiter> waiters_
+      GUARDED_BY(mutex_);  // Processes that wait for blocks in in_flight_.
   std::unordered_map<uint32_t, ReadStreams> streams_ GUARDED_BY(mutex_);  // Keyed by entry index.
   uint32_t prefetch_in_flight_ GUARDED_BY(mutex_) = 0;
   std::vector<UnreadBlock> unread_ GUARDED_BY(mutex_);  // Prefetched blocks. Some may have been read since.

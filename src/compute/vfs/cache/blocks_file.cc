@@ -30,7 +30,8 @@ Status check_full_transfer(ssize_t transferred, const char* action) {
 }  // namespace
 
 Status BlocksFile::adopt(int cache_dir_fd, uint32_t end, Holes holes) {
-  if (end > slots_.capacity()) return fail(ErrorCode::kNoSpace, "the cache's shared memory is too small for the saved cache");
+  if (end > slots_.capacity())
+    return fail(ErrorCode::kNoSpace, "the cache's shared memory is too small for the saved cache");
   fd_ = Fd(openat(cache_dir_fd, kBlocksFileName, O_RDWR | O_CLOEXEC));
   if (!fd_) return fail_errno("open the saved cache's blocks file", errno);
   holes_ = std::move(holes);
@@ -108,11 +109,13 @@ uint32_t BlocksFile::shrink(uint32_t slots, uint32_t max_holes) {
 }
 
 Status BlocksFile::read(uint32_t slot, MutableByteView page) const {
-  return check_full_transfer(pread(fd_.get(), page.data(), page.size(), slot_bytes(slot)), "read a block from the cache");
+  return check_full_transfer(pread(fd_.get(), page.data(), page.size(), slot_bytes(slot)),
+                             "read a block from the cache");
 }
 
 Status BlocksFile::write(uint32_t slot, ByteView page) const {
-  return check_full_transfer(pwrite(fd_.get(), page.data(), page.size(), slot_bytes(slot)), "write a block to the cache");
+  return check_full_transfer(pwrite(fd_.get(), page.data(), page.size(), slot_bytes(slot)),
+                             "write a block to the cache");
 }
 
 Status BlocksFile::write_run(uint32_t first_slot, std::span<const ByteView> pages) const {

@@ -23,8 +23,8 @@ EntryKey fork_key(const EntryKey& relation, int fork, uint32_t segno) {
 }  // namespace
 
 Status CacheFiles::make_dirs() {
-  for (const char* dir : {"base", "global", "pg_xact", "pg_multixact", "pg_multixact/members", "pg_multixact/offsets",
-                             "pg_commit_ts"})
+  for (const char* dir :
+       {"base", "global", "pg_xact", "pg_multixact", "pg_multixact/members", "pg_multixact/offsets", "pg_commit_ts"})
     if (mkdirat(cache_dir_fd_, dir, 0700) != 0 && errno != EEXIST)
       return fail_errno(std::string("create cache directory ") + dir, errno);
   return {};
@@ -32,13 +32,15 @@ Status CacheFiles::make_dirs() {
 
 Status CacheFiles::make_tablespace(uint32_t oid, const std::string& location, const std::string& link_path) {
   if (vfs::make_tablespace(cache_dir_fd_, oid, location.c_str(), nullptr, link_path.c_str()) != 0)
-    return fail_errno(fmt::format("create the local directory of tablespace {} with location '{}'", oid, location), errno);
+    return fail_errno(fmt::format("create the local directory of tablespace {} with location '{}'", oid, location),
+                      errno);
   return {};
 }
 
 Status CacheFiles::make_database_dir(uint32_t spcnode, uint32_t dbnode) {
   if (make_cache_dir(cache_dir_fd_, spcnode, dbnode, 0700) != 0)
-    return fail_errno(fmt::format("create the cache directory of database {} in tablespace {}", dbnode, spcnode), errno);
+    return fail_errno(fmt::format("create the cache directory of database {} in tablespace {}", dbnode, spcnode),
+                      errno);
   return {};
 }
 
@@ -89,7 +91,9 @@ Status CacheFiles::make_unlogged_main(const EntryKey& relation, uint32_t nblocks
     if (snapshot.cell == nullptr) return fail(ErrorCode::kNoSpace, "the cache's shared memory is full");
     const WriteStep step = begin_write(snapshot.word, snapshot.side, pg::PageClass::kMayDifferFromWal);
     // The write is in place if an earlier attempt has already given the block a slot.
-    const auto slot = step.plan == WritePlan::kInPlace ? snapshot.slot : allocate_slot(SlotPriority::kUrgent, {file.index, blkno}, kCold);
+    const auto slot = step.plan == WritePlan::kInPlace
+                          ? snapshot.slot
+                          : allocate_slot(SlotPriority::kUrgent, {file.index, blkno}, kCold);
     if (!slot) return fail(ErrorCode::kNoSpace, "not enough disk space for unlogged relation " + cache_path_of(key));
     snapshot.cell->slot.store(*slot);
     snapshot.cell->word.store(end_write(step.next).raw);
@@ -108,7 +112,8 @@ void CacheFiles::mark_database_known(const EntryKey& database) {
   const uint32_t used = arena_.header().entries_used.load();
   for (uint32_t index = 1; index < used; ++index) {
     const Arena::KeyedEntry item = arena_.keyed_entry(index);
-    if (item.ref && item.key.kind == EntryKind::kRelation && item.key.spcnode == database.spcnode && item.key.dbnode == database.dbnode)
+    if (item.ref && item.key.kind == EntryKind::kRelation && item.key.spcnode == database.spcnode &&
+        item.key.dbnode == database.dbnode)
       free_relation_entry(item.ref);
   }
 }
@@ -154,7 +159,8 @@ Lsn CacheFiles::not_modified_since(const FillTicket& ticket) const {
 bool CacheFiles::claim(const FillTicket& ticket) {
   const BlockWord filling = begin_fill(ticket.snapshot.word);
   if (!ticket.snapshot.compare_and_swap(filling)) return false;
-  if (fetchable(ticket.snapshot.word, origin_of(ticket.blkno, arena_.entry(ticket.file.ref.index).limit.load()))) return true;
+  if (fetchable(ticket.snapshot.word, origin_of(ticket.blkno, arena_.entry(ticket.file.ref.index).limit.load())))
+    return true;
   ticket.snapshot.cell->word.store(abort_fill(filling, BlockOrigin::kLocal).raw);
   return false;
 }
@@ -191,13 +197,15 @@ void CacheFiles::fill_all(std::span<Fill> fills) {
   bool has_space = true;
   for (Fill& item : fills) {
     if (item.page.empty() || (!has_space && item.need != SlotPriority::kUrgent)) continue;
-    if (item.ticket->snapshot.cell->word.load() != item.ticket->snapshot.word.raw) continue;  // The ticket is already stale.
+    if (item.ticket->snapshot.cell->word.load() != item.ticket->snapshot.word.raw)
+      continue;  // The ticket is already stale.
     CHECK(item.page.size() == kBlockSize);
     const auto heat = static_cast<Heat>(evictor_.heat_on_refetch(item.ticket->snapshot) | item.marks);
     item.slot = allocate_slot(item.need, {item.ticket->file.ref.index, item.ticket->blkno}, heat);
     if (item.slot) continue;
     has_space = false;
-    if (item.need == SlotPriority::kUrgent) item.outcome = fail(ErrorCode::kNoSpace, "the disk is full, and no cached block can be evicted");
+    if (item.need == SlotPriority::kUrgent)
+      item.outcome = fail(ErrorCode::kNoSpace, "the disk is full, and no cached block can be evicted");
   }
   for (Fill& item : fills)
     if (item.slot && !claim(*item.ticket)) arena_.block_slots().release(*std::exchange(item.slot, std::nullopt));

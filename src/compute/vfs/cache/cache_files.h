@@ -46,7 +46,12 @@ class CacheFiles {
  public:
   CacheFiles(Arena arena, int cache_dir_fd, const BlocksFile& blocks, const Residues& residues, const Evictor& evictor,
              DiskSpaceManager& disk_space, SavedCache& saved)
-      : arena_(arena), cache_dir_fd_(cache_dir_fd), blocks_(blocks), residues_(residues), evictor_(evictor), disk_space_(disk_space),
+      : arena_(arena),
+        cache_dir_fd_(cache_dir_fd),
+        blocks_(blocks),
+        residues_(residues),
+        evictor_(evictor),
+        disk_space_(disk_space),
         saved_cache_(saved) {}
 
   Status make_dirs();

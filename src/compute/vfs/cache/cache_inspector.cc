@@ -36,7 +36,8 @@ void CacheInspector::visit_blocks(const BlockFile& target, const std::function<v
     for (uint32_t blkno = 0; blkno < *blocks; ++blkno) {
       const BlockSnapshot snapshot = arena_.read_state(arena_.entry(file.index), blkno);
       if (!arena_.is_alive(file)) return;
-      if (snapshot.cell == nullptr) blkno |= kChunkBlocks - 1;
+      if (snapshot.cell == nullptr)
+        blkno |= kChunkBlocks - 1;
       else if (snapshot.word.state() != BlockState::kUntouched)
         visit({segno * kSegmentBlocks + blkno, snapshot.word.state(), snapshot.word.written()});
     }

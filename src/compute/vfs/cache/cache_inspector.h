@@ -16,14 +16,14 @@
 namespace helium::vfs {
 
 struct CachedBlock {
-  uint32_t blkno = 0;        // Within the fork or the SLRU segment.
+  uint32_t blkno = 0;  // Within the fork or the SLRU segment.
   BlockState state{};
-  bool written = false;      // PostgreSQL has written the block since it was fetched.
+  bool written = false;  // PostgreSQL has written the block since it was fetched.
 };
 
 // One segment file in the cache.
 struct CachedFile {
-  BlockFile id;            // The SLRU segment or relation fork.
+  BlockFile id;              // The SLRU segment or relation fork.
   uint32_t segno = 0;        // Segment number within a fork.
   uint32_t nblocks = 0;      // Current size of this segment file.
   uint32_t first_blkno = 0;  // segno * 131072

@@ -37,8 +37,10 @@ void CacheStress::evict_and_compare(PageSource& source, const std::vector<Reside
     ++compared_;
     if (difference->empty()) continue;
     ++differences_;
-    log::error("an evicted block differs from the page in storage",
-               {{"file", cache_path_of(key)}, {"blkno", blknos[i]}, {"difference", *difference}, {"lsn", evictor_.horizon_lsn()}});
+    log::error("an evicted block differs from the page in storage", {{"file", cache_path_of(key)},
+                                                                     {"blkno", blknos[i]},
+                                                                     {"difference", *difference},
+                                                                     {"lsn", evictor_.horizon_lsn()}});
   }
 }
 

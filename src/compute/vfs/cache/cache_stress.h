@@ -23,7 +23,8 @@ class CacheStress {
   void add_metrics(CacheMetrics& metrics) const;
 
  private:
-  void evict_and_compare(PageSource& source, const std::vector<ResidentBlock>& blocks);  // The blocks belong to one file.
+  void evict_and_compare(PageSource& source,
+                         const std::vector<ResidentBlock>& blocks);  // The blocks belong to one file.
 
   const Arena arena_;
   const BlocksFile& file_;

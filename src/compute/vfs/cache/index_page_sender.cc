@@ -17,7 +17,8 @@ constexpr uint32_t kMaxPagesPerBatch = 512;
 constexpr uint64_t kMaxSendsPerBlock = 4;
 
 bool is_index_build_page(ByteView page, uint32_t blkno) {
-  return pg::page_class(page, blkno) == pg::PageClass::kNeverLogged && pg::page_kind(page, blkno) != pg::PageKind::kHeap;
+  return pg::page_class(page, blkno) == pg::PageClass::kNeverLogged &&
+         pg::page_kind(page, blkno) != pg::PageKind::kHeap;
 }
 
 uint32_t blkno_in_fork(const ResidentBlock& block) { return first_blkno(block.file.key) + block.blkno; }
@@ -26,7 +27,8 @@ uint32_t blkno_in_fork(const ResidentBlock& block) { return first_blkno(block.fi
 
 void IndexPageSender::start(PageSource* source) {
   source_ = source;
-  if (arena_.header().auxiliary_ready.load() != 0) thread_ = std::jthread([this](const std::stop_token& stop) { run(stop); });
+  if (arena_.header().auxiliary_ready.load() != 0)
+    thread_ = std::jthread([this](const std::stop_token& stop) { run(stop); });
 }
 
 void IndexPageSender::run(const std::stop_token& stop) {
@@ -40,7 +42,9 @@ void IndexPageSender::run(const std::stop_token& stop) {
     const Status sent = send_batch(batch, stop);
     pause = sent ? 0s : 30s;
     evictor_.set_sender_active(sent.has_value());
-    if (!sent && !stop.stop_requested()) log::info("could not send the pages of an index build to storage, so they stay in the cache", {{"error", sent.error()}});
+    if (!sent && !stop.stop_requested())
+      log::info("could not send the pages of an index build to storage, so they stay in the cache",
+                {{"error", sent.error()}});
   }
 }
 
@@ -49,7 +53,8 @@ bool IndexPageSender::is_needed() {
   const uint64_t waits = disk_space_.waits();
   const bool has_waiters = std::exchange(waits_, waits) != waits;
   const uint32_t pages = evictor_.sweep_stats().to_send;
-  return is_eager_ || (has_waiters && pages > 0) || (pages > file_.size() / 2 && arena_.block_slots().free() < file_.size() / 8);
+  return is_eager_ || (has_waiters && pages > 0) ||
+         (pages > file_.size() / 2 && arena_.block_slots().free() < file_.size() / 8);
 }
 
 bool IndexPageSender::should_send(const ResidentBlock& block) {
@@ -67,7 +72,8 @@ IndexPageSender::Batch IndexPageSender::choose_batch() {
   for (uint32_t end = file_.end(), left = end; left > 0 && remaining > 0; --left) {
     clock_hand_ = (clock_hand_ + 1) % end;
     const std::optional<ResidentBlock> block = resident_block_in(arena_, clock_hand_);
-    if (!block || !block->snapshot.word.unreplayable() || !evictor_.claim_for_sending(*block) || !should_send(*block)) continue;
+    if (!block || !block->snapshot.word.unreplayable() || !evictor_.claim_for_sending(*block) || !should_send(*block))
+      continue;
     batch[block->file.ref].push_back(*block);
     --remaining;
   }
@@ -105,12 +111,16 @@ Status IndexPageSender::send_batch(const Batch& batch, const std::stop_token& st
   return {};
 }
 
-void IndexPageSender::add_messages(const std::vector<ResidentBlock>& blocks, Lsn copied_lsn, std::vector<Bytes>& messages) {
+void IndexPageSender::add_messages(const std::vector<ResidentBlock>& blocks, Lsn copied_lsn,
+                                   std::vector<Bytes>& messages) {
   const pg::AuxiliaryKey key = std::to_array(arena_.header().auxiliary_key);
   for (const ResidentBlock& block : blocks) {
     pg::PageMessage message{std::get<pg::RelTag>(block_file(block.file.key)), blkno_in_fork(block), copied_lsn};
-    if (!file_.read(block.snapshot.slot, message.page) || !still_valid(block.snapshot.word, {block.snapshot.cell->word.load()})) continue;
-    if (is_index_build_page(message.page, message.blkno)) messages.push_back(pg::encode_page_message(message, key).to_bytes());
+    if (!file_.read(block.snapshot.slot, message.page) ||
+        !still_valid(block.snapshot.word, {block.snapshot.cell->word.load()}))
+      continue;
+    if (is_index_build_page(message.page, message.blkno))
+      messages.push_back(pg::encode_page_message(message, key).to_bytes());
   }
 }
 

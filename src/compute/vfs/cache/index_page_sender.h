@@ -24,7 +24,8 @@ namespace helium::vfs {
 class IndexPageSender {
  public:
   // If `is_eager` is set, pages are sent even while the cache has free space.
-  IndexPageSender(Arena arena, const BlocksFile& file, Evictor& evictor, const DiskSpaceManager& disk_space, Outbox& outbox, bool is_eager)
+  IndexPageSender(Arena arena, const BlocksFile& file, Evictor& evictor, const DiskSpaceManager& disk_space,
+                  Outbox& outbox, bool is_eager)
       : arena_(arena), file_(file), evictor_(evictor), disk_space_(disk_space), outbox_(outbox), is_eager_(is_eager) {}
 
   void start(PageSource* source);
@@ -51,7 +52,7 @@ class IndexPageSender {
   PageSource* source_ = nullptr;
 
   uint32_t clock_hand_ = 0;
-  uint64_t waits_ = 0;                    // DiskSpaceManager::waits() at the previous check.
+  uint64_t waits_ = 0;                       // DiskSpaceManager::waits() at the previous check.
   std::map<EntryRef, uint64_t> pages_sent_;  // Pages sent so far, for each file that storage is known to have.
   std::jthread thread_;
 };

@@ -54,7 +54,8 @@ void Mailboxes::record_wait(const MailRequest& request) {
   ++requests_;
   if (waits_.size() <= request.from.slot) waits_.resize(request.from.slot + 1);
   Wait& wait = waits_[request.from.slot];
-  const bool is_retry = now < wait.retry_deadline && request.kind == wait.request.kind && request.blkno == wait.request.blkno;
+  const bool is_retry =
+      now < wait.retry_deadline && request.kind == wait.request.kind && request.blkno == wait.request.blkno;
   wait = {request, arena_.slot(request.from.slot).pid.load(), is_retry ? wait.since : now, {}};
 }
 
@@ -79,7 +80,8 @@ void Mailboxes::reply(const Waiter& waiter, int error) {
     const MutexLock lock(mutex_);
     if (!slot.mail.compare_exchange_strong(taken, done)) return;
     Wait& wait = waits_[waiter.slot];
-    if (error == EAGAIN) wait.retry_deadline = Clock::now() + kRetryWindow;
+    if (error == EAGAIN)
+      wait.retry_deadline = Clock::now() + kRetryWindow;
     else if (wait.request.kind == MailKind::kFetch)
       fetches_.add(static_cast<uint64_t>((Clock::now() - wait.since) / std::chrono::microseconds(1)));
   }
@@ -101,16 +103,19 @@ void Mailboxes::reap_dead_processes() {
 ProcessWait Mailboxes::describe(const Wait& wait, Clock::time_point now) const {
   const MailRequest& request = wait.request;
   const auto make_wait = [&](WaitKind kind, std::string description) {
-    return ProcessWait{wait.pid, kind, std::move(description), wait.since, std::chrono::duration<double>(now - wait.since).count()};
+    return ProcessWait{wait.pid, kind, std::move(description), wait.since,
+                       std::chrono::duration<double>(now - wait.since).count()};
   };
-  const EntryKey key =
-      request.entry.index < arena_.header().entries_used.load() ? arena_.keyed_entry(request.entry.index).key : EntryKey();
+  const EntryKey key = request.entry.index < arena_.header().entries_used.load()
+                           ? arena_.keyed_entry(request.entry.index).key
+                           : EntryKey();
   switch (request.kind) {
-    case MailKind::kResolve: return make_wait(WaitKind::kPage, fmt::format("the size of relation {}/{}", key.dbnode, key.relnode));
+    case MailKind::kResolve:
+      return make_wait(WaitKind::kPage, fmt::format("the size of relation {}/{}", key.dbnode, key.relnode));
     case MailKind::kList: return make_wait(WaitKind::kPage, fmt::format("the relations of database {}", key.dbnode));
     case MailKind::kFetch:
       return make_wait(WaitKind::kPage, fmt::format("block {} of {}", BlockRange::unpack(request.blkno).first,
-                                             is_file(key) ? cache_path_of(key) : "a removed file"));
+                                                    is_file(key) ? cache_path_of(key) : "a removed file"));
     case MailKind::kTemporary:
     case MailKind::kDiskSpace: return make_wait(WaitKind::kDiskSpace, "free disk space");
     case MailKind::kSlot: return make_wait(WaitKind::kDiskSpace, "free space in the cache");

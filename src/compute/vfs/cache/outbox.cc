@@ -51,7 +51,8 @@ Result<Lsn> Outbox::run(OutboxTask task, std::span<const Bytes> messages, const 
   header_.outbox.requested.fetch_add(1);
   HELIUM_TRY(wait_for_completion(stop));
   const Lsn lsn(header_.outbox.lsn.load());
-  if (!lsn.is_valid()) return fail(ErrorCode::kUnavailable, "PostgreSQL's WAL writer could not execute the agent's task");
+  if (!lsn.is_valid())
+    return fail(ErrorCode::kUnavailable, "PostgreSQL's WAL writer could not execute the agent's task");
   return lsn;
 }
 

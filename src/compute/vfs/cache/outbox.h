@@ -26,7 +26,9 @@ class Outbox {
 
   // Inserts one logical message record for each element, which is the record's main data. Returns a committed LSN after
   // the last record.
-  Result<Lsn> insert_messages(std::span<const Bytes> messages, const std::stop_token& stop) { return run(OutboxTask::kDeliver, messages, stop); }
+  Result<Lsn> insert_messages(std::span<const Bytes> messages, const std::stop_token& stop) {
+    return run(OutboxTask::kDeliver, messages, stop);
+  }
   // Returns a committed LSN to use as copied_lsn (common/pg/page/page_message.h) for pages that are copied from now on.
   Result<Lsn> copy_position(const std::stop_token& stop);
   // Makes PostgreSQL write its statistics to files (preload/postgres/statistics.h).

@@ -17,8 +17,9 @@ BlockRange ReadStreams::on_miss(BlockRange read, uint32_t max_blocks) {
 }
 
 BlockRange ReadStreams::on_prefetch_hit(uint32_t blkno, uint32_t max_blocks) {
-  const auto stream = std::ranges::find_if(
-      streams_, [blkno](const Stream& each) { return each.is_sequential && blkno >= each.last.middle() && blkno < each.last.end(); });
+  const auto stream = std::ranges::find_if(streams_, [blkno](const Stream& each) {
+    return each.is_sequential && blkno >= each.last.middle() && blkno < each.last.end();
+  });
   return stream == streams_.end() || max_blocks == 0 ? BlockRange() : advance(stream, stream->last.end(), max_blocks);
 }
 

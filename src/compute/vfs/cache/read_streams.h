@@ -20,7 +20,7 @@ namespace helium::vfs {
 class ReadStreams {
  public:
   static constexpr uint32_t kFirstWindow = 8;
-  static constexpr uint32_t kGapMax = 16;    // Number of blocks that a stream may skip.
+  static constexpr uint32_t kGapMax = 16;  // Number of blocks that a stream may skip.
   // Limit on streams, and separately on isolated misses. The oldest is dropped.
   static constexpr size_t kStreamsMax = 16;
 

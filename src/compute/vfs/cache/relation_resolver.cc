@@ -32,8 +32,10 @@ void RelationResolver::make_known(const Waiter& waiter, const Arena::KeyedEntry&
     if (!is_first) return;
   }
   const Done done = [this, target](const Status& outcome) { reply_to_waiters(target, outcome); };
-  if (target.key.kind == EntryKind::kRelation) resolve(target, done);
-  else list_database(target.key, done);
+  if (target.key.kind == EntryKind::kRelation)
+    resolve(target, done);
+  else
+    list_database(target.key, done);
 }
 
 void RelationResolver::reply_to_waiters(const Arena::KeyedEntry& target, const Status& outcome) {
@@ -45,7 +47,8 @@ void RelationResolver::reply_to_waiters(const Arena::KeyedEntry& target, const S
   MutexLock lock(mutex_);
   const auto waiting = waiters_.extract(target.ref);
   lock.unlock();
-  for (const Waiter& waiter : waiting.mapped()) mailboxes_.reply(waiter, outcome ? 0 : Mailboxes::errno_of(outcome.error()));
+  for (const Waiter& waiter : waiting.mapped())
+    mailboxes_.reply(waiter, outcome ? 0 : Mailboxes::errno_of(outcome.error()));
   if (target.key.kind == EntryKind::kRelation && outcome) maybe_list_database(target.key);
 }
 
@@ -57,13 +60,16 @@ bool RelationResolver::is_known(const EntryKey& relation) const {
 }
 
 void RelationResolver::resolve(const Arena::KeyedEntry& relation, const Done& done) {
-  if (const std::optional<ForkSizes> sizes = sizes_from_listing(relation.key)) return make_relation_known(relation, *sizes, done);
+  if (const std::optional<ForkSizes> sizes = sizes_from_listing(relation.key))
+    return make_relation_known(relation, *sizes, done);
   ++rel_infos_;
   source_->request_rel_info(relation.key.spcnode, relation.key.dbnode, relation.key.relnode, Lsn(),
-                        post_response_to<Result<ForkSizes>>([this, relation, done](const Result<ForkSizes>& sizes) {
-                          if (sizes) make_relation_known(relation, *sizes, done);
-                          else done(fail(sizes.error()));
-                        }));
+                            post_response_to<Result<ForkSizes>>([this, relation, done](const Result<ForkSizes>& sizes) {
+                              if (sizes)
+                                make_relation_known(relation, *sizes, done);
+                              else
+                                done(fail(sizes.error()));
+                            }));
 }
 
 std::optional<ForkSizes> RelationResolver::sizes_from_listing(const EntryKey& relation) {
@@ -76,7 +82,8 @@ std::optional<ForkSizes> RelationResolver::sizes_from_listing(const EntryKey& re
   return known == state.listing->end() ? ForkSizes{} : known->second;
 }
 
-void RelationResolver::make_relation_known(const Arena::KeyedEntry& relation, const ForkSizes& sizes, const Done& done) {
+void RelationResolver::make_relation_known(const Arena::KeyedEntry& relation, const ForkSizes& sizes,
+                                           const Done& done) {
   if (init_blocks(sizes) == 0) return done(files_.make_relation_known(relation, sizes, {}));
   const pg::RelTag init{relation.key.spcnode, relation.key.dbnode, relation.key.relnode, pg::Fork::kInit};
   std::vector<uint32_t> blknos(init_blocks(sizes));
@@ -101,12 +108,16 @@ void RelationResolver::make_relation_known(const Arena::KeyedEntry& relation, co
 void RelationResolver::accept_if_dropped(const Arena::KeyedEntry& relation, const Error& error, const Done& done) {
   if (error.code != ErrorCode::kNotFound) return done(fail(error));
   ++rel_infos_;
-  source_->request_rel_info(relation.key.spcnode, relation.key.dbnode, relation.key.relnode, Lsn(),
-                        post_response_to<Result<ForkSizes>>([this, relation, error, done](const Result<ForkSizes>& sizes) {
-                          if (!sizes) done(fail(sizes.error()));
-                          else if (*sizes != ForkSizes{}) done(fail(error));
-                          else done(files_.make_relation_known(relation, {}, {}));
-                        }));
+  source_->request_rel_info(
+      relation.key.spcnode, relation.key.dbnode, relation.key.relnode, Lsn(),
+      post_response_to<Result<ForkSizes>>([this, relation, error, done](const Result<ForkSizes>& sizes) {
+        if (!sizes)
+          done(fail(sizes.error()));
+        else if (*sizes != ForkSizes{})
+          done(fail(error));
+        else
+          done(files_.make_relation_known(relation, {}, {}));
+      }));
 }
 
 // --- Databases ---
@@ -114,8 +125,10 @@ void RelationResolver::accept_if_dropped(const Arena::KeyedEntry& relation, cons
 void RelationResolver::list_database(const EntryKey& database, const Done& done) {
   if (arena_.is_database_known(database)) return done({});
   request_listing(database, [this, database, done](const Result<Listing>& listing) {
-    if (listing) make_remaining_known(database, *listing, (*listing)->begin(), done);
-    else done(fail(listing.error()));
+    if (listing)
+      make_remaining_known(database, *listing, (*listing)->begin(), done);
+    else
+      done(fail(listing.error()));
   });
 }
 
@@ -149,17 +162,19 @@ void RelationResolver::maybe_list_database(const EntryKey& relation) {
 }
 
 void RelationResolver::request_listing(const EntryKey& database, const std::function<void(Result<Listing>)>& done) {
-  source_->request_rels(database.spcnode, database.dbnode, post_response_to<Result<RelSizes>>([this, done](const Result<RelSizes>& rels) {
-    if (!rels) return done(fail(rels.error()));
-    Relations relations;
-    for (const auto& [rel, nblocks] : *rels) relations[rel.relnode][static_cast<size_t>(rel.forknum)] = nblocks;
-    done(std::make_shared<const Relations>(std::move(relations)));
-    ++listings_;
-  }));
+  source_->request_rels(database.spcnode, database.dbnode,
+                        post_response_to<Result<RelSizes>>([this, done](const Result<RelSizes>& rels) {
+                          if (!rels) return done(fail(rels.error()));
+                          Relations relations;
+                          for (const auto& [rel, nblocks] : *rels)
+                            relations[rel.relnode][static_cast<size_t>(rel.forknum)] = nblocks;
+                          done(std::make_shared<const Relations>(std::move(relations)));
+                          ++listings_;
+                        }));
 }
 
-void RelationResolver::make_remaining_known(const EntryKey& database, const Listing& listing, Relations::const_iterator next,
-                                   const Done& done) {
+void RelationResolver::make_remaining_known(const EntryKey& database, const Listing& listing,
+                                            Relations::const_iterator next, const Done& done) {
   for (int made = 0; next != listing->end(); ++next, ++made) {
     if (made == kRelationsPerJob) return post_([=, this] { make_remaining_known(database, listing, next, done); });
     const EntryKey key = relation_key(database.spcnode, database.dbnode, next->first);
@@ -168,8 +183,10 @@ void RelationResolver::make_remaining_known(const EntryKey& database, const List
     if (!relation.ref) return done(fail(ErrorCode::kNoSpace, "the cache's shared memory is full"));
     if (init_blocks(next->second) != 0) {
       return make_relation_known(relation, next->second, [=, this](const Status& outcome) {
-        if (outcome) make_remaining_known(database, listing, std::next(next), done);
-        else done(outcome);
+        if (outcome)
+          make_remaining_known(database, listing, std::next(next), done);
+        else
+          done(outcome);
       });
     }
     if (const Status known = files_.make_relation_known(relation, next->second, {}); !known) return done(known);

@@ -1,4 +1,5 @@
-// RelationResolver looks up relations and databases in storage, and makes their files and file sizes known in the arena.
+// RelationResolver looks up relations and databases in storage, and makes their files and file sizes known in the
+// arena.
 //
 // Concurrent requests for the same relation or database are merged. No method waits for storage. Instead, each response
 // from storage is posted as a job for a worker.
@@ -54,7 +55,8 @@ class RelationResolver {
   void list_database(const EntryKey& database, const Done& done);
   void maybe_list_database(const EntryKey& relation);  // Lists the database once it has had enough lookups.
   void request_listing(const EntryKey& database, const std::function<void(Result<Listing>)>& done);
-  void make_remaining_known(const EntryKey& database, const Listing& listing, Relations::const_iterator next, const Done& done);
+  void make_remaining_known(const EntryKey& database, const Listing& listing, Relations::const_iterator next,
+                            const Done& done);
 
   const Arena arena_;
   CacheFiles& files_;

@@ -14,7 +14,9 @@ constexpr std::chrono::milliseconds kIdleSleep{500};
 constexpr std::chrono::milliseconds kMaintenanceInterval{2000};
 constexpr std::chrono::milliseconds kMaintenanceIntervalWhenFull{200};
 
-int errno_of(SpaceStatus status) { return status == SpaceStatus::kAvailable ? 0 : status == SpaceStatus::kSoon ? EAGAIN : ENOSPC; }
+int errno_of(SpaceStatus status) {
+  return status == SpaceStatus::kAvailable ? 0 : status == SpaceStatus::kSoon ? EAGAIN : ENOSPC;
+}
 
 }  // namespace
 
@@ -64,7 +66,8 @@ void RequestServer::run_worker() {
 
 void RequestServer::dispatch_hints() {
   for (auto& [entry, hints] : mailboxes_.take_hints())
-    if (const Arena::KeyedEntry file = arena_.keyed_entry(entry); file.ref && is_file(file.key)) fetcher_.handle_hints(file, std::move(hints));
+    if (const Arena::KeyedEntry file = arena_.keyed_entry(entry); file.ref && is_file(file.key))
+      fetcher_.handle_hints(file, std::move(hints));
 }
 
 void RequestServer::post(RelationResolver::Job job) {
@@ -87,15 +90,19 @@ bool RequestServer::run_job() {
 
 void RequestServer::handle(const MailRequest& request) {
   if (request.kind == MailKind::kDiskSpace)
-    return mailboxes_.reply(request.from, errno_of(disk_space_.free_space_for_file(uint64_t{request.blkno} * kBlockSize)));
+    return mailboxes_.reply(request.from,
+                            errno_of(disk_space_.free_space_for_file(uint64_t{request.blkno} * kBlockSize)));
   if (request.kind == MailKind::kTemporary)
     return mailboxes_.reply(request.from, errno_of(temporary_files_.grant(uint64_t{request.blkno} * kBlockSize)));
   if (request.kind == MailKind::kSlot)
-    return mailboxes_.reply(request.from, errno_of(disk_space_.free_slot_for(std::min(SlotPriority{request.blkno}, SlotPriority::kUnevictable))));
+    return mailboxes_.reply(
+        request.from,
+        errno_of(disk_space_.free_slot_for(std::min(SlotPriority{request.blkno}, SlotPriority::kUnevictable))));
   if (request.kind == MailKind::kWalToRead || request.kind == MailKind::kWalToArchive) {
     const auto respond = [this, from = request.from](int error) { mailboxes_.reply(from, error); };
     const WalRequestHandler* handler = wal_handler_.load();
-    return handler == nullptr ? respond(0) : (*handler)({request.blkno, request.kind == MailKind::kWalToArchive, respond});
+    return handler == nullptr ? respond(0)
+                              : (*handler)({request.blkno, request.kind == MailKind::kWalToArchive, respond});
   }
   // PostgreSQL runs user code, so values from shared memory are validated before the agent uses them.
   if (request.entry.index >= arena_.header().entries_used.load()) return mailboxes_.reply(request.from, EINVAL);

@@ -1,7 +1,7 @@
 // RequestServer runs the worker threads that serve the mailbox requests of the PostgreSQL processes.
 //
-// It dispatches lookups to RelationResolver, block reads to BlockFetcher, and requests for space to DiskSpaceManager. No worker
-// waits for storage.
+// It dispatches lookups to RelationResolver, block reads to BlockFetcher, and requests for space to DiskSpaceManager.
+// No worker waits for storage.
 //
 // Ownership: The objects passed in, including the source, must outlive it.
 // Errors: An error of the source becomes an errno value in the response.

@@ -40,8 +40,10 @@ TEST(ReadStreams, WorkersOfAParallelScanSeldomMiss) {
     for (uint32_t step = 0; step < kBlocks; ++step) {
       const uint32_t own = step / kWorkers, blkno = (own / chunk * kWorkers + step % kWorkers) * chunk + own % chunk;
       BlockRange window;
-      if (!asked[blkno]) window = streams.on_miss({blkno, 1}, 256);
-      else if (marked[blkno]) window = streams.on_prefetch_hit(blkno, 256);
+      if (!asked[blkno])
+        window = streams.on_miss({blkno, 1}, 256);
+      else if (marked[blkno])
+        window = streams.on_prefetch_hit(blkno, 256);
       misses += !asked[blkno];
       asked[blkno] = true;
       uint32_t middle = window.middle();
@@ -107,7 +109,8 @@ class ColdReads : public Preload {
     return false;
   }
   static void read(Program& p, const std::string& fd, int from, int to) {
-    for (int i = from; i < to; ++i) ASSERT_EQ(p(fmt::format("read {} {}", fd, i)), fmt::format("8192 {}", 'a' + i % 20));
+    for (int i = from; i < to; ++i)
+      ASSERT_EQ(p(fmt::format("read {} {}", fd, i)), fmt::format("8192 {}", 'a' + i % 20));
   }
 
  private:

@@ -34,7 +34,8 @@ uint64_t temporary_bytes_below(const std::filesystem::path& directory, const std
 
 uint64_t TemporaryFiles::total_bytes() const {
   uint64_t bytes = 0;
-  for (const std::filesystem::path& directory : directories_) bytes += temporary_bytes_below(directory, directory.filename());
+  for (const std::filesystem::path& directory : directories_)
+    bytes += temporary_bytes_below(directory, directory.filename());
   return bytes;
 }
 
@@ -45,7 +46,8 @@ SpaceStatus TemporaryFiles::grant(uint64_t bytes) {
     return SpaceStatus::kAvailable;  // The credit was renewed meanwhile.
   const uint64_t used = total_bytes();
   const uint64_t limit =
-      limit_bytes_ != 0 ? limit_bytes_ : default_temporary_limit(used + disk_space_.cache_bytes() + disk_space_.unreserved_bytes());
+      limit_bytes_ != 0 ? limit_bytes_
+                        : default_temporary_limit(used + disk_space_.cache_bytes() + disk_space_.unreserved_bytes());
   if (used + bytes > limit) {
     if (const auto now = std::chrono::steady_clock::now(); now >= next_log_) {
       next_log_ = now + std::chrono::seconds(10);
@@ -53,9 +55,11 @@ SpaceStatus TemporaryFiles::grant(uint64_t bytes) {
     }
     return SpaceStatus::kNone;
   }
-  if (const SpaceStatus status = disk_space_.free_unreserved_space(bytes); status != SpaceStatus::kAvailable) return status;
+  if (const SpaceStatus status = disk_space_.free_unreserved_space(bytes); status != SpaceStatus::kAvailable)
+    return status;
   // Other endpoints share the free space, and have credit of their own.
-  credit.store(static_cast<int64_t>(std::min({limit - used - bytes, disk_space_.unreserved_bytes() / 8, kCreditBytesMax})));
+  credit.store(
+      static_cast<int64_t>(std::min({limit - used - bytes, disk_space_.unreserved_bytes() / 8, kCreditBytesMax})));
   return SpaceStatus::kAvailable;
 }
 

@@ -1,5 +1,5 @@
-// Limits the total size of the temporary files of all processes of an endpoint. docs/operations/cache.md describes it for
-// operators.
+// Limits the total size of the temporary files of all processes of an endpoint. docs/operations/cache.md describes it
+// for operators.
 //
 // The arena holds a credit in bytes. A process subtracts each write to a temporary file from it. When the credit is
 // used up, the process sends a request to the agent, which measures the files and grants new credit or refuses.
@@ -27,7 +27,8 @@ constexpr uint64_t default_temporary_limit(uint64_t available) { return availabl
 class TemporaryFiles {
  public:
   // `limit_bytes` 0 selects the default. All temporary files lie below `directories`.
-  TemporaryFiles(Arena arena, DiskSpaceManager& disk_space, uint64_t limit_bytes, std::vector<std::filesystem::path> directories)
+  TemporaryFiles(Arena arena, DiskSpaceManager& disk_space, uint64_t limit_bytes,
+                 std::vector<std::filesystem::path> directories)
       : arena_(arena), disk_space_(disk_space), limit_bytes_(limit_bytes), directories_(std::move(directories)) {}
 
   // Decides whether a temporary file may grow by `bytes`, and renews the credit if so. Lists the directories.

@@ -11,7 +11,9 @@
 
 namespace helium::vfs {
 
-WalChannel::WalChannel(ArenaHeader& header) : header_(header), wakeup_fd_(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) { CHECK(wakeup_fd_); }
+WalChannel::WalChannel(ArenaHeader& header) : header_(header), wakeup_fd_(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
+  CHECK(wakeup_fd_);
+}
 
 WalChannel::WriteState WalChannel::write_state() const {
   return {header_.wal_seq.load(), Lsn(header_.wal_written_upto.load()), Lsn(header_.wal_insert_upto.load())};
@@ -51,7 +53,9 @@ void WalChannel::publish_incomplete(uint64_t seq) {
 
 uint64_t WalChannel::requested_flush_seq() const { return header_.requested_flush_seq.load(); }
 
-void WalChannel::set_spin_limit(std::chrono::microseconds limit) { header_.spin_micros.store(static_cast<uint32_t>(limit.count())); }
+void WalChannel::set_spin_limit(std::chrono::microseconds limit) {
+  header_.spin_micros.store(static_cast<uint32_t>(limit.count()));
+}
 
 WalChannel::Counts WalChannel::counts() const {
   return {header_.wal_syncs.load(), header_.wal_spins.load(), header_.wal_spin_timeouts.load()};

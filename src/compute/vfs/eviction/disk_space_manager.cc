@@ -24,7 +24,7 @@ uint64_t excess_over(uint64_t amount, uint64_t bound) { return amount > bound ? 
 }  // namespace
 
 uint64_t DiskSpaceManager::free_bytes() const {
-  struct statvfs disk {};
+  struct statvfs disk{};
   return fstatvfs(cache_dir_fd_, &disk) == 0 ? uint64_t{disk.f_bavail} * disk.f_frsize : 0;
 }
 
@@ -46,7 +46,8 @@ Status DiskSpaceManager::start(uint64_t budget_bytes) {
   const int64_t reserved = restore_wal_reserve(cache_dir_fd_, reserve_bytes_);
   if (reserved < 0) return fail_errno(fmt::format("reserve {} bytes for WAL", reserve_bytes_), errno);
   if (static_cast<uint64_t>(reserved) < reserve_bytes_)
-    return fail(ErrorCode::kNoSpace, fmt::format("not enough disk space to reserve {} MB for WAL", reserve_bytes_ >> 20));
+    return fail(ErrorCode::kNoSpace,
+                fmt::format("not enough disk space to reserve {} MB for WAL", reserve_bytes_ >> 20));
   budget_ = static_cast<uint32_t>(
       std::min<uint64_t>((budget_bytes != 0 ? budget_bytes : default_budget(free)) / kBlockSize, slots_.capacity()));
   usable_budget_ = static_cast<uint32_t>(std::min<uint64_t>(budget_, free / kBlockSize));
@@ -66,7 +67,8 @@ uint64_t DiskSpaceManager::refill_wal_reserve() {
 
 void DiskSpaceManager::clear_disk_full_if_possible() {
   std::atomic<uint32_t>& disk_full = arena_.header().disk_full;
-  if (disk_full.load() == 0 || refill_wal_reserve() != 0 || free_for_blocks() < full_disk_hysteresis(reserve_bytes_)) return;
+  if (disk_full.load() == 0 || refill_wal_reserve() != 0 || free_for_blocks() < full_disk_hysteresis(reserve_bytes_))
+    return;
   disk_full.store(0);
   // A process sets disk_full after it takes from the reserve. If the store above overwrote that, this check notices.
   if (wal_reserve_size(cache_dir_fd_) < reserve_bytes_) {
@@ -101,7 +103,8 @@ void DiskSpaceManager::grow() {
   clear_disk_full_if_possible();
   if (arena_.header().disk_full.load() != 0) return;
   const uint64_t free = free_for_blocks();
-  const uint64_t allowed = std::min(excess_over(budget_, size), excess_over(free_bytes(), bytes_for_others_) / kBlockSize);
+  const uint64_t allowed =
+      std::min(excess_over(budget_, size), excess_over(free_bytes(), bytes_for_others_) / kBlockSize);
   const uint64_t step = std::clamp<uint64_t>(size / 8, kTargetMargins * margin_for(budget_), kStepSlotsMax);
   file_.grow(static_cast<uint32_t>(std::min({std::max(required, allowed), step, free / kBlockSize})));
 }
@@ -116,7 +119,9 @@ void DiskSpaceManager::refill_free_slots() {
 uint32_t DiskSpaceManager::evict_and_shrink(uint64_t slots, Evictor::Mode mode) {
   const auto wanted = static_cast<uint32_t>(std::min<uint64_t>(slots, kStepSlotsMax));
   for (const Evictor::Mode each : {Evictor::Mode::kCold, mode})
-    evictor_.evict(static_cast<uint32_t>(excess_over(wanted + slots_.reserved_above(SlotPriority::kUnevictable), slots_.free())), each);
+    evictor_.evict(
+        static_cast<uint32_t>(excess_over(wanted + slots_.reserved_above(SlotPriority::kUnevictable), slots_.free())),
+        each);
   return file_.shrink(wanted, mode == Evictor::Mode::kCold ? kMaxHolesNonUrgent : wanted);
 }
 
@@ -137,10 +142,14 @@ SpaceStatus DiskSpaceManager::free_slot_for(SlotPriority need) {
   const MutexLock lock(mutex_);
   const uint64_t evicted = evictor_.evicted(), size = file_.size();
   // Other processes take freed slots immediately, so a retry is worthwhile as long as any slot was freed or added.
-  const auto is_available = [&] { return slots_.free() > slots_.reserved_above(need) || evictor_.evicted() > evicted || file_.size() > size; };
+  const auto is_available = [&] {
+    return slots_.free() > slots_.reserved_above(need) || evictor_.evicted() > evicted || file_.size() > size;
+  };
   // Some blocks are always waiting to reach storage. A block that cannot be evicted does not wait for those slots.
   const uint32_t enough = slots_.reserved_above(need) + (need == SlotPriority::kUnevictable ? margin_for(budget_) : 0);
-  const auto is_available_soon = [&] { return need != SlotPriority::kUrgent && slots_.free() + evictor_.sweep_stats().evictable_soon > enough; };
+  const auto is_available_soon = [&] {
+    return need != SlotPriority::kUrgent && slots_.free() + evictor_.sweep_stats().evictable_soon > enough;
+  };
   if (!is_available()) refill_free_slots();
   if (is_available()) return SpaceStatus::kAvailable;
   // During a stall, the part of the cache for evictable blocks may hold only hot blocks. Those cool down only when
@@ -153,7 +162,8 @@ SpaceStatus DiskSpaceManager::free_slot_for(SlotPriority need) {
   const uint64_t slots_that_fit = disk_reserve_bytes_ == 0 ? UINT32_MAX : free_for_blocks() / kBlockSize;
   if (arena_.header().disk_full.load() == 0)
     file_.grow(static_cast<uint32_t>(std::min<uint64_t>(margin_for(budget_), slots_that_fit)));
-  if (!is_available() && need == SlotPriority::kUrgent && wal_reserve_size(cache_dir_fd_) > protected_wal_reserve(reserve_bytes_)) {
+  if (!is_available() && need == SlotPriority::kUrgent &&
+      wal_reserve_size(cache_dir_fd_) > protected_wal_reserve(reserve_bytes_)) {
     release_wal_reserve(cache_dir_fd_, kSlotsFromReserve * kBlockSize);
     arena_.header().disk_full.store(1);  // Set after taking from the reserve, as everywhere else.
     file_.grow(kSlotsFromReserve);
@@ -169,9 +179,11 @@ SpaceStatus DiskSpaceManager::free_space_for_file(uint64_t bytes) {
     return excess_over(missing_now + bytes, missing_now == 0 ? free_bytes() : 0);
   };
   // Free a little extra, so that the file does not need a request for every block.
-  if (const uint64_t first = shortfall(); first != 0) evict_and_shrink(blocks_in(first + 2 * full_disk_hysteresis(reserve_bytes_)), Evictor::Mode::kAny);
+  if (const uint64_t first = shortfall(); first != 0)
+    evict_and_shrink(blocks_in(first + 2 * full_disk_hysteresis(reserve_bytes_)), Evictor::Mode::kAny);
   if (const uint64_t remaining = shortfall(); remaining != 0) {
-    const bool is_available_soon = slots_.free() + evictor_.sweep_stats().evictable_soon > slots_.reserved_above(SlotPriority::kUnevictable) + blocks_in(remaining);
+    const bool is_available_soon = slots_.free() + evictor_.sweep_stats().evictable_soon >
+                                   slots_.reserved_above(SlotPriority::kUnevictable) + blocks_in(remaining);
     return is_available_soon && !is_stalled() ? record_wait() : mark_disk_full();
   }
   clear_disk_full_if_possible();
@@ -188,14 +200,16 @@ void DiskSpaceManager::run_maintenance() {
   const uint64_t reserve_deficit = excess_over(disk_reserve_bytes_, free_bytes());
   if (reserve_deficit != 0) arena_.header().disk_full.store(1);
   if (arena_.header().disk_full.load() != 0) {
-    if (const uint64_t shortfall = refill_wal_reserve(); shortfall != 0) evict_and_shrink(blocks_in(shortfall + full_disk_hysteresis(reserve_bytes_)), Evictor::Mode::kAny);
+    if (const uint64_t shortfall = refill_wal_reserve(); shortfall != 0)
+      evict_and_shrink(blocks_in(shortfall + full_disk_hysteresis(reserve_bytes_)), Evictor::Mode::kAny);
     if (refill_wal_reserve() > reserve_bytes_ / 2) mark_disk_full();
     clear_disk_full_if_possible();
   }
   const uint64_t spare = excess_over(file_.size(), needed_slots());
-  const uint64_t for_reserve = std::min(reserve_deficit / kBlockSize, excess_over(file_.size(), blocks_in(kBytesForFirstBlocks)));
-  const uint64_t wanted =
-      std::max({excess_over(file_.size(), budget_), excess_over(bytes_for_others_ / 2, free_bytes()) / kBlockSize, for_reserve});
+  const uint64_t for_reserve =
+      std::min(reserve_deficit / kBlockSize, excess_over(file_.size(), blocks_in(kBytesForFirstBlocks)));
+  const uint64_t wanted = std::max(
+      {excess_over(file_.size(), budget_), excess_over(bytes_for_others_ / 2, free_bytes()) / kBlockSize, for_reserve});
   if (spare != 0 && wanted != 0) evict_and_shrink(std::min(spare, wanted), Evictor::Mode::kCold);
 }
 

@@ -12,8 +12,8 @@
 //   other.
 //
 // If safekeepers or the control plane use the same disk, blocks and temporary files also leave the cluster's disk
-// reserve free (control/node/disk_reserve.h). Only the first blocks of a cache may use it, so that an endpoint can still
-// start.
+// reserve free (control/node/disk_reserve.h). Only the first blocks of a cache may use it, so that an endpoint can
+// still start.
 //
 // A start needs space for the WAL reserve, one WAL segment and some blocks. Without it, the start is refused before it
 // requests a term. Files left by earlier runs are removed first if they occupy that space.
@@ -53,7 +53,9 @@ constexpr bool may_start(FreeSpace free) { return free.bytes >= bytes_to_start()
 
 // With less than this free, the files of earlier runs are removed before the start instead of after it.
 inline constexpr FreeSpace kLowSpaceThreshold{uint64_t{512} << 20, 10 * kFilesToStart};
-constexpr bool must_clean_before_start(FreeSpace free) { return free.bytes < kLowSpaceThreshold.bytes || free.files < kLowSpaceThreshold.files; }
+constexpr bool must_clean_before_start(FreeSpace free) {
+  return free.bytes < kLowSpaceThreshold.bytes || free.files < kLowSpaceThreshold.files;
+}
 
 // Returns the default max_wal_size: a quarter of the free space, between 64 MB and 1 GB. This keeps WAL that waits for
 // a checkpoint from filling the disk.
@@ -67,7 +69,9 @@ constexpr uint64_t max_wal_size_for(uint64_t free_bytes) {
 constexpr uint64_t default_budget(uint64_t free_bytes) { return free_bytes / 4; }
 // Returns the free space to leave for other programs. The cache uses it only for blocks that cannot be evicted, and
 // shrinks when half of it is gone.
-constexpr uint64_t bytes_left_for_others(uint64_t free_bytes) { return std::min(free_bytes / 4, kLowSpaceThreshold.bytes); }
+constexpr uint64_t bytes_left_for_others(uint64_t free_bytes) {
+  return std::min(free_bytes / 4, kLowSpaceThreshold.bytes);
+}
 
 // Returns the part of the WAL reserve that urgent blocks must not use.
 constexpr uint64_t protected_wal_reserve(uint64_t reserve_bytes) { return reserve_bytes / 2; }
@@ -76,14 +80,14 @@ constexpr uint64_t full_disk_hysteresis(uint64_t reserve_bytes) { return reserve
 
 enum class SpaceStatus : uint8_t {
   kAvailable,  // Space was available, but another process may take it first.
-  kSoon,   // Space will be available once storage has the written blocks.
+  kSoon,       // Space will be available once storage has the written blocks.
   kNone,
 };
 
 class DiskSpaceManager {
  public:
   DiskSpaceManager(Arena arena, int cache_dir_fd, uint64_t reserve_bytes, uint64_t disk_reserve_bytes, BlocksFile& file,
-           Evictor& evictor)
+                   Evictor& evictor)
       : arena_(arena),
         slots_(arena.block_slots()),
         cache_dir_fd_(cache_dir_fd),
@@ -111,7 +115,9 @@ class DiskSpaceManager {
   void set_horizon_deadline(std::chrono::steady_clock::time_point deadline) {
     horizon_deadline_.store(deadline.time_since_epoch().count());
   }
-  bool is_stalled() const { return std::chrono::steady_clock::now().time_since_epoch().count() > horizon_deadline_.load(); }
+  bool is_stalled() const {
+    return std::chrono::steady_clock::now().time_since_epoch().count() > horizon_deadline_.load();
+  }
 
   uint32_t budget() const { return budget_; }       // In slots.
   uint64_t waits() const { return waits_.load(); }  // How often kSoon was returned.
@@ -119,8 +125,10 @@ class DiskSpaceManager {
  private:
   uint64_t free_bytes() const;
   uint64_t free_for_blocks() const;
-  uint64_t refill_wal_reserve() REQUIRES(mutex_);  // Refills the WAL reserve from free space, and returns the bytes that it still lacks.
-  void clear_disk_full_if_possible() REQUIRES(mutex_);  // Clears the disk_full flag if the WAL reserve is complete and enough space is free.
+  uint64_t refill_wal_reserve()
+      REQUIRES(mutex_);  // Refills the WAL reserve from free space, and returns the bytes that it still lacks.
+  void clear_disk_full_if_possible()
+      REQUIRES(mutex_);  // Clears the disk_full flag if the WAL reserve is complete and enough space is free.
   SpaceStatus mark_disk_full() REQUIRES(mutex_);
   SpaceStatus record_wait();
   uint64_t needed_slots() const;  // The size that the cache needs, in slots.
@@ -136,8 +144,8 @@ class DiskSpaceManager {
   const uint64_t disk_reserve_bytes_;
   BlocksFile& file_;
   Evictor& evictor_;
-  uint32_t budget_ = 0;        // This field and the next two are constant after start().
-  uint32_t usable_budget_ = 0;       // The part of the budget that fit on the disk at startup.
+  uint32_t budget_ = 0;            // This field and the next two are constant after start().
+  uint32_t usable_budget_ = 0;     // The part of the budget that fit on the disk at startup.
   uint64_t bytes_for_others_ = 0;  // See bytes_left_for_others().
   std::atomic<int64_t> horizon_deadline_ = INT64_MAX;
   std::atomic<uint64_t> waits_ = 0;

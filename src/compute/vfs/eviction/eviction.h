@@ -18,12 +18,12 @@ namespace helium::vfs {
 enum class Verdict : uint8_t {
   // With these verdicts, the block cannot be evicted.
   kUnlogged,
-  kMap,   // A free space map, a visibility map or an SLRU.
-  kUnreplayable,  // The block has the unreplayable bit (block_state.h). Metrics report it as "kept".
+  kMap,                // A free space map, a visibility map or an SLRU.
+  kUnreplayable,       // The block has the unreplayable bit (block_state.h). Metrics report it as "kept".
   kHeldByTransaction,  // It must stay until transactions have ended.
   // With these verdicts, the block can be evicted now or soon.
   kAfterPageMessage,  // After it was sent to storage in a page message (index_page_sender.h).
-  kSoon,  // After storage has caught up.
+  kSoon,              // After storage has caught up.
   kWithResidue,
   kNow,
 };
@@ -31,7 +31,8 @@ inline constexpr std::array<const char*, 4> kUnevictableReasons = {"unlogged", "
 
 // Decides whether a present block may be evicted. A locally created file may be a copy that is not logged yet, or may
 // still get an init fork. So unless the verdict is kNow, the caller must also confirm that storage has such a file.
-inline Verdict eviction_verdict(const EntryKey& file, bool is_unlogged, BlockWord word, uint32_t stamp, const Horizon& horizon) {
+inline Verdict eviction_verdict(const EntryKey& file, bool is_unlogged, BlockWord word, uint32_t stamp,
+                                const Horizon& horizon) {
   if (!word.written()) return Verdict::kNow;
   if (is_unlogged) return Verdict::kUnlogged;
   const auto fork = static_cast<pg::Fork>(file.sub);
@@ -43,13 +44,16 @@ inline Verdict eviction_verdict(const EntryKey& file, bool is_unlogged, BlockWor
 
 // Counts the blocks that remained after one eviction sweep over all slots.
 struct SweepStats {
-  std::array<uint32_t, kUnevictableReasons.size()> unevictable_by_reason{};  // Blocks that cannot be evicted, indexed by Verdict.
+  std::array<uint32_t, kUnevictableReasons.size()>
+      unevictable_by_reason{};  // Blocks that cannot be evicted, indexed by Verdict.
   uint32_t evictable_soon = 0;
   uint32_t to_send = 0;  // The part of `evictable_soon` that needs a page message.
   uint32_t unread = 0;
   uint32_t hot = 0;
 
-  uint32_t unevictable() const { return std::accumulate(unevictable_by_reason.begin(), unevictable_by_reason.end(), 0u); }
+  uint32_t unevictable() const {
+    return std::accumulate(unevictable_by_reason.begin(), unevictable_by_reason.end(), 0u);
+  }
   // Returns whether hot blocks should cool down. That happens only when they take more than three quarters of the
   // evictable space, so a scan of any length uses only the last quarter.
   bool is_too_hot(uint32_t size) const { return hot > (size - std::min(size, unevictable())) / 4 * 3; }

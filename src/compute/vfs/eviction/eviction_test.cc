@@ -85,8 +85,9 @@ class EvictionRules : public Eviction {
   }
   Bytes fetched(const std::string& fd, uint32_t blkno) {
     Result<Bytes> page = fail(ErrorCode::kNotFound, "");
-    EXPECT_TRUE(comes_true(
-        [&] { return page || (p(fmt::format("read {} {}", fd, blkno)), page = cache_->inspector().read_block(kRel, blkno)); }));
+    EXPECT_TRUE(comes_true([&] {
+      return page || (p(fmt::format("read {} {}", fd, blkno)), page = cache_->inspector().read_block(kRel, blkno));
+    }));
     return page.value_or(Bytes());
   }
 };
@@ -197,7 +198,8 @@ TEST_F(EvictionRules, ResidueIsRestoredUntilTheTransactionEnds) {
   pg::set_page_checksum(ours, 0), pg::set_page_checksum(redone, 0);
   store<uint16_t>(&speculative[kBlockSize - 32 + 16], 0xFFFE);
   const Bytes split = index_page(16, 0x0007'0021ull << 32);
-  std::ofstream(root_ + "/remote/base/5/100", std::ios::binary) << as_text(redone) << as_text(index_page(16, 1ull << 32));
+  std::ofstream(root_ + "/remote/base/5/100", std::ios::binary)
+      << as_text(redone) << as_text(index_page(16, 1ull << 32));
   const std::string fd = open("base/5/100");
   wal_writer("running 5");
   write(fd, 0, ours), write(fd, 1, split), write(fd, 2, speculative);
@@ -213,13 +215,16 @@ TEST_F(EvictionRules, ResidueIsRestoredUntilTheTransactionEnds) {
 }
 
 TEST(PageResidue, PagesOfOneStatementShareOneAndOldTuplesHaveNone) {
-  EXPECT_EQ(pg::extract_residue(heap_page({700}, 4), 0, 700), pg::extract_residue(heap_page({700, 700, 700}, 4), 1, 700));
+  EXPECT_EQ(pg::extract_residue(heap_page({700}, 4), 0, 700),
+            pg::extract_residue(heap_page({700, 700, 700}, 4), 1, 700));
   EXPECT_TRUE(pg::extract_residue(heap_page({699}, 4), 0, 700)->empty());
   EXPECT_FALSE(pg::extract_residue(heap_page({699}, 4, 0x1000), 0, 700)->empty()) << "a multixact";
-  EXPECT_TRUE(pg::extract_residue(heap_page({701}, 4, 0x0100), 0, 700)->empty()) << "it has committed, and an older one runs";
+  EXPECT_TRUE(pg::extract_residue(heap_page({701}, 4, 0x0100), 0, 700)->empty())
+      << "it has committed, and an older one runs";
   EXPECT_FALSE(pg::extract_residue(heap_page({5}, 4), 0, UINT32_MAX)->empty()) << "xids wrap";
   EXPECT_FALSE(pg::extract_residue(index_page(8, 0xF093'0001ull << 32), 1, 700)) << "BRIN evacuates it";
-  for (const uint64_t id : {0xFF84, 0xFF90}) EXPECT_EQ(pg::extract_residue(index_page(8, id << 48), 1, 700), pg::PageResidue()) << "pgvector";
+  for (const uint64_t id : {0xFF84, 0xFF90})
+    EXPECT_EQ(pg::extract_residue(index_page(8, id << 48), 1, 700), pg::PageResidue()) << "pgvector";
 }
 
 TEST_F(Eviction, AWriteThatFailsLeavesTheBlockAsItWas) {
@@ -240,7 +245,8 @@ class PageMessages : public Eviction {
     set_state(kInProduction);
   }
   void set_state(char state) {
-    std::ofstream(root_ + "/pgdata/global/pg_control", std::ios::binary) << std::string(16, 'x') << state << std::string(3, 0);
+    std::ofstream(root_ + "/pgdata/global/pg_control", std::ios::binary)
+        << std::string(16, 'x') << state << std::string(3, 0);
   }
 };
 

@@ -17,7 +17,9 @@ constexpr int kPausePerCount = 100;  // The pause between two counts, as a multi
 constexpr int kPausePerFold = 10;
 
 // Formats a virtual transaction id as pg_locks does.
-std::string virtual_xid(uint64_t running) { return running == 0 ? "" : fmt::format("{}/{}", running >> 32, running & UINT32_MAX); }
+std::string virtual_xid(uint64_t running) {
+  return running == 0 ? "" : fmt::format("{}/{}", running >> 32, running & UINT32_MAX);
+}
 
 }  // namespace
 
@@ -47,7 +49,8 @@ void EvictionThread::run() {
     if (now >= next_maintenance_) run_maintenance(now);
     const milliseconds interval = sample_interval(now);
     // Each sample costs a WAL flush, so the number of outstanding samples stays small even when writers are waiting.
-    if (now - sample_requested_at_ >= (clock_.pending_samples() < 2 ? interval : std::max(interval, kBusyInterval))) request_sample(now);
+    if (now - sample_requested_at_ >= (clock_.pending_samples() < 2 ? interval : std::max(interval, kBusyInterval)))
+      request_sample(now);
     const milliseconds pause = std::min(interval, clock_.pending_samples() == 0 ? kIdleInterval : kBusyInterval / 2);
     futex_wait(wakeup_seq, last_seq, static_cast<uint32_t>(std::chrono::microseconds(pause).count()));
   }
@@ -123,8 +126,10 @@ void EvictionThread::check_files_in_storage() {
     for (const auto& [ref, key] : files) {
       if (stopping_.load()) break;
       const Result<ForkSizes> sizes = source_->rel_info(key.spcnode, key.dbnode, key.relnode, evictor_.horizon_lsn());
-      if (sizes && key.sub < sizes->size() && (*sizes)[key.sub].value_or(0) > first_blkno(key)) stored.push_back(ref);
-      else evictor_.record_storage_check(ref, false);
+      if (sizes && key.sub < sizes->size() && (*sizes)[key.sub].value_or(0) > first_blkno(key))
+        stored.push_back(ref);
+      else
+        evictor_.record_storage_check(ref, false);
     }
     return stored;
   });
@@ -138,7 +143,8 @@ void EvictionThread::run_maintenance(Clock::time_point now) {
     log::error("restarting PostgreSQL because a write to the cache failed", {{"error", written.error()}});
     options_.on_damaged();
   }
-  if (now >= next_count_ && (file_.size() > disk_space_.budget() || evictor_.sweep_stats().unevictable() > disk_space_.budget() / 4)) {
+  if (now >= next_count_ &&
+      (file_.size() > disk_space_.budget() || evictor_.sweep_stats().unevictable() > disk_space_.budget() / 4)) {
     const Clock::time_point start_time = Clock::now();
     evictor_.recount();
     next_count_ = start_time + kPausePerCount * (Clock::now() - start_time);
@@ -155,7 +161,8 @@ void EvictionThread::run_maintenance(Clock::time_point now) {
 void EvictionThread::log_warnings() {
   CacheMetrics metrics;
   add_metrics(metrics);
-  const bool is_over_budget = metrics.size_bytes > metrics.budget_bytes + (was_over_budget_ ? 0 : metrics.budget_bytes / 8);
+  const bool is_over_budget =
+      metrics.size_bytes > metrics.budget_bytes + (was_over_budget_ ? 0 : metrics.budget_bytes / 8);
   if (is_over_budget && !was_over_budget_) {
     log::warn("the cache grows beyond its budget because some blocks cannot be evicted",
               {{"budget_bytes", metrics.budget_bytes},
@@ -165,11 +172,12 @@ void EvictionThread::log_warnings() {
                {"held_bytes", metrics.unevictable_bytes[3]},
                {"oldest_virtualxid", metrics.oldest_virtual_xid},
                {"unstored_bytes", metrics.unstored_bytes},
-               {"waits_for", !metrics.is_stalled          ? ""
+               {"waits_for", !metrics.is_stalled             ? ""
                              : clock_.pending_samples() == 0 ? "PostgreSQL's WAL writer, or replay"
-                                                      : "storage"}});
+                                                             : "storage"}});
   }
-  if (!is_over_budget && was_over_budget_) log::info("the cache is within its budget again", {{"budget_bytes", metrics.budget_bytes}});
+  if (!is_over_budget && was_over_budget_)
+    log::info("the cache is within its budget again", {{"budget_bytes", metrics.budget_bytes}});
   was_over_budget_ = is_over_budget;
   // With a full arena, reads of untouched blocks fail. A restart empties the arena.
   if (const uint32_t percent = arena_.percent_used(); percent >= arena_warning_percent_) {
@@ -185,7 +193,8 @@ void EvictionThread::add_metrics(CacheMetrics& metrics) const {
   metrics.budget_bytes = uint64_t{disk_space_.budget()} * kBlockSize;
   metrics.size_bytes = size * kBlockSize;
   metrics.present_bytes = (size - std::min<uint64_t>(size, arena_.block_slots().free())) * kBlockSize;
-  for (size_t i = 0; i < stats.unevictable_by_reason.size(); ++i) metrics.unevictable_bytes[i] = uint64_t{stats.unevictable_by_reason[i]} * kBlockSize;
+  for (size_t i = 0; i < stats.unevictable_by_reason.size(); ++i)
+    metrics.unevictable_bytes[i] = uint64_t{stats.unevictable_by_reason[i]} * kBlockSize;
   metrics.unstored_bytes = uint64_t{stats.evictable_soon} * kBlockSize;
   metrics.is_stalled = disk_space_.is_stalled();
   metrics.oldest_virtual_xid = virtual_xid(oldest_running_.load());

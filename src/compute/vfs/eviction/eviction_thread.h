@@ -29,10 +29,16 @@ class EvictionThread {
     std::chrono::milliseconds stall_timeout;
     // If set, samples are taken frequently, and this is called whenever the horizon advances.
     std::function<void()> stress;
-    std::function<void()> on_damaged;    // Called when the cache's contents can no longer be trusted.
+    std::function<void()> on_damaged;  // Called when the cache's contents can no longer be trusted.
   };
-  EvictionThread(Arena arena, const BlocksFile& file, const Residues& residues, Evictor& evictor, DiskSpaceManager& disk_space, Options options)
-      : arena_(arena), file_(file), residues_(residues), evictor_(evictor), disk_space_(disk_space), options_(std::move(options)) {}
+  EvictionThread(Arena arena, const BlocksFile& file, const Residues& residues, Evictor& evictor,
+                 DiskSpaceManager& disk_space, Options options)
+      : arena_(arena),
+        file_(file),
+        residues_(residues),
+        evictor_(evictor),
+        disk_space_(disk_space),
+        options_(std::move(options)) {}
   ~EvictionThread() { stop(); }
 
   void start(PageSource* source);
@@ -67,9 +73,9 @@ class EvictionThread {
   WriteClock clock_;
   uint32_t epoch_ = 0, logged_below_ = 0;
   bool is_sample_pending_ = false, in_recovery_ = true, needs_sample_ = false, was_over_budget_ = false;
-  uint64_t waits_ = 0, evicted_ = 0;  // Counter values at the previous check.
+  uint64_t waits_ = 0, evicted_ = 0;                  // Counter values at the previous check.
   std::future<std::vector<EntryRef>> storage_check_;  // The pending check of which files storage has.
-  std::vector<EntryRef> stored_files_;          // Files that storage reported to have during stored_epoch_.
+  std::vector<EntryRef> stored_files_;                // Files that storage reported to have during stored_epoch_.
   uint32_t stored_epoch_ = 0;
   uint32_t arena_warning_percent_ = 75;
   Clock::time_point sample_requested_at_, last_wait_at_, next_maintenance_, next_count_, next_fold_;

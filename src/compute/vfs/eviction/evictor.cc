@@ -34,10 +34,11 @@ std::optional<ResidentBlock> resident_block_in(const Arena& arena, uint32_t slot
 
 Verdict Evictor::verdict_for(const ResidentBlock& block) {
   const BlockWord word = block.snapshot.word;
-  const Verdict verdict =
-      eviction_verdict(block.file.key, word.written() && arena_.is_unlogged(block.file.key), word, block.snapshot.cell->stamp.load(), horizon_);
+  const Verdict verdict = eviction_verdict(block.file.key, word.written() && arena_.is_unlogged(block.file.key), word,
+                                           block.snapshot.cell->stamp.load(), horizon_);
   const bool was_tried = arena_.block_slots().heat(block.snapshot.slot).load(std::memory_order_relaxed) & kTriedMark;
-  if (verdict == Verdict::kUnreplayable && is_sender_active_.load() && block.file.key.sub == 0 && !was_tried) return Verdict::kAfterPageMessage;
+  if (verdict == Verdict::kUnreplayable && is_sender_active_.load() && block.file.key.sub == 0 && !was_tried)
+    return Verdict::kAfterPageMessage;
   if (verdict != Verdict::kWithResidue) return verdict;
   if (was_tried) return Verdict::kHeldByTransaction;
   if ((arena_.entry(block.file.ref.index).flags.load() & (kFlagLocal | kFlagInStorage)) != kFlagLocal) return verdict;
@@ -63,8 +64,10 @@ Verdict Evictor::try_to_evict(const ResidentBlock& block) {
   if (verdict == Verdict::kWithResidue) {
     residue = save_residue(block);
     verdict = residue ? Verdict::kNow : Verdict::kHeldByTransaction;
-    if (residue) ++evicted_unsettled_;
-    else arena_.block_slots().heat(block.snapshot.slot).fetch_or(kTriedMark);
+    if (residue)
+      ++evicted_unsettled_;
+    else
+      arena_.block_slots().heat(block.snapshot.slot).fetch_or(kTriedMark);
   }
   if (verdict != Verdict::kNow) {
     cell.word.store(cancel_evict(*evicting).raw);
@@ -106,10 +109,14 @@ void Evictor::tally(SweepStats& stats, Verdict verdict, uint8_t heat) {
     ++stats.to_send;
     verdict = Verdict::kSoon;
   }
-  if (verdict == Verdict::kSoon || verdict == Verdict::kHeldByTransaction) needs_newer_horizon_.store(true, std::memory_order_relaxed);
-  if (verdict < Verdict::kSoon) ++stats.unevictable_by_reason[static_cast<size_t>(verdict)];
-  else if (verdict == Verdict::kSoon) ++stats.evictable_soon;
-  else if (heat == kUnread) ++stats.unread;
+  if (verdict == Verdict::kSoon || verdict == Verdict::kHeldByTransaction)
+    needs_newer_horizon_.store(true, std::memory_order_relaxed);
+  if (verdict < Verdict::kSoon)
+    ++stats.unevictable_by_reason[static_cast<size_t>(verdict)];
+  else if (verdict == Verdict::kSoon)
+    ++stats.evictable_soon;
+  else if (heat == kUnread)
+    ++stats.unread;
   if (verdict >= Verdict::kSoon && heat >= kHot) ++stats.hot;
 }
 
@@ -136,7 +143,8 @@ bool Evictor::finish_sweep() {
   clock_hand_ = 0;
   last_sweep_ = std::exchange(current_sweep_, {});
   last_sweep_.unevictable_by_reason[static_cast<size_t>(Verdict::kUnlogged)] += saved_cache_.unlogged_slots();
-  is_cooling_ = last_sweep_.is_too_hot(file_.size() - std::min(file_.size(), kTargetMargins * arena_.block_slots().head().margin.load()));
+  is_cooling_ = last_sweep_.is_too_hot(
+      file_.size() - std::min(file_.size(), kTargetMargins * arena_.block_slots().head().margin.load()));
   const Clock::time_point now = Clock::now();
   is_aging_ = now - aged_at_ >= kUnreadGrace || last_sweep_.unread > file_.size() / 2;
   if (is_aging_) aged_at_ = now;
@@ -146,8 +154,8 @@ bool Evictor::finish_sweep() {
 // Folds after the cache's contents have been replaced, or sooner if the arena is filling up.
 void Evictor::fold_if_due() {
   constexpr uint64_t kFewestEvicted = 1 << 16;
-  const uint64_t due =
-      arena_.percent_used() < 50 ? std::max(uint64_t{2} * file_.size(), kFewestEvicted) : arena_.header().unit_count / 16;
+  const uint64_t due = arena_.percent_used() < 50 ? std::max(uint64_t{2} * file_.size(), kFewestEvicted)
+                                                  : arena_.header().unit_count / 16;
   if (evicted_.load() >= folded_at_evicted_.load() + due) fold();
 }
 
@@ -161,7 +169,7 @@ uint32_t Evictor::evict(uint32_t slots, Mode mode) {
   const MutexLock lock(mutex_);
   const Clock::time_point start_time = Clock::now();
   if (mode == Mode::kCold && start_time < backoff_until_) return 0;
-  has_changed_ |= clock_hand_ != 0;  // Slots that the sweep has passed may have changed since the last call.
+  has_changed_ |= clock_hand_ != 0;            // Slots that the sweep has passed may have changed since the last call.
   uint32_t freed = saved_cache_.evict(slots);  // Saved blocks that have not been used since the start are the coldest.
   evicted_ += freed;
   for (int sweeps = 0; freed < slots;) {
@@ -204,7 +212,8 @@ void Evictor::recount() {
   last_sweep_.unevictable_by_reason[static_cast<size_t>(Verdict::kUnlogged)] += saved_cache_.unlogged_slots();
   for (size_t i = 0; i < counted.unevictable_by_reason.size(); ++i)
     // The sweep in progress may have been paused for long.
-    current_sweep_.unevictable_by_reason[i] = std::min(current_sweep_.unevictable_by_reason[i], counted.unevictable_by_reason[i]);
+    current_sweep_.unevictable_by_reason[i] =
+        std::min(current_sweep_.unevictable_by_reason[i], counted.unevictable_by_reason[i]);
 }
 
 void Evictor::advance(const Horizon& horizon) {
@@ -213,7 +222,8 @@ void Evictor::advance(const Horizon& horizon) {
   horizon_lsn_.store(std::max(horizon_lsn_.load(), horizon.lsn.bytes()));
   if (horizon.settled_below != horizon_.settled_below) {
     residues_.drop_settled(horizon);
-    std::erase_if(storage_checks_, [](const auto& check) { return check.second == StorageCheck::kMissingAtEarlierHorizon; });
+    std::erase_if(storage_checks_,
+                  [](const auto& check) { return check.second == StorageCheck::kMissingAtEarlierHorizon; });
   }
   std::erase_if(storage_checks_, [this](const auto& check) { return !arena_.is_alive(check.first); });
   for (auto& [file, check] : storage_checks_)

@@ -42,7 +42,7 @@ class Evictor {
   bool evict(const ResidentBlock& block);  // Returns false if the block is not evictable or has changed.
 
   SweepStats sweep_stats() const;  // Returns the counts of the last full sweep.
-  void recount();           // Updates the counts with a sweep that evicts nothing.
+  void recount();                  // Updates the counts with a sweep that evicts nothing.
 
   // --- Called by the eviction thread (EvictionThread) ---
   void fold();
@@ -81,7 +81,7 @@ class Evictor {
   void finish_eviction(const ResidentBlock& block, BlockWord evicting, uint32_t residue) REQUIRES(mutex_);
   std::optional<uint32_t> save_residue(const ResidentBlock& block) REQUIRES(mutex_);
   bool visit(uint32_t slot, Mode mode) REQUIRES(mutex_);  // Returns true if it freed the slot.
-  bool finish_sweep() REQUIRES(mutex_);  // Returns false if another sweep would find nothing new.
+  bool finish_sweep() REQUIRES(mutex_);                   // Returns false if another sweep would find nothing new.
   void tally(SweepStats& stats, Verdict verdict, uint8_t heat) REQUIRES(mutex_);
 
   const Arena arena_;
@@ -99,13 +99,13 @@ class Evictor {
   enum class StorageCheck : uint8_t { kPending, kMissing, kMissingAtEarlierHorizon, kRecheck };
   std::map<EntryRef, StorageCheck> storage_checks_ GUARDED_BY(mutex_);
   uint32_t clock_hand_ GUARDED_BY(mutex_) = 0;
-  SweepStats last_sweep_ GUARDED_BY(mutex_);  // The counts of the last full sweep.
-  SweepStats current_sweep_ GUARDED_BY(mutex_);  // The counts of the sweep in progress.
-  bool has_changed_ GUARDED_BY(mutex_) = false;  // The current sweep has changed something.
-  bool is_cooling_ GUARDED_BY(mutex_) = false;  // The current sweep lowers the heat of hot blocks.
-  bool is_aging_ GUARDED_BY(mutex_) = false;  // The current sweep makes unread blocks cold.
+  SweepStats last_sweep_ GUARDED_BY(mutex_);                     // The counts of the last full sweep.
+  SweepStats current_sweep_ GUARDED_BY(mutex_);                  // The counts of the sweep in progress.
+  bool has_changed_ GUARDED_BY(mutex_) = false;                  // The current sweep has changed something.
+  bool is_cooling_ GUARDED_BY(mutex_) = false;                   // The current sweep lowers the heat of hot blocks.
+  bool is_aging_ GUARDED_BY(mutex_) = false;                     // The current sweep makes unread blocks cold.
   Clock::time_point aged_at_ GUARDED_BY(mutex_) = Clock::now();  // When a sweep last made unread blocks cold.
-  Clock::time_point backoff_until_ GUARDED_BY(mutex_);  // No sweep for cold blocks starts before this time.
+  Clock::time_point backoff_until_ GUARDED_BY(mutex_);           // No sweep for cold blocks starts before this time.
 };
 
 }  // namespace helium::vfs

@@ -12,7 +12,15 @@
 namespace helium::vfs {
 namespace {
 
-enum class ClockBug { kNone, kLsnBeforeRunning, kRunningBeforeEpoch, kStampedEarly, kNoFence, kLsnAlone, kFirstSamplesLsn };
+enum class ClockBug {
+  kNone,
+  kLsnBeforeRunning,
+  kRunningBeforeEpoch,
+  kStampedEarly,
+  kNoFence,
+  kLsnAlone,
+  kFirstSamplesLsn
+};
 
 struct ClockWorld {
   // The transaction begins, logs its change, writes the block, logs more (a copied file is logged only now), and ends.
@@ -50,11 +58,14 @@ class ClockSearch {
     if (ClockWorld next = w; w.step > 0 && !std::exchange(next.is_shown, true)) explore(next);
   }
   ClockWorld transact(ClockWorld w) const {
-    if (++w.step == (bug_ == ClockBug::kStampedEarly ? 1 : 3)) w.stamp = w.epoch, w.is_shown |= bug_ != ClockBug::kNoFence;
+    if (++w.step == (bug_ == ClockBug::kStampedEarly ? 1 : 3))
+      w.stamp = w.epoch, w.is_shown |= bug_ != ClockBug::kNoFence;
     return w;
   }
   ClockWorld sample(ClockWorld w) const {
-    const char* order = bug_ == ClockBug::kLsnBeforeRunning ? "elr." : bug_ == ClockBug::kRunningBeforeEpoch ? "rel." : "erl.";
+    const char* order = bug_ == ClockBug::kLsnBeforeRunning     ? "elr."
+                        : bug_ == ClockBug::kRunningBeforeEpoch ? "rel."
+                                                                : "erl.";
     switch (order[w.sampler++ % 4]) {
       case 'e': ++w.epoch; break;
       case 'r': w.saw_it = w.is_shown && w.step < 5 && bug_ != ClockBug::kLsnAlone; break;
@@ -78,7 +89,8 @@ TEST(WriteClock, NoInterleavingEvictsABlockTooEarly) {
 
 TEST(WriteClock, TheSearchFindsPlantedBugs) {
   using enum ClockBug;
-  for (const ClockBug bug : {kLsnBeforeRunning, kRunningBeforeEpoch, kStampedEarly, kNoFence, kLsnAlone, kFirstSamplesLsn})
+  for (const ClockBug bug :
+       {kLsnBeforeRunning, kRunningBeforeEpoch, kStampedEarly, kNoFence, kLsnAlone, kFirstSamplesLsn})
     EXPECT_NE(ClockSearch(bug).failure, "") << "bug " << static_cast<int>(bug);
 }
 

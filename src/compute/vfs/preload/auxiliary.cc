@@ -33,12 +33,9 @@ struct WalFunctions {
   bool is_complete;
 
   bool load() {
-    return find_symbol(begin_insert, "XLogBeginInsert") &&
-           find_symbol(register_data, "XLogRegisterData") &&
-           find_symbol(set_record_flags, "XLogSetRecordFlags") &&
-           find_symbol(insert, "XLogInsert") &&
-           find_symbol(flush, "XLogFlush") &&
-           find_symbol(am_walsender, "am_walsender");
+    return find_symbol(begin_insert, "XLogBeginInsert") && find_symbol(register_data, "XLogRegisterData") &&
+           find_symbol(set_record_flags, "XLogSetRecordFlags") && find_symbol(insert, "XLogInsert") &&
+           find_symbol(flush, "XLogFlush") && find_symbol(am_walsender, "am_walsender");
   }
 };
 

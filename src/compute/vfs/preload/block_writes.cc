@@ -38,7 +38,8 @@ int write_slot(const BlockWrite& write, const BlockSnapshot& snapshot, WriteStep
   const BlockSlots slots = g_process.arena.block_slots();
   const bool is_new = step.plan == WritePlan::kNewSlot;
   const SignalBlocker blocker;
-  const std::optional<uint32_t> slot = is_new ? slots.allocate(need, {write.file.index, write.blkno}, kCold) : snapshot.slot;
+  const std::optional<uint32_t> slot =
+      is_new ? slots.allocate(need, {write.file.index, write.blkno}, kCold) : snapshot.slot;
   if (!slot) return kNoSlot;
   if (!snapshot.compare_and_swap(step.next)) {
     if (is_new) slots.release(*slot);
@@ -73,7 +74,8 @@ int write_block(const BlockWrite& write, bool is_full_page = true) {
                                  : pg::PageClass::kMayDifferFromWal;
   // Index builds and unlogged relations grow without bound. Other pages that cannot be evicted are few.
   const bool may_accumulate = page == pg::PageClass::kNeverLogged || write.size > arena.size(write.file);
-  SlotPriority need = slot_priority_of_write(key, key.sub == 0 && may_accumulate && is_unreplayable_write(page, origin_of(write.blkno, entry.limit.load())));
+  SlotPriority need = slot_priority_of_write(
+      key, key.sub == 0 && may_accumulate && is_unreplayable_write(page, origin_of(write.blkno, entry.limit.load())));
   for (int pauses = 0; arena.is_alive(write.file);) {
     const BlockSnapshot snapshot = arena.touch_state(entry, write.blkno);
     if (!arena.is_alive(write.file)) break;  // Checked after reading the word, to be sure that it was this file's.
@@ -102,19 +104,23 @@ int write_within_block(int fd, const IoVector& from, size_t done, uint32_t offse
   if (bytes < kBlockSize) {
     memset(page, 0, sizeof page);
     const iovec full_page{page, sizeof page};
-    if (read_blocks(fd, &full_page, 1, off_t{write.blkno} * kBlockSize) < 0) return g_process.arena.is_alive(write.file) ? errno : 0;
+    if (read_blocks(fd, &full_page, 1, off_t{write.blkno} * kBlockSize) < 0)
+      return g_process.arena.is_alive(write.file) ? errno : 0;
   }
   void* to = page + offset % kBlockSize;
   from.visit(done, bytes, [&](const std::byte* at, size_t size) {
-    if (size == kBlockSize) write.page = at;
-    else to = mempcpy(to, at, size);
+    if (size == kBlockSize)
+      write.page = at;
+    else
+      to = mempcpy(to, at, size);
   });
   return write_block(write, bytes == kBlockSize);
 }
 
 int write_zeros(int fd, off_t from, off_t to) {
   while (from < to) {
-    const iovec zeros{const_cast<std::byte*>(kZeros), static_cast<size_t>(std::min(to - from, kBlockSize - from % kBlockSize))};
+    const iovec zeros{const_cast<std::byte*>(kZeros),
+                      static_cast<size_t>(std::min(to - from, kBlockSize - from % kBlockSize))};
     if (write_blocks(fd, &zeros, 1, from) < 0) return errno;
     from += static_cast<off_t>(zeros.iov_len);
   }
@@ -127,7 +133,8 @@ ssize_t write_blocks(int fd, const iovec* iov, int count, off_t offset) {
   if (!g_process.file(fd).is_writable) return fail_with_errno(EBADF);
   if (offset < 0 || count < 0) return fail_with_errno(EINVAL);
   const IoVector from(iov, count);
-  if (offset > kFileBytesMax || from.size() > static_cast<size_t>(kFileBytesMax - offset)) return fail_with_errno(EFBIG);
+  if (offset > kFileBytesMax || from.size() > static_cast<size_t>(kFileBytesMax - offset))
+    return fail_with_errno(EFBIG);
   size_t done = 0;
   while (done < from.size()) {
     const auto at = static_cast<uint32_t>(static_cast<size_t>(offset) + done);
@@ -164,7 +171,8 @@ int truncate_blocks(int fd, off_t length) {
   if (length < 0 || !g_process.file(fd).is_writable) return fail_with_errno(EINVAL);
   if (length > kFileBytesMax) return fail_with_errno(EFBIG);
   const auto blocks = static_cast<uint32_t>((length + kBlockSize - 1) / kBlockSize);
-  if (const int error = write_zeros(fd, length, std::min(blocks * kBlockSize, arena.size(file)))) return fail_with_errno(error);
+  if (const int error = write_zeros(fd, length, std::min(blocks * kBlockSize, arena.size(file))))
+    return fail_with_errno(error);
   Entry& entry = arena.entry(file.index);
   const ResizeLock lock(entry);
   if (!arena.is_alive(file)) return 0;

@@ -64,7 +64,7 @@ ssize_t read_run(EntryRef file, const BlockSnapshot& first, const RemainingRead&
   });
   const off_t at = off_t{first.slot} * kBlockSize + remaining.offset % kBlockSize;
   const ssize_t bytes_read = count == 1 ? REAL(pread)(blocks_file_fd(), pieces[0].iov_base, pieces[0].iov_len, at)
-                                 : REAL(preadv)(blocks_file_fd(), pieces, count, at);
+                                        : REAL(preadv)(blocks_file_fd(), pieces, count, at);
   std::atomic_thread_fence(std::memory_order_acquire);
   for (uint32_t i = 0; i < blocks; ++i)
     if (!still_valid({run[i].word}, {run[i].cell->word.load(std::memory_order_relaxed)})) return 0;
@@ -98,7 +98,8 @@ ssize_t read_some(EntryRef file, const RemainingRead& remaining, int& pauses, co
   switch (first.plan()) {
     case ReadPlan::kRead: return read_run(file, first, remaining);
     case ReadPlan::kZeros:
-      remaining.into.visit(remaining.done, remaining.bytes_in(1), [](std::byte* at, size_t size) { memset(at, 0, size); });
+      remaining.into.visit(remaining.done, remaining.bytes_in(1),
+                           [](std::byte* at, size_t size) { memset(at, 0, size); });
       return remaining.bytes_in(1);
     case ReadPlan::kFetch: {
       const BlockRange range{remaining.blkno(), std::min(remaining.blocks(), BlockRange::kPackedCountMax)};
@@ -126,13 +127,15 @@ ssize_t read_blocks(int fd, const iovec* iov, int count, off_t offset, const voi
       pause_briefly(pauses++);
       continue;
     }
-    if (!g_process.arena.is_alive(file)) {  // Checked after `resize_seq`, so that at least one of the two shows a removal.
+    if (!g_process.arena.is_alive(
+            file)) {                // Checked after `resize_seq`, so that at least one of the two shows a removal.
       if (is_backup_read()) break;  // The backup pads the file with zeros, and replay of its WAL removes the file.
       return fail_with_errno(EIO);
     }
     const uint64_t size = g_process.arena.size(file), at = static_cast<uint64_t>(offset) + done;
     const auto left = static_cast<uint32_t>(at < size ? std::min(size - at, into.size() - done) : 0);
-    const ssize_t bytes_read = left == 0 ? 0 : read_some(file, {into, done, static_cast<uint32_t>(at), left}, pauses, caller);
+    const ssize_t bytes_read =
+        left == 0 ? 0 : read_some(file, {into, done, static_cast<uint32_t>(at), left}, pauses, caller);
     if (entry.resize_seq.load() != resize_seq) continue;
     if (bytes_read < 0) return -1;
     if (left == 0) break;
@@ -149,7 +152,8 @@ void advise_blocks(int fd, off_t offset, off_t length) {
   BlockRange absent, slots;
   const auto advise_kernel = [&slots] {
     if (slots.count == 0) return;
-    REAL(posix_fadvise)(blocks_file_fd(), off_t{slots.first} * kBlockSize, off_t{slots.count} * kBlockSize, POSIX_FADV_WILLNEED);
+    REAL(posix_fadvise)(blocks_file_fd(), off_t{slots.first} * kBlockSize, off_t{slots.count} * kBlockSize,
+                        POSIX_FADV_WILLNEED);
   };
   for (auto blkno = static_cast<uint32_t>(offset / kBlockSize); off_t{blkno} * kBlockSize < end; ++blkno) {
     const BlockSnapshot snapshot = g_process.arena.read_state(g_process.arena.entry(file.index), blkno);

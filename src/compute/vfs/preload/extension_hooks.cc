@@ -1,6 +1,7 @@
 // Hooks for the ways to access a file that PostgreSQL itself does not use, but extensions and procedural languages do.
 // Without the file layer, a block file appears empty. So each call is either served like its plain equivalent, or fails
-// with the error that its callers understand as "not supported on this file". docs/internals/file-layer.md has the table.
+// with the error that its callers understand as "not supported on this file". docs/internals/file-layer.md has the
+// table.
 
 #include <aio.h>
 #include <fcntl.h>
@@ -65,7 +66,8 @@ HOOK_AS(int, ioctl, (int fd, unsigned long request, ...)) {
   if (request == FICLONE || request == FICLONERANGE || request == FIDEDUPERANGE) {
     int other = -1;
     if (request == FICLONE) other = static_cast<int>(reinterpret_cast<intptr_t>(argument));
-    if (request == FICLONERANGE && argument != nullptr) other = static_cast<int>(static_cast<file_clone_range*>(argument)->src_fd);
+    if (request == FICLONERANGE && argument != nullptr)
+      other = static_cast<int>(static_cast<file_clone_range*>(argument)->src_fd);
     if (g_process.is_tracked(fd) || g_process.is_tracked(other)) return fail_with_errno(EOPNOTSUPP);
   }
   // Keep FD_CLOEXEC, because another program would see an empty file.
@@ -109,7 +111,9 @@ FILE* stream_of(int fd, const char* mode) {
                      cookie_io_functions_t{cookie_read, nullptr, cookie_seek, cookie_close});
 }
 // Returns whether the path leads to a block file or a WAL file, under any name.
-bool is_managed_file(const ResolvedPath& resolved) { return resolved.is_file() || resolved.is_wal() || kind_of_target(resolved.name) != PathKind::kPlain; }
+bool is_managed_file(const ResolvedPath& resolved) {
+  return resolved.is_file() || resolved.is_wal() || kind_of_target(resolved.name) != PathKind::kPlain;
+}
 FILE* fail_stream(int error) {
   errno = error;
   return nullptr;
@@ -122,7 +126,8 @@ HOOK_AS(FILE*, fopen, (const char* name, const char* mode)) {
   const ResolvedPath resolved(name);
   if (!g_process.active() || resolved.is(PathKind::kRelDir)) return REAL(fopen)(resolved.name, mode);
   // Opening for writing may truncate the file, so the kind of file is checked first.
-  if (!is_read_only_mode(mode)) return is_managed_file(resolved) ? fail_stream(EOPNOTSUPP) : REAL(fopen)(resolved.name, mode);
+  if (!is_read_only_mode(mode))
+    return is_managed_file(resolved) ? fail_stream(EOPNOTSUPP) : REAL(fopen)(resolved.name, mode);
   wait_for_hold_files(name);
   // Use the open() hook, which detects other names for a block file.
   const int fd = open(name, O_RDONLY | (strchr(mode, 'e') != nullptr ? O_CLOEXEC : 0));
@@ -135,7 +140,8 @@ HOOK_ALIAS(fopen64, fopen)
 
 HOOK_AS(FILE*, fdopen, (int fd, const char* mode)) {
   if (!g_process.is_tracked(fd)) return REAL(fdopen)(fd, mode);
-  return is_read_only_mode(mode) ? stream_of(fd, mode) : fail_stream(EOPNOTSUPP);  // WAL writes must be reported to the agent.
+  return is_read_only_mode(mode) ? stream_of(fd, mode)
+                                 : fail_stream(EOPNOTSUPP);  // WAL writes must be reported to the agent.
 }
 
 HOOK_AS(FILE*, freopen, (const char* name, const char* mode, FILE* stream)) {
@@ -157,7 +163,9 @@ HOOK_AS(int, dprintf, (int fd, const char* format, ...)) {
   va_end(list);
   return result;
 }
-HOOK_AS(int, __vdprintf_chk, (int fd, int, const char* format, va_list list)) { return helium_vdprintf(fd, format, list); }
+HOOK_AS(int, __vdprintf_chk, (int fd, int, const char* format, va_list list)) {
+  return helium_vdprintf(fd, format, list);
+}
 HOOK_AS(int, __dprintf_chk, (int fd, int, const char* format, ...)) {
   va_list list;
   va_start(list, format);
@@ -169,12 +177,18 @@ HOOK_AS(int, __dprintf_chk, (int fd, int, const char* format, ...)) {
 // --- Asynchronous I/O: libc's threads bypass the hooks ---
 
 namespace {
-bool targets_tracked_fd(const aiocb* control) { return control != nullptr && g_process.is_tracked(control->aio_fildes); }
+bool targets_tracked_fd(const aiocb* control) {
+  return control != nullptr && g_process.is_tracked(control->aio_fildes);
+}
 }  // namespace
 
-HOOK_AS(int, aio_read, (aiocb* control)) { return targets_tracked_fd(control) ? fail_with_errno(EINVAL) : REAL(aio_read)(control); }
+HOOK_AS(int, aio_read, (aiocb * control)) {
+  return targets_tracked_fd(control) ? fail_with_errno(EINVAL) : REAL(aio_read)(control);
+}
 HOOK_ALIAS(aio_read64, aio_read)
-HOOK_AS(int, aio_write, (aiocb* control)) { return targets_tracked_fd(control) ? fail_with_errno(EINVAL) : REAL(aio_write)(control); }
+HOOK_AS(int, aio_write, (aiocb * control)) {
+  return targets_tracked_fd(control) ? fail_with_errno(EINVAL) : REAL(aio_write)(control);
+}
 HOOK_ALIAS(aio_write64, aio_write)
 HOOK_AS(int, aio_fsync, (int operation, aiocb* control)) {
   return targets_tracked_fd(control) ? fail_with_errno(EINVAL) : REAL(aio_fsync)(operation, control);
@@ -189,7 +203,7 @@ HOOK_ALIAS(lio_listio64, lio_listio)
 
 // --- Passing descriptors to other programs, which would see an empty file ---
 
-HOOK_AS(int, posix_spawn_file_actions_adddup2, (posix_spawn_file_actions_t* actions, int fd, int to)) {
+HOOK_AS(int, posix_spawn_file_actions_adddup2, (posix_spawn_file_actions_t * actions, int fd, int to)) {
   return g_process.is_block_fd(fd) ? EBADF : REAL(posix_spawn_file_actions_adddup2)(actions, fd, to);
 }
 
@@ -219,17 +233,34 @@ HOOK_AS(long, syscall, (long number, ...)) {
   const auto is_managed = [](long fd) { return g_process.is_tracked(static_cast<int>(fd)); };
   bool refused = false;
   if (g_process.active()) switch (number) {
-      case SYS_read: case SYS_readv: case SYS_pread64: case SYS_preadv: case SYS_preadv2:
-      case SYS_write: case SYS_writev: case SYS_pwrite64: case SYS_pwritev: case SYS_pwritev2:
-      case SYS_lseek: case SYS_fstat: case SYS_ftruncate: case SYS_fallocate: case SYS_fsync: case SYS_fdatasync:
-      case SYS_dup: case SYS_dup3: case SYS_close: refused = is_managed(a[0]); break;
+      case SYS_read:
+      case SYS_readv:
+      case SYS_pread64:
+      case SYS_preadv:
+      case SYS_preadv2:
+      case SYS_write:
+      case SYS_writev:
+      case SYS_pwrite64:
+      case SYS_pwritev:
+      case SYS_pwritev2:
+      case SYS_lseek:
+      case SYS_fstat:
+      case SYS_ftruncate:
+      case SYS_fallocate:
+      case SYS_fsync:
+      case SYS_fdatasync:
+      case SYS_dup:
+      case SYS_dup3:
+      case SYS_close: refused = is_managed(a[0]); break;
 #ifdef SYS_dup2
       case SYS_dup2: refused = is_managed(a[0]); break;
 #endif
       case SYS_mmap: refused = is_managed(a[4]); break;
-      case SYS_splice: case SYS_copy_file_range: refused = is_managed(a[0]) || is_managed(a[2]); break;
+      case SYS_splice:
+      case SYS_copy_file_range: refused = is_managed(a[0]) || is_managed(a[2]); break;
       case SYS_sendfile: refused = is_managed(a[0]) || is_managed(a[1]); break;
-      case SYS_io_uring_setup: case SYS_io_submit: refused = true; break;
+      case SYS_io_uring_setup:
+      case SYS_io_submit: refused = true; break;
       default: break;
     }
   if (refused) return fail_with_errno(ENOSYS);

@@ -15,7 +15,7 @@ enum class FdLocation : uint8_t { kElsewhere, kDataDirectory, kCache };
 
 struct FdName {
   FdLocation location = FdLocation::kElsewhere;
-  bool removed = false;  // The file has been unlinked.
+  bool removed = false;           // The file has been unlinked.
   char relative_path[1024] = {};  // The path relative to `location`. Empty for the directory itself.
 };
 

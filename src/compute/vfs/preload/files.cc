@@ -178,7 +178,9 @@ PathKind kind_of(const FdName& name) {
   const PathKind kind = name.location == FdLocation::kElsewhere ? PathKind::kPlain : map_path(name.relative_path).kind;
   const bool blocks = kind == PathKind::kRelFile || kind == PathKind::kSlruFile;
   const bool wal = kind == PathKind::kWalFile || kind == PathKind::kWalTemp;
-  return (blocks && name.location == FdLocation::kCache) || (wal && name.location == FdLocation::kDataDirectory) ? kind : PathKind::kPlain;
+  return (blocks && name.location == FdLocation::kCache) || (wal && name.location == FdLocation::kDataDirectory)
+             ? kind
+             : PathKind::kPlain;
 }
 bool names_block_file(const FdName& name) {
   const PathKind kind = kind_of(name);

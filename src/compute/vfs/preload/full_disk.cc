@@ -47,20 +47,22 @@ bool take_from_reserve(uint64_t bytes) {
   const auto take = [bytes] {
     const SignalBlocker blocker;  // A signal handler that also needs space would deadlock on the reserve's lock.
     const bool taken = release_wal_reserve(g_process.cache_fd, bytes);
-    g_process.arena.header().disk_full.store(1);  // Must come after the release. See DiskSpaceManager::clear_disk_full_if_possible().
+    g_process.arena.header().disk_full.store(
+        1);  // Must come after the release. See DiskSpaceManager::clear_disk_full_if_possible().
     return taken;
   };
   if (take()) return true;
   const int saved_errno = errno;
   send_request(MailKind::kDiskSpace, {}, blocks_for(bytes),
-      Cancel::kNever);  // WAL outran the agent's periodic check. This makes it refill the reserve if it can.
+               Cancel::kNever);  // WAL outran the agent's periodic check. This makes it refill the reserve if it can.
   errno = saved_errno;
   return take();
 }
 
 SlotPriority slot_priority_of_write(const EntryKey& file, bool is_unevictable) {
   // Replay must not wait for a slot, because the blocks that it has written become evictable only when it advances.
-  if (file.kind == EntryKind::kSlruFile || in_critical_section() || process_kind() == ProcessKind::kStartup) return SlotPriority::kUrgent;
+  if (file.kind == EntryKind::kSlruFile || in_critical_section() || process_kind() == ProcessKind::kStartup)
+    return SlotPriority::kUrgent;
   return is_unevictable ? SlotPriority::kUnevictable : SlotPriority::kEvictable;
 }
 
@@ -80,7 +82,8 @@ bool free_space_for_plain_file(int fd, uint64_t bytes, int attempts) {
   // A postmaster that waited for the agent could not be stopped.
   if (!g_process.active() || fd < 0 || attempts == kMaxSpaceRequests || is_postmaster()) return false;
   const int saved_errno = errno;
-  const bool has_space = name_of_fd(fd).location == FdLocation::kDataDirectory && request_with_retry(MailKind::kDiskSpace, blocks_for(bytes)) == 0;
+  const bool has_space = name_of_fd(fd).location == FdLocation::kDataDirectory &&
+                         request_with_retry(MailKind::kDiskSpace, blocks_for(bytes)) == 0;
   errno = saved_errno;
   return has_space;
 }

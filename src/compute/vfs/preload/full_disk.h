@@ -1,4 +1,5 @@
-// Handles a full disk inside PostgreSQL's processes. compute/vfs/eviction/disk_space_manager.h defines which files may grow.
+// Handles a full disk inside PostgreSQL's processes. compute/vfs/eviction/disk_space_manager.h defines which files may
+// grow.
 //
 // Errors: Errors are errno values.
 // Threads: Any thread may call these functions.
@@ -20,7 +21,8 @@ bool must_not_fail();
 // grow. Preserves errno.
 bool take_from_reserve(uint64_t bytes);
 
-// Returns the priority with which a written block needs a slot. `is_unevictable` means that the block will not be evictable.
+// Returns the priority with which a written block needs a slot. `is_unevictable` means that the block will not be
+// evictable.
 SlotPriority slot_priority_of_write(const EntryKey& file, bool is_unevictable);
 // Waits until a slot is free, though another process may take it first. Returns 0 or ENOSPC. Raises `need` to urgent
 // for the checkpointer on a full disk, and for a canceled query, which PostgreSQL then ends with its own error. The
@@ -33,13 +35,14 @@ inline constexpr int kMaxSpaceRequests = 3;  // Requests per write. Another proc
 bool hit_full_disk(long result, uint64_t bytes);
 
 // write_with_reserve() repeats the whole `write` with space from the WAL reserve while it runs out of space. It gives
-// up after kMaxReserveAttempts attempts, which is more than the whole reserve, because then something else is lacking, such as
-// inodes.
+// up after kMaxReserveAttempts attempts, which is more than the whole reserve, because then something else is lacking,
+// such as inodes.
 inline constexpr int kMaxReserveAttempts = 1024;
 template <typename Write>
 auto write_with_reserve(uint64_t bytes, Write write) {
   auto result = write();
-  for (int taken = 0; taken < kMaxReserveAttempts && hit_full_disk(result, bytes) && take_from_reserve(bytes); ++taken) result = write();
+  for (int taken = 0; taken < kMaxReserveAttempts && hit_full_disk(result, bytes) && take_from_reserve(bytes); ++taken)
+    result = write();
   return result;
 }
 
@@ -50,7 +53,8 @@ bool free_space_for_plain_file(int fd, uint64_t bytes, int attempts);
 template <typename Write>
 auto write_plain(int fd, uint64_t bytes, Write write) {
   auto result = write();
-  for (int attempts = 0; hit_full_disk(result, bytes) && free_space_for_plain_file(fd, bytes, attempts); ++attempts) result = write();
+  for (int attempts = 0; hit_full_disk(result, bytes) && free_space_for_plain_file(fd, bytes, attempts); ++attempts)
+    result = write();
   return result;
 }
 // Returns false, with errno ENOSPC, if `fd` is a temporary file that may not grow for a write of `bytes` at `offset`

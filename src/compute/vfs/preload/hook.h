@@ -7,11 +7,12 @@
 
 #define HOOK extern "C" __attribute__((visibility("default")))
 // HOOK_AS(int, unlink, (const char* path)) { … } defines the symbol "unlink".
-#define HOOK_AS(type, name, args)                                              \
-  HOOK type helium_##name args __asm__(#name);                                 \
+#define HOOK_AS(type, name, args)              \
+  HOOK type helium_##name args __asm__(#name); \
   type helium_##name args
 // Defines `name` as a second symbol for the hook `target`.
-#define HOOK_ALIAS(name, target) HOOK decltype(helium_##target) helium_##name __asm__(#name) __attribute__((alias(#target)));
+#define HOOK_ALIAS(name, target) \
+  HOOK decltype(helium_##target) helium_##name __asm__(#name) __attribute__((alias(#target)));
 
 namespace helium::vfs {
 

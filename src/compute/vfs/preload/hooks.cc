@@ -1,6 +1,6 @@
 // The replacements for the libc functions that PostgreSQL uses. Each one decides by path or descriptor whether the file
-// layer handles the call, and passes all other calls to libc. extension_hooks.cc has the functions that PostgreSQL itself
-// does not use.
+// layer handles the call, and passes all other calls to libc. extension_hooks.cc has the functions that PostgreSQL
+// itself does not use.
 
 #include <errno.h>
 #include <fcntl.h>
@@ -57,7 +57,8 @@ int open_any(int directory, const char* name, int flags, mode_t mode) {
     if (resolved.is_file()) return open_blocks(resolved.path, flags, mode);
     // A read-only WAL descriptor is not tracked, because fclose() may close it without going through the hooks.
     if (resolved.is_wal() && (flags & O_ACCMODE) != O_RDONLY) return open_wal(name, resolved.path, flags, mode);
-    if (const int error = resolved.is(PathKind::kWalFile) ? await_wal_to_read(name, resolved.path) : 0) return fail_with_errno(error);
+    if (const int error = resolved.is(PathKind::kWalFile) ? await_wal_to_read(name, resolved.path) : 0)
+      return fail_with_errno(error);
     return write_plain(-1, 0, [&] { return open_plain(AT_FDCWD, resolved.name, flags, mode); });
   }
   return open_plain(directory, name, flags, mode);
@@ -90,7 +91,8 @@ int copy_tracking(int from, int to) {
   if (g_process.is_block_fd(from)) REAL(fcntl)(to, F_SETFD, FD_CLOEXEC);
   if (is_vfork_child()) return to;
   if (to < Process::kFds) {
-    g_process.fds[to] = static_cast<unsigned>(from) < static_cast<unsigned>(Process::kFds) ? g_process.fds[from] : OpenFile{};
+    g_process.fds[to] =
+        static_cast<unsigned>(from) < static_cast<unsigned>(Process::kFds) ? g_process.fds[from] : OpenFile{};
   } else if (g_process.is_tracked(from)) {
     REAL(close)(to);
     return fail_with_errno(EMFILE);
@@ -125,7 +127,9 @@ HOOK_AS(int, open, (const char* path, int flags, ...)) {
 }
 HOOK_ALIAS(open64, open)
 
-HOOK_AS(int, __open_2, (const char* path, int flags)) { return open_or_raise_interrupt(path, flags, 0, __builtin_return_address(0)); }
+HOOK_AS(int, __open_2, (const char* path, int flags)) {
+  return open_or_raise_interrupt(path, flags, 0, __builtin_return_address(0));
+}
 HOOK_ALIAS(__open64_2, __open_2)
 
 HOOK_AS(int, openat, (int directory, const char* path, int flags, ...)) {
@@ -139,7 +143,9 @@ HOOK_ALIAS(openat64, openat)
 HOOK_AS(int, __openat_2, (int directory, const char* path, int flags)) { return open_any(directory, path, flags, 0); }
 HOOK_ALIAS(__openat64_2, __openat_2)
 
-HOOK_AS(int, creat, (const char* path, mode_t mode)) { return open_any(AT_FDCWD, path, O_WRONLY | O_CREAT | O_TRUNC, mode); }
+HOOK_AS(int, creat, (const char* path, mode_t mode)) {
+  return open_any(AT_FDCWD, path, O_WRONLY | O_CREAT | O_TRUNC, mode);
+}
 HOOK_ALIAS(creat64, creat)
 
 HOOK_AS(int, close, (int fd)) {
@@ -154,15 +160,9 @@ HOOK_AS(int, close_range, (unsigned first, unsigned last, int flags)) {
 }
 HOOK_AS(void, closefrom, (int first)) { helium_close_range(first < 0 ? 0 : static_cast<unsigned>(first), UINT_MAX, 0); }
 
-HOOK_AS(int, dup, (int fd)) {
-  return copy_tracking(fd, REAL(dup)(fd));
-}
-HOOK_AS(int, dup2, (int fd, int to)) {
-  return fd == to ? REAL(dup2)(fd, to) : copy_tracking(fd, REAL(dup2)(fd, to));
-}
-HOOK_AS(int, dup3, (int fd, int to, int flags)) {
-  return copy_tracking(fd, REAL(dup3)(fd, to, flags));
-}
+HOOK_AS(int, dup, (int fd)) { return copy_tracking(fd, REAL(dup)(fd)); }
+HOOK_AS(int, dup2, (int fd, int to)) { return fd == to ? REAL(dup2)(fd, to) : copy_tracking(fd, REAL(dup2)(fd, to)); }
+HOOK_AS(int, dup3, (int fd, int to, int flags)) { return copy_tracking(fd, REAL(dup3)(fd, to, flags)); }
 HOOK_AS(int, fcntl, (int fd, int command, ...)) {
   va_list args;
   va_start(args, command);
@@ -213,7 +213,8 @@ HOOK_AS(ssize_t, readv, (int fd, const iovec* iov, int count)) {
 
 HOOK_AS(ssize_t, pwritev, (int fd, const iovec* iov, int count, off_t offset)) {
   if (!may_write(fd, offset, bytes_of(iov, count))) return -1;
-  if (!g_process.is_tracked(fd)) return write_plain(fd, bytes_of(iov, count), [&] { return REAL(pwritev)(fd, iov, count, offset); });
+  if (!g_process.is_tracked(fd))
+    return write_plain(fd, bytes_of(iov, count), [&] { return REAL(pwritev)(fd, iov, count, offset); });
   check_fence();
   return g_process.is_block_fd(fd) ? write_blocks(fd, iov, count, offset) : write_wal(fd, iov, count, offset);
 }
@@ -250,13 +251,17 @@ HOOK_AS(ssize_t, copy_file_range, (int in, off_t* in_offset, int out, off_t* out
     return REAL(syscall)(SYS_copy_file_range, in, in_offset, out, out_offset, size, flags);
   char buffer[8 * kBlockSize];
   if (size > sizeof buffer) size = sizeof buffer;
-  const ssize_t bytes_read = in_offset != nullptr ? helium_pread(in, buffer, size, *in_offset) : helium_read(in, buffer, size);
+  const ssize_t bytes_read =
+      in_offset != nullptr ? helium_pread(in, buffer, size, *in_offset) : helium_read(in, buffer, size);
   if (bytes_read <= 0) return bytes_read;
-  const ssize_t written = out_offset != nullptr ? helium_pwrite(out, buffer, static_cast<size_t>(bytes_read), *out_offset)
-                                            : helium_write(out, buffer, static_cast<size_t>(bytes_read));
+  const ssize_t written = out_offset != nullptr
+                              ? helium_pwrite(out, buffer, static_cast<size_t>(bytes_read), *out_offset)
+                              : helium_write(out, buffer, static_cast<size_t>(bytes_read));
   const ssize_t transferred = written < 0 ? 0 : written;
-  if (in_offset != nullptr) *in_offset += transferred;
-  else if (transferred < bytes_read) REAL(lseek)(in, transferred - bytes_read, SEEK_CUR);
+  if (in_offset != nullptr)
+    *in_offset += transferred;
+  else if (transferred < bytes_read)
+    REAL(lseek)(in, transferred - bytes_read, SEEK_CUR);
   if (out_offset != nullptr) *out_offset += transferred;
   return written;
 }
@@ -302,8 +307,8 @@ HOOK_AS(int, truncate, (const char* name, off_t length)) {
   // PostgreSQL truncates the files of a dropped relation after the commit, where a cancel must not stop it.
   const ResolvedPath resolved(name);
   const int fd = resolved.is_file() ? open_blocks(resolved.path, O_WRONLY, 0, Cancel::kNever)
-                                 // This detects other names for a block file.
-                                 : open_any(AT_FDCWD, name, O_WRONLY | O_CLOEXEC, 0);
+                                    // This detects other names for a block file.
+                                    : open_any(AT_FDCWD, name, O_WRONLY | O_CLOEXEC, 0);
   if (fd < 0) return -1;
   const int result = helium_ftruncate(fd, length);
   const int saved_errno = errno;
@@ -383,7 +388,8 @@ HOOK_AS(int, stat, (const char* name, struct stat* result)) {
   const ResolvedPath resolved(name);
   if (resolved.is_file()) return stat_blocks(resolved.path, result);
   if (resolved.new_version_dir() != nullptr) return fail_with_errno(ENOENT);
-  if (const int error = resolved.is(PathKind::kWalFile) ? await_wal_to_archive(resolved.path) : 0) return fail_with_errno(error);
+  if (const int error = resolved.is(PathKind::kWalFile) ? await_wal_to_archive(resolved.path) : 0)
+    return fail_with_errno(error);
   return REAL(stat)(resolved.name, result);
 }
 HOOK_ALIAS(stat64, stat)
@@ -401,7 +407,8 @@ HOOK_ALIAS(__lxstat64, __lxstat)
 HOOK_AS(int, fstatat, (int directory, const char* name, struct stat* result, int flags)) {
   if (directory == AT_FDCWD || (name != nullptr && *name == '/')) {
     const ResolvedPath resolved(name);
-    return resolved.is_file() ? stat_blocks(resolved.path, result) : REAL(fstatat)(directory, resolved.name, result, flags);
+    return resolved.is_file() ? stat_blocks(resolved.path, result)
+                              : REAL(fstatat)(directory, resolved.name, result, flags);
   }
   if (g_process.is_block_fd(directory) && (flags & AT_EMPTY_PATH)) return helium_fstat(directory, result);
   return REAL(fstatat)(directory, name, result, flags);
@@ -422,7 +429,8 @@ HOOK_AS(int, access, (const char* name, int mode)) {
 HOOK_AS(int, faccessat, (int directory, const char* name, int mode, int flags)) {
   if (directory == AT_FDCWD || (name != nullptr && *name == '/')) {
     const ResolvedPath resolved(name);
-    return resolved.is_file() ? access_blocks(resolved.path, mode) : REAL(faccessat)(directory, resolved.name, mode, flags);
+    return resolved.is_file() ? access_blocks(resolved.path, mode)
+                              : REAL(faccessat)(directory, resolved.name, mode, flags);
   }
   return REAL(faccessat)(directory, name, mode, flags);
 }
@@ -466,7 +474,9 @@ HOOK_AS(int, rename, (const char* from, const char* to)) {
   return result;
 }
 HOOK_AS(int, renameat, (int from_directory, const char* from, int to_directory, const char* to)) {
-  if ((from_directory == AT_FDCWD && ResolvedPath(from).is_file()) || (to_directory == AT_FDCWD && ResolvedPath(to).is_file())) return fail_with_errno(EXDEV);
+  if ((from_directory == AT_FDCWD && ResolvedPath(from).is_file()) ||
+      (to_directory == AT_FDCWD && ResolvedPath(to).is_file()))
+    return fail_with_errno(EXDEV);
   return REAL(renameat)(from_directory, from, to_directory, to);
 }
 HOOK_AS(int, link, (const char* from, const char* to)) {
@@ -500,7 +510,9 @@ ssize_t read_link(const char* name, char* buffer, size_t size) {
 }
 }  // namespace
 HOOK_AS(ssize_t, readlink, (const char* name, char* buffer, size_t size)) { return read_link(name, buffer, size); }
-HOOK_AS(ssize_t, __readlink_chk, (const char* name, char* buffer, size_t size, size_t)) { return read_link(name, buffer, size); }
+HOOK_AS(ssize_t, __readlink_chk, (const char* name, char* buffer, size_t size, size_t)) {
+  return read_link(name, buffer, size);
+}
 HOOK_AS(int, mkdir, (const char* name, mode_t mode)) {
   const ResolvedPath resolved(name);
   if (resolved.is_database()) return make_database(resolved.name, resolved.path, mode);
@@ -515,10 +527,10 @@ HOOK_AS(DIR*, opendir, (const char* name)) {
   if (resolved.is(PathKind::kSlruDir)) return open_slru_dir(resolved.path);
   return REAL(opendir)(resolved.name);
 }
-HOOK_AS(dirent*, readdir, (DIR* stream)) { return read_merged(stream); }
+HOOK_AS(dirent*, readdir, (DIR * stream)) { return read_merged(stream); }
 HOOK_ALIAS(readdir64, readdir)
-HOOK_AS(int, closedir, (DIR* stream)) { return close_merged(stream); }
-HOOK_AS(void, rewinddir, (DIR* stream)) { rewind_merged(stream); }
+HOOK_AS(int, closedir, (DIR * stream)) { return close_merged(stream); }
+HOOK_AS(void, rewinddir, (DIR * stream)) { rewind_merged(stream); }
 
 // --- Processes ---
 
@@ -545,7 +557,8 @@ HOOK_AS(int, prctl, (int option, ...)) {
   unsigned long arguments[4];
   for (unsigned long& argument : arguments) argument = va_arg(list, unsigned long);
   va_end(list);
-  if (option == PR_SET_PDEATHSIG && g_process.active() && g_process.arena.header().expect_parent) arguments[0] = SIGKILL;
+  if (option == PR_SET_PDEATHSIG && g_process.active() && g_process.arena.header().expect_parent)
+    arguments[0] = SIGKILL;
   return REAL(prctl)(option, arguments[0], arguments[1], arguments[2], arguments[3]);
 }
 

@@ -108,7 +108,8 @@ bool is_ending_transaction() {
 
 void add_alias(const char* name, size_t size) {
   if (size == 0) return;
-  if (g_alias_count == kAliases || size >= sizeof g_aliases[0]) exit_with_error("the data directory has too many aliases, or this path is too long", name);
+  if (g_alias_count == kAliases || size >= sizeof g_aliases[0])
+    exit_with_error("the data directory has too many aliases, or this path is too long", name);
   memcpy(g_aliases[g_alias_count], name, size);
   g_aliases[g_alias_count++][size] = 0;
 }
@@ -147,21 +148,56 @@ void load_postgres_symbols() {
   find_symbol(g_postgres.request_checkpoint, "RequestCheckpoint");
   if (g_postgres.query_cancel_pending == nullptr || g_postgres.proc_die_pending == nullptr)
     g_postgres.crit_section_count = nullptr;
-  // Without these symbols, a commit that follows an incomplete record would be acknowledged (docs/internals/file-layer.md,
-  // "WAL").
-  if (g_postgres.insert_lsn != nullptr && (g_postgres.lwlock_held_by_me == nullptr || g_postgres.main_lwlocks == nullptr))
-    exit_with_error("could not find the PostgreSQL symbols that show who holds WALWriteLock", "use a build that exports LWLockHeldByMe and MainLWLockArray");
+  // Without these symbols, a commit that follows an incomplete record would be acknowledged
+  // (docs/internals/file-layer.md, "WAL").
+  if (g_postgres.insert_lsn != nullptr &&
+      (g_postgres.lwlock_held_by_me == nullptr || g_postgres.main_lwlocks == nullptr))
+    exit_with_error("could not find the PostgreSQL symbols that show who holds WALWriteLock",
+                    "use a build that exports LWLockHeldByMe and MainLWLockArray");
 }
 
 // Verifies that the program's calls reach this library, by checking that each symbol resolves to it.
 void verify_interception() {
   // The union of what PostgreSQL 14 to 18 use: preadv from 17 on, copy_file_range from 18 on, link until 15, the __x…
   // names in builds for an old libc, the others everywhere.
-  static constexpr const char* kNames[] = {
-      "open", "close", "read", "pread", "preadv", "__read_chk", "write", "pwrite", "pwritev", "copy_file_range",
-      "ftruncate", "truncate", "posix_fallocate", "fdatasync", "fsync", "sync_file_range", "posix_fadvise", "mmap",
-      "stat", "lstat", "__xstat", "__lxstat", "access", "unlink", "rename", "link", "mkdir", "rmdir", "opendir",
-      "readdir", "closedir", "fopen", "fork", "_exit", "lseek", "fstat", "__fxstat", "epoll_wait"};
+  static constexpr const char* kNames[] = {"open",
+                                           "close",
+                                           "read",
+                                           "pread",
+                                           "preadv",
+                                           "__read_chk",
+                                           "write",
+                                           "pwrite",
+                                           "pwritev",
+                                           "copy_file_range",
+                                           "ftruncate",
+                                           "truncate",
+                                           "posix_fallocate",
+                                           "fdatasync",
+                                           "fsync",
+                                           "sync_file_range",
+                                           "posix_fadvise",
+                                           "mmap",
+                                           "stat",
+                                           "lstat",
+                                           "__xstat",
+                                           "__lxstat",
+                                           "access",
+                                           "unlink",
+                                           "rename",
+                                           "link",
+                                           "mkdir",
+                                           "rmdir",
+                                           "opendir",
+                                           "readdir",
+                                           "closedir",
+                                           "fopen",
+                                           "fork",
+                                           "_exit",
+                                           "lseek",
+                                           "fstat",
+                                           "__fxstat",
+                                           "epoll_wait"};
   Dl_info own_library;
   dladdr(reinterpret_cast<void*>(&verify_interception), &own_library);
   for (const char* name : kNames) {
@@ -188,7 +224,8 @@ int environment_fd(const char* name) {
   return fd;
 }
 
-// Waits for the agent, which starts PostgreSQL before it has written the data directory (compute/agent/postgres/postgres_process.h).
+// Waits for the agent, which starts PostgreSQL before it has written the data directory
+// (compute/agent/postgres/postgres_process.h).
 void wait_for_start_signal() {
   const int gate_fd = environment_fd("HELIUM_VFS_GATE_FD");
   if (gate_fd < 0) return;
@@ -223,7 +260,8 @@ __attribute__((constructor)) void start_process() {
   madvise(base, static_cast<size_t>(arena_stat.st_size), MADV_DONTDUMP);
   const auto& header = *static_cast<const ArenaHeader*>(base);
   if (header.magic != kArenaMagic || header.version != kArenaVersion)
-    exit_with_error("the cache's shared memory has an incompatible version", "use compute_ctl and libhelium_vfs.so from the same build");
+    exit_with_error("the cache's shared memory has an incompatible version",
+                    "use compute_ctl and libhelium_vfs.so from the same build");
   g_process.arena = Arena(base);
   REAL(close)(arena_fd);
 
@@ -280,7 +318,8 @@ const char* path_relative_to_proc_fd(const char* path) {
 bool is_postgres_code(const void* address) {
   Dl_info here, postgres;
   return address != nullptr && dladdr(address, &here) != 0 &&
-         dladdr(reinterpret_cast<const void*>(g_postgres.process_interrupts), &postgres) != 0 && here.dli_fbase == postgres.dli_fbase;
+         dladdr(reinterpret_cast<const void*>(g_postgres.process_interrupts), &postgres) != 0 &&
+         here.dli_fbase == postgres.dli_fbase;
 }
 
 void raise_pending_interrupt(const void* caller) {
@@ -383,7 +422,8 @@ void send_prefetch_hint(uint32_t entry, BlockRange blocks) {
   ArenaHeader& header = g_process.arena.header();
   auto& hint_slot = header.hints[header.hint_head.fetch_add(1, std::memory_order_relaxed) % ArenaHeader::kHints];
   uint64_t empty = 0;
-  if (hint_slot.compare_exchange_strong(empty, uint64_t{entry} << 32 | blocks.packed())) g_process.arena.notify_workers();
+  if (hint_slot.compare_exchange_strong(empty, uint64_t{entry} << 32 | blocks.packed()))
+    g_process.arena.notify_workers();
 }
 
 bool is_cancel_pending() {
@@ -399,7 +439,8 @@ bool is_cancel_pending() {
 ProcessKind process_kind() {
   static int known_type = -1;
   static ProcessKind known = ProcessKind::kOther;
-  if (g_postgres.backend_type == nullptr || g_postgres.describe_type == nullptr || *g_postgres.backend_type == known_type)
+  if (g_postgres.backend_type == nullptr || g_postgres.describe_type == nullptr ||
+      *g_postgres.backend_type == known_type)
     return known;
   known_type = *g_postgres.backend_type;
   const auto is = [](const char* name) { return strcmp(g_postgres.describe_type(known_type), name) == 0; };
@@ -414,7 +455,8 @@ ProcessKind process_kind() {
 }
 
 int blocks_file_fd() {
-  if (has_slots_fd()) [[likely]] return g_slots_fd;
+  if (has_slots_fd()) [[likely]]
+    return g_slots_fd;
   const int fd = REAL(openat)(g_process.cache_fd, kBlocksFileName, O_RDWR | O_CLOEXEC);
   if (fd >= Process::kFds) {
     REAL(close)(fd);
@@ -434,14 +476,16 @@ bool holds_wal_write_lock() {
   // The lock is number 8 in lwlocknames.txt and lwlocklist.h of PostgreSQL 14 to 18. LWLOCK_PADDED_SIZE equals
   // PG_CACHE_LINE_SIZE.
   constexpr size_t kWalWriteLock = 8, kPaddedSize = 128;
-  return g_postgres.lwlock_held_by_me != nullptr && g_postgres.main_lwlocks != nullptr && *g_postgres.main_lwlocks != nullptr &&
+  return g_postgres.lwlock_held_by_me != nullptr && g_postgres.main_lwlocks != nullptr &&
+         *g_postgres.main_lwlocks != nullptr &&
          g_postgres.lwlock_held_by_me(*g_postgres.main_lwlocks + kWalWriteLock * kPaddedSize);
 }
 
 void request_checkpoint() {
   constexpr int kImmediate = 4;  // CHECKPOINT_IMMEDIATE in xlog.h of 14 to 17, CHECKPOINT_FAST in 18
   // A server without a postmaster would run the checkpoint inside this call.
-  if (g_postgres.request_checkpoint != nullptr && g_postgres.is_under_postmaster != nullptr && *g_postgres.is_under_postmaster)
+  if (g_postgres.request_checkpoint != nullptr && g_postgres.is_under_postmaster != nullptr &&
+      *g_postgres.is_under_postmaster)
     g_postgres.request_checkpoint(kImmediate);
 }
 
@@ -463,8 +507,10 @@ void pause_briefly(int round) {
   }
   const timespec sleep_time{0, 50'000};
   nanosleep(&sleep_time, nullptr);
-  if (round % 1000 == 999) check_alive();
-  else check_fence();
+  if (round % 1000 == 999)
+    check_alive();
+  else
+    check_fence();
 }
 
 ResizeLock::ResizeLock(Entry& entry) : entry_(entry) {

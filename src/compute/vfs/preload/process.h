@@ -23,9 +23,9 @@ namespace helium::vfs {
 enum class FdKind : uint8_t { kNone = 0, kBlocks = 1, kWal = 2, kWalTemp = 3, kSlots = 4, kWakeup = 5 };
 struct OpenFile {
   FdKind kind = FdKind::kNone;
-  uint32_t entry = 0;  // For kBlocks, the file's entry. For kWal, the segment number's low half.
+  uint32_t entry = 0;         // For kBlocks, the file's entry. For kWal, the segment number's low half.
   uint32_t incarnation = 0;   // For kBlocks, the incarnation at open. For kWal, the high half.
-  bool is_writable = false;  // For kBlocks. The underlying descriptor is always read-only.
+  bool is_writable = false;   // For kBlocks. The underlying descriptor is always read-only.
   bool is_temporary = false;  // For kNone: a temporary file that is open for writing.
   EntryRef ref() const { return {entry, incarnation}; }
 };
@@ -38,7 +38,7 @@ struct Process {
   Arena arena;
   uint32_t slot = 0;
   int cache_fd = -1;
-  int wakeup_fd = -1;  // The eventfd that wakes the agent's WAL loop.
+  int wakeup_fd = -1;    // The eventfd that wakes the agent's WAL loop.
   int segments_fd = -1;  // The directory for dynamic shared memory, if there is one.
   uint32_t pid = 0;
   OpenFile fds[kFds];
@@ -106,7 +106,13 @@ bool is_postmaster();
 
 // The kinds of PostgreSQL process that the file layer treats specially.
 enum class ProcessKind : uint8_t {
-  kOther, kWalWriter, kBackgroundWriter, kCheckpointer, kStartup, kArchiver, kIoWorker
+  kOther,
+  kWalWriter,
+  kBackgroundWriter,
+  kCheckpointer,
+  kStartup,
+  kArchiver,
+  kIoWorker
 };
 ProcessKind process_kind();
 // Returns whether a query cancel or termination is pending and an ERROR is allowed here.

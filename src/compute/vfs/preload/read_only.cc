@@ -21,7 +21,9 @@ __attribute__((constructor)) void read_mode_from_environment() {
 
 bool is_read_only() { return g_read_only; }
 
-bool is_hidden(const char* name) { return g_read_only && (strcmp(name, "promote") == 0 || strcmp(name, "./promote") == 0); }
+bool is_hidden(const char* name) {
+  return g_read_only && (strcmp(name, "promote") == 0 || strcmp(name, "./promote") == 0);
+}
 
 void reject_if_primary_only(const char* name) {
   if (!g_read_only || name == nullptr) return;

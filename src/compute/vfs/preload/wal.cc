@@ -42,8 +42,10 @@ void wake_agent(const ArenaHeader& header) {
 // Records where the last written page is in PostgreSQL's WAL buffers. PostgreSQL writes whole pages, and the last one
 // may still receive more data.
 void remember_last_page(ArenaHeader& header, const iovec* iov, int count, ssize_t written, uint64_t upto) {
-  const bool pages = count == 1 && written >= ssize_t{kWalPageSize} && upto % kWalPageSize == 0 && holds_wal_write_lock();
-  header.wal_page_address.store(pages ? reinterpret_cast<uint64_t>(iov[0].iov_base) + static_cast<uint64_t>(written) - kWalPageSize : 0);
+  const bool pages =
+      count == 1 && written >= ssize_t{kWalPageSize} && upto % kWalPageSize == 0 && holds_wal_write_lock();
+  header.wal_page_address.store(
+      pages ? reinterpret_cast<uint64_t>(iov[0].iov_base) + static_cast<uint64_t>(written) - kWalPageSize : 0);
   header.wal_page_lsn.store(upto - kWalPageSize);
 }
 
@@ -90,8 +92,8 @@ bool write_last_page_again(int fd) {
   return true;
 }
 
-// Spins until the agent responds, for as long as the agent allows (compute/agent/pages/spin_policy.h). Only the holder of
-// WALWriteLock spins, and the others wait for that lock. A spin also counts as wasted if the response came while
+// Spins until the agent responds, for as long as the agent allows (compute/agent/pages/spin_policy.h). Only the holder
+// of WALWriteLock spins, and the others wait for that lock. A spin also counts as wasted if the response came while
 // another process had the core, because a sleeping process would have been woken instead.
 void spin_until_flushed(ArenaHeader& header, uint64_t seq) {
   const uint32_t micros = header.spin_micros.load(std::memory_order_relaxed);

@@ -44,8 +44,10 @@ class ArenaLock {
       if (result == EOWNERDEAD) pthread_mutex_consistent(&mutex_);
       if (result == 0 || result == EOWNERDEAD) break;
       const timespec sleep_time{0, 50'000};
-      if (round < kYields) sched_yield();
-      else nanosleep(&sleep_time, nullptr);
+      if (round < kYields)
+        sched_yield();
+      else
+        nanosleep(&sleep_time, nullptr);
     }
     errno = saved_errno;
   }
@@ -153,7 +155,8 @@ Arena::KeyedEntry Arena::keyed_entry(uint32_t index) const {
   const Entry& candidate = entry(index);
   const uint32_t incarnation = candidate.incarnation.load(std::memory_order_acquire);
   const EntryKey key = candidate.key.load();
-  const bool is_consistent = incarnation % 2 == 0 && key.kind != EntryKind::kNone && candidate.incarnation.load(std::memory_order_acquire) == incarnation;
+  const bool is_consistent = incarnation % 2 == 0 && key.kind != EntryKind::kNone &&
+                             candidate.incarnation.load(std::memory_order_acquire) == incarnation;
   return is_consistent ? KeyedEntry{{index, incarnation}, key} : KeyedEntry{};
 }
 
@@ -208,7 +211,8 @@ void Arena::free(uint32_t index) const {
   // blocks untouched, for the next user of this entry or directory.
   free_chunk(removed.first_chunk);
   const uint32_t directory = removed.directory.load();
-  for (uint32_t chunk = 1; directory != 0 && chunk < kChunksPerFile; ++chunk) free_chunk(directory_slot(directory, chunk));
+  for (uint32_t chunk = 1; directory != 0 && chunk < kChunksPerFile; ++chunk)
+    free_chunk(directory_slot(directory, chunk));
 
   const ArenaLock lock(header().lock);
   ArenaHeader& shared = header();

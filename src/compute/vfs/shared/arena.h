@@ -63,13 +63,13 @@ enum class MailKind : uint32_t {
   kResolve = 1,  // Look up all forks of the relation `entry`.
   // Fetch the packed BlockRange `blkno` of the file `entry`, or at least its first block. EAGAIN means retry.
   kFetch = 2,
-  kList = 3,     // Look up all relations of the database `entry`.
-  kDiskSpace = 4,     // Free disk space so that a plain file can grow by `blkno` blocks. EAGAIN means retry soon.
+  kList = 3,       // Look up all relations of the database `entry`.
+  kDiskSpace = 4,  // Free disk space so that a plain file can grow by `blkno` blocks. EAGAIN means retry soon.
   kTemporary = 5,  // Allow a temporary file to grow by `blkno` blocks (temporary_files.h). EAGAIN means retry soon.
   kFetchForBackup = 6,  // Like kFetch, but a block that storage does not have gives ENOENT and is not logged.
-  kWalToRead = 8,     // Fetch WAL segment `blkno` (wal_request.h).
+  kWalToRead = 8,       // Fetch WAL segment `blkno` (wal_request.h).
   kWalToArchive = 9,
-  kSlot = 16,    // Free a block slot. `blkno` holds the Need. EAGAIN means retry soon.
+  kSlot = 16,  // Free a block slot. `blkno` holds the Need. EAGAIN means retry soon.
 };
 struct MailWord {
   uint32_t raw = 0;
@@ -87,7 +87,7 @@ struct alignas(64) ProcessSlot {
   std::atomic<uint32_t> kind;  // MailKind. This field, `entry`, `blkno` and `incarnation` describe the posted request.
   std::atomic<uint32_t> entry;
   std::atomic<uint32_t> blkno;
-  std::atomic<uint32_t> incarnation;  // Incarnation of `entry`.
+  std::atomic<uint32_t> incarnation;   // Incarnation of `entry`.
   std::atomic<uint64_t> hits, misses;  // Blocks read by all owners so far. Only the current owner writes them.
   std::atomic<uint64_t> start_ticks;   // Owner's start time (process_identity.h), or 0 while the owner changes.
 
@@ -119,13 +119,13 @@ class SharedKey {
  public:
   EntryKey load() const {
     const uint32_t kind_and_sub = words_[0].load(std::memory_order_acquire);
-    return {static_cast<EntryKind>(kind_and_sub & 0xFF), static_cast<uint8_t>(kind_and_sub >> 8), words_[1].load(std::memory_order_acquire),
-            words_[2].load(std::memory_order_acquire), words_[3].load(std::memory_order_acquire),
-            words_[4].load(std::memory_order_acquire)};
+    return {static_cast<EntryKind>(kind_and_sub & 0xFF), static_cast<uint8_t>(kind_and_sub >> 8),
+            words_[1].load(std::memory_order_acquire),   words_[2].load(std::memory_order_acquire),
+            words_[3].load(std::memory_order_acquire),   words_[4].load(std::memory_order_acquire)};
   }
   void store(const EntryKey& key) {
-    const uint32_t words[] = {uint32_t{key.sub} << 8 | static_cast<uint32_t>(key.kind), key.spcnode, key.dbnode, key.relnode,
-                              key.segno};
+    const uint32_t words[] = {uint32_t{key.sub} << 8 | static_cast<uint32_t>(key.kind), key.spcnode, key.dbnode,
+                              key.relnode, key.segno};
     for (int i = 0; i < 5; ++i) words_[i].store(words[i], std::memory_order_release);
   }
 
@@ -142,33 +142,34 @@ struct EntryRef {
 };
 
 inline constexpr uint32_t kFlagResolved = 1;  // All forks of the relation, or all relations of the database, are known.
-inline constexpr uint32_t kFlagLocal = 2;      // The file or database was created here. Storage is not queried for it.
-inline constexpr uint32_t kFlagUnlogged = 4;   // The file is a main fork that was created from the init fork.
-inline constexpr uint32_t kFlagHasFile = 8;      // The file's name exists in the cache directory.
-inline constexpr uint32_t kFlagInStorage = 16;    // Storage is known to have blocks of this locally created file.
+inline constexpr uint32_t kFlagLocal = 2;     // The file or database was created here. Storage is not queried for it.
+inline constexpr uint32_t kFlagUnlogged = 4;  // The file is a main fork that was created from the init fork.
+inline constexpr uint32_t kFlagHasFile = 8;   // The file's name exists in the cache directory.
+inline constexpr uint32_t kFlagInStorage = 16;  // Storage is known to have blocks of this locally created file.
 
 // Stored instead of a unit index for a folded chunk: all its blocks are absent, and its cells were freed.
 inline constexpr uint32_t kFoldedChunk = UINT32_MAX;
 
 struct alignas(64) Entry {
-  SharedKey key;                        // Constant during an incarnation. The kind is kNone if the entry is free.
-  std::atomic<uint32_t> next;           // Next entry in the hash bucket.
+  SharedKey key;               // Constant during an incarnation. The kind is kNone if the entry is free.
+  std::atomic<uint32_t> next;  // Next entry in the hash bucket.
   std::atomic<uint32_t> flags;
-  std::atomic<uint32_t> lock;           // Pid of the process that creates, truncates or removes the file, or 0.
+  std::atomic<uint32_t> lock;  // Pid of the process that creates, truncates or removes the file, or 0.
   // Incarnation number. It is odd while the entry is being removed or is free. A descriptor of an earlier incarnation
   // is stale.
   std::atomic<uint32_t> incarnation;
-  std::atomic<uint32_t> resize_seq;          // Odd while the file is being truncated or removed. Readers wait meanwhile.
-  std::atomic<uint32_t> limit;          // Number of leading blocks that storage provides. It only decreases.
-  std::atomic<uint32_t> first_chunk;    // Unit of the chunk for blocks 0..63.
-  std::atomic<uint32_t> directory;      // First unit of the directory, which has a u32 for each of the other chunks.
-  std::atomic<uint64_t> size;  // `incarnation` << 32 | bytes, so that an update for an earlier incarnation has no effect.
+  std::atomic<uint32_t> resize_seq;   // Odd while the file is being truncated or removed. Readers wait meanwhile.
+  std::atomic<uint32_t> limit;        // Number of leading blocks that storage provides. It only decreases.
+  std::atomic<uint32_t> first_chunk;  // Unit of the chunk for blocks 0..63.
+  std::atomic<uint32_t> directory;    // First unit of the directory, which has a u32 for each of the other chunks.
+  std::atomic<uint64_t>
+      size;  // `incarnation` << 32 | bytes, so that an update for an earlier incarnation has no effect.
 };
 static_assert(sizeof(Entry) == 64);
 
 struct BlockCell {
-  std::atomic<uint64_t> word;   // BlockWord
-  std::atomic<uint32_t> slot;   // The slot of a present block, or the eviction number of an absent one.
+  std::atomic<uint64_t> word;  // BlockWord
+  std::atomic<uint32_t> slot;  // The slot of a present block, or the eviction number of an absent one.
   // For a written block, the epoch of the last write (write_clock.h). Otherwise its residue, or 0 if it has none.
   std::atomic<uint32_t> stamp;
 };
@@ -213,20 +214,22 @@ struct ArenaHeader {
   uint64_t agent_start_ticks;  // see process_identity.h
 
   alignas(64) std::atomic<uint32_t> fence;  // If nonzero, every process must terminate itself.
-  std::atomic<uint32_t> interception_verified;  // Nonzero once a postgres process has verified that its calls are intercepted.
+  std::atomic<uint32_t>
+      interception_verified;        // Nonzero once a postgres process has verified that its calls are intercepted.
   std::atomic<uint32_t> disk_full;  // Nonzero while the WAL reserve is incomplete. The cache does not grow then.
-  std::atomic<uint32_t> epoch;              // Writes are stamped with this value. An increment requests a new sample.
-  std::atomic<uint32_t> task_runner_pids[2];  // The WAL writer and the background writer. SIGURG makes them check for work.
-  std::atomic<uint32_t> flush_requested;    // Nonzero while a backend waits for the WAL writer to flush all WAL.
+  std::atomic<uint32_t> epoch;      // Writes are stamped with this value. An increment requests a new sample.
+  std::atomic<uint32_t>
+      task_runner_pids[2];                // The WAL writer and the background writer. SIGURG makes them check for work.
+  std::atomic<uint32_t> flush_requested;  // Nonzero while a backend waits for the WAL writer to flush all WAL.
 
   alignas(64) std::atomic<uint32_t> request_seq;  // Incremented for each request. The agent's workers wait on it.
   std::atomic<uint32_t> workers_asleep;
-  std::atomic<uint32_t> slots_used;            // Number of leading process slots that have ever been used.
+  std::atomic<uint32_t> slots_used;  // Number of leading process slots that have ever been used.
 
-  alignas(64) std::atomic<uint64_t> wal_seq;   // Number of writes to WAL.
+  alignas(64) std::atomic<uint64_t> wal_seq;  // Number of writes to WAL.
   std::atomic<uint64_t> wal_written_upto;
-  std::atomic<uint32_t> wal_seq_waiters;       // Nonzero while the agent sleeps on its wakeup eventfd (wal_channel.h).
-  std::atomic<uint64_t> wal_insert_upto;       // PostgreSQL's insert position before the last write
+  std::atomic<uint32_t> wal_seq_waiters;  // Nonzero while the agent sleeps on its wakeup eventfd (wal_channel.h).
+  std::atomic<uint64_t> wal_insert_upto;  // PostgreSQL's insert position before the last write
   // Address of the last written page in PostgreSQL's WAL buffers, or 0 if unknown.
   std::atomic<uint64_t> wal_page_address;
   std::atomic<uint64_t> wal_page_lsn;
@@ -234,8 +237,8 @@ struct ArenaHeader {
   std::atomic<uint64_t> requested_flush_seq;
   std::atomic<uint32_t> flushed_waiters;
   std::atomic<uint64_t> wal_syncs;
-  std::atomic<uint64_t> incomplete_seq;       // The last write that left a record incomplete which the flush may need.
-  std::atomic<uint32_t> spin_micros;       // How long a commit may spin before it sleeps.
+  std::atomic<uint64_t> incomplete_seq;  // The last write that left a record incomplete which the flush may need.
+  std::atomic<uint32_t> spin_micros;     // How long a commit may spin before it sleeps.
   std::atomic<uint64_t> wal_spins, wal_spin_timeouts;
 
   alignas(64) std::atomic<uint32_t> entries_used;  // Number of leading entries that have ever been used.
@@ -243,7 +246,7 @@ struct ArenaHeader {
   std::atomic<uint32_t> removals;  // Counts entries unlinked from hash chains. A search restarts if this changes.
   std::atomic<uint32_t> free_entry, free_chunk, free_directory;  // Heads of the free lists.
   std::atomic<uint32_t> entries_free, units_free;                // Numbers of entries and units on the free lists.
-  std::atomic<uint32_t> databases_known;   // Nonzero once every database that storage had at startup has an entry.
+  std::atomic<uint32_t> databases_known;  // Nonzero once every database that storage had at startup has an entry.
 
   alignas(64) std::atomic<uint64_t> mail_bits[kProcessSlots / 64];
 
@@ -253,7 +256,8 @@ struct ArenaHeader {
   alignas(64) std::atomic<uint32_t> hint_head;
   std::atomic<uint64_t> hints[kHints];
 
-  // The key that signs auxiliary files (common/pg/files/auxiliary_file.h). The agent writes it before PostgreSQL starts.
+  // The key that signs auxiliary files (common/pg/files/auxiliary_file.h). The agent writes it before PostgreSQL
+  // starts.
   alignas(64) std::byte auxiliary_key[32];
   std::atomic<uint32_t> auxiliary_ready;  // Nonzero once auxiliary_key is set.
 
@@ -272,21 +276,57 @@ static_assert(sizeof(ArenaHeader) <= kHeaderBytes);
 // The agent and the library must agree on every offset. Otherwise one of them would read block states from the wrong
 // place and return missing blocks as zeros.
 constexpr uint32_t arena_fingerprint() {
-  const size_t layout_values[] = {
-      kProcessSlots, kChunkBlocks, kUnitSize, kDirectoryUnits, sizeof(ArenaHeader), sizeof(ProcessSlot), sizeof(Entry),
-      sizeof(BlockCell), offsetof(ProcessSlot, hits), offsetof(ArenaHeader, slots_offset), offsetof(ArenaHeader, bucket_count),
-      offsetof(ArenaHeader, wal_insert_upto), offsetof(ArenaHeader, wal_page_lsn), offsetof(ArenaHeader, incomplete_seq),
-      offsetof(ArenaHeader, fence), offsetof(ArenaHeader, disk_full), offsetof(ArenaHeader, request_seq),
-      offsetof(ArenaHeader, slots_used), offsetof(ArenaHeader, wal_seq), offsetof(ArenaHeader, wal_seq_waiters),
-      offsetof(ArenaHeader, flushed_seq), offsetof(ArenaHeader, flushed_waiters), offsetof(ArenaHeader, wal_spins),
-      offsetof(ArenaHeader, entries_used),
-      offsetof(ArenaHeader, lock), offsetof(ArenaHeader, removals), offsetof(ArenaHeader, free_entry), offsetof(ArenaHeader, databases_known),
-      offsetof(ArenaHeader, mail_bits), offsetof(ArenaHeader, hint_head), offsetof(ArenaHeader, hints), offsetof(ArenaHeader, auxiliary_key), offsetof(ArenaHeader, auxiliary_ready),
-      offsetof(ProcessSlot, mail), offsetof(ProcessSlot, entry), offsetof(ProcessSlot, blkno), offsetof(ProcessSlot, incarnation), offsetof(Entry, next),
-      offsetof(Entry, lock), offsetof(Entry, incarnation), offsetof(Entry, resize_seq), offsetof(Entry, limit),
-      offsetof(Entry, first_chunk), offsetof(Entry, directory), offsetof(Entry, size), sizeof(Sample),
-      sizeof(BlockSlots::Head), offsetof(ArenaHeader, epoch), offsetof(ArenaHeader, sample_offset),
-      offsetof(ArenaHeader, agent_start_ticks), offsetof(ProcessSlot, start_ticks)};
+  const size_t layout_values[] = {kProcessSlots,
+                                  kChunkBlocks,
+                                  kUnitSize,
+                                  kDirectoryUnits,
+                                  sizeof(ArenaHeader),
+                                  sizeof(ProcessSlot),
+                                  sizeof(Entry),
+                                  sizeof(BlockCell),
+                                  offsetof(ProcessSlot, hits),
+                                  offsetof(ArenaHeader, slots_offset),
+                                  offsetof(ArenaHeader, bucket_count),
+                                  offsetof(ArenaHeader, wal_insert_upto),
+                                  offsetof(ArenaHeader, wal_page_lsn),
+                                  offsetof(ArenaHeader, incomplete_seq),
+                                  offsetof(ArenaHeader, fence),
+                                  offsetof(ArenaHeader, disk_full),
+                                  offsetof(ArenaHeader, request_seq),
+                                  offsetof(ArenaHeader, slots_used),
+                                  offsetof(ArenaHeader, wal_seq),
+                                  offsetof(ArenaHeader, wal_seq_waiters),
+                                  offsetof(ArenaHeader, flushed_seq),
+                                  offsetof(ArenaHeader, flushed_waiters),
+                                  offsetof(ArenaHeader, wal_spins),
+                                  offsetof(ArenaHeader, entries_used),
+                                  offsetof(ArenaHeader, lock),
+                                  offsetof(ArenaHeader, removals),
+                                  offsetof(ArenaHeader, free_entry),
+                                  offsetof(ArenaHeader, databases_known),
+                                  offsetof(ArenaHeader, mail_bits),
+                                  offsetof(ArenaHeader, hint_head),
+                                  offsetof(ArenaHeader, hints),
+                                  offsetof(ArenaHeader, auxiliary_key),
+                                  offsetof(ArenaHeader, auxiliary_ready),
+                                  offsetof(ProcessSlot, mail),
+                                  offsetof(ProcessSlot, entry),
+                                  offsetof(ProcessSlot, blkno),
+                                  offsetof(ProcessSlot, incarnation),
+                                  offsetof(Entry, next),
+                                  offsetof(Entry, lock),
+                                  offsetof(Entry, incarnation),
+                                  offsetof(Entry, resize_seq),
+                                  offsetof(Entry, limit),
+                                  offsetof(Entry, first_chunk),
+                                  offsetof(Entry, directory),
+                                  offsetof(Entry, size),
+                                  sizeof(Sample),
+                                  sizeof(BlockSlots::Head),
+                                  offsetof(ArenaHeader, epoch),
+                                  offsetof(ArenaHeader, sample_offset),
+                                  offsetof(ArenaHeader, agent_start_ticks),
+                                  offsetof(ProcessSlot, start_ticks)};
   uint32_t hash = 2166136261u;
   for (const size_t value : layout_values) hash = (hash ^ static_cast<uint32_t>(value)) * 16777619u;
   return hash;
@@ -344,7 +384,9 @@ class Arena {
   }
   void raise_size(EntryRef file, uint32_t bytes) const;
   // The caller must hold the entry's lock, unless no other process knows the file yet.
-  void set_size(EntryRef file, uint32_t bytes) const { entry(file.index).size.store(uint64_t{file.incarnation} << 32 | bytes); }
+  void set_size(EntryRef file, uint32_t bytes) const {
+    entry(file.index).size.store(uint64_t{file.incarnation} << 32 | bytes);
+  }
 
   // Frees an entry with its chunks and directory for reuse. The entry's incarnation must be odd, every cell must have
   // been discarded since it became odd, and no other caller may free the same entry.
@@ -363,7 +405,9 @@ class Arena {
   // require the entry's lock.
   void fold(Entry& entry, uint32_t chunk) const { free_chunk(*chunk_link(entry, chunk), kFoldedChunk); }
   bool reset_folded_chunk(Entry& entry, uint32_t chunk) const;
-  BlockCell* chunk_cells(uint32_t unit) const { return &at<BlockCell>(header().units_offset, uint64_t{unit} * kChunkBlocks); }
+  BlockCell* chunk_cells(uint32_t unit) const {
+    return &at<BlockCell>(header().units_offset, uint64_t{unit} * kChunkBlocks);
+  }
 
   uint64_t bytes_used() const;
   // Returns the percentage of entries or of units in use, whichever is higher.
@@ -461,9 +505,13 @@ inline EntryKey file_key(const MappedPath& path) {
 inline EntryKey relation_key(uint32_t spcnode, uint32_t dbnode, uint32_t relnode) {
   return {EntryKind::kRelation, 0, spcnode, dbnode, relnode, 0};
 }
-inline EntryKey database_key(uint32_t spcnode, uint32_t dbnode) { return {EntryKind::kDatabase, 0, spcnode, dbnode, 0, 0}; }
+inline EntryKey database_key(uint32_t spcnode, uint32_t dbnode) {
+  return {EntryKind::kDatabase, 0, spcnode, dbnode, 0, 0};
+}
 // Returns the number of the file's first block within its fork. Block numbers continue across segments.
-inline uint32_t first_blkno(const EntryKey& file) { return file.kind == EntryKind::kSlruFile ? 0 : file.segno * kSegmentBlocks; }
+inline uint32_t first_blkno(const EntryKey& file) {
+  return file.kind == EntryKind::kSlruFile ? 0 : file.segno * kSegmentBlocks;
+}
 MappedPath path_of(const EntryKey& key);
 
 }  // namespace helium::vfs

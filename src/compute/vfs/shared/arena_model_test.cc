@@ -19,11 +19,11 @@ namespace {
 
 enum class ReuseBug {
   kNone,
-  kIncarnationNotRechecked,     // The incarnation is checked only at the start of the call, not after reading the word.
-  kIncarnationReused,       // The entry is reused with the same incarnation.
-  kGenerationReset,      // A freed chunk repeats earlier word values.
-  kHeldChunkFreed, // A chunk is freed while one of its blocks is held.
-  kFillFindsCellAgain,  // A fill finds its cell through the entry again, instead of using the saved cell.
+  kIncarnationNotRechecked,  // The incarnation is checked only at the start of the call, not after reading the word.
+  kIncarnationReused,        // The entry is reused with the same incarnation.
+  kGenerationReset,          // A freed chunk repeats earlier word values.
+  kHeldChunkFreed,           // A chunk is freed while one of its blocks is held.
+  kFillFindsCellAgain,       // A fill finds its cell through the entry again, instead of using the saved cell.
 };
 
 // One entry is used first for file A and later for file B. Storage has both files, with one block each. There are two
@@ -43,12 +43,12 @@ struct ReuseScenario {
 #pragma pack(push, 1)
 struct ReuseState {
   uint64_t word[2], word_of_c;
-  uint8_t free[2], free_count;      // Stack of free chunks.
-  uint8_t chunk;                    // The entry's chunk, or 2 for none.
+  uint8_t free[2], free_count;  // Stack of free chunks.
+  uint8_t chunk;                // The entry's chunk, or 2 for none.
   uint8_t incarnation, resize_seq, limit, name;
   bool exists[3];
-  uint8_t content[3];               // Contents of each inode, whether linked or not.
-  bool known;                       // B may be opened
+  uint8_t content[3];  // Contents of each inode, whether linked or not.
+  bool known;          // B may be opened
   uint8_t chunk_of_c;
   struct {
     uint8_t pc;
@@ -102,7 +102,8 @@ class ReuseExplorer {
     if (failure_.empty()) failure_ = scenario_.name + ": " + what;
   }
   void visit(const ReuseState& s) {
-    if (s.chunk_of_c != 2 && s.word[s.chunk_of_c] != s.word_of_c) return fail("the state of another file's block changed");
+    if (s.chunk_of_c != 2 && s.word[s.chunk_of_c] != s.word_of_c)
+      return fail("the state of another file's block changed");
     search_.visit(s);
   }
   bool is_alive(const ReuseState& s, const Client& client) const {
@@ -128,9 +129,12 @@ class ReuseExplorer {
       case 3: c.word = s.word[s.chunk], c.pc = 4; break;
       case 4: {
         auto next = discard({c.word});
-        if (!next && bug_ == ReuseBug::kHeldChunkFreed) next = BlockWord{c.word}.with(BlockState::kZero).next_generation();
-        if (next && s.word[s.chunk] == c.word) s.word[s.chunk] = next->raw, c.pc = 5;
-        else c.pc = 3;
+        if (!next && bug_ == ReuseBug::kHeldChunkFreed)
+          next = BlockWord{c.word}.with(BlockState::kZero).next_generation();
+        if (next && s.word[s.chunk] == c.word)
+          s.word[s.chunk] = next->raw, c.pc = 5;
+        else
+          c.pc = 3;
         break;
       }
       case 5: s.exists[kA] = false, c.pc = 6; break;
@@ -153,7 +157,9 @@ class ReuseExplorer {
         break;
       }
       case 10:
-        s.name = kB, s.limit = 0, s.incarnation = static_cast<uint8_t>(bug_ == ReuseBug::kIncarnationReused ? s.incarnation - 1 : s.incarnation + 1);
+        s.name = kB, s.limit = 0,
+        s.incarnation =
+            static_cast<uint8_t>(bug_ == ReuseBug::kIncarnationReused ? s.incarnation - 1 : s.incarnation + 1);
         c.pc = 11;
         break;
       case 11: s.exists[kB] = true, c.pc = 12; break;
@@ -174,8 +180,10 @@ class ReuseExplorer {
       case 4: w.pc = is_alive(s, w) ? 5 : 0; break;
       case 5: {
         const WriteStep step = begin_write({w.word}, origin_of(0, w.limit), pg::PageClass::kLogged);
-        if (step.plan != WritePlan::kWait && s.word[w.chunk] == w.word) s.word[w.chunk] = w.held = step.next.raw, w.pc = 6;
-        else w.pc = 2;
+        if (step.plan != WritePlan::kWait && s.word[w.chunk] == w.word)
+          s.word[w.chunk] = w.held = step.next.raw, w.pc = 6;
+        else
+          w.pc = 2;
         break;
       }
       case 6: s.content[kA] = kWrittenByte, w.pc = 7; break;
@@ -189,7 +197,8 @@ class ReuseExplorer {
   }
 
   void check_read(const ReuseState& s, const Client& r, uint8_t value) {
-    const bool is_right = r.file == kA ? value == kError || value == kStored[kA] || value == kWrittenByte : value == kStored[kB];
+    const bool is_right =
+        r.file == kA ? value == kError || value == kStored[kA] || value == kWrittenByte : value == kStored[kB];
     if (!is_right) fail("a read of file " + std::to_string(r.file) + " gave " + std::to_string(value));
     reads_of_b_ += r.file == kB && s.content[kB] == kStored[kB];
   }
@@ -215,21 +224,27 @@ class ReuseExplorer {
         r.resize_seq = s.resize_seq, r.pc = 2;
         break;
       case 2:
-        if (s.incarnation != r.incarnation) finish(kError);
-        else r.pc = 3;
+        if (s.incarnation != r.incarnation)
+          finish(kError);
+        else
+          r.pc = 3;
         break;
       case 3: r.chunk = touch(s), r.pc = 4; break;
       case 4: r.word = s.word[r.chunk], r.pc = 5; break;
       case 5: r.limit = s.limit, r.pc = 6; break;
       case 6: r.pc = plan_read({r.word}, origin_of(0, r.limit)) == ReadPlan::kRead ? 8 : 7; break;
       case 7:
-        if (plan_read({r.word}, origin_of(0, r.limit)) == ReadPlan::kZeros && s.resize_seq == r.resize_seq) finish(kHoleByte);
-        else r.pc = 1;  // Retry while a filler fetches the block.
+        if (plan_read({r.word}, origin_of(0, r.limit)) == ReadPlan::kZeros && s.resize_seq == r.resize_seq)
+          finish(kHoleByte);
+        else
+          r.pc = 1;  // Retry while a filler fetches the block.
         break;
       case 8: r.held = s.content[r.file], r.pc = 9; break;
       case 9:
-        if (s.resize_seq == r.resize_seq && still_valid({r.word}, {s.word[r.chunk]})) finish(static_cast<uint8_t>(r.held));
-        else r.pc = 1;
+        if (s.resize_seq == r.resize_seq && still_valid({r.word}, {s.word[r.chunk]}))
+          finish(static_cast<uint8_t>(r.held));
+        else
+          r.pc = 1;
         break;
       default: return;
     }
@@ -251,18 +266,23 @@ class ReuseExplorer {
       case 2: f.word = s.word[f.chunk], f.pc = 3; break;
       case 3: f.limit = s.limit, f.pc = 4; break;
       case 4:
-        if (!fetchable({f.word}, origin_of(0, f.limit)) || !is_alive(s, f)) f = {};
-        else --s.fills_left, f.pc = 5;
+        if (!fetchable({f.word}, origin_of(0, f.limit)) || !is_alive(s, f))
+          f = {};
+        else
+          --s.fills_left, f.pc = 5;
         break;
       case 5:  // The page arrives at any later time.
         if (bug_ == ReuseBug::kFillFindsCellAgain) f.chunk = touch(s);
-        if (s.word[f.chunk] == f.word) s.word[f.chunk] = f.held = begin_fill({f.word}).raw, f.pc = 6;
-        else f = {};
+        if (s.word[f.chunk] == f.word)
+          s.word[f.chunk] = f.held = begin_fill({f.word}).raw, f.pc = 6;
+        else
+          f = {};
         break;
       case 6:
         if (BlockWord{f.word}.state() == BlockState::kUntouched && origin_of(0, s.limit) == BlockOrigin::kLocal)
           s.word[f.chunk] = abort_fill({f.held}, BlockOrigin::kLocal).raw, f = {};
-        else f.pc = 7;
+        else
+          f.pc = 7;
         break;
       case 7:
         if (!is_right_file()) return;
@@ -283,13 +303,17 @@ class ReuseExplorer {
       case 1: e.word = s.word[e.chunk], e.pc = 2; break;
       case 2: {
         const auto next = begin_evict({e.word});
-        if (BlockWord{e.word}.written() || !next || !is_alive(s, e)) e = {};
-        else e.held = next->raw, e.pc = 3;
+        if (BlockWord{e.word}.written() || !next || !is_alive(s, e))
+          e = {};
+        else
+          e.held = next->raw, e.pc = 3;
         break;
       }
       case 3:
-        if (s.word[e.chunk] == e.word) s.word[e.chunk] = e.held, --s.evictions_left, e.pc = 4;
-        else e = {};
+        if (s.word[e.chunk] == e.word)
+          s.word[e.chunk] = e.held, --s.evictions_left, e.pc = 4;
+        else
+          e = {};
         break;
       case 4:
         if (!s.exists[e.file]) return fail("an eviction found no file");
@@ -330,8 +354,8 @@ TEST(ArenaModel, LateAccessToRemovedFileDoesNotAffectOtherFiles) {
 }
 
 TEST(ArenaModel, TheSearchFindsPlantedBugs) {
-  for (const ReuseBug bug : {ReuseBug::kIncarnationNotRechecked, ReuseBug::kIncarnationReused, ReuseBug::kGenerationReset,
-                             ReuseBug::kHeldChunkFreed, ReuseBug::kFillFindsCellAgain}) {
+  for (const ReuseBug bug : {ReuseBug::kIncarnationNotRechecked, ReuseBug::kIncarnationReused,
+                             ReuseBug::kGenerationReset, ReuseBug::kHeldChunkFreed, ReuseBug::kFillFindsCellAgain}) {
     std::string found;
     for (const ReuseScenario& scenario : reuse_scenarios())
       if (found.empty()) found = ReuseExplorer(scenario, bug).run();

@@ -208,8 +208,10 @@ static_assert(offsetof(ProcessSlot, start_ticks) == 40);
 static_assert(offsetof(ArenaHeader, mail_bits) == 448);
 static_assert(offsetof(ArenaHeader, hint_head) == 960 && offsetof(ArenaHeader, hints) == 968);
 static_assert(offsetof(ArenaHeader, auxiliary_key) == 3072 && offsetof(ArenaHeader, auxiliary_ready) == 3104);
-static_assert(offsetof(ProcessSlot, mail) == 4 && offsetof(ProcessSlot, blkno) == 16 && offsetof(ProcessSlot, incarnation) == 20);
-static_assert(offsetof(ProcessSlot, hits) == 24 && offsetof(ProcessSlot, misses) == 32 && BlockRange{5, 2}.packed() == 0x200005);
+static_assert(offsetof(ProcessSlot, mail) == 4 && offsetof(ProcessSlot, blkno) == 16 &&
+              offsetof(ProcessSlot, incarnation) == 20);
+static_assert(offsetof(ProcessSlot, hits) == 24 && offsetof(ProcessSlot, misses) == 32 &&
+              BlockRange{5, 2}.packed() == 0x200005);
 static_assert(offsetof(Entry, flags) == 24 && offsetof(Entry, resize_seq) == 36 && offsetof(Entry, size) == 56);
 
 TEST(BlockWord, TheWorkedExampleOfTheDocument) {

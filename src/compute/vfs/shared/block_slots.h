@@ -24,11 +24,11 @@ inline constexpr const char* kBlocksFileName = "blocks";
 // The priority of a request for a slot. The value is the number of margins (Head::margin) of free slots that the
 // request must leave for requests of higher priority.
 enum class SlotPriority : uint32_t {
-  kUrgent = 0,   // A read waits for the slot, or the writer can neither fail nor wait for storage.
+  kUrgent = 0,     // A read waits for the slot, or the writer can neither fail nor wait for storage.
   kEvictable = 1,  // The block will be evictable later.
   kUnevictable = 2,
 };
-inline constexpr uint32_t kLowMargins = 3;   // At this many margins of free slots, the eviction thread is woken.
+inline constexpr uint32_t kLowMargins = 3;     // At this many margins of free slots, the eviction thread is woken.
 inline constexpr uint32_t kTargetMargins = 4;  // The eviction thread frees slots up to this many margins.
 
 // How often a block was read. PostgreSQL's shared buffers absorb repeated accesses, so a scan reads each block once.
@@ -36,18 +36,19 @@ enum Heat : uint8_t { kUnread = 0, kCold = 1, kHot = 2, kHottest = 3 };
 inline constexpr uint8_t kHeatMask = 3;
 // No residue could be saved for this version of the page, or IndexPageSender has already tried it. Do not try again.
 inline constexpr uint8_t kTriedMark = 4;
-inline constexpr uint8_t kFetchedMark = 8;    // The block was fetched and has not been read yet.
-inline constexpr uint8_t kReadaheadMark = 16;    // Reading this block triggers the next readahead window (read_streams.h).
+inline constexpr uint8_t kFetchedMark = 8;  // The block was fetched and has not been read yet.
+inline constexpr uint8_t kReadaheadMark =
+    16;  // Reading this block triggers the next readahead window (read_streams.h).
 
 class BlockSlots {
  public:
   struct alignas(64) Head {
     // Number of free slots, never above the number of set free bits. Processes that need a slot wait on it as a futex.
     std::atomic<uint32_t> free;
-    std::atomic<uint32_t> next;    // The slot at which the next search starts.
-    std::atomic<uint32_t> end;     // No slot at or after this index has ever been free.
-    std::atomic<uint32_t> margin;  // Size of one margin, in slots.
-    std::atomic<uint32_t> wakeup_seq;    // The futex on which the eviction thread sleeps.
+    std::atomic<uint32_t> next;        // The slot at which the next search starts.
+    std::atomic<uint32_t> end;         // No slot at or after this index has ever been free.
+    std::atomic<uint32_t> margin;      // Size of one margin, in slots.
+    std::atomic<uint32_t> wakeup_seq;  // The futex on which the eviction thread sleeps.
   };
   struct Owner {
     uint32_t entry = 0;  // 0 means no owner.
@@ -62,7 +63,9 @@ class BlockSlots {
   uint32_t capacity() const { return capacity_; }
   uint32_t free() const { return head().free.load(); }
   // Returns how many free slots a request of this priority must leave.
-  uint32_t reserved_above(SlotPriority need) const { return static_cast<uint32_t>(need) * head().margin.load(std::memory_order_relaxed); }
+  uint32_t reserved_above(SlotPriority need) const {
+    return static_cast<uint32_t>(need) * head().margin.load(std::memory_order_relaxed);
+  }
 
   // Allocates a free slot. Returns nothing if the remaining ones are reserved for requests of higher priority.
   std::optional<uint32_t> allocate(SlotPriority need, Owner owner, Heat heat) const;
@@ -72,8 +75,11 @@ class BlockSlots {
   Owner owner(uint32_t slot) const;
 
   // Returns the slot's heat byte. Concurrent updates may be lost.
-  std::atomic<uint8_t>& heat(uint32_t slot) const { return reinterpret_cast<std::atomic<uint8_t>*>(bits() + capacity_ / 64)[slot]; }
-  // Records a read by raising the heat. Clears kFetchedMark and kReadaheadMark, and returns those of them that were set.
+  std::atomic<uint8_t>& heat(uint32_t slot) const {
+    return reinterpret_cast<std::atomic<uint8_t>*>(bits() + capacity_ / 64)[slot];
+  }
+  // Records a read by raising the heat. Clears kFetchedMark and kReadaheadMark, and returns those of them that were
+  // set.
   uint8_t note_read(uint32_t slot) const {
     const uint8_t current = heat(slot).load(std::memory_order_relaxed);
     const auto marks = static_cast<uint8_t>(current & (kFetchedMark | kReadaheadMark));

@@ -72,10 +72,12 @@ struct BlockWord {
 
 // Says whether storage provides a block, according to the file's limit at the time of the check.
 enum class BlockOrigin : uint8_t { kStorage, kLocal };  // blkno < limit, blkno >= limit
-constexpr BlockOrigin origin_of(uint32_t blkno, uint32_t limit) { return blkno < limit ? BlockOrigin::kStorage : BlockOrigin::kLocal; }
+constexpr BlockOrigin origin_of(uint32_t blkno, uint32_t limit) {
+  return blkno < limit ? BlockOrigin::kStorage : BlockOrigin::kLocal;
+}
 
 enum class ReadPlan : uint8_t {
-  kRead,   // Read the slot, then check still_valid().
+  kRead,  // Read the slot, then check still_valid().
   kZeros,
   kFetch,  // Request the block from the agent, then check again.
   kWait,   // Another process owns the block for the duration of one system call.
@@ -116,7 +118,8 @@ struct WriteStep {
 };
 // Plans the write of a whole block.
 constexpr WriteStep begin_write(BlockWord word, BlockOrigin origin, pg::PageClass page) {
-  const BlockWord written_word{word.unwritten().raw | BlockWord::kWrittenBit | (is_unreplayable_write(page, origin) ? BlockWord::kUnreplayableBit : 0)};
+  const BlockWord written_word{word.unwritten().raw | BlockWord::kWrittenBit |
+                               (is_unreplayable_write(page, origin) ? BlockWord::kUnreplayableBit : 0)};
   const ReadPlan current = plan_read(word, origin);
   if (current == ReadPlan::kWait || word.pins() == BlockWord::kPinsMax) return {};
   if (current == ReadPlan::kRead) return {WritePlan::kInPlace, {written_word.raw + BlockWord::kPinOne}};
@@ -125,7 +128,8 @@ constexpr WriteStep begin_write(BlockWord word, BlockOrigin origin, pg::PageClas
 }
 // Completes a write. `current` must be the current word.
 constexpr BlockWord end_write(BlockWord current) {
-  return current.state() == BlockState::kFilling ? current.with(BlockState::kPresent) : BlockWord{current.raw - BlockWord::kPinOne};
+  return current.state() == BlockState::kFilling ? current.with(BlockState::kPresent)
+                                                 : BlockWord{current.raw - BlockWord::kPinOne};
 }
 // Restores the state `before` when a write to a new slot has failed. In particular, a zero block never becomes absent.
 constexpr BlockWord abort_write(BlockWord before) { return before.next_generation().next_generation(); }
@@ -144,7 +148,9 @@ constexpr std::optional<BlockWord> begin_evict(BlockWord word) {
   if (word.state() != BlockState::kPresent || word.pins() != 0) return std::nullopt;
   return word.with(BlockState::kEvicting).next_generation();
 }
-constexpr BlockWord end_evict(BlockWord evicting) { return evicting.unwritten().with(BlockState::kAbsent).next_generation(); }
+constexpr BlockWord end_evict(BlockWord evicting) {
+  return evicting.unwritten().with(BlockState::kAbsent).next_generation();
+}
 constexpr BlockWord cancel_evict(BlockWord evicting) { return evicting.with(BlockState::kPresent); }
 
 // Makes a block zero for a truncation or removal. Returns nothing while another process holds the block, in which case
@@ -157,6 +163,8 @@ constexpr std::optional<BlockWord> discard(BlockWord word) {
 
 // Resets the word for reuse by another file, with a new generation so that no value repeats. The block's file must have
 // been removed, and no process may hold the block.
-constexpr BlockWord reset_for_reuse(BlockWord word) { return BlockWord{word.generation() << BlockWord::kGenerationShift}.next_generation(); }
+constexpr BlockWord reset_for_reuse(BlockWord word) {
+  return BlockWord{word.generation() << BlockWord::kGenerationShift}.next_generation();
+}
 
 }  // namespace helium::vfs

@@ -25,19 +25,19 @@ enum class Op : uint8_t { kWrite, kWriteZeros, kFailedWrite, kTruncate, kExtend 
 
 enum class Bug {
   kNone,
-  kNoRecheckAfterRead,        // The reader does not check the word again after the read.
-  kFillTakesAnyWord,       // The fill does not require the word that it saw when it sent the request.
+  kNoRecheckAfterRead,  // The reader does not check the word again after the read.
+  kFillTakesAnyWord,    // The fill does not require the word that it saw when it sent the request.
   kEvictIgnoresPins,
-  kTruncateLimitLast,      // The truncation lowers the limit only after it has discarded the blocks.
-  kNoGenerations,          // The reader's second check compares only the states.
-  kWriterShowsSlot,        // A write to an absent block makes it present immediately.
-  kTruncateIgnoresFill,    // The truncation does not wait for a block that is being filled.
-  kAbsentIsZeroPage,       // Reading an absent block returns zeros.
-  kReaderIgnoresShape,     // The reader ignores a truncation in progress.
-  kSlotFreedEarly,         // The slot is freed before the generation is incremented.
-  kJudgedBeforeEvicting,   // The evictor decides before begin_evict(), and so can miss a write in place.
-  kFailedWriteIsAbsent,    // A failed write makes the block absent, whatever its earlier state.
-  kZerosMayLeave,          // Zeros written over a present block can be evicted.
+  kTruncateLimitLast,     // The truncation lowers the limit only after it has discarded the blocks.
+  kNoGenerations,         // The reader's second check compares only the states.
+  kWriterShowsSlot,       // A write to an absent block makes it present immediately.
+  kTruncateIgnoresFill,   // The truncation does not wait for a block that is being filled.
+  kAbsentIsZeroPage,      // Reading an absent block returns zeros.
+  kReaderIgnoresShape,    // The reader ignores a truncation in progress.
+  kSlotFreedEarly,        // The slot is freed before the generation is incremented.
+  kJudgedBeforeEvicting,  // The evictor decides before begin_evict(), and so can miss a write in place.
+  kFailedWriteIsAbsent,   // A failed write makes the block absent, whatever its earlier state.
+  kZerosMayLeave,         // Zeros written over a present block can be evicted.
 };
 
 constexpr uint8_t kZeroPage = 0xFE;
@@ -185,8 +185,8 @@ class Explorer {
       case 0: s.chunk = true, w.word = s.word, w.slot = s.slot; break;
       case 1: w.limit = s.limit; break;
       case 2: {
-        WriteStep step =
-            begin_write({w.word}, side(w.limit), op == Op::kWriteZeros ? pg::PageClass::kZeros : pg::PageClass::kLogged);
+        WriteStep step = begin_write({w.word}, side(w.limit),
+                                     op == Op::kWriteZeros ? pg::PageClass::kZeros : pg::PageClass::kLogged);
         if (step.plan == WritePlan::kWait || s.word != w.word) return w.pc = 0, false;
         if (step.plan == WritePlan::kZeros) w.pc = 6;
         if (step.plan == WritePlan::kNewSlot) w.slot = take(s);
@@ -213,16 +213,23 @@ class Explorer {
     auto& w = s.writer;
     switch (w.pc++) {
       case 0: ++s.resize_seq; break;
-      case 1: if (bug_ != Bug::kTruncateLimitLast) s.limit = 0; break;
+      case 1:
+        if (bug_ != Bug::kTruncateLimitLast) s.limit = 0;
+        break;
       case 2: w.word = s.word, w.slot = s.slot, w.pc = s.chunk ? 3 : 5; break;
       case 3: {
         auto next = discard({w.word});
-        if (!next && bug_ == Bug::kTruncateIgnoresFill) next = BlockWord{w.word}.with(BlockState::kZero).next_generation();
-        if (!next || s.word != w.word) w.pc = 2;
-        else s.word = next->raw;
+        if (!next && bug_ == Bug::kTruncateIgnoresFill)
+          next = BlockWord{w.word}.with(BlockState::kZero).next_generation();
+        if (!next || s.word != w.word)
+          w.pc = 2;
+        else
+          s.word = next->raw;
         break;
       }
-      case 4: if (BlockWord{w.word}.state() == BlockState::kPresent) give(s, w.slot); break;
+      case 4:
+        if (BlockWord{w.word}.state() == BlockState::kPresent) give(s, w.slot);
+        break;
       case 5: s.limit = s.size = 0; break;
       case 6: return ++s.resize_seq, true;
     }
@@ -232,28 +239,37 @@ class Explorer {
   void step_reader(State s) {
     auto& r = s.reader;
     if (r.reads == 0) return;
-    const auto again = [&] { r = {.word = 0, .pc = 1, .reads = r.reads, .slot = 0, .value = 0, .floor = r.floor, .resize_seq = 0}; };
+    const auto again = [&] {
+      r = {.word = 0, .pc = 1, .reads = r.reads, .slot = 0, .value = 0, .floor = r.floor, .resize_seq = 0};
+    };
     switch (r.pc++) {
       case 0: r.floor = s.completed; break;
       case 1:
         if (s.resize_seq % 2 != 0) return;
         r.resize_seq = s.resize_seq;
         break;
-      case 2: if (s.size == 0) r.value = kEof, r.pc = 7; break;
+      case 2:
+        if (s.size == 0) r.value = kEof, r.pc = 7;
+        break;
       case 3: r.word = s.word, r.slot = s.slot; break;  // Arena::read_state
       case 4: {
         const ReadPlan plan = plan_read({r.word}, side(s.limit));
-        if (plan == ReadPlan::kZeros || (plan == ReadPlan::kFetch && bug_ == Bug::kAbsentIsZeroPage)) r.value = kZeroPage, r.pc = 7;
-        else if (plan != ReadPlan::kRead) again();  // A filler fetches the block eventually.
+        if (plan == ReadPlan::kZeros || (plan == ReadPlan::kFetch && bug_ == Bug::kAbsentIsZeroPage))
+          r.value = kZeroPage, r.pc = 7;
+        else if (plan != ReadPlan::kRead)
+          again();  // A filler fetches the block eventually.
         break;
       }
       case 5: r.value = s.content[r.slot]; break;
       case 6:
-        if (bug_ != Bug::kNoRecheckAfterRead && !still_valid({bug_ == Bug::kNoGenerations ? s.word : r.word}, {s.word})) again();
+        if (bug_ != Bug::kNoRecheckAfterRead && !still_valid({bug_ == Bug::kNoGenerations ? s.word : r.word}, {s.word}))
+          again();
         break;
       case 7:
-        if (s.resize_seq != r.resize_seq && bug_ != Bug::kReaderIgnoresShape) again();
-        else check_read(s), r = {};
+        if (s.resize_seq != r.resize_seq && bug_ != Bug::kReaderIgnoresShape)
+          again();
+        else
+          check_read(s), r = {};
         break;
     }
     visit(s);
@@ -267,16 +283,21 @@ class Explorer {
         s.chunk = true, f.ticket = s.word;
         break;
       case 1:  // The response may arrive at any later time.
-        if (fetchable({f.ticket}, side(s.limit))) --s.fills_left, f.page = s.stored;
-        else f = {};
+        if (fetchable({f.ticket}, side(s.limit)))
+          --s.fills_left, f.page = s.stored;
+        else
+          f = {};
         break;
       case 2:
         if (bug_ == Bug::kFillTakesAnyWord && fetchable({s.word}, side(s.limit))) f.ticket = s.word;
-        if (s.word != f.ticket) f = {};
-        else s.word = f.mine = begin_fill({f.ticket}).raw, f.slot = take(s);
+        if (s.word != f.ticket)
+          f = {};
+        else
+          s.word = f.mine = begin_fill({f.ticket}).raw, f.slot = take(s);
         break;
       case 3:
-        if (!fetchable({f.ticket}, side(s.limit))) s.word = abort_fill({f.mine}, BlockOrigin::kLocal).raw, give(s, f.slot), f = {};
+        if (!fetchable({f.ticket}, side(s.limit)))
+          s.word = abort_fill({f.mine}, BlockOrigin::kLocal).raw, give(s, f.slot), f = {};
         break;
       case 4: put(s, f.slot, f.page), s.slot = f.slot; break;
       case 5: s.word = end_fill({f.mine}).raw, f = {}; break;
@@ -294,9 +315,12 @@ class Explorer {
         break;
       case 1: {
         auto next = begin_evict({e.word});
-        if (!next && bug_ == Bug::kEvictIgnoresPins) next = BlockWord{e.word}.with(BlockState::kEvicting).next_generation();
-        if (!next || s.word != e.word) e = {};
-        else s.word = e.word = next->raw, --s.evictions_left;
+        if (!next && bug_ == Bug::kEvictIgnoresPins)
+          next = BlockWord{e.word}.with(BlockState::kEvicting).next_generation();
+        if (!next || s.word != e.word)
+          e = {};
+        else
+          s.word = e.word = next->raw, --s.evictions_left;
         break;
       }
       case 2: {  // Storage may or may not have the stamped version.
@@ -363,8 +387,8 @@ TEST(BlockState, EveryInterleavingGivesEveryReaderTheBlock) {
 TEST(BlockState, TheSearchFindsPlantedBugs) {
   for (const Bug bug : {Bug::kNoRecheckAfterRead, Bug::kFillTakesAnyWord, Bug::kEvictIgnoresPins,
                         Bug::kTruncateLimitLast, Bug::kNoGenerations, Bug::kWriterShowsSlot, Bug::kTruncateIgnoresFill,
-                        Bug::kAbsentIsZeroPage, Bug::kReaderIgnoresShape, Bug::kSlotFreedEarly, Bug::kJudgedBeforeEvicting,
-                        Bug::kFailedWriteIsAbsent, Bug::kZerosMayLeave})
+                        Bug::kAbsentIsZeroPage, Bug::kReaderIgnoresShape, Bug::kSlotFreedEarly,
+                        Bug::kJudgedBeforeEvicting, Bug::kFailedWriteIsAbsent, Bug::kZerosMayLeave})
     EXPECT_NE(first_failure(bug), "") << "bug " << static_cast<int>(bug);
 }
 

@@ -1,6 +1,6 @@
 // The state that the agent's Outbox shares with PostgreSQL's WAL writer: words in the arena, and a file in the cache
-// directory. The agent writes the file, `task` and `bytes`, and then increments `requested`. The WAL writer writes `lsn`,
-// and then sets `done` to the value of `requested`.
+// directory. The agent writes the file, `task` and `bytes`, and then increments `requested`. The WAL writer writes
+// `lsn`, and then sets `done` to the value of `requested`.
 
 #pragma once
 

@@ -59,9 +59,12 @@ class Cursor {
     int count = 0;
     for (; count < max_digits; ++count) {
       const char c = at_[count];
-      if (c >= '0' && c <= '9') sum = sum << 4 | static_cast<uint32_t>(c - '0');
-      else if (c >= 'A' && c <= 'F') sum = sum << 4 | static_cast<uint32_t>(c - 'A' + 10);
-      else break;
+      if (c >= '0' && c <= '9')
+        sum = sum << 4 | static_cast<uint32_t>(c - '0');
+      else if (c >= 'A' && c <= 'F')
+        sum = sum << 4 | static_cast<uint32_t>(c - 'A' + 10);
+      else
+        break;
     }
     if (count < min_digits) return false;
     at_ += count;
@@ -133,8 +136,7 @@ MappedPath map_path(const char* text) {
       path.kind = PathKind::kWalTemp;
       return path;
     }
-    if (!cursor.hex(8, 8, tli) || !cursor.hex(8, 8, path.wal_log) || !cursor.hex(8, 8, path.segno) ||
-        !cursor.done())
+    if (!cursor.hex(8, 8, tli) || !cursor.hex(8, 8, path.wal_log) || !cursor.hex(8, 8, path.segno) || !cursor.done())
       return {};
     path.kind = PathKind::kWalFile;
     return path;
@@ -164,12 +166,14 @@ void format_cache_path(const MappedPath& path, char (&out)[kCachePathMax]) {
     case PathKind::kRelFile: break;
     default: out[0] = 0; return;
   }
-  int at = path.spcnode == kGlobalTablespace    ? std::snprintf(out, sizeof out, "global")
-           : path.spcnode == kDefaultTablespace ? std::snprintf(out, sizeof out, "base/%u", path.dbnode)
-                                                : std::snprintf(out, sizeof out, "pg_tblspc/%u/PG_/%u", path.spcnode, path.dbnode);
+  int at = path.spcnode == kGlobalTablespace ? std::snprintf(out, sizeof out, "global")
+           : path.spcnode == kDefaultTablespace
+               ? std::snprintf(out, sizeof out, "base/%u", path.dbnode)
+               : std::snprintf(out, sizeof out, "pg_tblspc/%u/PG_/%u", path.spcnode, path.dbnode);
   if (path.kind == PathKind::kRelDir) return;
   at += std::snprintf(out + at, sizeof out - static_cast<size_t>(at), "/%u", path.relnode);
-  if (path.sub != 0) at += std::snprintf(out + at, sizeof out - static_cast<size_t>(at), "_%s", kForkSuffix[path.sub & 3]);
+  if (path.sub != 0)
+    at += std::snprintf(out + at, sizeof out - static_cast<size_t>(at), "_%s", kForkSuffix[path.sub & 3]);
   if (path.segno != 0) std::snprintf(out + at, sizeof out - static_cast<size_t>(at), ".%u", path.segno);
 }
 

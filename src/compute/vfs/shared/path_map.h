@@ -15,13 +15,13 @@ namespace helium::vfs {
 
 enum class PathKind : uint8_t {
   kPlain,
-  kRelFile,   // base/DB/REL[_FORK][.SEG], global/REL…, pg_tblspc/OID/PG_…/DB/REL…
-  kSlruFile,  // pg_xact/0000 …
-  kWalFile,   // pg_wal/000000010000000000000001
-  kRelDir,    // base/DB, global, pg_tblspc/OID/PG_…/DB
-  kSlruDir,   // pg_xact, pg_multixact/members …
+  kRelFile,         // base/DB/REL[_FORK][.SEG], global/REL…, pg_tblspc/OID/PG_…/DB/REL…
+  kSlruFile,        // pg_xact/0000 …
+  kWalFile,         // pg_wal/000000010000000000000001
+  kRelDir,          // base/DB, global, pg_tblspc/OID/PG_…/DB
+  kSlruDir,         // pg_xact, pg_multixact/members …
   kTablespaceLink,  // pg_tblspc/OID
-  kWalTemp,   // pg_wal/xlogtemp.PID, which is later renamed to a WAL file
+  kWalTemp,         // pg_wal/xlogtemp.PID, which is later renamed to a WAL file
 };
 
 struct MappedPath {
@@ -30,8 +30,8 @@ struct MappedPath {
   uint32_t spcnode = 0;
   uint32_t dbnode = 0;
   uint32_t relnode = 0;
-  uint32_t segno = 0;        // Segment number of a relation fork or an SLRU. For WAL, its low part.
-  uint32_t wal_log = 0;      // High part of a WAL segment number.
+  uint32_t segno = 0;    // Segment number of a relation fork or an SLRU. For WAL, its low part.
+  uint32_t wal_log = 0;  // High part of a WAL segment number.
 };
 
 MappedPath map_path(const char* path);

@@ -51,8 +51,9 @@ ProcessIdentity own_identity() {
 bool has_exited(ProcessIdentity process) {
   const int saved_errno = errno;
   const std::optional<ProcStat> current = read_proc_stat(process.pid);
-  const bool exited = current ? current->is_zombie || (process.start_ticks != 0 && current->start_ticks != process.start_ticks)
-                         : kill(static_cast<pid_t>(process.pid), 0) != 0 && errno == ESRCH;
+  const bool exited =
+      current ? current->is_zombie || (process.start_ticks != 0 && current->start_ticks != process.start_ticks)
+              : kill(static_cast<pid_t>(process.pid), 0) != 0 && errno == ESRCH;
   errno = saved_errno;
   return exited;
 }

@@ -21,7 +21,9 @@ constexpr const char* kLocationSuffix = ".location";
 constexpr size_t kNameMax = 64;
 
 void dir_name(uint32_t oid, char (&out)[kNameMax]) { snprintf(out, sizeof out, "%s/%u", kDir, oid); }
-void location_name(uint32_t oid, char (&out)[kNameMax]) { snprintf(out, sizeof out, "%s/%u%s", kDir, oid, kLocationSuffix); }
+void location_name(uint32_t oid, char (&out)[kNameMax]) {
+  snprintf(out, sizeof out, "%s/%u%s", kDir, oid, kLocationSuffix);
+}
 
 int make_dir(int at, const char* name, unsigned mode) {
   return mkdirat(at, name, mode) == 0 || errno == EEXIST ? 0 : -1;

@@ -26,8 +26,8 @@ bool is_disk_full(int error);
 // Releases enough space for a write of `bytes`. Returns false if the reserve is empty. Preserves errno.
 bool release_wal_reserve(int cache_dir_fd, uint64_t bytes);
 
-// Grows the reserve towards `target_bytes` bytes as far as free space allows, and creates the file if necessary. Returns the
-// new size. For an error other than a full disk, returns -1 and sets errno.
+// Grows the reserve towards `target_bytes` bytes as far as free space allows, and creates the file if necessary.
+// Returns the new size. For an error other than a full disk, returns -1 and sets errno.
 int64_t restore_wal_reserve(int cache_dir_fd, uint64_t target_bytes);
 
 // Returns the size of the reserve, or 0 if it does not exist.

@@ -36,7 +36,9 @@ std::string by_fd(int fd) {
   return said;
 }
 // Appends the result of reading the file afterwards.
-std::string and_after(std::string said, int fd) { return std::move(said) + ", " + answer(pread(fd, g_block, kBlock, 0)); }
+std::string and_after(std::string said, int fd) {
+  return std::move(said) + ", " + answer(pread(fd, g_block, kBlock, 0));
+}
 std::string by_stream(FILE* stream) {
   if (stream == nullptr) return answer(-1);
   const std::string said = answer(static_cast<long>(fread(g_block, 1, kBlock, stream)));
@@ -63,7 +65,8 @@ std::string by_aio(int fd, bool listed) {
   control.aio_buf = g_block;
   control.aio_nbytes = kBlock;
   aiocb* list[] = {&control};
-  if (control.aio_lio_opcode = LIO_READ; listed ? lio_listio(LIO_WAIT, list, 1, nullptr) != 0 : aio_read(&control) != 0) return answer(-1);
+  if (control.aio_lio_opcode = LIO_READ; listed ? lio_listio(LIO_WAIT, list, 1, nullptr) != 0 : aio_read(&control) != 0)
+    return answer(-1);
   while (aio_error(&control) == EINPROGRESS) usleep(1000);
   return answer(aio_return(&control));
 }
@@ -80,7 +83,8 @@ std::string by_spawned(int fd, bool by_actions) {
     const int error = posix_spawn_file_actions_adddup2(&actions, fd, 0);
     if (error != 0) return std::to_string(-error);
     posix_spawn_file_actions_adddup2(&actions, out[1], 1);
-    if (posix_spawnp(&child, "cat", &actions, nullptr, const_cast<char* const*>(arguments), environ) != 0) return answer(-1);
+    if (posix_spawnp(&child, "cat", &actions, nullptr, const_cast<char* const*>(arguments), environ) != 0)
+      return answer(-1);
   } else {
     child = vfork();
     if (child == 0) {
@@ -140,8 +144,10 @@ std::string after_vfork(int fd) {
 std::string after_close(int fd, bool from) {
   const int plain = scratch();
   const int copy = fcntl(fd, F_DUPFD_CLOEXEC, 700);
-  if (from) closefrom(700);
-  else close_range(700, 800, 0);
+  if (from)
+    closefrom(700);
+  else
+    close_range(700, 800, 0);
   if (dup2(plain, copy) < 0 || pwrite(copy, "A", 1, 0) != 1) return answer(-1);
   close(plain);
   return by_fd(copy);
@@ -164,7 +170,8 @@ std::string read_by(const std::string& way, int fd, const std::string& path) {
   if (way == "dup3") return by_fd(dup3(fd, 600, 0));
   if (way == "fcntl") return by_fd(fcntl(fd, F_DUPFD, 600));
   if (way == "proc-self") return by_fd(open(self.c_str(), O_RDONLY));
-  if (way == "proc-pid") return by_fd(open(("/proc/" + std::to_string(getpid()) + "/fd/" + std::to_string(fd)).c_str(), O_RDONLY));
+  if (way == "proc-pid")
+    return by_fd(open(("/proc/" + std::to_string(getpid()) + "/fd/" + std::to_string(fd)).c_str(), O_RDONLY));
   if (way == "dev-fd") return by_fd(open(("/dev/fd/" + std::to_string(fd)).c_str(), O_RDONLY));
   if (way == "openat-proc") return by_fd(openat(AT_FDCWD, self.c_str(), O_RDONLY));
   if (way == "cache-dir") return by_fd(open(("../cache/" + path).c_str(), O_RDONLY));
@@ -199,7 +206,8 @@ std::string read_by(const std::string& way, int fd, const std::string& path) {
     int ends[2];
     if (pipe2(ends, O_CLOEXEC) != 0) return answer(-1);
     off64_t at = 0;
-    return by_copy(way == "splice" ? splice(fd, &at, ends[1], nullptr, kBlock, 0) : sendfile(ends[1], fd, &at, kBlock), ends[0]);
+    return by_copy(way == "splice" ? splice(fd, &at, ends[1], nullptr, kBlock, 0) : sendfile(ends[1], fd, &at, kBlock),
+                   ends[0]);
   }
   if (way == "copy_file_range" || way == "clone") {
     const int to = scratch();
@@ -211,7 +219,8 @@ std::string read_by(const std::string& way, int fd, const std::string& path) {
   }
   if (way == "aio") return by_aio(fd, false);
   if (way == "lio") return by_aio(fd, true);
-  if (way == "seek-data") return std::to_string(lseek(fd, 0, SEEK_DATA)) + " " + std::to_string(lseek(fd, 0, SEEK_HOLE));
+  if (way == "seek-data")
+    return std::to_string(lseek(fd, 0, SEEK_DATA)) + " " + std::to_string(lseek(fd, 0, SEEK_HOLE));
   if (way == "syscall-read") return answer(syscall(SYS_read, fd, g_block, kBlock));
   if (way == "syscall-pread") return answer(syscall(SYS_pread64, fd, g_block, kBlock, 0));
   if (way == "syscall-open") return by_fd(static_cast<int>(syscall(SYS_openat, AT_FDCWD, self.c_str(), O_RDONLY, 0)));

@@ -82,8 +82,12 @@ Status export_directory(CacheServer& cache, PageSource& source, const Options& o
       path = {.kind = PathKind::kSlruFile, .sub = static_cast<uint8_t>(slru->kind), .segno = slru->segno};
     } else {
       const auto& rel = std::get<pg::RelTag>(file.id);
-      path = {.kind = PathKind::kRelFile, .sub = static_cast<uint8_t>(rel.forknum), .spcnode = rel.spcnode,
-              .dbnode = rel.dbnode, .relnode = rel.relnode, .segno = file.segno};
+      path = {.kind = PathKind::kRelFile,
+              .sub = static_cast<uint8_t>(rel.forknum),
+              .spcnode = rel.spcnode,
+              .dbnode = rel.dbnode,
+              .relnode = rel.relnode,
+              .segno = file.segno};
     }
     char name[kCachePathMax];
     format_cache_path(path, name);
@@ -96,11 +100,15 @@ Status export_directory(CacheServer& cache, PageSource& source, const Options& o
       auto page = cache.inspector().read_block(file.id, blkno);
       if (!page)
         source.get_pages(file.id, {blkno}, Lsn(), [&page](uint32_t, Result<ByteView> got) {
-          if (got) page = Bytes(got->begin(), got->end());
-          else page = fail(std::move(got).error());
+          if (got)
+            page = Bytes(got->begin(), got->end());
+          else
+            page = fail(std::move(got).error());
         });
-      if (page) fwrite(page->data(), 1, page->size(), out);
-      else outcome = fail(std::move(page).error().context(std::string("export ") + name));
+      if (page)
+        fwrite(page->data(), 1, page->size(), out);
+      else
+        outcome = fail(std::move(page).error().context(std::string("export ") + name));
     }
     fclose(out);
   });
@@ -170,9 +178,12 @@ int main(int argc, char** argv) {
   for (std::string* target : {&options.remote, &options.work, &options.library})
     if (at < argc) *target = argv[at++];
   for (; at < argc && strcmp(argv[at], "--") != 0; at += 2) {
-    if (at + 1 < argc && strcmp(argv[at], "--delay") == 0) options.delay_micros = atoi(argv[at + 1]);
-    else if (at + 1 < argc && strcmp(argv[at], "--export") == 0) options.export_dir = argv[at + 1];
-    else break;
+    if (at + 1 < argc && strcmp(argv[at], "--delay") == 0)
+      options.delay_micros = atoi(argv[at + 1]);
+    else if (at + 1 < argc && strcmp(argv[at], "--export") == 0)
+      options.export_dir = argv[at + 1];
+    else
+      break;
   }
   options.command.assign(argv + std::min(at + 1, argc), argv + argc);
   if (options.command.empty()) {

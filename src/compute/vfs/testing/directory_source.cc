@@ -56,7 +56,8 @@ void DirectorySource::request_rel_info(uint32_t spcnode, uint32_t dbnode, uint32
   ForkSizes sizes;
   for (int fork = 0; fork < pg::kForkCount; ++fork)
     if (fork != static_cast<int>(pg::Fork::kFsm))  // A compute starts without free space maps.
-      sizes[static_cast<size_t>(fork)] = fork_blocks(directory_, {spcnode, dbnode, relnode, static_cast<pg::Fork>(fork)});
+      sizes[static_cast<size_t>(fork)] =
+          fork_blocks(directory_, {spcnode, dbnode, relnode, static_cast<pg::Fork>(fork)});
   schedule(RequestKind::kSizes, [=] { done(sizes); });
 }
 
@@ -67,7 +68,8 @@ void DirectorySource::request_rels(uint32_t spcnode, uint32_t dbnode, RelsDone d
   std::error_code error;
   for (const auto& item : fs::directory_iterator(directory_ + "/" + dir, error)) {
     const MappedPath path = map_path((dir + "/" + item.path().filename().string()).c_str());
-    if (path.kind != PathKind::kRelFile || path.segno != 0 || path.sub == static_cast<uint8_t>(pg::Fork::kFsm)) continue;
+    if (path.kind != PathKind::kRelFile || path.segno != 0 || path.sub == static_cast<uint8_t>(pg::Fork::kFsm))
+      continue;
     const pg::RelTag rel{spcnode, dbnode, path.relnode, static_cast<pg::Fork>(path.sub)};
     rels.emplace_back(rel, fork_blocks(directory_, rel).value_or(0));
   }
@@ -92,8 +94,8 @@ Result<ByteView> DirectorySource::read_page(const BlockFile& file, uint32_t blkn
   return ByteView(page);
 }
 
-void DirectorySource::request_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, Priority priority,
-                                PagesDone done) {
+void DirectorySource::request_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
+                                    Priority priority, PagesDone done) {
   if (blknos.empty()) return;
   newest_requested_lsn = std::max(newest_requested_lsn.load(), not_modified_since.bytes());
   if (delay_micros.load() > 0) usleep(static_cast<unsigned>(delay_micros.load()));

@@ -18,10 +18,11 @@ class DirectorySource : public PageSource {
  public:
   explicit DirectorySource(std::string directory) : directory_(std::move(directory)) {}
 
-  void request_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) override;
+  void request_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since,
+                        SizesDone done) override;
   void request_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) override;
   void request_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, Priority priority,
-                 PagesDone done) override;
+                     PagesDone done) override;
   bool can_serve(Lsn lsn) override { return lsn.bytes() <= served_lsn.load(); }
 
   // Returns every SLRU segment of the directory, with its size in pages.
@@ -30,13 +31,15 @@ class DirectorySource : public PageSource {
   // `schedule` runs the response to a request, either immediately or later.
   enum class RequestKind : uint8_t { kSizes, kListing, kAwaited, kPrefetch };
   using Responder = std::function<void()>;
-  std::function<void(RequestKind, const Responder&)> schedule = [](RequestKind, const Responder& response) { response(); };
+  std::function<void(RequestKind, const Responder&)> schedule = [](RequestKind, const Responder& response) {
+    response();
+  };
   // Called before each page is read. If it returns an error, that error is the response.
   std::function<std::optional<Error>(const BlockFile& file, uint32_t blkno)> before_page;
   std::atomic<int> delay_micros = 0;
   std::atomic<int> rel_infos = 0;
   std::atomic<int> pages = 0;
-  std::atomic<uint64_t> served_lsn = 0;     // A test that raises it must keep the directory up to date.
+  std::atomic<uint64_t> served_lsn = 0;            // A test that raises it must keep the directory up to date.
   std::atomic<uint64_t> newest_requested_lsn = 0;  // The highest not_modified_since of any page request.
 
  private:

@@ -125,9 +125,9 @@ class Preload : public ::testing::Test {
   void SetUp() override {
     root_ = mkdtemp(name_.data());
     for (const char* dir : {"remote/base/5", "remote/global", "remote/pg_xact", "pgdata/base/5", "pgdata/global",
-                               "pgdata/pg_wal", "pgdata/pg_tblspc", "pgdata/pg_xact", "cache"})
+                            "pgdata/pg_wal", "pgdata/pg_tblspc", "pgdata/pg_xact", "cache"})
       fs::create_directories(root_ + "/" + dir);
-    put_remote("base/5/100", 40, 'a');      // Blocks filled with a, b, c …
+    put_remote("base/5/100", 40, 'a');  // Blocks filled with a, b, c …
     put_remote("base/5/100_vm", 1, 'v');
     put_remote("base/5/200_init", 2, 'i');  // An unlogged relation.
     put_remote("base/5/200", 9, 'x');
@@ -152,7 +152,8 @@ class Preload : public ::testing::Test {
     auto cache = CacheServer::create(options);
     ASSERT_TRUE(cache) << cache.error().message;
     cache_ = std::move(*cache);
-    for (const auto& [segment, npages] : source_->slru_segments()) ASSERT_TRUE(cache_->add_slru_segment(segment, npages));
+    for (const auto& [segment, npages] : source_->slru_segments())
+      ASSERT_TRUE(cache_->add_slru_segment(segment, npages));
     ASSERT_TRUE(cache_->add_database_dir("base/5"));
     const Status started = cache_->start(source_.get());
     ASSERT_TRUE(started) << started.error().message;

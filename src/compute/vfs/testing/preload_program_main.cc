@@ -13,33 +13,27 @@
 //   sync FD | ls PATH | mkdir PATH | rmdir PATH | symlink TARGET PATH | readlink PATH | chmod PATH | map FD
 //   copy FROM TO | slurp PATH | advise FD BLKNO
 //   lsn N                              sets the WAL insert position
-//   be KIND                            sets the backend type; "walwriter" and "background writer" sleep between commands
-//   running N… | prepared N            sets the transactions that a sample finds
-//   truncating N                       sets the number of transactions that delay the end of a checkpoint
-//   replay BEGUN DONE                  enters recovery, with these replay positions
-//   page FD BLKNO PATH                 writes the first 8 kB of the file PATH as a block
-//   torn FD BLKNO                      writes a block from a buffer whose end is inaccessible
-//   sizes FD PATH                      returns the size according to fstat, statx and the end of a stream
-//   storm PATH BLOCKS FIRST STEP SECONDS   see storm(); returns the number of errors
-//   churn FOLDER FIRST COUNT BLOCKS    creates, writes, reads and removes files in turn; returns the number of errors
-//   databases FIRST COUNT              creates and removes databases with one file each; returns the number of errors
-//   late FOLDER FIRST COUNT SECONDS    keeps using descriptors of the files of "churn"; returns the number of errors
-//   speed FD COUNT                     returns the CPU nanoseconds per read of block 0
-//   fsync PATH | rename FROM TO | append PATH TEXT   for plain files
-//   checkpoints                        returns the number of checkpoints requested since the last such command
-//   walsender 0|1                      sets am_walsender
-//   wal                                returns "flushed N" and, in hex, the records inserted since the last such command
-//   walpage FD LSN BYTE                writes a page from the WAL buffers
-//   copied BYTE                        changes the last byte of that page, only in the buffers
-//   walword OFFSET VALUE               changes four bytes of that page, only in the buffers
-//   lock 0|1                           releases or takes WALWriteLock
-//   cancel PENDING CRITICAL HOLDOFF    sets QueryCancelPending, CritSectionCount and InterruptHoldoffCount
-//   way NAME FD PATH                   reads the first block in one of the ways of access_methods.h
-//   write2 FD BLKNO BYTE FLAGS         pwritev2
-//   syncall FD                         returns the results of fsync, fdatasync, sync_file_range and syncfs
-//   event NAME                         reports this wait event of class IO from now on
-//   traced OPERATION FD                makes one call between two SIGUSR1s, for a test that single-steps it
-//   forked COMMAND…                    runs the command in a child process
+//   be KIND                            sets the backend type; "walwriter" and "background writer" sleep between
+//   commands running N… | prepared N            sets the transactions that a sample finds truncating N sets the number
+//   of transactions that delay the end of a checkpoint replay BEGUN DONE                  enters recovery, with these
+//   replay positions page FD BLKNO PATH                 writes the first 8 kB of the file PATH as a block torn FD BLKNO
+//   writes a block from a buffer whose end is inaccessible sizes FD PATH                      returns the size
+//   according to fstat, statx and the end of a stream storm PATH BLOCKS FIRST STEP SECONDS   see storm(); returns the
+//   number of errors churn FOLDER FIRST COUNT BLOCKS    creates, writes, reads and removes files in turn; returns the
+//   number of errors databases FIRST COUNT              creates and removes databases with one file each; returns the
+//   number of errors late FOLDER FIRST COUNT SECONDS    keeps using descriptors of the files of "churn"; returns the
+//   number of errors speed FD COUNT                     returns the CPU nanoseconds per read of block 0 fsync PATH |
+//   rename FROM TO | append PATH TEXT   for plain files checkpoints                        returns the number of
+//   checkpoints requested since the last such command walsender 0|1                      sets am_walsender wal returns
+//   "flushed N" and, in hex, the records inserted since the last such command walpage FD LSN BYTE                writes
+//   a page from the WAL buffers copied BYTE                        changes the last byte of that page, only in the
+//   buffers walword OFFSET VALUE               changes four bytes of that page, only in the buffers lock 0|1 releases
+//   or takes WALWriteLock cancel PENDING CRITICAL HOLDOFF    sets QueryCancelPending, CritSectionCount and
+//   InterruptHoldoffCount way NAME FD PATH                   reads the first block in one of the ways of
+//   access_methods.h write2 FD BLKNO BYTE FLAGS         pwritev2 syncall FD                         returns the results
+//   of fsync, fdatasync, sync_file_range and syncfs event NAME                         reports this wait event of class
+//   IO from now on traced OPERATION FD                makes one call between two SIGUSR1s, for a test that single-steps
+//   it forked COMMAND…                    runs the command in a child process
 //
 // The program also provides stand-ins for the PostgreSQL symbols that the library looks up.
 
@@ -108,7 +102,8 @@ uint32_t GetOldestActiveTransactionId() { return 700; }
 uint32_t TwoPhaseGetXidByVirtualXID(uint64_t both, bool*) { return both >> 32 == g_prepared; }
 void* GetCurrentVirtualXIDs(uint32_t, bool, bool, int, int* count) {
   *count = static_cast<int>(g_running.size());
-  return memcpy(malloc(sizeof(VirtualXid) * (g_running.size() + 1)), g_running.data(), sizeof(VirtualXid) * g_running.size());
+  return memcpy(malloc(sizeof(VirtualXid) * (g_running.size() + 1)), g_running.data(),
+                sizeof(VirtualXid) * g_running.size());
 }
 void* GetVirtualXIDsDelayingChkpt(int* count, int) { return *count = g_truncating, malloc(1); }
 void pfree(void* memory) { free(memory); }
@@ -116,17 +111,22 @@ void pfree(void* memory) { free(memory); }
 
 // PostgreSQL's interrupts. An ERROR aborts the current command.
 __attribute__((visibility("default"))) volatile sig_atomic_t QueryCancelPending = 0, ProcDiePending = 0;
-__attribute__((visibility("default"))) volatile uint32_t CritSectionCount = 0, InterruptHoldoffCount = 0, QueryCancelHoldoffCount = 0;
+__attribute__((visibility("default"))) volatile uint32_t CritSectionCount = 0, InterruptHoldoffCount = 0,
+                                                         QueryCancelHoldoffCount = 0;
 __attribute__((visibility("default"))) void ProcessInterrupts() { siglongjmp(g_error, 1); }
 
 // The only lock that is ever held is WALWriteLock. It is number 8, and each lock takes 128 bytes.
 __attribute__((visibility("default"))) char* MainLWLockArray = g_lwlocks;
-__attribute__((visibility("default"))) bool LWLockHeldByMe(void* lock) { return lock == g_lwlocks + 8 * 128 && g_holds_wal_write_lock; }
+__attribute__((visibility("default"))) bool LWLockHeldByMe(void* lock) {
+  return lock == g_lwlocks + 8 * 128 && g_holds_wal_write_lock;
+}
 
 // WAL insertion only records the registered data. Each record advances the insert position by one.
 __attribute__((visibility("default"))) bool am_walsender = false;
 __attribute__((visibility("default"))) void XLogBeginInsert() { g_record.clear(); }
-__attribute__((visibility("default"))) void XLogRegisterData(const char* data, uint32_t size) { g_record.append(data, size); }
+__attribute__((visibility("default"))) void XLogRegisterData(const char* data, uint32_t size) {
+  g_record.append(data, size);
+}
 __attribute__((visibility("default"))) void XLogSetRecordFlags(uint8_t) {}
 __attribute__((visibility("default"))) uint64_t XLogInsert(uint8_t rmgr, uint8_t) {
   static const char kDigits[] = "0123456789abcdef";
@@ -221,7 +221,8 @@ int churn(const std::string& dir, uint32_t first, uint32_t count, uint32_t block
     const int fd = open(path.c_str(), O_RDWR | O_CREAT | O_EXCL, 0600);
     expect(fd >= 0);
     memset(g_buffer, byte_of(number), kBlock);
-    for (const off_t offset : {off_t{0}, last}) expect(pwrite(fd, g_buffer, kBlock, offset) == static_cast<ssize_t>(kBlock));
+    for (const off_t offset : {off_t{0}, last})
+      expect(pwrite(fd, g_buffer, kBlock, offset) == static_cast<ssize_t>(kBlock));
     for (const off_t offset : {off_t{0}, last}) {
       g_buffer[0] = 0;
       expect(pread(fd, g_buffer, kBlock, offset) == static_cast<ssize_t>(kBlock) && g_buffer[0] == byte_of(number));
@@ -307,16 +308,19 @@ std::string run(std::istringstream& in) {
   if (verb == "read") {
     in >> fd >> blkno;
     if (!(in >> count)) count = 1;
-    const long got = or_errno(pread(static_cast<int>(fd), g_buffer, static_cast<size_t>(count) * kBlock, blkno * static_cast<long>(kBlock)));
+    const long got = or_errno(
+        pread(static_cast<int>(fd), g_buffer, static_cast<size_t>(count) * kBlock, blkno * static_cast<long>(kBlock)));
     std::string response = std::to_string(got);
-    for (long i = 0; i * static_cast<long>(kBlock) < got; ++i) response += " " + std::to_string(static_cast<unsigned char>(g_buffer[i * static_cast<long>(kBlock)]));
+    for (long i = 0; i * static_cast<long>(kBlock) < got; ++i)
+      response += " " + std::to_string(static_cast<unsigned char>(g_buffer[i * static_cast<long>(kBlock)]));
     return response;
   }
   if (verb == "write") {
     in >> fd >> blkno >> byte;
     if (!(in >> count)) count = 1;
     memset(g_buffer, static_cast<int>(byte), static_cast<size_t>(count) * kBlock);
-    return std::to_string(or_errno(pwrite(static_cast<int>(fd), g_buffer, static_cast<size_t>(count) * kBlock, blkno * static_cast<long>(kBlock))));
+    return std::to_string(or_errno(pwrite(static_cast<int>(fd), g_buffer, static_cast<size_t>(count) * kBlock,
+                                          blkno * static_cast<long>(kBlock))));
   }
   if (verb == "part") {
     in >> fd >> blkno >> byte >> count;
@@ -355,10 +359,11 @@ std::string run(std::istringstream& in) {
     in >> fd >> blkno;
     constexpr size_t kMapped = 64 << 10, kThere = 64;
     char* end =
-        static_cast<char*>(mmap(nullptr, 2 * kMapped, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)) + kMapped;
+        static_cast<char*>(mmap(nullptr, 2 * kMapped, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)) +
+        kMapped;
     mprotect(end, kMapped, PROT_NONE);
-    return std::to_string(
-        or_errno(pwrite(static_cast<int>(fd), memset(end - kThere, 9, kThere), kBlock, blkno * static_cast<long>(kBlock))));
+    return std::to_string(or_errno(
+        pwrite(static_cast<int>(fd), memset(end - kThere, 9, kThere), kBlock, blkno * static_cast<long>(kBlock))));
   }
   if (verb == "sizes") {
     in >> fd >> path;
@@ -368,10 +373,13 @@ std::string run(std::istringstream& in) {
     if (fstat(static_cast<int>(fd), &plain) != 0 || statx(AT_FDCWD, path.c_str(), 0, STATX_SIZE, &extended) != 0 ||
         stream == nullptr || fseek(stream, 0, SEEK_END) != 0)
       return std::to_string(-errno);
-    return std::to_string(plain.st_size) + " " + std::to_string(extended.stx_size) + " " + std::to_string(ftell(stream));
+    return std::to_string(plain.st_size) + " " + std::to_string(extended.stx_size) + " " +
+           std::to_string(ftell(stream));
   }
   if (verb == "checkpoints") return std::to_string(std::exchange(g_checkpoints, 0));
-  if (verb == "allocate") return in >> fd >> count, std::to_string(-posix_fallocate(static_cast<int>(fd), 0, count * static_cast<long>(kBlock)));
+  if (verb == "allocate")
+    return in >> fd >> count,
+           std::to_string(-posix_fallocate(static_cast<int>(fd), 0, count * static_cast<long>(kBlock)));
   if (verb == "critical") {
     in >> count;
     CritSectionCount = static_cast<uint32_t>(count);
@@ -385,8 +393,11 @@ std::string run(std::istringstream& in) {
   }
   if (verb == "access") return in >> path, std::to_string(or_errno(access(path.c_str(), F_OK)));
   if (verb == "unlink") return in >> path, std::to_string(or_errno(unlink(path.c_str())));
-  if (verb == "truncate") return in >> fd >> count, std::to_string(or_errno(ftruncate(static_cast<int>(fd), count * static_cast<long>(kBlock))));
-  if (verb == "cut") return in >> path >> count, std::to_string(or_errno(truncate(path.c_str(), count * static_cast<long>(kBlock))));
+  if (verb == "truncate")
+    return in >> fd >> count,
+           std::to_string(or_errno(ftruncate(static_cast<int>(fd), count * static_cast<long>(kBlock))));
+  if (verb == "cut")
+    return in >> path >> count, std::to_string(or_errno(truncate(path.c_str(), count * static_cast<long>(kBlock))));
   if (verb == "close") return in >> fd, std::to_string(or_errno(close(static_cast<int>(fd))));
   if (verb == "sync") return in >> fd, std::to_string(or_errno(fdatasync(static_cast<int>(fd))));
   if (verb == "fsync") {
@@ -410,7 +421,8 @@ std::string run(std::istringstream& in) {
     in >> fd >> lsn >> byte;
     memset(g_wal_page, static_cast<int>(byte), kBlock);
     memcpy(g_wal_page + 8, &lsn, sizeof lsn);
-    return std::to_string(or_errno(pwrite(static_cast<int>(fd), g_wal_page, kBlock, static_cast<off_t>(lsn % kWalSegment))));
+    return std::to_string(
+        or_errno(pwrite(static_cast<int>(fd), g_wal_page, kBlock, static_cast<off_t>(lsn % kWalSegment))));
   }
   if (verb == "copied") return in >> byte, g_wal_page[kBlock - 1] = static_cast<char>(byte), "0";
   if (verb == "walword") {
@@ -431,13 +443,15 @@ std::string run(std::istringstream& in) {
     in >> fd >> blkno >> byte >> count;
     memset(g_buffer, static_cast<int>(byte), kBlock);
     const iovec iov{g_buffer, kBlock};
-    return std::to_string(or_errno(pwritev2(static_cast<int>(fd), &iov, 1, blkno * static_cast<long>(kBlock), static_cast<int>(count))));
+    return std::to_string(
+        or_errno(pwritev2(static_cast<int>(fd), &iov, 1, blkno * static_cast<long>(kBlock), static_cast<int>(count))));
   }
   if (verb == "syncall") {
     in >> fd;
     const int file = static_cast<int>(fd);
     return std::to_string(or_errno(fsync(file))) + " " + std::to_string(or_errno(fdatasync(file))) + " " +
-           std::to_string(or_errno(sync_file_range(file, 0, 0, SYNC_FILE_RANGE_WRITE))) + " " + std::to_string(or_errno(syncfs(file)));
+           std::to_string(or_errno(sync_file_range(file, 0, 0, SYNC_FILE_RANGE_WRITE))) + " " +
+           std::to_string(or_errno(syncfs(file)));
   }
   if (verb == "walsender") return in >> byte, am_walsender = byte != 0, "0";
   if (verb == "wal") {
@@ -457,7 +471,8 @@ std::string run(std::istringstream& in) {
   }
   if (verb == "map") {
     in >> fd;
-    return std::to_string(mmap(nullptr, kBlock, PROT_READ, MAP_SHARED, static_cast<int>(fd), 0) == MAP_FAILED ? -errno : 0);
+    return std::to_string(mmap(nullptr, kBlock, PROT_READ, MAP_SHARED, static_cast<int>(fd), 0) == MAP_FAILED ? -errno
+                                                                                                              : 0);
   }
   if (verb == "copy") {
     in >> fd >> blkno;
@@ -477,7 +492,9 @@ std::string run(std::istringstream& in) {
     fclose(file);
     return std::to_string(got) + " " + std::to_string(static_cast<unsigned char>(g_buffer[0]));
   }
-  if (verb == "advise") return in >> fd >> blkno, std::to_string(posix_fadvise(static_cast<int>(fd), blkno * static_cast<long>(kBlock), kBlock, POSIX_FADV_WILLNEED));
+  if (verb == "advise")
+    return in >> fd >> blkno, std::to_string(posix_fadvise(static_cast<int>(fd), blkno * static_cast<long>(kBlock),
+                                                           kBlock, POSIX_FADV_WILLNEED));
   if (verb == "lsn") return in >> g_insert_lsn, "0";
   if (verb == "storm") {
     uint32_t blocks, first, step;
@@ -494,14 +511,16 @@ std::string run(std::istringstream& in) {
     uint32_t first, number;
     double last;  // BLOCKS for "churn", SECONDS for "late".
     in >> path >> first >> number >> last;
-    return std::to_string(verb == "churn" ? churn(path, first, number, static_cast<uint32_t>(last)) : late(path, first, number, last));
+    return std::to_string(verb == "churn" ? churn(path, first, number, static_cast<uint32_t>(last))
+                                          : late(path, first, number, last));
   }
   if (verb == "speed") {
     in >> fd >> count;
     const double start = now(CLOCK_PROCESS_CPUTIME_ID);
     for (long i = 0; i < count; ++i)
       if (pread(static_cast<int>(fd), g_buffer, kBlock, 0) < 0) return "-1";
-    return std::to_string(static_cast<long>((now(CLOCK_PROCESS_CPUTIME_ID) - start) * 1e9 / static_cast<double>(count)));
+    return std::to_string(
+        static_cast<long>((now(CLOCK_PROCESS_CPUTIME_ID) - start) * 1e9 / static_cast<double>(count)));
   }
   if (verb == "forked") {
     fflush(stdout);
@@ -542,8 +561,10 @@ int main() {
   char line[4096];
   while (fgets(line, sizeof line, stdin) != nullptr) {
     std::istringstream in(line);
-    if (sigsetjmp(g_error, 1) != 0) printf("interrupted\n");
-    else printf("%s\n", run(in).c_str());
+    if (sigsetjmp(g_error, 1) != 0)
+      printf("interrupted\n");
+    else
+      printf("%s\n", run(in).c_str());
     fflush(stdout);
     wait_for_command();
   }

@@ -15,7 +15,8 @@ void visit_saved_blocks(const Arena& arena, const SavedRelation& saved, Visit vi
     EntryRef file;
     for (uint32_t i = 0; i < run.count; ++i) {
       const uint32_t blkno = run.blkno + i;
-      if (i == 0 || blkno % kSegmentBlocks == 0) file = arena.find(key_of(saved.id.fork(run.fork), blkno / kSegmentBlocks));
+      if (i == 0 || blkno % kSegmentBlocks == 0)
+        file = arena.find(key_of(saved.id.fork(run.fork), blkno / kSegmentBlocks));
       visit(file, blkno % kSegmentBlocks, run.slot + i, run.is_hot ? kHot : kCold);
     }
   }
@@ -27,9 +28,11 @@ void visit_saved_blocks(const Arena& arena, const SavedRelation& saved, Visit vi
 // otherwise be fetched from storage.
 void CacheFiles::adopt_logged(const SavedRelation& saved) {
   visit_saved_blocks(arena_, saved, [&](EntryRef file, uint32_t blkno, uint32_t slot, Heat heat) {
-    const BlockSnapshot snapshot = file && !saved.is_unlogged() ? arena_.touch_state(arena_.entry(file.index), blkno) : BlockSnapshot();
+    const BlockSnapshot snapshot =
+        file && !saved.is_unlogged() ? arena_.touch_state(arena_.entry(file.index), blkno) : BlockSnapshot();
     const BlockWord filling = begin_fill(snapshot.word);
-    if (snapshot.cell == nullptr || snapshot.plan() != ReadPlan::kFetch || !snapshot.compare_and_swap(filling)) return arena_.block_slots().release(slot);
+    if (snapshot.cell == nullptr || snapshot.plan() != ReadPlan::kFetch || !snapshot.compare_and_swap(filling))
+      return arena_.block_slots().release(slot);
     arena_.block_slots().assign(slot, {file.index, blkno}, heat);
     snapshot.cell->slot.store(slot);
     snapshot.cell->word.store(end_fill(filling).raw);
@@ -57,25 +60,28 @@ Status CacheFiles::adopt_unlogged(const SavedRelation& saved) {
     const BlockSnapshot snapshot = arena_.read_state(arena_.entry(file.index), blkno);
     arena_.block_slots().assign(slot, {file.index, blkno}, heat);
     snapshot.cell->slot.store(slot);
-    snapshot.cell->word.store(end_write(begin_write(snapshot.word, snapshot.side, pg::PageClass::kMayDifferFromWal).next).raw);
+    snapshot.cell->word.store(
+        end_write(begin_write(snapshot.word, snapshot.side, pg::PageClass::kMayDifferFromWal).next).raw);
   });
   return {};
 }
 
 Result<bool> CacheFiles::adopt(const EntryKey& relation, bool is_unlogged) {
   bool has_main = !is_unlogged;
-  Status status = saved_cache_.transfer_relation({relation.dbnode, relation.spcnode, relation.relnode}, [&](const SavedRelation& saved) -> Status {
-    if (is_unlogged && saved.is_unlogged()) {
-      has_main = true;
-      return adopt_unlogged(saved);
-    }
-    adopt_logged(saved);
-    return {};
-  });
+  Status status = saved_cache_.transfer_relation({relation.dbnode, relation.spcnode, relation.relnode},
+                                                 [&](const SavedRelation& saved) -> Status {
+                                                   if (is_unlogged && saved.is_unlogged()) {
+                                                     has_main = true;
+                                                     return adopt_unlogged(saved);
+                                                   }
+                                                   adopt_logged(saved);
+                                                   return {};
+                                                 });
   // After an error, a logged relation can be fetched from storage. An unlogged one must fail, because otherwise a table
   // could be empty while its index is not.
   if (status || !is_unlogged) return has_main;
-  if (status.error().code == ErrorCode::kCorrupt) status.error().hint = "Restart the endpoint. This empties its unlogged tables.";
+  if (status.error().code == ErrorCode::kCorrupt)
+    status.error().hint = "Restart the endpoint. This empties its unlogged tables.";
   return fail(std::move(status).error());
 }
 

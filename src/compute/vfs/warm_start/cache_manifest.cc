@@ -18,7 +18,8 @@ auto damaged_manifest() { return fail(ErrorCode::kCorrupt, "the saved cache's ma
 void append_checksum(ByteWriter& out, size_t start) { out.u32(crc32c(out.view().subspan(start))); }
 
 bool has_valid_checksum(ByteView part) {
-  return part.size() >= kChecksumBytes && crc32c(part.first(part.size() - kChecksumBytes)) == load<uint32_t>(part.last(kChecksumBytes).data());
+  return part.size() >= kChecksumBytes &&
+         crc32c(part.first(part.size() - kChecksumBytes)) == load<uint32_t>(part.last(kChecksumBytes).data());
 }
 
 void write_body(ByteWriter& out, const SavedRelation& relation) {
@@ -63,7 +64,8 @@ Bytes encode_cache_manifest(const CacheSeal& seal, Lsn unlogged_lsn, const SlotL
   out.u64(seal.token);
   out.lsn(unlogged_lsn);
   out.u64(bodies.size());
-  for (const uint32_t word : {unlogged_slots, unlogged_end, layout.end, static_cast<uint32_t>(layout.holes.size())}) out.u32(word);
+  for (const uint32_t word : {unlogged_slots, unlogged_end, layout.end, static_cast<uint32_t>(layout.holes.size())})
+    out.u32(word);
   for (const auto& [first, count] : layout.holes) out.u32(first), out.u32(count);
   append_checksum(out, 0);
   out.raw(index.view());
@@ -74,7 +76,8 @@ Bytes encode_cache_manifest(const CacheSeal& seal, Lsn unlogged_lsn, const SlotL
 Result<CacheManifest> CacheManifest::parse(ByteView bytes) {
   ByteReader in(bytes);
   if (as_text(in.raw(kManifestMagic.size())) != kManifestMagic) return damaged_manifest();
-  if (in.u32() > kManifestVersion) return fail(ErrorCode::kTooNew, "the saved cache's manifest was written by a newer release");
+  if (in.u32() > kManifestVersion)
+    return fail(ErrorCode::kTooNew, "the saved cache's manifest was written by a newer release");
   CacheManifest manifest;
   Head& head = manifest.head_;
   head.relations = in.u32();
@@ -113,8 +116,10 @@ Result<std::optional<uint32_t>> CacheManifest::find(const RelationId& id) const 
     const uint32_t middle = low + (high - low) / 2;
     HELIUM_ASSIGN(const IndexEntry found, index_entry(middle));
     if (found.id == id) return middle;
-    if (found.id < id) low = middle + 1;
-    else high = middle;
+    if (found.id < id)
+      low = middle + 1;
+    else
+      high = middle;
   }
   return std::nullopt;
 }

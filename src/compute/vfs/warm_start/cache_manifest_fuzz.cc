@@ -20,7 +20,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (const uint32_t count = in.u8()) layout.holes[in.u32()] = count;
   SavedRelation relation{{in.u8(), in.u8(), in.u8()}};
   if (in.u8() % 2 != 0) relation.unlogged_sizes[0] = in.u16();
-  while (in.remaining() > 0) relation.runs.push_back({static_cast<pg::Fork>(in.u8() % 4), false, in.u32(), in.u32(), in.u32()});
+  while (in.remaining() > 0)
+    relation.runs.push_back({static_cast<pg::Fork>(in.u8() % 4), false, in.u32(), in.u32(), in.u32()});
   const Bytes encoded = encode_cache_manifest({}, {}, layout, {relation});
   const auto manifest = CacheManifest::parse(encoded);
   if (!manifest) return 0;

@@ -41,7 +41,8 @@ TEST(CacheManifest, TheGoldenFilesAreReadAndWritten) {
 
 TEST(CacheManifest, EveryCutAndEveryFlippedBitIsFound) {
   const Bytes whole = example_manifest();
-  for (size_t size = 0; size < whole.size(); ++size) EXPECT_FALSE(CacheManifest::parse(ByteView(whole).first(size))) << size;
+  for (size_t size = 0; size < whole.size(); ++size)
+    EXPECT_FALSE(CacheManifest::parse(ByteView(whole).first(size))) << size;
   for (size_t bit = 0; bit < 8 * whole.size(); ++bit) {
     Bytes bytes = whole;
     bytes[bit / 8] ^= std::byte{1} << bit % 8;

@@ -36,7 +36,8 @@ void add_runs(const Arena& arena, const Arena::KeyedEntry& file, bool is_unlogge
   for (uint32_t blkno = 0; blkno < arena.size(file.ref) / kBlockSize; ++blkno) {
     const BlockSnapshot snapshot = arena.read_state(arena.entry(file.ref.index), blkno);
     if (snapshot.cell == nullptr) blkno |= kChunkBlocks - 1;
-    if (snapshot.plan() != ReadPlan::kRead || !(is_unlogged || is_unchanged_in_storage(file.key, snapshot.word))) continue;
+    if (snapshot.plan() != ReadPlan::kRead || !(is_unlogged || is_unchanged_in_storage(file.key, snapshot.word)))
+      continue;
     const bool is_hot = (arena.block_slots().heat(snapshot.slot).load() & kHeatMask) >= kHot;
     add_block(runs, {static_cast<pg::Fork>(file.key.sub), is_hot, first_blkno(file.key) + blkno, 1, snapshot.slot});
   }
@@ -44,10 +45,12 @@ void add_runs(const Arena& arena, const Arena::KeyedEntry& file, bool is_unlogge
 
 }  // namespace
 
-Result<std::vector<SavedRelation>> relations_to_save(const Arena& arena, const CacheInspector& inspector, const SavedCache& adopted) {
+Result<std::vector<SavedRelation>> relations_to_save(const Arena& arena, const CacheInspector& inspector,
+                                                     const SavedCache& adopted) {
   // PostgreSQL cannot have changed or dropped a relation that it has never accessed.
   HELIUM_ASSIGN(std::vector<SavedRelation> relations, adopted.remaining_relations());
-  std::erase_if(relations, [&](const SavedRelation& each) { return inspector.is_known(each.id.fork(pg::Fork::kMain)); });
+  std::erase_if(relations,
+                [&](const SavedRelation& each) { return inspector.is_known(each.id.fork(pg::Fork::kMain)); });
   std::map<RelationId, SavedRelation> known;
   for (uint32_t index = 1; index < arena.header().entries_used.load(); ++index) {
     const Arena::KeyedEntry file = arena.keyed_entry(index);
@@ -95,7 +98,8 @@ SlotLayout pack_slots(std::vector<SavedRelation>& relations, const MoveSlots& mo
 }
 
 Status write_saved_cache(const std::filesystem::path& dir, const CacheSeal& seal, Lsn unlogged_lsn,
-                         std::vector<SavedRelation> relations, BlocksFile& blocks, int cache_dir_fd, uint32_t max_moves) {
+                         std::vector<SavedRelation> relations, BlocksFile& blocks, int cache_dir_fd,
+                         uint32_t max_moves) {
   const SlotLayout layout = pack_slots(relations, [&](uint32_t from, uint32_t to, uint32_t count) {
     if (count > max_moves) return false;
     max_moves -= count;

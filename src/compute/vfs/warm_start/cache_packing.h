@@ -15,7 +15,8 @@ namespace helium::vfs {
 // Returns the relations to save, sorted by id. Unlogged relations have all their blocks, and other relations have the
 // blocks that storage would return unchanged. The result is exact once PostgreSQL has shut down cleanly and the cache
 // has stopped. Before that, it is only a hint.
-Result<std::vector<SavedRelation>> relations_to_save(const Arena& arena, const CacheInspector& inspector, const SavedCache& adopted);
+Result<std::vector<SavedRelation>> relations_to_save(const Arena& arena, const CacheInspector& inspector,
+                                                     const SavedCache& adopted);
 
 // pack_slots() moves the last blocks of the file into the first gaps, for as long as `move` succeeds. The remaining
 // gaps become holes.
@@ -24,6 +25,7 @@ SlotLayout pack_slots(std::vector<SavedRelation>& relations, const MoveSlots& mo
 
 // Durably saves a stopped cache in `dir`, for SavedCacheDir to open. The manifest is written last.
 Status write_saved_cache(const std::filesystem::path& dir, const CacheSeal& seal, Lsn unlogged_lsn,
-                         std::vector<SavedRelation> relations, BlocksFile& blocks, int cache_dir_fd, uint32_t max_moves);
+                         std::vector<SavedRelation> relations, BlocksFile& blocks, int cache_dir_fd,
+                         uint32_t max_moves);
 
 }  // namespace helium::vfs

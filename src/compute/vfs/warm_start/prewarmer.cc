@@ -20,7 +20,8 @@ void Prewarmer::start(PageSource* source, HotBlocks hot) {
 }
 
 void Prewarmer::start_small_relations(PageSource* source, std::vector<RelationId> relations) {
-  small_relations_thread_ = std::jthread([this, source, relations = std::move(relations)] { run_small_relations(*source, relations); });
+  small_relations_thread_ =
+      std::jthread([this, source, relations = std::move(relations)] { run_small_relations(*source, relations); });
 }
 
 void Prewarmer::log_progress(const char* message) const {
@@ -40,7 +41,9 @@ PrewarmState Prewarmer::run(PageSource& source, const HotBlocks& hot, const std:
       if (stop.stop_requested()) return PrewarmState::kRunning;
       if (is_full(evicted)) return PrewarmState::kFull;
       const Clock::time_point start_time = Clock::now();
-      if (is_known) fetched_ += store_pages(request_blocks(source, fork.id.fork(fork.fork), chunk, bits, Priority::kPrefetch), fork.is_hot ? kHot : kCold);
+      if (is_known)
+        fetched_ += store_pages(request_blocks(source, fork.id.fork(fork.fork), chunk, bits, Priority::kPrefetch),
+                                fork.is_hot ? kHot : kCold);
       done_ += static_cast<uint64_t>(std::popcount(bits));
       if (const uint32_t now = arena_.header().request_seq.load(); std::exchange(last_seq, now) != now)
         std::this_thread::sleep_for(std::min(kBackoffFactor * (Clock::now() - start_time), kMaxBackoff));
@@ -72,12 +75,14 @@ void Prewarmer::run_small_relations(PageSource& source, const std::vector<Relati
 }
 
 bool Prewarmer::is_full(uint64_t evicted_before) const {
-  return evictor_.evicted() != evicted_before || blocks_.size() >= uint64_t{arena_.block_slots().free()} + disk_space_.budget() / 4 * 3;
+  return evictor_.evicted() != evicted_before ||
+         blocks_.size() >= uint64_t{arena_.block_slots().free()} + disk_space_.budget() / 4 * 3;
 }
 
 std::future<Result<ForkSizes>> Prewarmer::request_sizes(PageSource& source, const RelationId& id) const {
   if (inspector_.is_known(id.fork(pg::Fork::kMain))) return {};
-  return callback_to_future<Result<ForkSizes>>([&](auto done) { source.request_rel_info(id.spcnode, id.dbnode, id.relnode, Lsn(), done); });
+  return callback_to_future<Result<ForkSizes>>(
+      [&](auto done) { source.request_rel_info(id.spcnode, id.dbnode, id.relnode, Lsn(), done); });
 }
 
 bool Prewarmer::make_known(const RelationId& id, std::future<Result<ForkSizes>> pending) {
@@ -89,14 +94,16 @@ bool Prewarmer::make_known(const RelationId& id, std::future<Result<ForkSizes>> 
   return relation && files_.make_relation_known({relation, key}, *sizes, {});
 }
 
-Prewarmer::PendingFetch Prewarmer::request_blocks(PageSource& source, const BlockFile& fork, uint32_t chunk, uint64_t bits, Priority priority) {
+Prewarmer::PendingFetch Prewarmer::request_blocks(PageSource& source, const BlockFile& fork, uint32_t chunk,
+                                                  uint64_t bits, Priority priority) {
   const EntryKey key = key_of(fork, chunk / kChunksPerFile);
   const EntryRef file = arena_.find(key);
   PendingFetch pending;
   std::vector<uint32_t> blknos;
   Lsn required;
   for (; file && bits != 0; bits &= bits - 1) {
-    const uint32_t blkno = chunk * kChunkBlocks + static_cast<uint32_t>(std::countr_zero(bits)), blkno_in_segment = blkno % kSegmentBlocks;
+    const uint32_t blkno = chunk * kChunkBlocks + static_cast<uint32_t>(std::countr_zero(bits)),
+                   blkno_in_segment = blkno % kSegmentBlocks;
     if (blkno_in_segment >= arena_.size(file) / kBlockSize) break;
     const BlockSnapshot snapshot = arena_.touch_state(arena_.entry(file.index), blkno_in_segment);
     // The incarnation must be checked after reading the word.
@@ -105,7 +112,8 @@ Prewarmer::PendingFetch Prewarmer::request_blocks(PageSource& source, const Bloc
     required = std::max(required, files_.not_modified_since(pending.tickets[blkno]));
     blknos.push_back(blkno);
   }
-  pending.pages = callback_to_future<PagesByBlock>([&](auto done) { collect_pages(source, fork, blknos, required, priority, done); });
+  pending.pages = callback_to_future<PagesByBlock>(
+      [&](auto done) { collect_pages(source, fork, blknos, required, priority, done); });
   return pending;
 }
 
@@ -120,7 +128,8 @@ uint64_t Prewarmer::store_pages(PendingFetch pending, Heat heat) {
   for (const Fill& each : fills) {
     if (each.outcome != FillOutcome::kFilled) continue;
     ++filled;
-    if (const BlockSnapshot now = arena_.read_state(arena_.entry(each.ticket->file.ref.index), each.ticket->blkno); now.plan() == ReadPlan::kRead)
+    if (const BlockSnapshot now = arena_.read_state(arena_.entry(each.ticket->file.ref.index), each.ticket->blkno);
+        now.plan() == ReadPlan::kRead)
       arena_.block_slots().heat(now.slot).store(heat);
   }
   return filled;

@@ -3,7 +3,8 @@
 //
 // - start() fetches the blocks that an earlier cache held, at low priority. It has one request in flight, and backs off
 //   while PostgreSQL sends requests of its own.
-// - start_small_relations() fetches a few small relations that PostgreSQL is about to read. It sends all requests at once.
+// - start_small_relations() fetches a few small relations that PostgreSQL is about to read. It sends all requests at
+// once.
 //
 // Ownership: The objects passed in must outlive it.
 // Errors: A block that cannot be fetched is skipped.
@@ -25,9 +26,14 @@ namespace helium::vfs {
 
 class Prewarmer {
  public:
-  Prewarmer(Arena arena, CacheFiles& files, const CacheInspector& inspector, const BlocksFile& blocks, const Evictor& evictor,
-            const DiskSpaceManager& disk_space)
-      : arena_(arena), files_(files), inspector_(inspector), blocks_(blocks), evictor_(evictor), disk_space_(disk_space) {}
+  Prewarmer(Arena arena, CacheFiles& files, const CacheInspector& inspector, const BlocksFile& blocks,
+            const Evictor& evictor, const DiskSpaceManager& disk_space)
+      : arena_(arena),
+        files_(files),
+        inspector_(inspector),
+        blocks_(blocks),
+        evictor_(evictor),
+        disk_space_(disk_space) {}
 
   void start(PageSource* source, HotBlocks hot);  // Call it at most once.
   // Fetches the main forks of those relations that are small. Call it at most once.
@@ -47,8 +53,10 @@ class Prewarmer {
   // Returns an invalid future, without a request, if the relation is already known.
   std::future<Result<ForkSizes>> request_sizes(PageSource& source, const RelationId& id) const;
   bool make_known(const RelationId& id, std::future<Result<ForkSizes>> sizes);
-  PendingFetch request_blocks(PageSource& source, const BlockFile& fork, uint32_t chunk, uint64_t bits, Priority priority);
-  uint64_t store_pages(PendingFetch pending, Heat heat);  // Waits for the pages and stores them. Returns the number of blocks filled.
+  PendingFetch request_blocks(PageSource& source, const BlockFile& fork, uint32_t chunk, uint64_t bits,
+                              Priority priority);
+  uint64_t store_pages(PendingFetch pending,
+                       Heat heat);  // Waits for the pages and stores them. Returns the number of blocks filled.
   void log_progress(const char* message) const;
 
   const Arena arena_;

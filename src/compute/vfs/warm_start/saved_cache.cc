@@ -16,7 +16,7 @@ namespace helium::vfs {
 
 Result<SavedCacheDir> SavedCacheDir::open(const std::filesystem::path& dir) {
   HELIUM_ASSIGN(const Fd file, open_file(dir / kManifestFileName, O_RDONLY));
-  struct stat manifest {}, blocks {};
+  struct stat manifest{}, blocks{};
   if (fstat(file.get(), &manifest) != 0 || stat((dir / kBlocksFileName).c_str(), &blocks) != 0)
     return fail_errno("stat the files of the saved cache", errno);
   const auto bytes = static_cast<size_t>(manifest.st_size);
@@ -108,7 +108,8 @@ uint32_t SavedCache::evict(uint32_t slots) {
   while (freed < slots && (partly_evicted_ || evict_position_ > 0)) {
     if (!partly_evicted_) {
       if (is_released_[--evict_position_]) continue;
-      if (Result<SavedRelation> next = relation(evict_position_); next && !next->is_unlogged()) partly_evicted_ = std::move(*next);
+      if (Result<SavedRelation> next = relation(evict_position_); next && !next->is_unlogged())
+        partly_evicted_ = std::move(*next);
     } else if (partly_evicted_->runs.empty()) {
       is_released_[evict_position_] = true;
       partly_evicted_.reset();

@@ -50,8 +50,8 @@ class SavedCache {
   explicit SavedCache(BlockSlots slots) : slots_(slots) {}
   void adopt(SavedCacheDir dir);
 
-  // Calls `receive` with the relation if it was saved. If `receive` succeeds, the caller owns the relation's slots. `receive`
-  // must not request cache space.
+  // Calls `receive` with the relation if it was saved. If `receive` succeeds, the caller owns the relation's slots.
+  // `receive` must not request cache space.
   Status transfer_relation(const RelationId& id, const std::function<Status(const SavedRelation&)>& receive);
   // Frees the slots of all relations of a database that have not been transferred. Call it after every existing
   // relation of the database has been transferred. The others were dropped and will never be requested.
@@ -71,8 +71,10 @@ class SavedCache {
   mutable Mutex mutex_;
   SavedCacheDir dir_ GUARDED_BY(mutex_);
   std::vector<bool> is_released_ GUARDED_BY(mutex_);  // Indexed like the manifest's relations.
-  uint32_t evict_position_ GUARDED_BY(mutex_) = 0;  // The position of evict(). It moves backward from the end, so catalogs are freed last.
-  std::optional<SavedRelation> partly_evicted_ GUARDED_BY(mutex_);  // The remaining blocks of the relation at evict_position_.
+  uint32_t evict_position_ GUARDED_BY(mutex_) =
+      0;  // The position of evict(). It moves backward from the end, so catalogs are freed last.
+  std::optional<SavedRelation> partly_evicted_
+      GUARDED_BY(mutex_);  // The remaining blocks of the relation at evict_position_.
 };
 
 }  // namespace helium::vfs

@@ -184,7 +184,8 @@ class WarmCacheRandomized : public WarmCache {
       const std::string some = blocks.substr(from, 20), response = p(fmt::format("read {} {} 20", fd, from));
       std::string expected = std::to_string(some.size() * kBlockSize);
       for (const int byte : some) expected += fmt::format(" {}", byte);
-      if (response != expected && wrong_.empty()) wrong_ = fmt::format("{} from {}: {}, not {}", name, from, response, expected);
+      if (response != expected && wrong_.empty())
+        wrong_ = fmt::format("{} from {}: {}, not {}", name, from, response, expected);
     }
   }
 

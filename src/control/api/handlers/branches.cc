@@ -13,7 +13,9 @@ namespace {
 void check_branch_quota(Call& call) {
   const uint32_t limit = call.cluster.config.control.branches_max;
   if (std::ranges::count_if(call.project().timelines, [](const auto& each) { return !each.branch.deleted; }) > limit)
-    reject_request(control::kNotAllowed, fmt::format("the project has reached its limit of {} branches and snapshots", limit), "Delete one first.");
+    reject_request(control::kNotAllowed,
+                   fmt::format("the project has reached its limit of {} branches and snapshots", limit),
+                   "Delete one first.");
 }
 
 std::vector<const state::TimelineConfig*> matching_branches(Call& call) {
@@ -23,7 +25,8 @@ std::vector<const state::TimelineConfig*> matching_branches(Call& call) {
   for (const state::TimelineConfig& each : call.project().timelines) {
     const state::Branch& branch = each.branch;
     if (branch.is_snapshot() || branch.is_purging || (branch.deleted && !with_deleted)) continue;
-    if (each.branch_name.contains(search) || branch.id.contains(search) || branch.label.contains(search)) found.push_back(&each);
+    if (each.branch_name.contains(search) || branch.id.contains(search) || branch.label.contains(search))
+      found.push_back(&each);
   }
   return found;
 }
@@ -40,7 +43,8 @@ json list_branches(Call& call) {
   for (const state::TimelineConfig* each : matching_branches(call)) {
     const state::Branch& branch = each->branch;
     sorted[sort_by == "name" ? each->branch_name
-                        : fmt::format("{:015}{}", sort_by == "created_at" ? branch.created_at : branch.updated_at, branch.id)] = each;
+                             : fmt::format("{:015}{}", sort_by == "created_at" ? branch.created_at : branch.updated_at,
+                                           branch.id)] = each;
   }
   json response{{"annotations", json::object()}, {"pagination", {{"sort_by", sort_by}, {"sort_order", sort_order}}}};
   std::vector<const state::TimelineConfig*> page;
@@ -49,7 +53,8 @@ json list_branches(Call& call) {
     const state::Branch& branch = page.emplace_back(it->second)->branch;
     if (!branch.annotation.empty()) response["annotations"][branch.id] = annotation_view(branch);
   }
-  if (it != sorted.end()) response["pagination"]["next"] = auth::to_base64(as_bytes(std::prev(it)->first), auth::Base64::kUrl);
+  if (it != sorted.end())
+    response["pagination"]["next"] = auth::to_base64(as_bytes(std::prev(it)->first), auth::Base64::kUrl);
   response["branches"] = branch_views(call, page);
   return response;
 }
@@ -65,8 +70,10 @@ json get_branch(Call& call) {
   return {{"branch", view}, {"annotation", annotation_view(timeline.branch)}};
 }
 
-void read_branch_options(state::TenantConfig& tenant, state::TimelineConfig& timeline, const Input& input, state::Instant now) {
-  const state::UnixMillis expires_at = input["expires_at"].is_null() ? 0 : input["expires_at"].time(timeline.branch.expires_at);
+void read_branch_options(state::TenantConfig& tenant, state::TimelineConfig& timeline, const Input& input,
+                         state::Instant now) {
+  const state::UnixMillis expires_at =
+      input["expires_at"].is_null() ? 0 : input["expires_at"].time(timeline.branch.expires_at);
   or_throw(control::make_public(control::rename_branch(tenant, timeline, input["name"].text(timeline.branch_name))));
   or_throw(control::make_public(
       control::set_lifetime(tenant, timeline, input["protected"].flag(timeline.branch.is_protected), expires_at, now)));
@@ -78,8 +85,10 @@ void submit_branch_creation(Call& call) {
   input["init_source"].one_of({"parent-data"});
   input["archived"].reject_if_set();
   const json annotation = call.body["annotation_value"].string_map();
-  if (control::json_text(annotation).size() > 4096) call.body["annotation_value"].reject("must not be larger than 4096 bytes");
-  const state::TimelineConfig& parent = input["parent_id"] ? call.branch(input["parent_id"].text()) : control::default_branch(call.project());
+  if (control::json_text(annotation).size() > 4096)
+    call.body["annotation_value"].reject("must not be larger than 4096 bytes");
+  const state::TimelineConfig& parent =
+      input["parent_id"] ? call.branch(input["parent_id"].text()) : control::default_branch(call.project());
   const BranchSource source = choose_source(call, parent, input["parent_lsn"], input["parent_timestamp"]);
   call.submit([&](control::Operation& operation, state::Instant now) {
     or_throw(control::plan_branch(call.project(), operation, source.spec));
@@ -140,14 +149,15 @@ json recovered_branch_response(Call& call) {
 void restore_branch(Call& call) {
   const Input lsn = call.body["source_lsn"], time = call.body["source_timestamp"];
   const state::TimelineConfig& from = call.branch(call.body["source_branch_id"].required().text());
-  if (&from == &call.branch() && !lsn && !time) lsn.reject("or source_timestamp is required to restore a branch from its own history");
+  if (&from == &call.branch() && !lsn && !time)
+    lsn.reject("or source_timestamp is required to restore a branch from its own history");
   const BranchSource source = choose_source(call, from, lsn, time);
   // Wait longer, because a client that does not poll the operation would write to the timeline that is being replaced.
   call.timeout = std::chrono::seconds(8);
   call.submit([&](control::Operation& operation, state::Instant now) {
     const TimelineId target = call.branch().id;
     or_throw(control::make_public(control::plan_restore(call.project(), operation, target, source.spec,
-                                   call.body["preserve_under_name"].text(), now)));
+                                                        call.body["preserve_under_name"].text(), now)));
     initialize_new_timeline(call, source, target);
   });
 }
@@ -170,7 +180,8 @@ BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, co
   if (lsn && time) lsn.reject("cannot be combined with a timestamp");
   if (lsn && lsn.text().empty()) lsn.reject("must not be empty");
   time.time();  // Rejects a value that is not RFC 3339.
-  if (ancestor.creation || ancestor.branch.is_closed) reject_request(control::kObjectLocked, "the source branch is being created or restored", "Try again later.");
+  if (ancestor.creation || ancestor.branch.is_closed)
+    reject_request(control::kObjectLocked, "the source branch is being created or restored", "Try again later.");
   check_may_copy(call, ancestor, ancestor.start_lsn);  // Check this before any request to storage.
   // Load this before choosing the branch point, so that every change it lists as done precedes that point.
   control::Catalog stored = or_throw(control::load_catalog(call.cluster, ancestor.id));
@@ -181,13 +192,16 @@ BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, co
   }
   const state::ClusterConfig& config = call.cluster.config;
   const TenantId tenant = call.project().id;
-  const Result<clients::BranchPoint> point = clients::choose_branch_point(config, tenant, ancestor, {lsn.text(), time.text()});
+  const Result<clients::BranchPoint> point =
+      clients::choose_branch_point(config, tenant, ancestor, {lsn.text(), time.text()});
   if (!point) throw control::branch_point_error(config, tenant, point.error());
   return {{random_id<TimelineId>(), ancestor.id, {std::nullopt, point->lsn, point->exact}},
-          std::move(stored), std::move(catalog)};
+          std::move(stored),
+          std::move(catalog)};
 }
 
-state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& source, std::optional<TimelineId> replaced) {
+state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& source,
+                                               std::optional<TimelineId> replaced) {
   check_branch_quota(call);
   state::TenantConfig& tenant = call.project();
   check_may_copy(call, *tenant.find_timeline(source.spec.ancestor), source.spec.creation.ancestor_lsn);

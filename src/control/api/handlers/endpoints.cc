@@ -22,7 +22,8 @@ void read_endpoint_fields(Call& call, const Input& input, control::Endpoint& end
   const auto before = endpoint.settings;
   read_endpoint_options(input, input["settings"]["pg_settings"], endpoint);
   input["settings"]["preload_libraries"]["enabled_libraries"].reject_if_set();
-  if (input["name"]) or_throw(control::make_public(state::check_label("endpoint", endpoint.api_settings.label = input["name"].text())));
+  if (input["name"])
+    or_throw(control::make_public(state::check_label("endpoint", endpoint.api_settings.label = input["name"].text())));
   endpoint.api_settings.is_disabled = input["disabled"].flag(endpoint.api_settings.is_disabled);
   endpoint.api_settings.updated_at = state::unix_millis();
   if (endpoint.settings != before) check_settings(call, endpoint);
@@ -47,7 +48,8 @@ void update_endpoint(Call& call) {
       input["branch_id"].reject("cannot be changed", "Create a new endpoint on the other branch.");
     read_endpoint_fields(call, input, endpoint);
     operation.steps = {control::put_endpoint_step(endpoint)};
-    if (endpoint.api_settings.is_disabled) operation.steps.push_back({.kind = control::StepKind::kSuspend, .endpoint = endpoint.name});
+    if (endpoint.api_settings.is_disabled)
+      operation.steps.push_back({.kind = control::StepKind::kSuspend, .endpoint = endpoint.name});
   });
 }
 
@@ -55,7 +57,8 @@ void delete_endpoint(Call& call) {
   call.submit([&](control::Operation& operation, state::Instant) {
     control::Endpoint endpoint = lock_endpoint(call, operation, "suspend_compute");
     endpoint.api_settings.is_disabled = true;  // Prevent clients from waking it between its stop and its removal.
-    operation.steps = {control::put_endpoint_step(endpoint), {.kind = control::StepKind::kRemoveEndpoint, .endpoint = endpoint.name}};
+    operation.steps = {control::put_endpoint_step(endpoint),
+                       {.kind = control::StepKind::kRemoveEndpoint, .endpoint = endpoint.name}};
   });
 }
 
@@ -79,7 +82,8 @@ json get_endpoint(Call& call) {
   const control::Endpoint endpoint = call.endpoint(call.path["endpoint"]);
   json view = endpoint_views(call, {endpoint})[0];
   if (view["current_state"] != "active") return {{"endpoint", view}};
-  if (const auto response = http::expect_ok(control::call_agent(call.cluster, endpoint, "GET", "/v1/activity", "", std::chrono::seconds(2)))) {
+  if (const auto response = http::expect_ok(
+          control::call_agent(call.cluster, endpoint, "GET", "/v1/activity", "", std::chrono::seconds(2)))) {
     json activity = parse_body(*response);
     view["last_active"] = rfc3339(state::unix_millis() - std::llround(1000 * activity.value("idle_seconds", 0.0)));
     view["keeps_awake"] = activity["keeps_awake"];
@@ -95,13 +99,17 @@ json list_endpoints(Call& call) {
 }  // namespace
 
 bool is_api_setting(std::string_view name) {
-  constexpr std::string_view kPrefixes[] = {"autovacuum", "default_", "effective_", "enable_", "max_parallel_", "track_", "vacuum_"};
-  constexpr std::string_view kSuffixes[] = {"_mem", "_cost", "_timeout", "_buffers", "_per_transaction", "_collapse_limit"};
-  constexpr std::string_view kExactNames[] = {"jit", "max_connections", "max_prepared_transactions", "timezone", "wal_level",
-                                          "hot_standby_feedback", "log_min_duration_statement"};
+  constexpr std::string_view kPrefixes[] = {"autovacuum",    "default_", "effective_", "enable_",
+                                            "max_parallel_", "track_",   "vacuum_"};
+  constexpr std::string_view kSuffixes[] = {"_mem",           "_cost", "_timeout", "_buffers", "_per_transaction",
+                                            "_collapse_limit"};
+  constexpr std::string_view kExactNames[] = {
+      "jit",       "max_connections",      "max_prepared_transactions", "timezone",
+      "wal_level", "hot_standby_feedback", "log_min_duration_statement"};
   return name.find_first_not_of("abcdefghijklmnopqrstuvwxyz_") == name.npos &&
          (std::ranges::any_of(kPrefixes, [&](auto prefix) { return name.starts_with(prefix); }) ||
-          std::ranges::any_of(kSuffixes, [&](auto suffix) { return name.ends_with(suffix); }) || std::ranges::count(kExactNames, name) > 0);
+          std::ranges::any_of(kSuffixes, [&](auto suffix) { return name.ends_with(suffix); }) ||
+          std::ranges::count(kExactNames, name) > 0);
 }
 
 void check_settings(const Call& call, control::Endpoint endpoint) {
@@ -109,11 +117,12 @@ void check_settings(const Call& call, control::Endpoint endpoint) {
   // configured on the endpoint stays allowed.
   const double limit =
       static_cast<double>(::sysconf(_SC_PHYS_PAGES)) * static_cast<double>(::sysconf(_SC_PAGESIZE)) / 4;
-  const double before =
-      control::estimate_shared_memory(control::find_endpoint(call.cluster, endpoint.name).value_or(control::Endpoint()).settings);
+  const double before = control::estimate_shared_memory(
+      control::find_endpoint(call.cluster, endpoint.name).value_or(control::Endpoint()).settings);
   if (control::estimate_shared_memory(endpoint.settings) > std::max(limit, before)) {
-    reject_request(control::kInvalidRequest, "pg_settings need more shared memory than one endpoint may have on this server",
-           "Lower shared_buffers, max_connections or max_locks_per_transaction.");
+    reject_request(control::kInvalidRequest,
+                   "pg_settings need more shared memory than one endpoint may have on this server",
+                   "Lower shared_buffers, max_connections or max_locks_per_transaction.");
   }
   std::tie(endpoint.pg_port, endpoint.http_port) = or_throw(control::choose_endpoint_ports(call.cluster));
   const Status checked = control::make_public(control::check_endpoint_settings(call.cluster, endpoint));
@@ -128,31 +137,38 @@ void read_endpoint_options(const Input& input, const Input& pg_settings, control
   const Input min_units = input["autoscaling_limit_min_cu"], max_units = input["autoscaling_limit_max_cu"];
   service.min_units = min_units.number(0.25, 1024, std::min(service.min_units, max_units.number(0.25, 1024, 1024)));
   service.max_units = max_units.number(service.min_units, 1024, std::max(service.min_units, service.max_units));
-  service.suspend_timeout_seconds = input["suspend_timeout_seconds"].integer(-1, 604'800, service.suspend_timeout_seconds);
+  service.suspend_timeout_seconds =
+      input["suspend_timeout_seconds"].integer(-1, 604'800, service.suspend_timeout_seconds);
   if (!pg_settings) return;
   std::erase_if(endpoint.settings, [](const auto& each) { return is_api_setting(each.first); });
   for (const auto& [name, value] : pg_settings.string_map()) {
-    if (!is_api_setting(name)) pg_settings[name].reject("cannot be set through the API", "Only the server's operator can change this setting.");
-    if (!state::check_label("", value)) pg_settings[name].reject("must be a short, non-empty value without control characters");
+    if (!is_api_setting(name))
+      pg_settings[name].reject("cannot be set through the API", "Only the server's operator can change this setting.");
+    if (!state::check_label("", value))
+      pg_settings[name].reject("must be a short, non-empty value without control characters");
     endpoint.settings[name] = value;
   }
 }
 
-void plan_endpoint(Call& call, control::Operation& operation, const state::TimelineConfig& timeline, const Input& input) {
+void plan_endpoint(Call& call, control::Operation& operation, const state::TimelineConfig& timeline,
+                   const Input& input) {
   const bool is_primary = input["type"].one_of({"read_write", "read_only"}) == "read_write";
   const std::vector<control::Endpoint> all = control::endpoints_on(call.cluster, {operation.tenant, {}});
-  if (is_primary && (control::primary_among(all, timeline.id) || !operation.holds.insert("primary of " + timeline.branch.id).second))
+  if (is_primary &&
+      (control::primary_among(all, timeline.id) || !operation.holds.insert("primary of " + timeline.branch.id).second))
     reject_request(control::kObjectConflict, "a read_write endpoint already exists on this branch");
-  size_t count = all.size() + std::ranges::count(operation.steps, control::StepKind::kPutEndpoint, &control::Step::kind);
+  size_t count =
+      all.size() + std::ranges::count(operation.steps, control::StepKind::kPutEndpoint, &control::Step::kind);
   for (const control::Operation& open : or_throw(control::open_operations(call.cluster, operation.tenant)))
     count += std::ranges::count(open.steps, control::StepKind::kPutEndpoint, &control::Step::kind);
   if (const uint32_t limit = call.cluster.config.control.endpoints_max; count >= limit)
-    reject_request(control::kNotAllowed, fmt::format("the project has reached its limit of {} endpoints", limit), "Delete one first.");
+    reject_request(control::kNotAllowed, fmt::format("the project has reached its limit of {} endpoints", limit),
+                   "Delete one first.");
 
   control::Endpoint endpoint{.name = state::readable_id("ep", hex(random_id_bytes())),
-                    .tenant = operation.tenant,
-                    .mode = is_primary ? EndpointMode::kPrimary : EndpointMode::kStandby,
-                    .api_settings = {.created_at = operation.created_at, .suspend_timeout_seconds = 0}};
+                             .tenant = operation.tenant,
+                             .mode = is_primary ? EndpointMode::kPrimary : EndpointMode::kStandby,
+                             .api_settings = {.created_at = operation.created_at, .suspend_timeout_seconds = 0}};
   endpoint.set_branch(timeline);
   const json stored = stored_settings(call.project().project);
   const Input defaults = Input(&stored, "")["default_endpoint_settings"];

@@ -36,8 +36,9 @@ TEST(EndpointOptions, NewSettingsReplaceThoseOfTheApiButNotThoseOfTheOperator) {
 TEST(EndpointOptions, TheMinimumComputeSizeNeverExceedsTheMaximum) {
   EXPECT_EQ(with_options({}, R"({"autoscaling_limit_min_cu": 4})").api_settings.max_units, 4);
   EXPECT_EQ(with_options({}, R"({"autoscaling_limit_max_cu": 0.5})").api_settings.min_units, 0.5);
-  EXPECT_THAT(rejection_of([] { with_options({}, R"({"autoscaling_limit_min_cu": 4, "autoscaling_limit_max_cu": 2})"); }),
-              testing::StartsWith("400 autoscaling_limit_max_cu "));
+  EXPECT_THAT(
+      rejection_of([] { with_options({}, R"({"autoscaling_limit_min_cu": 4, "autoscaling_limit_max_cu": 2})"); }),
+      testing::StartsWith("400 autoscaling_limit_max_cu "));
 }
 
 TEST(CatalogNames, ReservedAndOverlongNamesAreRejected) {
@@ -49,18 +50,22 @@ TEST(CatalogNames, ReservedAndOverlongNamesAreRejected) {
   for (const char* name : {"postgres", "template0", "template1"})
     EXPECT_EQ(read(read_database_name, name), "400 name is reserved. Choose another name.") << name;
   EXPECT_EQ(read(read_role_name, std::string(63, 'a')), "accepted");
-  EXPECT_THAT(read(read_role_name, std::string(64, 'a')), testing::AllOf(testing::StartsWith("400 "), testing::HasSubstr("63")));
+  EXPECT_THAT(read(read_role_name, std::string(64, 'a')),
+              testing::AllOf(testing::StartsWith("400 "), testing::HasSubstr("63")));
 }
 
 TEST(ScheduleItems, FieldsAreCheckedAgainstTheFrequency) {
-  const control::ScheduleItem item = read_schedule_item(ParsedBody(R"({"frequency": "monthly", "day": 31, "hour": 23})").input());
+  const control::ScheduleItem item =
+      read_schedule_item(ParsedBody(R"({"frequency": "monthly", "day": 31, "hour": 23})").input());
   EXPECT_EQ(item.day, 31);
   EXPECT_EQ(item.hour, 23);
   EXPECT_EQ(item.retention_seconds, 0);
-  for (const char* text : {R"({})", R"({"frequency": "often"})", R"({"frequency": "weekly", "day": 8})",
-                           R"({"frequency": "daily", "hour": 24})", R"({"frequency": "daily", "retention_seconds": 60})",
-                           R"({"frequency": "daily", "retention": 3600})"})
-    EXPECT_THAT(rejection_of([&] { read_schedule_item(ParsedBody(text).input()); }), testing::StartsWith("400 ")) << text;
+  for (const char* text :
+       {R"({})", R"({"frequency": "often"})", R"({"frequency": "weekly", "day": 8})",
+        R"({"frequency": "daily", "hour": 24})", R"({"frequency": "daily", "retention_seconds": 60})",
+        R"({"frequency": "daily", "retention": 3600})"})
+    EXPECT_THAT(rejection_of([&] { read_schedule_item(ParsedBody(text).input()); }), testing::StartsWith("400 "))
+        << text;
 }
 
 }  // namespace

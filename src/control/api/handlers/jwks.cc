@@ -19,19 +19,24 @@ std::string read_short_text(const Input& input) {
 
 // Validates only the URL's syntax. Only the service that fetches it knows what the host name resolves to.
 std::string read_jwks_url(const Input& input) {
-  static const std::regex kUrlWithHostName(R"(https://([a-z0-9-]+\.)+(?!localhost\b)[a-z][a-z0-9-]*(:\d{1,5})?(/[!-~]*)?)");
+  static const std::regex kUrlWithHostName(
+      R"(https://([a-z0-9-]+\.)+(?!localhost\b)[a-z][a-z0-9-]*(:\d{1,5})?(/[!-~]*)?)");
   std::string url = read_short_text(input);
-  if (!std::regex_match(url, kUrlWithHostName)) input.reject("must be an https:// URL with a host name, not an IP address or localhost");
+  if (!std::regex_match(url, kUrlWithHostName))
+    input.reject("must be an https:// URL with a host name, not an IP address or localhost");
   return url;
 }
 
 // Includes the creation time, because an operation id can recur after the old operation has been removed.
-std::string jwks_id(const control::Operation& operation) { return control::uuid_from_seed(fmt::format("{} {}", operation.id, operation.created_at)); }
+std::string jwks_id(const control::Operation& operation) {
+  return control::uuid_from_seed(fmt::format("{} {}", operation.id, operation.created_at));
+}
 
 json load_jwks(Call& call, const std::string& id) {
   const Result<state::Document> found = call.cluster.state().find(kJwksKind, id);
   if (!found && found.error().code != ErrorCode::kNotFound) throw found.error();
-  if (!found || found->owner != to_string(call.project().id)) reject_request(control::kObjectNotFound, "JWKS not found");
+  if (!found || found->owner != to_string(call.project().id))
+    reject_request(control::kObjectNotFound, "JWKS not found");
   return json::parse(found->body);
 }
 
@@ -53,7 +58,8 @@ void add_jwks(Call& call) {
   call.body["role_names"].reject_if_set();
   call.submit([&](control::Operation& operation, state::Instant now) {
     if (list_jwks(call)["jwks"].size() >= kJwksMax)
-      reject_request(control::kNotAllowed, fmt::format("the project has reached its limit of {} JWKS", kJwksMax), "Delete one first.");
+      reject_request(control::kNotAllowed, fmt::format("the project has reached its limit of {} JWKS", kJwksMax),
+                     "Delete one first.");
     json view{{"id", jwks_id(operation)},
               {"project_id", to_string(operation.tenant)},
               {"jwks_url", read_jwks_url(call.body["jwks_url"])},

@@ -22,16 +22,19 @@ LogWindow read_log_window(const Input& input, const char* default_length) {
   if (since && start) since.reject("cannot be combined with start_time");
   const std::string length = since.text(default_length);
   const Result<uint64_t> seconds = parse_duration(length.ends_with('m') ? length + "in" : length);
-  if (!seconds || *seconds > kLogWindowMax / 1000) since.reject("must be a duration of at most 7 days, such as 30m, 6h or 7d");
+  if (!seconds || *seconds > kLogWindowMax / 1000)
+    since.reject("must be a duration of at most 7 days, such as 30m, 6h or 7d");
   const state::UnixMillis upto = input["end_time"].time(state::unix_millis() + 1);
   const LogWindow window{start.time(upto - 1000 * static_cast<state::UnixMillis>(*seconds)), upto};
-  if (window.from > upto || upto - window.from > kLogWindowMax) start.reject("must be before end_time, by at most 7 days");
+  if (window.from > upto || upto - window.from > kLogWindowMax)
+    start.reject("must be before end_time, by at most 7 days");
   return window;
 }
 
 // Calls `visit` for each record in the requested window. Its key sorts by time and is stable across requests.
 void visit_logs(Call& call, const Input& input, const char* default_length,
-                const std::function<void(const std::string& key, const control::Endpoint&, const control::PostgresRecord&)>& visit) {
+                const std::function<void(const std::string& key, const control::Endpoint&,
+                                         const control::PostgresRecord&)>& visit) {
   const LogWindow window = read_log_window(input, default_length);
   const std::vector<control::Endpoint> endpoints = call.endpoints_of(call.branch());
   if (input["source"].one_of({kLogSource, "function", "storage"}) != kLogSource) return;
@@ -42,7 +45,8 @@ void visit_logs(Call& call, const Input& input, const char* default_length,
     const std::string path = call.cluster.endpoint_files(endpoint.name).dir / "postgres.log", id = endpoint.id();
     std::string text;
     for (int age = kLogFiles - 1; age >= 0; --age)
-      text += control::read_endpoint_file(age == 0 ? path : fmt::format("{}.{}", path, age), 2 * kLogFileBytes, window.from / 1000 - 2);
+      text += control::read_endpoint_file(age == 0 ? path : fmt::format("{}.{}", path, age), 2 * kLogFileBytes,
+                                          window.from / 1000 - 2);
     std::map<state::UnixMillis, int> seen;
     control::visit_postgres_log(text, [&](const control::PostgresRecord& record) {
       if (record.time >= window.from && record.time < window.upto)
@@ -52,12 +56,14 @@ void visit_logs(Call& call, const Input& input, const char* default_length,
 }
 
 json log_view(const control::Endpoint& endpoint, const control::PostgresRecord& record) {
-  return {{"timestamp", rfc3339(record.time)}, {"source", kLogSource},           {"service_name", "postgres"},
-          {"entity_id", endpoint.id()},        {"severity_text", record.severity}, {"severity_number", record.severity_number},
+  return {{"timestamp", rfc3339(record.time)}, {"source", kLogSource},
+          {"service_name", "postgres"},        {"entity_id", endpoint.id()},
+          {"severity_text", record.severity},  {"severity_number", record.severity_number},
           {"message", record.message},         {"attributes", {{"pid", record.pid}}}};
 }
 
-using LogPage = std::map<std::string, std::pair<control::Endpoint, control::PostgresRecord>, std::function<bool(const std::string&, const std::string&)>>;
+using LogPage = std::map<std::string, std::pair<control::Endpoint, control::PostgresRecord>,
+                         std::function<bool(const std::string&, const std::string&)>>;
 
 // Returns as much of the page as fits into one response.
 json log_page_view(const LogPage& page, bool is_truncated) {
@@ -78,22 +84,29 @@ json log_page_view(const LogPage& page, bool is_truncated) {
 json query_logs(Call& call) {
   const Input input = call.body;
   for (const char* name : {"logql", "scope_name", "trace_id"}) input[name].reject_if_set();
-  const std::map<std::string, int> severity_numbers{{"trace", 1}, {"debug", 5}, {"info", 9}, {"warn", 13}, {"error", 17}, {"fatal", 21}};
-  const int min_severity = severity_numbers.at(input["minimum_severity"].one_of({"trace", "debug", "info", "warn", "error", "fatal"}));
-  const std::string severity = input["severity_text"].text(), substring = input["body_contains"].text(), cursor = input["cursor"].text();
-  const bool is_postgres = input["service_name"].text("postgres") == "postgres", is_ascending = input["sort_order"].one_of({"desc", "asc"}) == "asc";
+  const std::map<std::string, int> severity_numbers{{"trace", 1}, {"debug", 5},  {"info", 9},
+                                                    {"warn", 13}, {"error", 17}, {"fatal", 21}};
+  const int min_severity =
+      severity_numbers.at(input["minimum_severity"].one_of({"trace", "debug", "info", "warn", "error", "fatal"}));
+  const std::string severity = input["severity_text"].text(), substring = input["body_contains"].text(),
+                    cursor = input["cursor"].text();
+  const bool is_postgres = input["service_name"].text("postgres") == "postgres",
+             is_ascending = input["sort_order"].one_of({"desc", "asc"}) == "asc";
   const size_t limit = input["limit"].integer(1, 1000, 100);
   const auto comes_before = [&](const std::string& a, const std::string& b) { return is_ascending ? a < b : b < a; };
   LogPage page(comes_before);
   bool is_truncated = false;
-  visit_logs(call, input, "1h", [&](const std::string& key, const control::Endpoint& endpoint, const control::PostgresRecord& record) {
-    if (!is_postgres || record.severity_number < min_severity || (!severity.empty() && record.severity != severity)) return;
-    if (!record.message.contains(substring) || (!cursor.empty() && !comes_before(cursor, key))) return;
-    page.emplace(key, std::pair(endpoint, record));
-    if (page.size() <= limit) return;
-    page.erase(std::prev(page.end()));
-    is_truncated = true;
-  });
+  visit_logs(
+      call, input, "1h",
+      [&](const std::string& key, const control::Endpoint& endpoint, const control::PostgresRecord& record) {
+        if (!is_postgres || record.severity_number < min_severity || (!severity.empty() && record.severity != severity))
+          return;
+        if (!record.message.contains(substring) || (!cursor.empty() && !comes_before(cursor, key))) return;
+        page.emplace(key, std::pair(endpoint, record));
+        if (page.size() <= limit) return;
+        page.erase(std::prev(page.end()));
+        is_truncated = true;
+      });
   return log_page_view(page, is_truncated);
 }
 
@@ -105,14 +118,17 @@ json list_log_fields(Call& call) {
 json list_log_values(Call& call) {
   const std::string field = call.path["field"];
   if (const json known = list_log_fields(call)["fields"]; std::ranges::count(known, json(field)) == 0)
-    reject_request(control::kInvalidRequest, "unknown log field", fmt::format("Use one of {}.", control::json_text(known)));
+    reject_request(control::kInvalidRequest, "unknown log field",
+                   fmt::format("Use one of {}.", control::json_text(known)));
   const size_t limit = call.query["limit"].integer(1, 1000, 100);
   // Records with the same endpoint and severity agree in all listable fields.
   std::set<std::pair<std::string, std::string_view>> kinds;
   std::set<std::string> values;
-  visit_logs(call, call.query, "6h", [&](const std::string&, const control::Endpoint& endpoint, const control::PostgresRecord& record) {
-    if (kinds.emplace(endpoint.name, record.severity).second) values.insert(log_view(endpoint, record)[field].get<std::string>());
-  });
+  visit_logs(call, call.query, "6h",
+             [&](const std::string&, const control::Endpoint& endpoint, const control::PostgresRecord& record) {
+               if (kinds.emplace(endpoint.name, record.severity).second)
+                 values.insert(log_view(endpoint, record)[field].get<std::string>());
+             });
   const bool is_truncated = values.size() > limit;
   if (is_truncated) values.erase(std::next(values.begin(), limit), values.end());
   return {{"values", values}, {"is_truncated", is_truncated}};

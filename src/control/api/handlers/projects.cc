@@ -15,7 +15,8 @@ constexpr int64_t kJsonIntegerMax = int64_t{1} << 53;
 
 std::string read_network(const Input& input) {
   const std::string text = input.required().text();
-  if (!wire::parse_ip_range(text)) input.reject("must be an IP address, a subnet such as 10.0.0.0/8, or a range such as 10.0.0.1-10.0.0.9");
+  if (!wire::parse_ip_range(text))
+    input.reject("must be an IP address, a subnet such as 10.0.0.0/8, or a range such as 10.0.0.1-10.0.0.9");
   return text;
 }
 
@@ -32,8 +33,10 @@ void read_project_settings(const Input& input, json& settings) {
   if (const Input copies = input[kCopySetting]) settings[kCopySetting] = copies.flag();
   if (const Input access = input["point_in_time_access"])
     settings["point_in_time_access"] = access.one_of({"database_owners", "all_roles"});
-  json& allowed = settings.emplace("allowed_ips", json{{"ips", json::array()}, {"protected_branches_only", false}}).first.value();
-  if (const Input only = input["allowed_ips"]["protected_branches_only"]) allowed["protected_branches_only"] = only.flag();
+  json& allowed =
+      settings.emplace("allowed_ips", json{{"ips", json::array()}, {"protected_branches_only", false}}).first.value();
+  if (const Input only = input["allowed_ips"]["protected_branches_only"])
+    allowed["protected_branches_only"] = only.flag();
   if (const Input ips = input["allowed_ips"]["ips"]) {
     allowed["ips"].clear();
     for (const Input& each : ips.items(200)) allowed["ips"].push_back(read_network(each));
@@ -59,7 +62,8 @@ void change_project(const Call& call, state::TenantConfig& tenant, control::Oper
     const int64_t seconds = retention.integer(0, INT32_MAX, 0);
     stored["history_retention_seconds"] = seconds;
     operation.holds.insert("history");
-    operation.steps.push_back({.kind = control::StepKind::kConfigure, .input = control::json_text({{"pitr_interval_seconds", seconds}})});
+    operation.steps.push_back(
+        {.kind = control::StepKind::kConfigure, .input = control::json_text({{"pitr_interval_seconds", seconds}})});
   }
   project.settings = control::json_text(stored);
   project.updated_at = operation.created_at;
@@ -70,9 +74,10 @@ void change_project(const Call& call, state::TenantConfig& tenant, control::Oper
 json full_project_view(Call& call, bool include_deleted) {
   const state::TenantConfig& tenant = call.project(include_deleted);
   json view = project_view(call, tenant);
-  const auto config =
-      clients::call_pageserver(call.cluster.config, "GET", clients::tenant_path(tenant.id) + "/config", nullptr, std::chrono::seconds(2));
-  if (config && !call.operation.is_open()) view["history_retention_seconds"] = clients::number_field(*config, "pitr_interval_seconds");
+  const auto config = clients::call_pageserver(call.cluster.config, "GET", clients::tenant_path(tenant.id) + "/config",
+                                               nullptr, std::chrono::seconds(2));
+  if (config && !call.operation.is_open())
+    view["history_retention_seconds"] = clients::number_field(*config, "pitr_interval_seconds");
   view.emplace("history_retention_seconds", 7 * 86400);
   return view;
 }
@@ -82,10 +87,12 @@ json changed_project_response(Call& call) { return with_operation(call, "project
 json list_projects(Call& call) {
   const std::string search = call.query["search"].text(), cursor = call.query["cursor"].text();
   const size_t limit = call.query["limit"].integer(1, 400, 10);
-  std::map<std::string, const state::TenantConfig*> found;  // Keyed by cursor, which stays valid if its project is deleted.
+  std::map<std::string, const state::TenantConfig*>
+      found;  // Keyed by cursor, which stays valid if its project is deleted.
   for (const state::TenantConfig& tenant : call.cluster.config.tenants) {
     const state::Project& project = tenant.project;
-    if (!call.can_access(tenant) || project.is_purging || bool(project.deleted) != call.query["recoverable"].flag()) continue;
+    if (!call.can_access(tenant) || project.is_purging || bool(project.deleted) != call.query["recoverable"].flag())
+      continue;
     if (project.name.contains(search) || to_string(tenant.id).contains(search))
       found[fmt::format("{:015}-{}", project.created_at, to_string(tenant.id))] = &tenant;
   }
@@ -101,7 +108,8 @@ json list_projects(Call& call) {
 void stage_initial_catalog(Call& call, state::TenantConfig& tenant, const Input& input, state::Instant now) {
   const std::string database = read_database_name(input["database_name"], "neondb");
   const std::string role = read_role_name(input["role_name"], database + "_owner");
-  control::Catalog catalog{.roles = {{role, {.created_at = now.at}}}, .databases = {{database, {role, now.at}}}, .creates = true};
+  control::Catalog catalog{
+      .roles = {{role, {.created_at = now.at}}}, .databases = {{database, {role, now.at}}}, .creates = true};
   call.new_password = or_throw(control::assign_new_password(call.cluster, tenant, role, catalog.roles[role]));
   catalog.first_start_id = hex(random_id_bytes());
   control::stage_catalog(call.cluster, tenant.id, tenant.timelines.front(), catalog);
@@ -111,26 +119,31 @@ void create_project(Call& call) {
   const Input input = call.body["project"].required();
   state::ClusterConfig& config = call.cluster.config;
   const std::vector<int> installed = installed_pg_versions(config.pg_distrib_dir);
-  const int default_version = installed.empty() || std::ranges::count(installed, state::kDefaultPgVersion) ? state::kDefaultPgVersion : installed.back();
+  const int default_version = installed.empty() || std::ranges::count(installed, state::kDefaultPgVersion)
+                                  ? state::kDefaultPgVersion
+                                  : installed.back();
   const int version = static_cast<int>(input["pg_version"].integer(0, 99, default_version));
   if (!std::ranges::count(installed, version))
     input["pg_version"].reject(fmt::format("must be {} on this server", fmt::join(installed, " or ")));
   const Result<uint64_t> pageserver = clients::choose_pageserver(config);
   if (!pageserver) throw control::pageserver_outage(pageserver.error());
-  if (const Status majority = clients::check_safekeeper_majority(config); !majority) throw control::safekeeper_outage(majority.error());
+  if (const Status majority = clients::check_safekeeper_majority(config); !majority)
+    throw control::safekeeper_outage(majority.error());
   call.operation.tenant = random_id<TenantId>();
   // Wait longer, because initdb is slow and some clients never poll the operation.
   call.timeout = std::chrono::seconds(8);
   call.submit([&](control::Operation& operation, state::Instant now) {
     if (std::ranges::count_if(config.tenants, [](const auto& each) { return !each.project.deleted; }) >=
         config.control.projects_max)
-      reject_request(control::kNotAllowed, fmt::format("the server has reached its limit of {} projects", config.control.projects_max),
-             "Delete one first.");
-    state::TenantConfig& tenant =
-        config.tenants.emplace_back(state::TenantConfig{operation.tenant, {}, or_throw(config.find_pageserver(*pageserver)).id});
-    tenant.project = {.name = state::readable_id("project", operation.id), .stores_passwords = input["store_passwords"].flag(true)};
-    state::TimelineConfig& root = tenant.timelines.emplace_back(
-        state::TimelineConfig{.id = random_id<TimelineId>(), .pg_version = version, .creation = state::PendingCreation()});
+      reject_request(control::kNotAllowed,
+                     fmt::format("the server has reached its limit of {} projects", config.control.projects_max),
+                     "Delete one first.");
+    state::TenantConfig& tenant = config.tenants.emplace_back(
+        state::TenantConfig{operation.tenant, {}, or_throw(config.find_pageserver(*pageserver)).id});
+    tenant.project = {.name = state::readable_id("project", operation.id),
+                      .stores_passwords = input["store_passwords"].flag(true)};
+    state::TimelineConfig& root = tenant.timelines.emplace_back(state::TimelineConfig{
+        .id = random_id<TimelineId>(), .pg_version = version, .creation = state::PendingCreation()});
     operation.branch_id = root.branch_name = root.branch.id = state::readable_id("br", to_string(root.id));
     or_throw(control::make_public(control::rename_branch(tenant, root, input["branch"]["name"].text("main"))));
     operation.action = "create_timeline";
@@ -155,8 +168,9 @@ json new_project_response(Call& call) {
 }
 
 void update_project(Call& call) {
-  call.submit(
-      [&](control::Operation& operation, state::Instant) { change_project(call, call.project(), operation, call.body["project"].required()); });
+  call.submit([&](control::Operation& operation, state::Instant) {
+    change_project(call, call.project(), operation, call.body["project"].required());
+  });
 }
 
 void delete_project(Call& call) {
@@ -185,8 +199,10 @@ json recovered_project_response(Call& call) {
 
 json list_operations(Call& call) {
   json response{{"operations", json::array()}};
-  const int64_t limit = call.query["limit"].integer(1, 1000, 100), cursor = call.query["cursor"].integer(0, kJsonIntegerMax, kJsonIntegerMax);
-  for (const state::Document& each : or_throw(call.cluster.state().list(control::kOperationKind, to_string(call.project().id), limit, cursor))) {
+  const int64_t limit = call.query["limit"].integer(1, 1000, 100),
+                cursor = call.query["cursor"].integer(0, kJsonIntegerMax, kJsonIntegerMax);
+  for (const state::Document& each :
+       or_throw(call.cluster.state().list(control::kOperationKind, to_string(call.project().id), limit, cursor))) {
     response["operations"].push_back(operation_view(or_throw(control::decode_operation(each.body))));
     response["pagination"]["cursor"] = std::to_string(each.number);
   }
@@ -196,7 +212,8 @@ json list_operations(Call& call) {
 json get_operation(Call& call) {
   const TenantId tenant = call.project(true).id;
   const Result<control::Operation> found = control::load_operation(call.cluster, call.path["operation"]);
-  const control::Operation operation = !found && found.error().code == ErrorCode::kNotFound ? control::Operation() : or_throw(found);
+  const control::Operation operation =
+      !found && found.error().code == ErrorCode::kNotFound ? control::Operation() : or_throw(found);
   if (operation.tenant != tenant) reject_request(control::kObjectNotFound, "operation not found");
   return {{"operation", operation_view(operation)}};
 }

@@ -27,8 +27,10 @@ bool matches_verifier(const std::string& password, const std::string& text) {
 void require_owner_if_protected(Call& call, const state::TimelineConfig& timeline) {
   if (!is_project_key(call)) return;
   if (const state::TimelineConfig* origin = protected_origin(call.project(), timeline))
-    reject_request(control::kPermissionDenied, fmt::format("branch '{}' is protected, so a project key cannot make this request", origin->branch_name),
-           "Use an owner key.");
+    reject_request(
+        control::kPermissionDenied,
+        fmt::format("branch '{}' is protected, so a project key cannot make this request", origin->branch_name),
+        "Use an owner key.");
 }
 
 void check_protected_target(Call& call, const Route& route) {
@@ -39,11 +41,13 @@ void check_protected_target(Call& call, const Route& route) {
     if (call.path.contains(name)) id = call.path.at(name);
   }
   if (call.path.contains("endpoint")) {
-    const control::Endpoint endpoint = control::find_endpoint_by_id(call.cluster, call.path.at("endpoint")).value_or(control::Endpoint());
+    const control::Endpoint endpoint =
+        control::find_endpoint_by_id(call.cluster, call.path.at("endpoint")).value_or(control::Endpoint());
     if (endpoint.tenant == call.project().id) id = endpoint.branch_id;
   }
   if (id.empty()) return;
-  if (const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), id)) require_owner_if_protected(call, *timeline);
+  if (const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), id))
+    require_owner_if_protected(call, *timeline);
 }
 
 void check_may_copy(Call& call, const state::TimelineConfig& source, Lsn lsn) {
@@ -53,12 +57,14 @@ void check_may_copy(Call& call, const state::TimelineConfig& source, Lsn lsn) {
   for (const state::TimelineConfig* timeline_in_chain = &source; timeline_in_chain != nullptr;) {
     if (const state::TimelineConfig* origin = protected_origin(tenant, *timeline_in_chain)) {
       reject_request(control::kPermissionDenied,
-             fmt::format("branch '{}' is protected, and the project's setting {} is false, so a project key "
-                         "cannot copy its data",
-                         origin->branch_name, kCopySetting),
-             "Use an owner key.");
+                     fmt::format("branch '{}' is protected, and the project's setting {} is false, so a project key "
+                                 "cannot copy its data",
+                                 origin->branch_name, kCopySetting),
+                     "Use an owner key.");
     }
-    timeline_in_chain = timeline_in_chain->ancestor_id && lsn < timeline_in_chain->start_lsn ? tenant.find_timeline(*timeline_in_chain->ancestor_id) : nullptr;
+    timeline_in_chain = timeline_in_chain->ancestor_id && lsn < timeline_in_chain->start_lsn
+                            ? tenant.find_timeline(*timeline_in_chain->ancestor_id)
+                            : nullptr;
   }
 }
 

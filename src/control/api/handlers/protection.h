@@ -25,6 +25,7 @@ void check_may_copy(Call& call, const state::TimelineConfig& source, Lsn lsn);
 
 // Fails if the password is also valid on a protected branch. A branch shares passwords with a protected one if it was
 // created before the protection was set.
-Status check_password_not_protected(Call& call, const std::string& name, const control::Role& role, const std::string& password);
+Status check_password_not_protected(Call& call, const std::string& name, const control::Role& role,
+                                    const std::string& password);
 
 }  // namespace helium::api

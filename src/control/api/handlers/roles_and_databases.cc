@@ -25,25 +25,30 @@ control::Catalog current_catalog(Call& call) {
 template <typename T>
 T get_entry(const std::map<std::string, T>& entries, const std::string& name) {
   if (!entries.contains(name))
-    reject_request(control::kObjectNotFound, fmt::format("{} '{}' not found", std::is_same_v<T, control::Role> ? "role" : "database", name));
+    reject_request(control::kObjectNotFound,
+                   fmt::format("{} '{}' not found", std::is_same_v<T, control::Role> ? "role" : "database", name));
   return entries.at(name);
 }
 
 template <typename T>
 void check_unused(const std::map<std::string, T>& entries, const std::string& name) {
   if (entries.contains(name)) {
-    reject_request(control::kObjectConflict, fmt::format("{} '{}' already exists", std::is_same_v<T, control::Role> ? "role" : "database", name),
-           "Choose another name.");
+    reject_request(control::kObjectConflict,
+                   fmt::format("{} '{}' already exists", std::is_same_v<T, control::Role> ? "role" : "database", name),
+                   "Choose another name.");
   }
 }
 
 void check_entry_limit(const auto& entries, const char* what) {
   if (entries.size() >= wire::kCatalogEntries)
-    reject_request(control::kNotAllowed, fmt::format("the API manages at most {} {} per branch", wire::kCatalogEntries, what), "Delete one first.");
+    reject_request(control::kNotAllowed,
+                   fmt::format("the API manages at most {} {} per branch", wire::kCatalogEntries, what),
+                   "Delete one first.");
 }
 
 // Wakes the primary and submits the changes that `plan` derives from PostgreSQL's current catalog.
-void submit_catalog_changes(Call& call, const std::function<std::vector<control::CatalogChange>(const control::Catalog&)>& plan) {
+void submit_catalog_changes(Call& call,
+                            const std::function<std::vector<control::CatalogChange>(const control::Catalog&)>& plan) {
   Status synced = control::wake_endpoint(call.cluster, call.primary_of(call.branch()).name);
   if (synced) synced = control::sync_catalog(call.cluster, call.primary_of(call.branch()));
   // Do not pass on kNotFound, which a DELETE would report as nothing to delete.
@@ -56,14 +61,17 @@ void submit_catalog_changes(Call& call, const std::function<std::vector<control:
     operation.holds = {"catalog of " + primary.branch_id};
     for (control::CatalogChange& change : plan(or_throw(control::load_catalog(call.cluster, primary.timeline)))) {
       change.id = hex(random_id_bytes());
-      operation.steps.push_back({.kind = control::StepKind::kChangeCatalog, .endpoint = primary.name, .input = control::encode_change(change)});
+      operation.steps.push_back({.kind = control::StepKind::kChangeCatalog,
+                                 .endpoint = primary.name,
+                                 .input = control::encode_change(change)});
     }
   });
 }
 
 std::vector<control::CatalogChange> put_role(Call& call, const std::string& name, control::Role role) {
   const std::string old_verifier = role.verifier;
-  if (role.can_login) call.new_password = or_throw(control::assign_new_password(call.cluster, call.project(), name, role));
+  if (role.can_login)
+    call.new_password = or_throw(control::assign_new_password(call.cluster, call.project(), name, role));
   return {{.op = "put_role", .name = name, .role = role, .oid = role.oid, .replaces = old_verifier}};
 }
 
@@ -72,14 +80,16 @@ void create_role(Call& call) {
   submit_catalog_changes(call, [&](const control::Catalog& catalog) {
     check_unused(catalog.roles, name);
     check_entry_limit(catalog.roles, "roles");
-    return put_role(call, name, {.can_login = !call.body["role"]["no_login"].flag(), .created_at = state::unix_millis()});
+    return put_role(call, name,
+                    {.can_login = !call.body["role"]["no_login"].flag(), .created_at = state::unix_millis()});
   });
 }
 
 void reset_password(Call& call) {
   submit_catalog_changes(call, [&](const control::Catalog& catalog) {
     const control::Role role = get_entry(catalog.roles, call.path["role"]);
-    if (!role.can_login) reject_request(control::kNotAllowed, "this role cannot log in, so it has no password to reset");
+    if (!role.can_login)
+      reject_request(control::kNotAllowed, "this role cannot log in, so it has no password to reset");
     return put_role(call, call.path["role"], role);
   });
 }
@@ -107,7 +117,8 @@ json get_role(Call& call) {
 }
 
 json reveal_password(Call& call) {
-  return {{"password", or_throw(reveal_stored_password(call, call.path["role"], get_entry(current_catalog(call).roles, call.path["role"])))}};
+  return {{"password", or_throw(reveal_stored_password(call, call.path["role"],
+                                                       get_entry(current_catalog(call).roles, call.path["role"])))}};
 }
 
 void create_database(Call& call) {
@@ -162,18 +173,22 @@ json list_catalog_entries(Call& call, const char* part) {
 }
 
 json connection_uri(Call& call) {
-  const std::string role = call.query["role_name"].required().text(), database = call.query["database_name"].required().text();
+  const std::string role = call.query["role_name"].required().text(),
+                    database = call.query["database_name"].required().text();
   const Input endpoint_id = call.query["endpoint_id"], branch = call.query["branch_id"];
-  const control::Endpoint endpoint = endpoint_id ? call.endpoint(endpoint_id.text())
-                                  : call.primary_of(branch ? call.branch(branch.text()) : control::default_branch(call.project()));
-  if (branch.text(endpoint.branch_id) != endpoint.branch_id) endpoint_id.reject("names an endpoint that does not belong to branch_id");
+  const control::Endpoint endpoint =
+      endpoint_id ? call.endpoint(endpoint_id.text())
+                  : call.primary_of(branch ? call.branch(branch.text()) : control::default_branch(call.project()));
+  if (branch.text(endpoint.branch_id) != endpoint.branch_id)
+    endpoint_id.reject("names an endpoint that does not belong to branch_id");
   call.path["branch"] = endpoint.branch_id;
   require_owner_if_protected(call, call.branch());
   const control::Catalog catalog = current_catalog(call);
   if (database != "postgres") get_entry(catalog.databases, database);
   const control::Role found = get_entry(catalog.roles, role);
   const std::string password = found.sealed_password.empty() ? "" : or_throw(reveal_stored_password(call, role, found));
-  return {{"uri", connection_view(call, endpoint, role, password, database, call.query["pooled"].flag())["connection_uri"]}};
+  return {{"uri",
+           connection_view(call, endpoint, role, password, database, call.query["pooled"].flag())["connection_uri"]}};
 }
 
 // Removes the psql commands \restrict and \unrestrict that pg_dump puts around its output. Their random key would make
@@ -191,7 +206,8 @@ std::string wake_for_schema(Call& call) {
   if (lsn && time) lsn.reject("cannot be combined with a timestamp");
   time.time();  // Rejects a value that is not RFC 3339.
   if (!lsn.text().empty() || time)
-    return or_throw(control::wake_point_in_time(call.cluster, std::string(call.branch().branch.id), {lsn.text(), time.text()}));
+    return or_throw(
+        control::wake_point_in_time(call.cluster, std::string(call.branch().branch.id), {lsn.text(), time.text()}));
   const std::string name = call.primary_of(call.branch()).name;
   or_throw(control::wake_endpoint(call.cluster, name));
   return name;
@@ -219,7 +235,8 @@ std::string read_role_name(const Input& input, const std::string& default_value)
 std::string read_database_name(const Input& input, const std::string& default_value) {
   const std::string name = input.text(default_value);
   or_throw(control::make_public(state::check_label("database", name, state::kNameLengthMax)));
-  if (name == "postgres" || name == "template0" || name == "template1") input.reject("is reserved", "Choose another name.");
+  if (name == "postgres" || name == "template0" || name == "template1")
+    input.reject("is reserved", "Choose another name.");
   return name;
 }
 

@@ -19,7 +19,8 @@ constexpr size_t kScheduleItemsMax = 10;
 
 // Loads the branch's schedule. If the last snapshot failed, it becomes due again.
 control::Schedule load_schedule(Call& call) {
-  control::Schedule schedule = or_throw(control::load_document<control::Schedule>(call.cluster, kScheduleKind, call.branch().branch.id));
+  control::Schedule schedule =
+      or_throw(control::load_document<control::Schedule>(call.cluster, kScheduleKind, call.branch().branch.id));
   const Result<control::Operation> last = control::load_operation(call.cluster, schedule.operation_id);
   if (last && last->has_failed) schedule.served_at = schedule.served_before;
   return schedule;
@@ -32,7 +33,8 @@ bool must_wait(const Call& call, const control::Schedule& schedule) {
 }
 
 void stage_schedule(Call& call, const control::Schedule& schedule) {
-  call.cluster.stage({kScheduleKind, call.path["branch"], call.path["project"], schedule.items.empty() ? "" : control::json_text(schedule)});
+  call.cluster.stage({kScheduleKind, call.path["branch"], call.path["project"],
+                      schedule.items.empty() ? "" : control::json_text(schedule)});
 }
 
 json get_schedule(Call& call) {
@@ -68,7 +70,9 @@ void take_if_due(Call& call) {
   // The branch was purged, so remove its schedule.
   if (timeline == nullptr) return or_throw(call.cluster.state().put({{kScheduleKind, call.path["branch"]}}));
   if (project.project.deleted || timeline->branch.deleted) return;
-  if (const control::Schedule stored = load_schedule(call); !control::due_item(stored, state::unix_millis()) || must_wait(call, stored)) return;
+  if (const control::Schedule stored = load_schedule(call);
+      !control::due_item(stored, state::unix_millis()) || must_wait(call, stored))
+    return;
   or_throw(control::check_may_have_children(*timeline));
   const BranchSource source = choose_source(call, *timeline, call.body, call.body);
   call.submit([&](control::Operation& operation, state::Instant now) {
@@ -89,7 +93,8 @@ void take_if_due(Call& call) {
 
 control::ScheduleItem read_schedule_item(const Input& input) {
   input.check_known_fields({"frequency", "hour", "day", "month", "retention_seconds"});
-  const std::string frequency = input["frequency"].required().one_of({"hourly", "daily", "weekly", "monthly", "yearly"});
+  const std::string frequency =
+      input["frequency"].required().one_of({"hourly", "daily", "weekly", "monthly", "yearly"});
   return {frequency, static_cast<int>(input["hour"].integer(0, 23, 0)),
           static_cast<int>(input["day"].integer(1, frequency == "weekly" ? 7 : 31, 1)),
           static_cast<int>(input["month"].integer(1, 12, 1)), input["retention_seconds"].integer(3600, INT32_MAX, 0)};
@@ -101,7 +106,8 @@ Status Scheduler::tick() {
   const auto before = std::exchange(failing_branches_, {});
   for (const state::Document& each : schedules) {
     const auto log_failure_once = [&](const std::string& error_text) {
-      if (!before.contains(each.id)) log::warn("a scheduled snapshot failed and will be retried", {{"branch", each.id}, {"error", error_text}});
+      if (!before.contains(each.id))
+        log::warn("a scheduled snapshot failed and will be retried", {{"branch", each.id}, {"error", error_text}});
       failing_branches_.insert(each.id);
     };
     try {

@@ -9,13 +9,16 @@ namespace {
 
 state::TimelineConfig& find_snapshot(Call& call, const std::string& id) {
   state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), id);
-  if (!timeline || !timeline->branch.is_snapshot() || timeline->branch.deleted) reject_request(control::kObjectNotFound, "snapshot not found");
+  if (!timeline || !timeline->branch.is_snapshot() || timeline->branch.deleted)
+    reject_request(control::kObjectNotFound, "snapshot not found");
   return *timeline;
 }
 
 json snapshot_view(const state::TimelineConfig& timeline) {
   const state::Branch& branch = timeline.branch;
-  json view{{"id", branch.id}, {"name", branch.label}, {"source_branch_id", branch.source_branch_id},
+  json view{{"id", branch.id},
+            {"name", branch.label},
+            {"source_branch_id", branch.source_branch_id},
             {"manual", branch.annotation.empty()},
             {"lsn", to_string(timeline.creation ? timeline.creation->ancestor_lsn : timeline.start_lsn)},
             {"created_at", rfc3339(branch.created_at)}};
@@ -33,10 +36,11 @@ json list_snapshots(Call& call) {
 
 void read_snapshot_options(Call& call, state::TimelineConfig& timeline, const Input& input, state::Instant now) {
   state::Branch& branch = timeline.branch;
+  or_throw(control::make_public(state::check_label(
+      "snapshot", branch.label = input["name"].text(branch.label.empty() ? branch.id : branch.label))));
   or_throw(control::make_public(
-      state::check_label("snapshot", branch.label = input["name"].text(branch.label.empty() ? branch.id : branch.label))));
-  or_throw(control::make_public(control::set_lifetime(call.project(), timeline, false,
-                    input["expires_at"].is_null() ? 0 : input["expires_at"].time(branch.expires_at), now)));
+      control::set_lifetime(call.project(), timeline, false,
+                            input["expires_at"].is_null() ? 0 : input["expires_at"].time(branch.expires_at), now)));
 }
 
 void create_snapshot(Call& call) {
@@ -61,7 +65,9 @@ void delete_snapshot(Call& call) {
   });
 }
 
-std::string backup_branch_name(const state::TimelineConfig& target, state::Instant now) { return target.branch_name + "_old_" + rfc3339(now.at); }
+std::string backup_branch_name(const state::TimelineConfig& target, state::Instant now) {
+  return target.branch_name + "_old_" + rfc3339(now.at);
+}
 
 void restore_snapshot(Call& call) {
   const state::TimelineConfig& snapshot = find_snapshot(call, call.path["snapshot"]);
@@ -72,8 +78,8 @@ void restore_snapshot(Call& call) {
     if (call.body["finalize_restore"].flag()) {
       const state::TimelineConfig target = call.branch(target_id);
       require_owner_if_protected(call, target);
-      or_throw(control::make_public(
-          control::plan_restore(call.project(), operation, target.id, source.spec, backup_branch_name(target, now), now)));
+      or_throw(control::make_public(control::plan_restore(call.project(), operation, target.id, source.spec,
+                                                          backup_branch_name(target, now), now)));
       initialize_new_timeline(call, source, target.id);
       return;
     }
@@ -83,7 +89,8 @@ void restore_snapshot(Call& call) {
     // passwords are never copied.
     const state::TimelineConfig* target = control::find_branch_by_id(call.project(), target_id);
     const bool uses_target_passwords = target != nullptr && !target->branch.is_protected;
-    state::TimelineConfig& timeline = initialize_new_timeline(call, source, uses_target_passwords ? std::optional(target->id) : std::nullopt);
+    state::TimelineConfig& timeline =
+        initialize_new_timeline(call, source, uses_target_passwords ? std::optional(target->id) : std::nullopt);
     timeline.branch.source_branch_id = target_id;
     or_throw(control::make_public(control::rename_branch(call.project(), timeline, name.text(timeline.branch_name))));
     plan_endpoint(call, operation, timeline, none);
@@ -94,11 +101,13 @@ void finalize_restore(Call& call) {
   call.submit([&](control::Operation& operation, state::Instant now) {
     state::TimelineConfig& restored = call.branch();
     if (restored.branch.source_branch_id.empty())
-      reject_request(control::kNotAllowed, "this branch was not restored from a snapshot, or its restore is already finalized");
+      reject_request(control::kNotAllowed,
+                     "this branch was not restored from a snapshot, or its restore is already finalized");
     const state::TimelineConfig& target = call.branch(std::exchange(restored.branch.source_branch_id, ""));
     require_owner_if_protected(call, target);
     or_throw(control::plan_swap(operation, target, restored));
-    or_throw(control::make_public(control::rename_branch(call.project(), restored, call.body["name"].text(backup_branch_name(target, now)))));
+    or_throw(control::make_public(
+        control::rename_branch(call.project(), restored, call.body["name"].text(backup_branch_name(target, now)))));
     restored.branch.expires_at = 0;
     const control::Catalog catalog = or_throw(control::observe_catalog(call.cluster, {call.project().id, restored.id}));
     or_throw(control::inherit_catalog(call.cluster, call.project(), restored, catalog, target.id));

@@ -24,7 +24,9 @@ using nlohmann::json;
 
 constexpr Timeout kCatalogReadTimeout = std::chrono::seconds(5), kCatalogChangeTimeout = std::chrono::seconds(60);
 
-bool has_pending_changes(const Catalog& catalog) { return catalog.creates || catalog.clears_passwords || catalog.sets_passwords; }
+bool has_pending_changes(const Catalog& catalog) {
+  return catalog.creates || catalog.clears_passwords || catalog.sets_passwords;
+}
 
 // Records the verifier that PostgreSQL has at `lsn`. If it differs from the known one, the API's password is no longer
 // valid.
@@ -42,8 +44,10 @@ void record_verifier(Role& role, const std::string& verifier, Lsn lsn, state::Un
 
 json change_json(const CatalogChange& change) {
   json item{{"op", change.op}};
-  for (const auto& [field, text] : {std::pair("name", &change.name), {"new_name", &change.new_name},
-                                    {"owner", &change.owner}, {"verifier", &change.role.verifier}}) {
+  for (const auto& [field, text] : {std::pair("name", &change.name),
+                                    {"new_name", &change.new_name},
+                                    {"owner", &change.owner},
+                                    {"verifier", &change.role.verifier}}) {
     if (!text->empty()) item[field] = *text;
   }
   if (!change.role.can_login) item["no_login"] = true;
@@ -54,7 +58,7 @@ json change_json(const CatalogChange& change) {
 
 // Sends `request` to the agent, if there is one, and returns PostgreSQL's resulting catalog merged into `known`.
 Result<Catalog> fetch_catalog(const state::Cluster& cluster, const Endpoint& primary, Catalog known,
-                                const json& request = {}) {
+                              const json& request = {}) {
   HELIUM_ASSIGN(
       const std::string response,
       http::expect_ok(request.is_null() ? call_agent(cluster, primary, "GET", "/v1/catalog", "", kCatalogReadTimeout)
@@ -69,13 +73,14 @@ Catalog merge_saved_catalog(const state::Cluster& cluster, const Endpoint& prima
   const std::filesystem::path path = cluster.endpoint_files(primary.name).dir / wire::kCatalogCopy;
   const std::string copy = read_endpoint_file(path, wire::kCatalogCopyBytes);
   const std::string header = to_string(primary.timeline) + "\n";
-  struct stat file {};
+  struct stat file{};
   if (!copy.starts_with(header) || ::lstat(path.c_str(), &file) != 0) return known;
   // Date the changes by the copy's mtime. With the current time they would override later changes on other branches.
   const state::UnixMillis now = state::unix_millis();
   const bool is_plausible = file.st_mtim.tv_sec > 0 && file.st_mtim.tv_sec <= std::time(nullptr);
   const state::UnixMillis written_at =
-      is_plausible ? static_cast<state::UnixMillis>(file.st_mtim.tv_sec * 1000 + file.st_mtim.tv_nsec / 1'000'000) : now;
+      is_plausible ? static_cast<state::UnixMillis>(file.st_mtim.tv_sec * 1000 + file.st_mtim.tv_nsec / 1'000'000)
+                   : now;
   const Result<Catalog> observed = merge_catalog(known, copy.substr(header.size()), written_at);
   return observed && observed->seen_lsn >= known.seen_lsn ? *observed : known;
 }
@@ -90,7 +95,8 @@ json first_start_request(const Catalog& desired, const Catalog& existing) {
     } else if (role.is_pending && existing_role != existing.roles.end()) {
       const std::string old_verifier = desired.clears_passwords ? "" : existing_role->second.verifier;
       if (old_verifier != role.verifier)
-        changes.push_back(change_json({.op = "set_password", .role = role, .oid = existing_role->second.oid, .replaces = old_verifier}));
+        changes.push_back(change_json(
+            {.op = "set_password", .role = role, .oid = existing_role->second.oid, .replaces = old_verifier}));
     }
   }
   for (const auto& [name, database] : desired.databases) {
@@ -99,14 +105,16 @@ json first_start_request(const Catalog& desired, const Catalog& existing) {
   return {{"changes", changes}, {"id", desired.first_start_id}, {"is_first_start", true}};
 }
 
-// Stores `observed`. Unless `is_change` is set, does nothing if another observation was stored since `known` was loaded.
+// Stores `observed`. Unless `is_change` is set, does nothing if another observation was stored since `known` was
+// loaded.
 Status store_catalog(state::Cluster& cluster, const Endpoint& primary, const Catalog& known, const Catalog& observed,
                      bool is_change) {
   if (observed == known) return {};
   return cluster.update([&](state::ClusterConfig& config) -> Status {
     state::TimelineConfig* timeline = config.find_timeline({primary.tenant, primary.timeline});
     HELIUM_ASSIGN(const Catalog stored, load_catalog(cluster, primary.timeline));
-    if (timeline != nullptr && (is_change || stored == known)) stage_catalog(cluster, primary.tenant, *timeline, observed);
+    if (timeline != nullptr && (is_change || stored == known))
+      stage_catalog(cluster, primary.tenant, *timeline, observed);
     return {};
   });
 }
@@ -123,12 +131,13 @@ bool holds_protected_data(const state::TenantConfig& tenant, const TimelineId& i
 
 // On the child of a protected branch, roles with an API password and database owners get a new password. All other
 // roles lose theirs.
-Status replace_protected_password(const state::Cluster& cluster, const state::TenantConfig& tenant, const Catalog& catalog,
-                                  const std::string& name, Role& role) {
+Status replace_protected_password(const state::Cluster& cluster, const state::TenantConfig& tenant,
+                                  const Catalog& catalog, const std::string& name, Role& role) {
   const auto is_owned_by_role = [&](const auto& each) { return each.second.owner == name; };
   if (!role.verifier.empty() && (!role.is_set_by_sql || std::ranges::any_of(catalog.databases, is_owned_by_role)))
     HELIUM_TRY(assign_new_password(cluster, tenant, name, role));
-  else role.verifier.clear();
+  else
+    role.verifier.clear();
   return {};
 }
 
@@ -146,7 +155,9 @@ Result<Catalog> observe_replaced(state::Cluster& cluster, const TenantTimelineId
 }  // namespace
 
 std::string encode_change(const CatalogChange& change) { return json_text(change); }
-Result<CatalogChange> decode_change(std::string_view text) { return decode_document<CatalogChange>("role or database change", text); }
+Result<CatalogChange> decode_change(std::string_view text) {
+  return decode_document<CatalogChange>("role or database change", text);
+}
 
 Result<Catalog> load_catalog(const state::Cluster& cluster, const TimelineId& timeline) {
   HELIUM_ASSIGN(Catalog catalog, load_document<Catalog>(cluster, state::kCatalogKind, to_string(timeline)));
@@ -162,7 +173,8 @@ Result<Catalog> merge_catalog(Catalog known, const std::string& response, state:
     // Names use the encoding of the database in which they were created, so replace bytes that are not valid UTF-8.
     const json in = json::parse(json::parse(json_text(response)).get<std::string>());
     HELIUM_ASSIGN(const Lsn lsn, parse_lsn(in.at("lsn").get<std::string>()));
-    Catalog observed{.cleared_lsn = known.clears_passwords ? lsn.bytes() : known.cleared_lsn, .seen_lsn = known.seen_lsn};
+    Catalog observed{.cleared_lsn = known.clears_passwords ? lsn.bytes() : known.cleared_lsn,
+                     .seen_lsn = known.seen_lsn};
     for (const json& item : in.at("roles")) {
       const std::string name = item.at("name").get<std::string>();
       Role role = known.roles.contains(name) ? known.roles.at(name) : Role{.created_at = now, .updated_at = now};
@@ -217,12 +229,15 @@ bool keeps_password(const Role& in_use, const Role& source_role) {
   return !source_role.is_set_by_sql || source_role.updated_at <= in_use.updated_at;
 }
 
-void stage_catalog(state::Cluster& cluster, const TenantId& tenant, state::TimelineConfig& timeline, const Catalog& catalog) {
+void stage_catalog(state::Cluster& cluster, const TenantId& tenant, state::TimelineConfig& timeline,
+                   const Catalog& catalog) {
   timeline.awaits_catalog = has_pending_changes(catalog);
-  cluster.stage({state::kCatalogKind, to_string(timeline.id), to_string(tenant), catalog == Catalog() ? "" : json_text(catalog)});
+  cluster.stage(
+      {state::kCatalogKind, to_string(timeline.id), to_string(tenant), catalog == Catalog() ? "" : json_text(catalog)});
 }
 
-Result<std::string> assign_new_password(const state::Cluster& cluster, const state::TenantConfig& tenant, const std::string& name, Role& role) {
+Result<std::string> assign_new_password(const state::Cluster& cluster, const state::TenantConfig& tenant,
+                                        const std::string& name, Role& role) {
   std::string password = auth::random_password();
   role.verifier = auth::make_verifier(password);
   role.updated_at = state::unix_millis();
@@ -233,8 +248,8 @@ Result<std::string> assign_new_password(const state::Cluster& cluster, const sta
   return password;
 }
 
-Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child, Catalog catalog,
-                       std::optional<TimelineId> replaced) {
+Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child,
+                       Catalog catalog, std::optional<TimelineId> replaced) {
   const bool is_copy_of_protected = child.creation && holds_protected_data(tenant, child.ancestor_id.value());
   const uint64_t point = child.creation ? child.creation->ancestor_lsn.bytes() : std::numeric_limits<uint64_t>::max();
   const bool is_past = child.creation && !child.creation->exact;
@@ -268,7 +283,8 @@ Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenan
 
 Status sync_catalog(state::Cluster& cluster, const Endpoint& primary, const std::optional<CatalogChange>& change) {
   const NamedLock named_lock("catalog " + to_string(primary.timeline), kCatalogChangeTimeout);
-  if (!named_lock) return fail(ErrorCode::kTimeout, "timed out waiting for another change of the branch's roles or databases");
+  if (!named_lock)
+    return fail(ErrorCode::kTimeout, "timed out waiting for another change of the branch's roles or databases");
   HELIUM_ASSIGN(Catalog known, load_catalog(cluster, primary.timeline));
   if (has_pending_changes(known) || !change) {
     HELIUM_ASSIGN(Catalog observed, fetch_catalog(cluster, primary, known));

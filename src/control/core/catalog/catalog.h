@@ -15,7 +15,7 @@ struct Role {
   std::string verifier;         // The newest known password verifier. Empty if there is no password.
   std::string sealed_password;  // The encrypted password for `verifier`. Empty if the API did not generate or store it.
   state::UnixMillis created_at = 0, updated_at = 0;
-  uint32_t oid = 0;            // 0 if not yet observed.
+  uint32_t oid = 0;  // 0 if not yet observed.
   // The LSN at which `verifier` was first observed. 0 if not yet observed, or if the role never had one.
   uint64_t verifier_lsn = 0;
   bool is_set_by_sql = false;  // True if SQL has set or removed the password.
@@ -35,8 +35,8 @@ struct Catalog {
   std::map<std::string, Database> databases;
   // What the first start must do: create all roles and databases, remove all passwords, or set the pending passwords.
   bool creates = false, clears_passwords = false, sets_passwords = false;
-  uint64_t cleared_lsn = 0;  // Before this LSN, the timeline has the passwords of a protected branch.
-  uint64_t seen_lsn = 0;     // The LSN at which this state was first observed.
+  uint64_t cleared_lsn = 0;    // Before this LSN, the timeline has the passwords of a protected branch.
+  uint64_t seen_lsn = 0;       // The LSN at which this state was first observed.
   std::string first_start_id;  // Lets the agent recognize a retry of the first start's changes.
   friend bool operator==(const Catalog&, const Catalog&) = default;
 };
@@ -70,17 +70,20 @@ Result<Catalog> merge_catalog(Catalog known, const std::string& response, state:
 bool keeps_password(const Role& in_use, const Role& source_role);
 
 // The caller of these functions must hold the cluster lock. Their changes are committed by the next Cluster::store().
-void stage_catalog(state::Cluster& cluster, const TenantId& tenant, state::TimelineConfig& timeline, const Catalog& catalog);
+void stage_catalog(state::Cluster& cluster, const TenantId& tenant, state::TimelineConfig& timeline,
+                   const Catalog& catalog);
 // Generates a password, sets the role's verifier and encrypted copy, and returns the password.
-Result<std::string> assign_new_password(const state::Cluster& cluster, const state::TenantConfig& tenant, const std::string& name, Role& role);
+Result<std::string> assign_new_password(const state::Cluster& cluster, const state::TenantConfig& tenant,
+                                        const std::string& name, Role& role);
 // Derives and stages the catalog of `child` from its ancestor's `catalog`. A child at an earlier point in history gets
 // the current passwords. No password of a protected branch is valid on its child. If `child` will replace the timeline
 // `replaced`, the passwords of that timeline stay valid where keeps_password() allows it.
-Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child, Catalog catalog,
-                       std::optional<TimelineId> replaced = std::nullopt);
+Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child,
+                       Catalog catalog, std::optional<TimelineId> replaced = std::nullopt);
 
 // Applies the timeline's pending catalog and then `change` to a running primary, and stores PostgreSQL's resulting
 // catalog. Takes the cluster lock. Errors: kExists and kInvalid with PostgreSQL's message, and kUnavailable.
-Status sync_catalog(state::Cluster& cluster, const Endpoint& primary, const std::optional<CatalogChange>& change = std::nullopt);
+Status sync_catalog(state::Cluster& cluster, const Endpoint& primary,
+                    const std::optional<CatalogChange>& change = std::nullopt);
 
 }  // namespace helium::control

@@ -15,8 +15,8 @@ Catalog with_verifier_seen(const Catalog& known, const char* lsn, const char* ve
 }
 
 TEST(Catalog, AStoredPasswordIsDroppedWhenPostgresHasAnotherVerifier) {
-  const Catalog first = with_verifier_seen({.roles = {{"ann", {.verifier = "a", .sealed_password = "p"}}}}, "0/10",
-                                           "a");
+  const Catalog first =
+      with_verifier_seen({.roles = {{"ann", {.verifier = "a", .sealed_password = "p"}}}}, "0/10", "a");
   EXPECT_EQ(first.roles.at("ann").sealed_password, "p");
   EXPECT_EQ(first.roles.at("ann").verifier_lsn, 0x10u);
   EXPECT_EQ(with_verifier_seen(first, "0/20", "a"), first);

@@ -33,7 +33,8 @@ bool run_gcm(bool encrypts, const Bytes& key, const std::string& context, Bytes&
   auto* nonce = reinterpret_cast<uint8_t*>(buffer.data());
   uint8_t *text = nonce + kNonceBytes, *tag = text + size;
   int length = 0;
-  return EVP_CipherInit(cipher, EVP_aes_256_gcm(), reinterpret_cast<const uint8_t*>(key.data()), nonce, encrypts) == 1 &&
+  return EVP_CipherInit(cipher, EVP_aes_256_gcm(), reinterpret_cast<const uint8_t*>(key.data()), nonce, encrypts) ==
+             1 &&
          EVP_CipherUpdate(cipher, nullptr, &length, reinterpret_cast<const uint8_t*>(context.data()),
                           static_cast<int>(context.size())) == 1 &&
          EVP_CipherUpdate(cipher, text, &length, text, size) == 1 &&
@@ -45,21 +46,23 @@ bool run_gcm(bool encrypts, const Bytes& key, const std::string& context, Bytes&
 }  // namespace
 
 Result<std::string> encrypt_password(const state::Cluster& cluster, const TenantId& tenant, const std::string& role,
-                                  std::string_view password) {
+                                     std::string_view password) {
   HELIUM_ASSIGN(const Bytes key, encryption_key(cluster, true));
   Bytes buffer = auth::random_bytes(kNonceBytes);
   buffer.resize(kNonceBytes + password.size() + kTagBytes);
   std::memcpy(buffer.data() + kNonceBytes, password.data(), password.size());
-  if (!run_gcm(true, key, to_string(tenant) + role, buffer)) return fail(ErrorCode::kInternal, "could not encrypt the password with OpenSSL");
+  if (!run_gcm(true, key, to_string(tenant) + role, buffer))
+    return fail(ErrorCode::kInternal, "could not encrypt the password with OpenSSL");
   return auth::to_base64(buffer);
 }
 
 Result<std::string> decrypt_password(const state::Cluster& cluster, const TenantId& tenant, const std::string& role,
-                                    std::string_view encrypted) {
+                                     std::string_view encrypted) {
   HELIUM_ASSIGN(const Bytes key, encryption_key(cluster, false));
   Bytes buffer = auth::from_base64(encrypted).value_or(Bytes());
   if (!run_gcm(false, key, to_string(tenant) + role, buffer))
-    return fail(ErrorCode::kCorrupt, fmt::format("could not decrypt the password of role '{}' with keys/passwords.key", role),
+    return fail(ErrorCode::kCorrupt,
+                fmt::format("could not decrypt the password of role '{}' with keys/passwords.key", role),
                 "Reset the role's password.");
   return std::string(as_text(buffer).substr(kNonceBytes, buffer.size() - kNonceBytes - kTagBytes));
 }

@@ -9,9 +9,9 @@ namespace helium::control {
 
 // Encrypts a password. The first call creates the key. The caller must hold the cluster lock.
 Result<std::string> encrypt_password(const state::Cluster& cluster, const TenantId& tenant, const std::string& role,
-                                  std::string_view password);
+                                     std::string_view password);
 // Decrypts a password. Returns kCorrupt if it was modified, or was encrypted for another role or with another key.
 Result<std::string> decrypt_password(const state::Cluster& cluster, const TenantId& tenant, const std::string& role,
-                                    std::string_view encrypted);
+                                     std::string_view encrypted);
 
 }  // namespace helium::control

@@ -20,18 +20,29 @@ constexpr size_t kDumpMemoryBytesMax = 512 << 20;
 constexpr std::chrono::seconds kDumpQueueTimeout{30};
 
 // PostgreSQL's user cannot enter the cluster's directory, so pg_dump gets the directory of the socket as descriptor 3.
-Result<std::vector<std::string>> dump_command(const state::Cluster& cluster, const Endpoint& endpoint, const Fd& socket_dir,
-                                              const std::string& database) {
+Result<std::vector<std::string>> dump_command(const state::Cluster& cluster, const Endpoint& endpoint,
+                                              const Fd& socket_dir, const std::string& database) {
   HELIUM_ASSIGN(const std::filesystem::path bin_dir,
                 find_pg_bin_dir(cluster.config.pg_distrib_dir, endpoint.pg_version));
   if (!std::filesystem::exists(bin_dir / "pg_dump"))
     return fail(kObjectNotFound, fmt::format("pg_dump {} is not available on this server", endpoint.pg_version));
-  std::vector<std::string> command{
-      "/bin/sh", "-c", R"(exec "$@" 3<"$0")", fmt::format("/proc/{}/fd/{}", ::getpid(), socket_dir.get()),
-      "/usr/bin/env", "-i", "-C", "/", "PGDATABASE=" + database,
-      "PGOPTIONS=" + pg::admin_session_options(endpoint.pg_version), "/usr/bin/timeout", "-sKILL", "50",
-      "/usr/bin/prlimit", "--core=0", fmt::format("--fsize={}", kDumpBytesMax),
-      fmt::format("--data={}", kDumpMemoryBytesMax)};
+  std::vector<std::string> command{"/bin/sh",
+                                   "-c",
+                                   R"(exec "$@" 3<"$0")",
+                                   fmt::format("/proc/{}/fd/{}", ::getpid(), socket_dir.get()),
+                                   "/usr/bin/env",
+                                   "-i",
+                                   "-C",
+                                   "/",
+                                   "PGDATABASE=" + database,
+                                   "PGOPTIONS=" + pg::admin_session_options(endpoint.pg_version),
+                                   "/usr/bin/timeout",
+                                   "-sKILL",
+                                   "50",
+                                   "/usr/bin/prlimit",
+                                   "--core=0",
+                                   fmt::format("--fsize={}", kDumpBytesMax),
+                                   fmt::format("--data={}", kDumpMemoryBytesMax)};
   HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
   if (user) {
     command.insert(command.end(), {"/usr/bin/setpriv", fmt::format("--reuid={}", user->uid),
@@ -45,7 +56,8 @@ Result<std::vector<std::string>> dump_command(const state::Cluster& cluster, con
 
 }  // namespace
 
-Result<std::string> run_schema_dump(const state::Cluster& cluster, const Endpoint& endpoint, const std::string& database) {
+Result<std::string> run_schema_dump(const state::Cluster& cluster, const Endpoint& endpoint,
+                                    const std::string& database) {
   static std::counting_semaphore<> free_slots(4);
   HELIUM_ASSIGN(const Fd socket_dir,
                 open_file(cluster.endpoint_files(endpoint.name).dir / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
@@ -59,12 +71,14 @@ Result<std::string> run_schema_dump(const state::Cluster& cluster, const Endpoin
   if (dumped->status == 0) return std::move(dumped->output);
   if (dumped->output.size() >= kDumpBytesMax || dumped->error.contains("out of memory") ||
       dumped->error.contains("cannot allocate memory")) {
-    return fail(kNotAllowed, fmt::format("the schema is too large for the API, which returns at most {} MB", kDumpBytesMax >> 20),
+    return fail(kNotAllowed,
+                fmt::format("the schema is too large for the API, which returns at most {} MB", kDumpBytesMax >> 20),
                 "Run pg_dump --schema-only against the database instead.");
   }
   if (dumped->error.contains("does not exist"))
     return fail(kObjectNotFound, fmt::format("database '{}' not found", database));
-  return fail(Error{kTemporarilyUnavailable, "pg_dump failed or timed out", std::move(dumped->error), "Try again later."});
+  return fail(
+      Error{kTemporarilyUnavailable, "pg_dump failed or timed out", std::move(dumped->error), "Try again later."});
 }
 
 }  // namespace helium::control

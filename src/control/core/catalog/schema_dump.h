@@ -10,8 +10,9 @@
 
 namespace helium::control {
 
-// The endpoint must be running. Errors: kObjectNotFound if the database or pg_dump is missing, kNotAllowed if the schema
-// is too large, and kTemporarilyUnavailable.
-Result<std::string> run_schema_dump(const state::Cluster& cluster, const Endpoint& endpoint, const std::string& database);
+// The endpoint must be running. Errors: kObjectNotFound if the database or pg_dump is missing, kNotAllowed if the
+// schema is too large, and kTemporarilyUnavailable.
+Result<std::string> run_schema_dump(const state::Cluster& cluster, const Endpoint& endpoint,
+                                    const std::string& database);
 
 }  // namespace helium::control

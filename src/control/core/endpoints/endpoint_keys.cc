@@ -22,19 +22,23 @@ uint64_t latest_start_at_safekeepers(const state::ClusterConfig& config, const T
   const state::TimelineConfig* timeline = tenant ? tenant->find_timeline(id.timeline) : nullptr;
   if (timeline == nullptr) return 0;
   uint64_t term = 0;
-  for (const clients::SafekeeperTimeline& member : clients::query_safekeepers(config, timeline->members, id)) term = std::max(term, member.term);
+  for (const clients::SafekeeperTimeline& member : clients::query_safekeepers(config, timeline->members, id))
+    term = std::max(term, member.term);
   return term / wire::kTermsPerStart;
 }
 
 }  // namespace
 
-Status issue_compute_credentials(const state::Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv) {
+Status issue_compute_credentials(const state::Cluster& cluster, const Endpoint& endpoint,
+                                 std::vector<std::string>& argv) {
   if (!cluster.config.auth) return {};
-  auth::Claims claims{endpoint.is_primary() ? auth::Role::kCompute : auth::Role::kReader, 0, {endpoint.tenant, endpoint.timeline}};
+  auth::Claims claims{
+      endpoint.is_primary() ? auth::Role::kCompute : auth::Role::kReader, 0, {endpoint.tenant, endpoint.timeline}};
   uint64_t latest_start = 0;
   if (endpoint.is_primary()) {
     // The start counter and the safekeepers may both have been restored from older copies, so check the pageserver too.
-    const uint64_t term = clients::pageserver_history(cluster.config, claims.timeline).value_or(clients::PageserverHistory()).latest_term;
+    const uint64_t term =
+        clients::pageserver_history(cluster.config, claims.timeline).value_or(clients::PageserverHistory()).latest_term;
     latest_start = std::max(latest_start_at_safekeepers(cluster.config, claims.timeline), term / wire::kTermsPerStart);
   }
   HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
@@ -46,15 +50,16 @@ Status issue_compute_credentials(const state::Cluster& cluster, const Endpoint& 
     return state::with_admin_password(text, {cluster.config.host, endpoint.pg_port}, keys.state().admin_password);
   });
   if (!updated)
-    print_progress("warning: could not add the password to '{}': {}. Run 'helium auth password' to see it.", state::pgpass_file().string(),
-         updated.error().message);
+    print_progress("warning: could not add the password to '{}': {}. Run 'helium auth password' to see it.",
+                   state::pgpass_file().string(), updated.error().message);
   return {};
 }
 
 Result<auth::ClientToken> agent_credentials(const state::Cluster& cluster, const std::string& name) {
   if (!cluster.config.auth) return auth::ClientToken();
-  struct stat dir {};
-  if (::stat(cluster.endpoint_files(name).dir.c_str(), &dir) != 0) return fail_errno("stat the endpoint's directory", errno);
+  struct stat dir{};
+  if (::stat(cluster.endpoint_files(name).dir.c_str(), &dir) != 0)
+    return fail_errno("stat the endpoint's directory", errno);
   HELIUM_ASSIGN(const auth::Keyring lock, state::open_keys(cluster));
   const Result<auth::Credentials> credentials =
       auth::decode_credentials(read_text_file(state::credentials_file(cluster, credentials_name(name))).value_or(""));
@@ -76,7 +81,8 @@ void remove_credentials(const state::Cluster& cluster, const std::string& name) 
 }
 
 bool is_superseded(const state::Cluster& cluster, const Endpoint& endpoint) {
-  const auto claims = auth::unverified_claims(agent_credentials(cluster, endpoint.name).value_or(auth::ClientToken()).token);
+  const auto claims =
+      auth::unverified_claims(agent_credentials(cluster, endpoint.name).value_or(auth::ClientToken()).token);
   return claims && latest_start_at_safekeepers(cluster.config, claims->timeline) > claims->number;
 }
 
@@ -84,7 +90,7 @@ Result<std::string> read_registration(const state::Cluster& cluster, const std::
   constexpr size_t kRegistrationBytesMax = 1 << 20;
   if (!cluster.config.auth) return read_untrusted_file(path, kRegistrationBytesMax);
   HELIUM_ASSIGN(const Fd file, open_untrusted_file(path, O_RDONLY));
-  struct stat status {}, dir {};
+  struct stat status{}, dir{};
   if (::fstat(file.get(), &status) != 0 || ::stat(cluster.dir().c_str(), &dir) != 0)
     return fail_errno("stat endpoint.json", errno);
   if (status.st_uid != dir.st_uid && status.st_uid != ::geteuid())

@@ -1,5 +1,5 @@
-// Manages the credentials of endpoints (docs/operations/security.md). With authentication off, there are none. The functions
-// block.
+// Manages the credentials of endpoints (docs/operations/security.md). With authentication off, there are none. The
+// functions block.
 
 #pragma once
 
@@ -10,7 +10,8 @@ namespace helium::control {
 
 // Prepares the launch of an agent: assigns a new start number, issues credentials and adds them to `argv`, and updates
 // the user's password file. The caller must hold the cluster lock, so that start numbers follow the order of launches.
-Status issue_compute_credentials(const state::Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv);
+Status issue_compute_credentials(const state::Cluster& cluster, const Endpoint& endpoint,
+                                 std::vector<std::string>& argv);
 // Returns the credentials for requests to the endpoint's agent: the agent's own token, restricted to a process of the
 // user who owns the endpoint's directory.
 Result<auth::ClientToken> agent_credentials(const state::Cluster& cluster, const std::string& name);

@@ -30,27 +30,33 @@ Status prepare_timeline(state::Cluster& cluster, const Endpoint& endpoint) {
   state::TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
   state::TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint.timeline);
   if (timeline == nullptr) {
-    return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' belongs to timeline {}, which does not exist in this cluster",
-                                                  endpoint.name, to_string(endpoint.timeline)),
+    return fail(ErrorCode::kNotFound,
+                fmt::format("endpoint '{}' belongs to timeline {}, which does not exist in this cluster", endpoint.name,
+                            to_string(endpoint.timeline)),
                 fmt::format("Run 'helium endpoint stop {} --destroy', then create the endpoint again.", endpoint.name));
   }
-  return endpoint.mode == EndpointMode::kStatic ? Status() : clients::create_at_safekeepers(cluster, tenant->id, *timeline);
+  return endpoint.mode == EndpointMode::kStatic ? Status()
+                                                : clients::create_at_safekeepers(cluster, tenant->id, *timeline);
 }
 
 // Refuses to start an endpoint on state that was restored from an older copy (docs/concepts/restored-state.md).
 Status check_state_is_current(const state::Cluster& cluster, const Endpoint& endpoint) {
   if (endpoint.mode == EndpointMode::kStatic) return {};
   const fs::path file = cluster.endpoint_files(endpoint.name).dir / "endpoint.json";
-  const TimelineId last_timeline = decode_endpoint(read_registration(cluster, file).value_or("")).value_or(endpoint).timeline;
+  const TimelineId last_timeline =
+      decode_endpoint(read_registration(cluster, file).value_or("")).value_or(endpoint).timeline;
   const state::TimelineConfig& timeline = *cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
-  for (const TimelineId& newer : {state::recorded_timeline(cluster, timeline.branch).value_or(timeline.id), last_timeline}) {
+  for (const TimelineId& newer :
+       {state::recorded_timeline(cluster, timeline.branch).value_or(timeline.id), last_timeline}) {
     const std::string problem = clients::describe_unregistered_timeline(cluster.config, {endpoint.tenant, newer});
     if (problem.empty()) continue;
-    return fail(kHistoryConflict,
-                fmt::format("endpoint '{}' would serve outdated data, because a restore or reset moved branch '{}' to a "
-                            "newer timeline: {}", endpoint.name, endpoint.branch_name, problem),
-                fmt::format("After that, run 'helium timeline restore {} --from NAME' to give the branch its newest data.",
-                            endpoint.branch_name));
+    return fail(
+        kHistoryConflict,
+        fmt::format("endpoint '{}' would serve outdated data, because a restore or reset moved branch '{}' to a "
+                    "newer timeline: {}",
+                    endpoint.name, endpoint.branch_name, problem),
+        fmt::format("After that, run 'helium timeline restore {} --from NAME' to give the branch its newest data.",
+                    endpoint.branch_name));
   }
   Status checked = clients::check_one_history(cluster.config, endpoint.tenant, timeline);
   // Any other error is left to the agent, which waits for storage or reports it.
@@ -76,18 +82,20 @@ std::string connection_string(const state::Cluster& cluster, const Endpoint& end
 
 // Fails if another primary serves the branch, unless `take_over` is set. A failed or unreachable primary does not block
 // the start.
-Status check_conflicting_primaries(const Endpoint& endpoint, const std::vector<RunningPrimary>& primaries, bool take_over) {
+Status check_conflicting_primaries(const Endpoint& endpoint, const std::vector<RunningPrimary>& primaries,
+                                   bool take_over) {
   for (const RunningPrimary& primary : primaries) {
     const std::string& other = primary.endpoint.name;
     if (!primary.is_serving()) {
-      print_line("Endpoint '{}' is the primary of branch '{}' but does not serve it (state: {}), so '{}' takes over", other, endpoint.branch_name, to_string(primary.state),
-          endpoint.name);
+      print_line("Endpoint '{}' is the primary of branch '{}' but does not serve it (state: {}), so '{}' takes over",
+                 other, endpoint.branch_name, to_string(primary.state), endpoint.name);
     } else if (!take_over) {
       return fail(kBranchInUse,
-                  fmt::format("endpoint '{}' serves branch '{}' (state: {}), and a branch can have only one primary", other,
-                              endpoint.branch_name, to_string(primary.state)),
+                  fmt::format("endpoint '{}' serves branch '{}' (state: {}), and a branch can have only one primary",
+                              other, endpoint.branch_name, to_string(primary.state)),
                   fmt::format("Stop it with 'helium endpoint stop {}', or replace it with 'helium endpoint start {} "
-                              "--take-over'.", other, endpoint.name));
+                              "--take-over'.",
+                              other, endpoint.name));
     }
   }
   return {};
@@ -95,7 +103,8 @@ Status check_conflicting_primaries(const Endpoint& endpoint, const std::vector<R
 
 // Stops the other primaries that are still starting, because one of them could take the branch back by a later
 // election. The remaining ones keep running until this endpoint wins its election.
-Status stop_starting_primaries(const state::Cluster& cluster, const Endpoint& endpoint, const std::vector<RunningPrimary>& primaries) {
+Status stop_starting_primaries(const state::Cluster& cluster, const Endpoint& endpoint,
+                               const std::vector<RunningPrimary>& primaries) {
   std::vector<Endpoint> starting;
   for (const RunningPrimary& primary : primaries) {
     if (primary.state == ComputeState::kStarting) starting.push_back(primary.endpoint);
@@ -106,16 +115,18 @@ Status stop_starting_primaries(const state::Cluster& cluster, const Endpoint& en
 }
 
 // Called after `endpoint` has won its election. Waits for the previous primaries to exit, and reports the takeover.
-void report_takeover(const state::Cluster& cluster, const Endpoint& endpoint, const std::vector<RunningPrimary>& primaries) {
+void report_takeover(const state::Cluster& cluster, const Endpoint& endpoint,
+                     const std::vector<RunningPrimary>& primaries) {
   for (const RunningPrimary& primary : primaries) {
     if (primary.state == ComputeState::kStarting) continue;  // stop_starting_primaries() has already stopped it.
     record_takeover(cluster, primary.endpoint, endpoint.name);
     if (!primary.is_serving()) continue;
     if (process::wait_until_stopped(cluster.endpoint_files(primary.endpoint.name).pid_file, kFencedExitTimeout)) {
-      print_line("Endpoint '{}' was stopped: '{}' took over branch '{}'", primary.endpoint.name, endpoint.name, endpoint.branch_name);
+      print_line("Endpoint '{}' was stopped: '{}' took over branch '{}'", primary.endpoint.name, endpoint.name,
+                 endpoint.branch_name);
     } else {
-      print_line("Endpoint '{}' can no longer write to branch '{}': '{}' took over", primary.endpoint.name, endpoint.branch_name,
-          endpoint.name);
+      print_line("Endpoint '{}' can no longer write to branch '{}': '{}' took over", primary.endpoint.name,
+                 endpoint.branch_name, endpoint.name);
     }
   }
   // One of them may have suspended and saved its roles in the meantime.
@@ -124,7 +135,8 @@ void report_takeover(const state::Cluster& cluster, const Endpoint& endpoint, co
 
 // Kills the PostgreSQL of replaced primaries that do not respond. The new agent has already killed the others, but not
 // those that an earlier release started without a primary lock.
-void kill_replaced_primaries(const state::Cluster& cluster, const std::vector<RunningPrimary>& primaries, const std::vector<pid_t>& agents) {
+void kill_replaced_primaries(const state::Cluster& cluster, const std::vector<RunningPrimary>& primaries,
+                             const std::vector<pid_t>& agents) {
   for (size_t i = 0; i < primaries.size(); ++i) {
     // A different agent pid means a later start of that endpoint, which may have taken the branch back.
     if (primaries[i].state == ComputeState::kUnresponsive && find_compute(cluster, primaries[i].endpoint) == agents[i])
@@ -150,8 +162,8 @@ std::vector<std::string> agent_flags(CacheStartOptions cache_options) {
 }
 
 // Starts the endpoint. Sets `attempted` before any other primary can be ended for this start.
-Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use, CacheStartOptions cache_options,
-                std::optional<Endpoint>& attempted) {
+Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use,
+                       CacheStartOptions cache_options, std::optional<Endpoint>& attempted) {
   constexpr int kPortAttempts = 3;
   bool takes_over = false;
   for (int attempt = 1;; ++attempt) {
@@ -173,14 +185,18 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
       } else {
         HELIUM_ASSIGN(storage, clients::check_pageserver(cluster.config, endpoint.tenant));
         primaries = conflicting_primaries(cluster, endpoint);
-        for (const RunningPrimary& primary : primaries) primary_agents.push_back(find_compute(cluster, primary.endpoint).value_or(0));
+        for (const RunningPrimary& primary : primaries)
+          primary_agents.push_back(find_compute(cluster, primary.endpoint).value_or(0));
         const auto serving = std::ranges::find_if(primaries, &RunningPrimary::is_serving);
         if (serving != primaries.end() && if_in_use == IfBranchInUse::kSkip) {
-          print_line("endpoint {} is left alone: {} serves branch '{}'", name, serving->endpoint.name, endpoint.branch_name);
+          print_line("endpoint {} is left alone: {} serves branch '{}'", name, serving->endpoint.name,
+                     endpoint.branch_name);
           return {};
         }
         HELIUM_TRY(check_conflicting_primaries(endpoint, primaries, if_in_use == IfBranchInUse::kTakeOver));
-        if (attempt == 1) print_line("Starting new endpoint {} (PostgreSQL v{}) on timeline {} ...", name, endpoint.pg_version, to_string(endpoint.timeline));
+        if (attempt == 1)
+          print_line("Starting new endpoint {} (PostgreSQL v{}) on timeline {} ...", name, endpoint.pg_version,
+                     to_string(endpoint.timeline));
         HELIUM_TRY(prepare_timeline(cluster, endpoint));
         HELIUM_TRY(check_state_is_current(cluster, endpoint));
         HELIUM_TRY(acquire_ports(cluster, endpoint));
@@ -190,8 +206,8 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
         HELIUM_TRY(takes_over ? store_endpoint(cluster, endpoint, storage) : set_autostart(cluster, endpoint, storage));
         attempted = endpoint;
         HELIUM_TRY(stop_starting_primaries(cluster, endpoint, primaries));
-        const bool has_running_primary =
-            std::ranges::any_of(primaries, [](const RunningPrimary& primary) { return primary.state != ComputeState::kStarting; });
+        const bool has_running_primary = std::ranges::any_of(
+            primaries, [](const RunningPrimary& primary) { return primary.state != ComputeState::kStarting; });
         HELIUM_ASSIGN(compute, launch_compute(cluster, endpoint, has_running_primary, agent_flags(cache_options)));
       }
     }
@@ -212,7 +228,8 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
       return {};
     }
     // Retry if an outgoing connection took the port between the check and the launch.
-    const bool port_was_taken = !find_compute(cluster, endpoint) && !process::is_port_free({cluster.config.host, endpoint.pg_port});
+    const bool port_was_taken =
+        !find_compute(cluster, endpoint) && !process::is_port_free({cluster.config.host, endpoint.pg_port});
     if (!port_was_taken || attempt == kPortAttempts) return ready;
   }
 }
@@ -225,7 +242,8 @@ Status check_may_start(const state::Cluster& cluster, const Endpoint& endpoint) 
                 "Set its 'disabled' field to false through the API.");
   if (endpoint.is_point_in_time) {
     const std::vector<Endpoint> endpoints = endpoints_on(cluster, {endpoint.tenant, endpoint.timeline});
-    if (const Endpoint* primary = primary_among(endpoints, endpoint.timeline)) HELIUM_TRY(check_may_start(cluster, *primary));
+    if (const Endpoint* primary = primary_among(endpoints, endpoint.timeline))
+      HELIUM_TRY(check_may_start(cluster, *primary));
   }
   const state::TimelineConfig* timeline = cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
   return timeline == nullptr ? Status() : check_may_start(*cluster.config.find_tenant(endpoint.tenant), *timeline);
@@ -236,7 +254,8 @@ bool awaits_catalog(const state::Cluster& cluster, const Endpoint& endpoint) {
   return timeline != nullptr && timeline->awaits_catalog && endpoint.mode != EndpointMode::kStatic;
 }
 
-Status start_one_endpoint(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use, CacheStartOptions cache_options) {
+Status start_one_endpoint(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use,
+                          CacheStartOptions cache_options) {
   std::optional<Endpoint> attempted;
   Status started = launch_and_wait(cluster, name, if_in_use, cache_options, attempted);
   if (!started && attempted) restart_previous_primary(cluster, *attempted);
@@ -246,9 +265,12 @@ Status start_one_endpoint(state::Cluster& cluster, const std::string& name, IfBr
 Status start_endpoints(state::Cluster& cluster, const std::vector<std::string>& names) {
   // Start primaries first, because a standby must restart if its primary starts with higher settings.
   std::vector<std::string> sorted_names = names;
-  std::ranges::stable_partition(sorted_names, [&](const std::string& name) { return load_endpoint(cluster, name).value_or(Endpoint()).is_primary(); });
+  std::ranges::stable_partition(sorted_names, [&](const std::string& name) {
+    return load_endpoint(cluster, name).value_or(Endpoint()).is_primary();
+  });
   Status first_error;
-  for (const std::string& name : sorted_names) keep_first_error(first_error, start_one_endpoint(cluster, name, IfBranchInUse::kSkip));
+  for (const std::string& name : sorted_names)
+    keep_first_error(first_error, start_one_endpoint(cluster, name, IfBranchInUse::kSkip));
   return first_error;
 }
 
@@ -271,9 +293,12 @@ void restart_previous_primary(state::Cluster& cluster, const Endpoint& endpoint)
   if (!storage) return;
   for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
     if (!other.conflicts_with(endpoint) || !other.autostart) continue;
-    if (std::ranges::any_of(conflicting_primaries(cluster, other), &RunningPrimary::is_serving) || !check_may_start(cluster, other)) continue;
+    if (std::ranges::any_of(conflicting_primaries(cluster, other), &RunningPrimary::is_serving) ||
+        !check_may_start(cluster, other))
+      continue;
     if (const ComputeState state = compute_state(cluster, other); find_compute(cluster, other)) {
-      if (state == ComputeState::kUnresponsive || state == ComputeState::kStopping || !is_superseded(cluster, other)) continue;
+      if (state == ComputeState::kUnresponsive || state == ComputeState::kStopping || !is_superseded(cluster, other))
+        continue;
       if (!stop_compute(cluster, other.name, node::StopMode::kImmediate)) continue;
     }
     // Safekeepers may have been replaced since its last start.
@@ -289,7 +314,9 @@ Status destroy_endpoint(const state::Cluster& cluster, const std::string& name) 
   if (endpoint) remove_route(cluster, endpoint->id());
   std::error_code error;
   fs::remove_all(cluster.endpoint_files(name).dir, error);
-  if (error) return fail(ErrorCode::kIo, fmt::format("could not remove directory '{}': {}", cluster.endpoint_files(name).dir.string(), error.message()));
+  if (error)
+    return fail(ErrorCode::kIo, fmt::format("could not remove directory '{}': {}",
+                                            cluster.endpoint_files(name).dir.string(), error.message()));
   if (endpoint) remove_unused_primary_lock(cluster, *endpoint);
   if (endpoint) publish_routes(cluster, {endpoint->tenant, endpoint->timeline});
   print_line("endpoint {} destroyed", name);

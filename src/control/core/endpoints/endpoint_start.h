@@ -23,8 +23,10 @@ Status check_may_start(const state::Cluster& cluster, const Endpoint& endpoint);
 bool awaits_catalog(const state::Cluster& cluster, const Endpoint& endpoint);
 
 // Starts the endpoint unless it is running, and waits until it accepts connections. `if_in_use` selects what happens
-// if another endpoint serves the branch. Returns kHistoryConflict if the cluster's state was restored from an older copy.
-Status start_one_endpoint(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use, CacheStartOptions cache_options = {});
+// if another endpoint serves the branch. Returns kHistoryConflict if the cluster's state was restored from an older
+// copy.
+Status start_one_endpoint(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use,
+                          CacheStartOptions cache_options = {});
 // Starts the endpoints one at a time, skipping those whose branch another endpoint serves. Continues after a failure,
 // and returns the first error.
 Status start_endpoints(state::Cluster& cluster, const std::vector<std::string>& names);

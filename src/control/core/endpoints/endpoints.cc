@@ -35,8 +35,8 @@
 
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ApiSettings, label, created_at, updated_at, suspend_timeout_seconds, min_units, max_units,
-                                   is_disabled)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ApiSettings, label, created_at, updated_at, suspend_timeout_seconds, min_units,
+                                   max_units, is_disabled)
 
 namespace {
 
@@ -44,9 +44,10 @@ namespace fs = std::filesystem;
 using nlohmann::json;
 
 constexpr Timeout kEndpointStartTimeout = std::chrono::seconds(120);
-constexpr const char* kFencedFile = "fenced";        // Written by compute_ctl when it is fenced.
-constexpr const char* kElectedFile = "elected";      // Written by compute_ctl when it wins a takeover election.
-constexpr const char* kTakeoverFile = "taken_over_by";  // Written by record_takeover(). Names the endpoint that took over.
+constexpr const char* kFencedFile = "fenced";    // Written by compute_ctl when it is fenced.
+constexpr const char* kElectedFile = "elected";  // Written by compute_ctl when it wins a takeover election.
+constexpr const char* kTakeoverFile =
+    "taken_over_by";  // Written by record_takeover(). Names the endpoint that took over.
 
 fs::path registration_file(const state::Cluster& cluster, const std::string& name) {
   return cluster.endpoints_dir() / name / "endpoint.json";
@@ -55,7 +56,8 @@ fs::path registration_file(const state::Cluster& cluster, const std::string& nam
 std::vector<std::string> endpoint_names(const state::Cluster& cluster) {
   std::vector<std::string> names;
   std::error_code error;
-  for (fs::directory_iterator entry(cluster.endpoints_dir(), error), end; !error && entry != end; entry.increment(error)) {
+  for (fs::directory_iterator entry(cluster.endpoints_dir(), error), end; !error && entry != end;
+       entry.increment(error)) {
     std::error_code ignored;
     if (fs::exists(entry->path() / "endpoint.json", ignored)) names.push_back(entry->path().filename());
   }
@@ -65,7 +67,8 @@ std::vector<std::string> endpoint_names(const state::Cluster& cluster) {
 
 // Returns the registrations that match `filter`, sorted by name, without applying follow_branch(). Files are cached,
 // and reread only if they may have changed.
-std::vector<Endpoint> read_registrations(const state::Cluster& cluster, const std::function<bool(const Endpoint&)>& filter) {
+std::vector<Endpoint> read_registrations(const state::Cluster& cluster,
+                                         const std::function<bool(const Endpoint&)>& filter) {
   using Stamp = std::tuple<ino_t, time_t, long>;
   static Mutex mutex;
   static std::map<std::string, std::pair<Stamp, Result<Endpoint>>> cache GUARDED_BY(mutex);
@@ -73,9 +76,10 @@ std::vector<Endpoint> read_registrations(const state::Cluster& cluster, const st
   auto old_cache = std::exchange(cache, {});
   std::vector<Endpoint> found;
   std::error_code error;
-  for (fs::directory_iterator entry(cluster.endpoints_dir(), error), end; !error && entry != end; entry.increment(error)) {
+  for (fs::directory_iterator entry(cluster.endpoints_dir(), error), end; !error && entry != end;
+       entry.increment(error)) {
     const std::string file = entry->path().native() + "/endpoint.json";
-    struct stat status {};
+    struct stat status{};
     if (::stat(file.c_str(), &status) != 0) continue;
     cache.insert(old_cache.extract(file));
     auto& [stamp, endpoint] = cache[file];
@@ -96,13 +100,15 @@ std::vector<Endpoint> read_registrations(const state::Cluster& cluster, const st
 // because its LSN is meaningful on only one timeline.
 bool belongs_to(const Endpoint& endpoint, const state::TimelineConfig& timeline) {
   if (endpoint.mode == EndpointMode::kStatic) return endpoint.timeline == timeline.id;
-  return endpoint.branch_id.empty() ? endpoint.branch_name == timeline.branch_name : endpoint.branch_id == timeline.branch.id;
+  return endpoint.branch_id.empty() ? endpoint.branch_name == timeline.branch_name
+                                    : endpoint.branch_id == timeline.branch.id;
 }
 
 void follow_branch(const state::ClusterConfig& config, Endpoint& endpoint) {
   const state::TenantConfig* tenant = config.find_tenant(endpoint.tenant);
   if (tenant == nullptr) return;
-  const auto branch = std::ranges::find_if(tenant->timelines, [&](const auto& each) { return belongs_to(endpoint, each); });
+  const auto branch =
+      std::ranges::find_if(tenant->timelines, [&](const auto& each) { return belongs_to(endpoint, each); });
   if (branch != tenant->timelines.end()) endpoint.set_branch(*branch);
 }
 
@@ -128,7 +134,8 @@ json pageserver_fields(const state::ClusterConfig& config, const Endpoint& endpo
   json fields;
   const auto add = [&](const char* field, const state::PageserverConfig& pageserver) {
     fields[field] = to_string(config.advertised_address(pageserver));
-    if (!endpoint.is_primary()) fields["pageserver_apis"].push_back(to_string(HostPort{config.host, pageserver.http_port}));
+    if (!endpoint.is_primary())
+      fields["pageserver_apis"].push_back(to_string(HostPort{config.host, pageserver.http_port}));
   };
   add("pageserver", config.pageserver_of(endpoint.tenant));
   const state::TenantConfig* tenant = config.find_tenant(endpoint.tenant);
@@ -143,7 +150,8 @@ std::vector<std::string> primary_apis_for(const state::Cluster& cluster, const E
   std::vector<std::string> apis;
   if (endpoint.mode != EndpointMode::kStandby) return apis;
   for (const Endpoint& other : load_endpoints(cluster)) {
-    if (other.is_primary() && other.timeline == endpoint.timeline) apis.push_back(to_string(HostPort{cluster.config.host, other.http_port}));
+    if (other.is_primary() && other.timeline == endpoint.timeline)
+      apis.push_back(to_string(HostPort{cluster.config.host, other.http_port}));
   }
   return apis;
 }
@@ -158,9 +166,9 @@ std::vector<std::string> standby_apis_for(const state::Cluster& cluster, const E
 
 }  // namespace
 
-std::string encode_endpoint(const Endpoint& endpoint, const state::ClusterConfig& config, const state::TimelineConfig& timeline,
-                            const fs::path& pg_bin_dir, const ClusterIdentity& storage,
-                            const std::vector<std::string>& peer_apis) {
+std::string encode_endpoint(const Endpoint& endpoint, const state::ClusterConfig& config,
+                            const state::TimelineConfig& timeline, const fs::path& pg_bin_dir,
+                            const ClusterIdentity& storage, const std::vector<std::string>& peer_apis) {
   json safekeepers = json::array();
   for (const uint64_t id : timeline.members) {
     if (const state::SafekeeperConfig* member = config.find_safekeeper(id)) {
@@ -170,19 +178,19 @@ std::string encode_endpoint(const Endpoint& endpoint, const state::ClusterConfig
     }
   }
   json out{{"name", endpoint.name},
-                 {"tenant_id", to_string(endpoint.tenant)},
-                 {"timeline_id", to_string(endpoint.timeline)},
-                 {"branch_name", endpoint.branch_name},
-                 {"pg_version", endpoint.pg_version},
-                 {"host", config.host},
-                 {"pg_port", endpoint.pg_port},
-                 {"http_port", endpoint.http_port},
-                 {"safekeepers", std::move(safekeepers)},
-                 {"generation", timeline.generation},
-                 {"pg_bin_dir", pg_bin_dir.string()},
-                 {"settings", endpoint.settings},
-                 {"wanted", endpoint.autostart ? "running" : "stopped"},
-                 {"ports", endpoint.has_fixed_ports ? "chosen" : "found"}};
+           {"tenant_id", to_string(endpoint.tenant)},
+           {"timeline_id", to_string(endpoint.timeline)},
+           {"branch_name", endpoint.branch_name},
+           {"pg_version", endpoint.pg_version},
+           {"host", config.host},
+           {"pg_port", endpoint.pg_port},
+           {"http_port", endpoint.http_port},
+           {"safekeepers", std::move(safekeepers)},
+           {"generation", timeline.generation},
+           {"pg_bin_dir", pg_bin_dir.string()},
+           {"settings", endpoint.settings},
+           {"wanted", endpoint.autostart ? "running" : "stopped"},
+           {"ports", endpoint.has_fixed_ports ? "chosen" : "found"}};
   if (!endpoint.is_primary()) out["mode"] = mode_name(endpoint.mode);
   if (endpoint.mode == EndpointMode::kStatic) out["lsn"] = to_string(endpoint.lsn);
   if (endpoint.mode == EndpointMode::kStandby) out["primary_apis"] = peer_apis;
@@ -194,7 +202,8 @@ std::string encode_endpoint(const Endpoint& endpoint, const state::ClusterConfig
   if (endpoint.is_point_in_time) out.update({{"trusts_proxy", true}, {"wanted", "stopped"}});
   if (!endpoint.branch_id.empty()) out["branch_id"] = endpoint.branch_id;
   if (endpoint.api_settings != ApiSettings()) out["service"] = endpoint.api_settings;
-  if (const int64_t seconds = endpoint.api_settings.effective_suspend_timeout_seconds()) out["suspend_timeout_seconds"] = seconds;
+  if (const int64_t seconds = endpoint.api_settings.effective_suspend_timeout_seconds())
+    out["suspend_timeout_seconds"] = seconds;
   if (storage.is_known()) {
     out["cluster_id"] = storage.id;
     out["cluster_folder"] = storage.dir;
@@ -242,13 +251,14 @@ Result<Endpoint> load_endpoint(const state::Cluster& cluster, const std::string&
     return fail(ErrorCode::kNotFound,
                 fmt::format("endpoint '{}' does not exist (existing endpoints: {})", name, state::join_names(names)),
                 suggestions.empty() ? fmt::format("Create it with 'helium endpoint create {}'.", name)
-                              : fmt::format("Did you mean {}?", state::join_alternatives(suggestions)));
+                                    : fmt::format("Did you mean {}?", state::join_alternatives(suggestions)));
   }
   if (!text) return fail(text.error());
   Result<Endpoint> endpoint = decode_endpoint(*text);
   if (!endpoint) {
     return fail(endpoint.error().code,
-                fmt::format("could not read '{}/endpoints/{}/endpoint.json': {}", cluster.display_path(), name, endpoint.error().message),
+                fmt::format("could not read '{}/endpoints/{}/endpoint.json': {}", cluster.display_path(), name,
+                            endpoint.error().message),
                 "Remove that directory and create the endpoint again. The branch's data is not affected.");
   }
   endpoint->name = name;
@@ -257,7 +267,8 @@ Result<Endpoint> load_endpoint(const state::Cluster& cluster, const std::string&
 }
 
 Result<Endpoint> find_endpoint(const state::Cluster& cluster, const std::string& name) {
-  if (::access(registration_file(cluster, name).c_str(), F_OK) != 0) return fail(ErrorCode::kNotFound, "endpoint not found");
+  if (::access(registration_file(cluster, name).c_str(), F_OK) != 0)
+    return fail(ErrorCode::kNotFound, "endpoint not found");
   return load_endpoint(cluster, name);
 }
 
@@ -278,7 +289,8 @@ std::vector<Endpoint> endpoints_on(const state::Cluster& cluster, const TenantTi
 
 Result<Endpoint> find_endpoint_by_id(const state::Cluster& cluster, const std::string& id) {
   if (Result<Endpoint> named = find_endpoint(cluster, id); named && named->id() == id) return named;
-  const std::vector<Endpoint> found = read_registrations(cluster, [&](const Endpoint& each) { return each.id() == id; });
+  const std::vector<Endpoint> found =
+      read_registrations(cluster, [&](const Endpoint& each) { return each.id() == id; });
   if (found.empty()) return fail(ErrorCode::kNotFound, "endpoint not found");
   return load_endpoint(cluster, found.front().name);
 }
@@ -294,20 +306,23 @@ const Endpoint* primary_among(const std::vector<Endpoint>& endpoints, const Time
 namespace {
 
 // Returns the endpoint.json text that compute_ctl reads.
-Result<std::string> build_registration(const state::Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage) {
+Result<std::string> build_registration(const state::Cluster& cluster, const Endpoint& endpoint,
+                                       const ClusterIdentity& storage) {
   const state::TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
   const state::TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint.timeline);
   if (timeline == nullptr) {
-    return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' belongs to timeline {}, which does not exist in this cluster",
-                                                  endpoint.name, to_string(endpoint.timeline)),
+    return fail(ErrorCode::kNotFound,
+                fmt::format("endpoint '{}' belongs to timeline {}, which does not exist in this cluster", endpoint.name,
+                            to_string(endpoint.timeline)),
                 fmt::format("Remove the endpoint with 'helium endpoint stop {} --destroy'.", endpoint.name));
   }
   HELIUM_ASSIGN(const fs::path pg_bin_dir, find_pg_bin_dir(cluster.config.pg_distrib_dir, endpoint.pg_version));
   state::TimelineConfig described = *timeline;
   // A timeline gets its members at its first endpoint's start. They will be the safekeepers that are active then.
   if (described.members.empty()) described.members = cluster.config.active_safekeepers();
-  return encode_endpoint(endpoint, cluster.config, described, pg_bin_dir, storage,
-                         endpoint.is_primary() ? standby_apis_for(cluster, endpoint) : primary_apis_for(cluster, endpoint));
+  return encode_endpoint(
+      endpoint, cluster.config, described, pg_bin_dir, storage,
+      endpoint.is_primary() ? standby_apis_for(cluster, endpoint) : primary_apis_for(cluster, endpoint));
 }
 
 }  // namespace
@@ -350,7 +365,8 @@ Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const state::Cluster
     const auto http_port = static_cast<uint16_t>(port + 1);
     if (is_usable(pg_port) && is_usable(http_port)) return std::pair(pg_port, http_port);
   }
-  return fail(ErrorCode::kNotFound, fmt::format("could not find two free ports from {} upwards", cluster.config.endpoint_port),
+  return fail(ErrorCode::kNotFound,
+              fmt::format("could not find two free ports from {} upwards", cluster.config.endpoint_port),
               "Choose the ports with --pg-port and --http-port.");
 }
 
@@ -361,11 +377,13 @@ Status check_ports_unused(const state::Cluster& cluster, const Endpoint& endpoin
   }
   for (const uint16_t port : {endpoint.pg_port, endpoint.http_port}) {
     if (const std::optional<std::string> owner = state::port_owner(cluster.config, port)) {
-      return fail(ErrorCode::kExists, fmt::format("port {} belongs to {} of this cluster", port, *owner), "Choose another port.");
+      return fail(ErrorCode::kExists, fmt::format("port {} belongs to {} of this cluster", port, *owner),
+                  "Choose another port.");
     }
     for (const Endpoint& other : load_endpoints(cluster)) {
       if (other.name == endpoint.name || (port != other.pg_port && port != other.http_port)) continue;
-      return fail(ErrorCode::kExists, fmt::format("port {} belongs to endpoint '{}'", port, other.name), "Choose another port.");
+      return fail(ErrorCode::kExists, fmt::format("port {} belongs to endpoint '{}'", port, other.name),
+                  "Choose another port.");
     }
   }
   return {};
@@ -373,13 +391,19 @@ Status check_ports_unused(const state::Cluster& cluster, const Endpoint& endpoin
 
 Status acquire_ports(const state::Cluster& cluster, Endpoint& endpoint) {
   const std::string& host = cluster.config.host;
-  const std::string hint = fmt::format("Stop that program, or give the endpoint other ports with 'helium endpoint set {} "
-                                         "--pg-port PORT --http-port PORT'.", endpoint.name);
-  Status ports_status = process::wait_for_port({host, endpoint.pg_port}, fmt::format("endpoint {}", endpoint.name), hint);
-  if (ports_status) ports_status = process::wait_for_port({host, endpoint.http_port}, fmt::format("endpoint {}'s HTTP", endpoint.name), hint);
+  const std::string hint =
+      fmt::format("Stop that program, or give the endpoint other ports with 'helium endpoint set {} "
+                  "--pg-port PORT --http-port PORT'.",
+                  endpoint.name);
+  Status ports_status =
+      process::wait_for_port({host, endpoint.pg_port}, fmt::format("endpoint {}", endpoint.name), hint);
+  if (ports_status)
+    ports_status =
+        process::wait_for_port({host, endpoint.http_port}, fmt::format("endpoint {}'s HTTP", endpoint.name), hint);
   if (ports_status || endpoint.has_fixed_ports) return ports_status;
   HELIUM_ASSIGN(const auto ports, choose_endpoint_ports(cluster));
-  print_line("{}; endpoint {} uses ports {} and {} instead", ports_status.error().message, endpoint.name, ports.first, ports.second);
+  print_line("{}; endpoint {} uses ports {} and {} instead", ports_status.error().message, endpoint.name, ports.first,
+             ports.second);
   std::tie(endpoint.pg_port, endpoint.http_port) = ports;
   return {};
 }
@@ -415,8 +439,8 @@ Result<std::string> fetch_agent_status(const state::Cluster& cluster, const Endp
 namespace {
 
 // Sends `body` to PUT /v1/`resource` of the agent, if one is running. `description` names the content for errors.
-Status send_to_agent(const state::Cluster& cluster, const Endpoint& endpoint, const std::string& resource, std::string_view description,
-                  const std::string& body) {
+Status send_to_agent(const state::Cluster& cluster, const Endpoint& endpoint, const std::string& resource,
+                     std::string_view description, const std::string& body) {
   constexpr std::chrono::seconds kTimeout{10};  // An agent opens its HTTP port shortly after it starts.
   const auto deadline = std::chrono::steady_clock::now() + kTimeout;
   while (find_compute(cluster, endpoint)) {
@@ -425,9 +449,10 @@ Status send_to_agent(const state::Cluster& cluster, const Endpoint& endpoint, co
     const Result<std::string> sent = http::expect_ok(response);
     if (sent) break;
     if (response || std::chrono::steady_clock::now() >= deadline) {
-      const std::string cause =
-          sent.error().code == ErrorCode::kNotFound ? "its agent is from an earlier release" : sent.error().description();
-      return fail(sent.error().code, fmt::format("could not send {} to endpoint '{}': {}", description, endpoint.name, cause),
+      const std::string cause = sent.error().code == ErrorCode::kNotFound ? "its agent is from an earlier release"
+                                                                          : sent.error().description();
+      return fail(sent.error().code,
+                  fmt::format("could not send {} to endpoint '{}': {}", description, endpoint.name, cause),
                   fmt::format("Run 'helium endpoint restart {}'.", endpoint.name));
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(20));
@@ -438,17 +463,20 @@ Status send_to_agent(const state::Cluster& cluster, const Endpoint& endpoint, co
 }  // namespace
 
 Status send_pageserver_addresses(const state::Cluster& cluster, const Endpoint& endpoint) {
-  return send_to_agent(cluster, endpoint, "pageserver", "the pageserver address", pageserver_fields(cluster.config, endpoint).dump());
+  return send_to_agent(cluster, endpoint, "pageserver", "the pageserver address",
+                       pageserver_fields(cluster.config, endpoint).dump());
 }
 
 Status send_suspend_timeout(const state::Cluster& cluster, const Endpoint& endpoint) {
-  return send_to_agent(cluster, endpoint, "suspend_timeout", "the suspend timeout", json{{"seconds", endpoint.api_settings.effective_suspend_timeout_seconds()}}.dump());
+  return send_to_agent(cluster, endpoint, "suspend_timeout", "the suspend timeout",
+                       json{{"seconds", endpoint.api_settings.effective_suspend_timeout_seconds()}}.dump());
 }
 
 void notify_standbys(const state::Cluster& cluster, const Endpoint& primary) {
   for (const Endpoint& standby : endpoints_on(cluster, {primary.tenant, primary.timeline})) {
     if (standby.mode != EndpointMode::kStandby || standby.timeline != primary.timeline) continue;
-    const Status sent = send_to_agent(cluster, standby, "primary", "the primary's address", json{{"primary_apis", primary_apis_for(cluster, standby)}}.dump());
+    const Status sent = send_to_agent(cluster, standby, "primary", "the primary's address",
+                                      json{{"primary_apis", primary_apis_for(cluster, standby)}}.dump());
     if (!sent) print_line("warning: {}", sent.error().full_text());
   }
 }
@@ -466,7 +494,7 @@ ComputeState compute_state(const state::Cluster& cluster, const Endpoint& endpoi
   if (!find_compute(cluster, endpoint)) {
     std::error_code ignored;
     return fs::exists(cluster.endpoint_files(endpoint.name).dir / kFencedFile, ignored) ? ComputeState::kFenced
-                                                                                           : ComputeState::kStopped;
+                                                                                        : ComputeState::kStopped;
   }
   const Result<std::string> body = fetch_agent_status(cluster, endpoint);
   // An agent opens its HTTP port shortly after it starts.
@@ -481,11 +509,13 @@ ComputeState compute_state(const state::Cluster& cluster, const Endpoint& endpoi
 std::string describe_state(const state::Cluster& cluster, const Endpoint& endpoint, ComputeState state) {
   const fs::path dir = cluster.endpoint_files(endpoint.name).dir;
   if (state == ComputeState::kStopped && !endpoint.api_settings.is_disabled &&
-      wire::find_in_roles_copy(read_endpoint_file(dir / wire::kRolesCopy, wire::kRolesCopyBytes), to_string(endpoint.timeline), ""))
+      wire::find_in_roles_copy(read_endpoint_file(dir / wire::kRolesCopy, wire::kRolesCopyBytes),
+                               to_string(endpoint.timeline), ""))
     return "asleep";
   if (state != ComputeState::kFenced) return std::string(to_string(state));
   const std::string successor = read_endpoint_file(dir / kTakeoverFile, 1024);
-  return state::check_name("endpoint", successor) ? fmt::format("fenced by {}", successor) : std::string(to_string(state));
+  return state::check_name("endpoint", successor) ? fmt::format("fenced by {}", successor)
+                                                  : std::string(to_string(state));
 }
 
 bool RunningPrimary::is_serving() const {
@@ -497,7 +527,8 @@ std::vector<RunningPrimary> conflicting_primaries(const state::Cluster& cluster,
   for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
     if (!other.conflicts_with(endpoint)) continue;
     const ComputeState state = compute_state(cluster, other);
-    if (state != ComputeState::kStopped && state != ComputeState::kFenced) primaries.push_back({std::move(other), state});
+    if (state != ComputeState::kStopped && state != ComputeState::kFenced)
+      primaries.push_back({std::move(other), state});
   }
   return primaries;
 }
@@ -511,7 +542,8 @@ void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpo
 
 void record_takeover(const state::Cluster& cluster, const Endpoint& primary, const std::string& successor) {
   const fs::path file = cluster.endpoint_files(primary.name).dir / kTakeoverFile;
-  if (!write_durable(file, as_bytes(successor))) print_line("warning: could not record which endpoint took over from '{}'", primary.name);
+  if (!write_durable(file, as_bytes(successor)))
+    print_line("warning: could not record which endpoint took over from '{}'", primary.name);
 }
 
 bool has_taken_over(const state::Cluster& cluster, const Endpoint& endpoint) {
@@ -528,7 +560,9 @@ void free_space_for_launch(const state::Cluster& cluster, const Endpoint& endpoi
   if (fs::space(dir, error).available < kFreeBytesMin && !error) fs::remove_all(dir / "cache", error);
   if (fs::space(saved_cache, error).available >= kFreeBytesMin || error) return;
   fs::remove_all(saved_cache, error);
-  if (!error) print_line("the disk is full: removed the saved cache of endpoint {}, so its unlogged tables start empty", endpoint.name);
+  if (!error)
+    print_line("the disk is full: removed the saved cache of endpoint {}, so its unlogged tables start empty",
+               endpoint.name);
 }
 
 Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endpoint& endpoint, bool takes_over,
@@ -564,8 +598,8 @@ Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endp
 
 Status wait_for_compute(const state::Cluster& cluster, const Endpoint& endpoint, const LaunchedCompute& compute) {
   return node::wait_until_ready("endpoint " + endpoint.name, compute.pid, {cluster.config.host, endpoint.http_port},
-                          cluster.endpoint_files(endpoint.name), compute.log_offset, kEndpointStartTimeout, compute_readiness,
-                          parse_waiting_for, compute.ready_pipe);
+                                cluster.endpoint_files(endpoint.name), compute.log_offset, kEndpointStartTimeout,
+                                compute_readiness, parse_waiting_for, compute.ready_pipe);
 }
 
 std::vector<std::string> compute_notices(const state::Cluster& cluster, const Endpoint& endpoint) {
@@ -583,7 +617,8 @@ std::vector<std::string> compute_notices(const state::Cluster& cluster, const En
 namespace {
 
 // Waits for the agent to exit. The deadline moves while the agent reports that its stop makes progress.
-bool wait_for_agent_exit(const state::Cluster& cluster, const Endpoint& endpoint, Timeout remaining, Timeout stall_timeout) {
+bool wait_for_agent_exit(const state::Cluster& cluster, const Endpoint& endpoint, Timeout remaining,
+                         Timeout stall_timeout) {
   const fs::path pid_file = cluster.endpoint_files(endpoint.name).pid_file;
   if (wait_for_stop_or_kill(cluster, endpoint, std::max(remaining, Timeout(0)))) return true;
   while (stall_timeout > Timeout(0)) {
@@ -619,12 +654,13 @@ Status check_stopped_cleanly(const state::Cluster& cluster, const std::vector<En
   return fail(kUncleanStop, message + "unlogged tables will be empty, but no commits to other tables are lost");
 }
 
-Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode, Timeout timeout) {
+Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode,
+                     Timeout timeout) {
   std::vector<const Endpoint*> stopping;
   for (const Endpoint& endpoint : endpoints) {
     find_compute(cluster, endpoint);  // Recreates the pid file if it was lost.
-    const bool signalled =
-        process::signal_daemon(cluster.endpoint_files(endpoint.name).pid_file, mode == node::StopMode::kFast ? SIGTERM : SIGINT);
+    const bool signalled = process::signal_daemon(cluster.endpoint_files(endpoint.name).pid_file,
+                                                  mode == node::StopMode::kFast ? SIGTERM : SIGINT);
     if (signalled) stopping.push_back(&endpoint);
   }
   const auto deadline = std::chrono::steady_clock::now() + timeout;

@@ -25,8 +25,8 @@ namespace helium::control {
 struct ApiSettings {
   std::string label;
   state::UnixMillis created_at = 0, updated_at = 0;  // 0 if a command created the endpoint.
-  int64_t suspend_timeout_seconds = -1;       // -1 for never, 0 for the default.
-  double min_units = 1, max_units = 1;        // Compute units. They weight the reported usage and enforce no limit.
+  int64_t suspend_timeout_seconds = -1;              // -1 for never, 0 for the default.
+  double min_units = 1, max_units = 1;  // Compute units. They weight the reported usage and enforce no limit.
   bool is_disabled = false;
   // Returns the idle time after which the endpoint is suspended, or 0 if it never is.
   int64_t effective_suspend_timeout_seconds() const {
@@ -44,8 +44,8 @@ struct Endpoint {
   uint16_t pg_port = 0;
   uint16_t http_port = 0;
   std::map<std::string, std::string> settings;  // postgresql.conf settings that are stored with the endpoint.
-  bool autostart = false;          // Autostart flag: it was started and not stopped, so 'helium start' starts it.
-  bool has_fixed_ports = true; // True if the user chose the ports. Otherwise they may change if they are in use.
+  bool autostart = false;       // Autostart flag: it was started and not stopped, so 'helium start' starts it.
+  bool has_fixed_ports = true;  // True if the user chose the ports. Otherwise they may change if they are in use.
   std::map<std::string, std::string> backpressure;  // Non-default limits by kind of lag, as the user typed them.
   uint64_t cache_bytes = 0;                         // The cache's budget. 0 derives it from the free disk space.
   EndpointMode mode = EndpointMode::kPrimary;
@@ -57,7 +57,9 @@ struct Endpoint {
   bool is_point_in_time = false;  // True for a point-in-time endpoint (points_in_time.h).
   uint64_t temp_limit_bytes = 0;  // Limit for all its temporary files. 0 uses the cluster's setting.
   // Returns the id that the API and the proxy use. For an endpoint that the API created, it equals the name.
-  std::string id() const { return api_settings.created_at != 0 ? name : state::readable_id("ep", to_string(tenant) + name); }
+  std::string id() const {
+    return api_settings.created_at != 0 ? name : state::readable_id("ep", to_string(tenant) + name);
+  }
   // Points the endpoint at the branch and its current timeline.
   void set_branch(const state::TimelineConfig& branch) {
     timeline = branch.id;
@@ -68,16 +70,17 @@ struct Endpoint {
   bool is_primary() const { return mode == EndpointMode::kPrimary; }
   // Returns true if both are different primaries of the same timeline. Only one of them can run at a time.
   bool conflicts_with(const Endpoint& other) const {
-    return name != other.name && tenant == other.tenant && timeline == other.timeline && is_primary() && other.is_primary();
+    return name != other.name && tenant == other.tenant && timeline == other.timeline && is_primary() &&
+           other.is_primary();
   }
   friend bool operator==(const Endpoint&, const Endpoint&) = default;
 };
 
 // Returns the text of endpoint.json. `storage` is the cluster identity that the storage daemons report. It is empty if
 // an earlier release started them.
-std::string encode_endpoint(const Endpoint& endpoint, const state::ClusterConfig& config, const state::TimelineConfig& timeline,
-                            const std::filesystem::path& pg_bin_dir, const ClusterIdentity& storage = {},
-                            const std::vector<std::string>& peer_apis = {});
+std::string encode_endpoint(const Endpoint& endpoint, const state::ClusterConfig& config,
+                            const state::TimelineConfig& timeline, const std::filesystem::path& pg_bin_dir,
+                            const ClusterIdentity& storage = {}, const std::vector<std::string>& peer_apis = {});
 Result<Endpoint> decode_endpoint(std::string_view text);
 
 // Loads an endpoint's registration. The kNotFound error lists the existing endpoints.
@@ -153,8 +156,8 @@ void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpo
 void record_takeover(const state::Cluster& cluster, const Endpoint& primary, const std::string& successor);
 
 // launch_compute() starts the agent and returns once its process exists. With `takes_over`, the agent first tests its
-// PostgreSQL before it ends another primary. It also exits if `cancel_pipe` is closed before its election, which happens at
-// the latest when the calling process exits.
+// PostgreSQL before it ends another primary. It also exits if `cancel_pipe` is closed before its election, which
+// happens at the latest when the calling process exits.
 struct LaunchedCompute {
   pid_t pid = 0;
   uintmax_t log_offset = 0;  // The size of the agent's log before this launch.
@@ -176,7 +179,8 @@ std::vector<std::string> compute_notices(const state::Cluster& cluster, const En
 
 // Stops all the endpoints concurrently. Returns kTimeout if one does not exit, for example because a fast stop needs a
 // quorum. For a fast stop, the timeout counts from the last progress that the agent reports.
-Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode, Timeout timeout);
+Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode,
+                     Timeout timeout);
 
 // Returns those of the endpoints whose agent runs.
 std::vector<Endpoint> running_among(const state::Cluster& cluster, std::vector<Endpoint> endpoints);

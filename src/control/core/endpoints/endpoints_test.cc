@@ -22,14 +22,23 @@ Sample sample_endpoint() {
   sample_endpoint.timeline.branch_name = "dev";
   sample_endpoint.timeline.members = {1, 3};
   sample_endpoint.timeline.generation = 4;
-  sample_endpoint.endpoint = {"main", random_id<TenantId>(), sample_endpoint.timeline.id, "dev", 15, 55432, 55433,
-                     {{"work_mem", "64MB"}, {"application_name", "it's \"quoted\" \\"}}, true, false};
+  sample_endpoint.endpoint = {"main",
+                              random_id<TenantId>(),
+                              sample_endpoint.timeline.id,
+                              "dev",
+                              15,
+                              55432,
+                              55433,
+                              {{"work_mem", "64MB"}, {"application_name", "it's \"quoted\" \\"}},
+                              true,
+                              false};
   return sample_endpoint;
 }
 
 TEST(Endpoint, RoundTrip) {
   const Sample s = sample_endpoint();
-  const Result<Endpoint> decoded = decode_endpoint(encode_endpoint(s.endpoint, s.config, s.timeline, "/usr/lib/pg 15/bin"));
+  const Result<Endpoint> decoded =
+      decode_endpoint(encode_endpoint(s.endpoint, s.config, s.timeline, "/usr/lib/pg 15/bin"));
   ASSERT_TRUE(decoded) << decoded.error().message;
   EXPECT_EQ(*decoded, s.endpoint);
 }
@@ -71,7 +80,8 @@ TEST(Endpoint, RegistrationOfAnEarlierReleaseHasNoAutostartAndKeepsItsPorts) {
 TEST(Endpoint, RegistrationNamesTheClusterOnlyWhereStorageKnowsIt) {
   const Sample s = sample_endpoint();
   EXPECT_FALSE(nlohmann::json::parse(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin")).contains("cluster_id"));
-  const auto json = nlohmann::json::parse(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin", {"1111", "/one/.helium"}));
+  const auto json =
+      nlohmann::json::parse(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin", {"1111", "/one/.helium"}));
   EXPECT_EQ(json["cluster_id"], "1111");
   EXPECT_EQ(json["cluster_folder"], "/one/.helium");
 }
@@ -79,7 +89,8 @@ TEST(Endpoint, RegistrationNamesTheClusterOnlyWhereStorageKnowsIt) {
 TEST(Endpoint, DamageIsAnError) {
   const Sample s = sample_endpoint();
   const std::string text = encode_endpoint(s.endpoint, s.config, s.timeline, "/bin");
-  for (size_t size = 0; size + 2 < text.size(); ++size) EXPECT_FALSE(decode_endpoint(std::string_view(text).substr(0, size)));
+  for (size_t size = 0; size + 2 < text.size(); ++size)
+    EXPECT_FALSE(decode_endpoint(std::string_view(text).substr(0, size)));
   EXPECT_FALSE(decode_endpoint(R"({"name": "x"})"));
   EXPECT_FALSE(decode_endpoint(R"({"name": 1, "tenant_id": "zz"})"));
 }

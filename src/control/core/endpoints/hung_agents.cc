@@ -27,7 +27,7 @@ constexpr Timeout kStopPollInterval = std::chrono::milliseconds(500);
 
 std::optional<HeartbeatWatch::Heartbeat> read_heartbeat(const process::DaemonFiles& files) {
   const std::optional<pid_t> pid = process::running_pid(files.pid_file);
-  struct stat file {};
+  struct stat file{};
   if (!pid || ::lstat((files.dir / wire::kHeartbeatFile).c_str(), &file) != 0) return std::nullopt;
   return HeartbeatWatch::Heartbeat{*pid, int64_t{file.st_mtim.tv_sec} * 1'000'000'000 + file.st_mtim.tv_nsec};
 }
@@ -60,7 +60,8 @@ bool kill_hung_agent(const Endpoint& endpoint, const process::DaemonFiles& files
   return process::wait_until_stopped(files.pid_file, kKilledAgentTimeout);
 }
 
-Status replace_hung_agent(state::Cluster& cluster, const std::string& name, const HeartbeatWatch::Heartbeat& heartbeat) {
+Status replace_hung_agent(state::Cluster& cluster, const std::string& name,
+                          const HeartbeatWatch::Heartbeat& heartbeat) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(Endpoint endpoint, load_endpoint(cluster, name));
@@ -74,7 +75,8 @@ Status replace_hung_agent(state::Cluster& cluster, const std::string& name, cons
   if (std::ranges::any_of(conflicting_primaries(cluster, endpoint), &RunningPrimary::is_serving)) return {};
   HELIUM_TRY(acquire_ports(cluster, endpoint));
   free_space_for_launch(cluster, endpoint);
-  const ClusterIdentity storage = clients::check_pageserver(cluster.config, endpoint.tenant).value_or(ClusterIdentity());
+  const ClusterIdentity storage =
+      clients::check_pageserver(cluster.config, endpoint.tenant).value_or(ClusterIdentity());
   HELIUM_TRY(store_endpoint(cluster, endpoint, storage));
   HELIUM_ASSIGN(const LaunchedCompute launched, launch_compute(cluster, endpoint, false));
   log::info("started a new agent in place of the hung one", {{"endpoint", name}, {"pid", launched.pid}});
@@ -102,8 +104,10 @@ bool waits_for_disk(pid_t pid) {
 }
 
 Timeout HeartbeatWatch::observe(Clock::time_point now, const std::optional<Heartbeat>& heartbeat) {
-  if (heartbeat && heartbeat == last_) unchanged_ += std::min<Clock::duration>(now - observed_at_, kLongestObservedGap);
-  else unchanged_ = {};
+  if (heartbeat && heartbeat == last_)
+    unchanged_ += std::min<Clock::duration>(now - observed_at_, kLongestObservedGap);
+  else
+    unchanged_ = {};
   last_ = heartbeat;
   observed_at_ = now;
   return std::chrono::duration_cast<Timeout>(unchanged_);
@@ -119,16 +123,19 @@ bool wait_for_stop_or_kill(const state::Cluster& cluster, const Endpoint& endpoi
   std::optional<HeartbeatWatch::Heartbeat> first_heartbeat = read_heartbeat(files);
   HeartbeatWatch watch;
   for (bool has_printed = false; !process::wait_until_stopped(files.pid_file, kStopPollInterval);) {
-    if (process::running_pid(files.pid_file) != pid) return true;  // it has ended, and a client may have started the next one
+    if (process::running_pid(files.pid_file) != pid)
+      return true;  // it has ended, and a client may have started the next one
     const Clock::time_point now = Clock::now();
-    const std::optional<HeartbeatWatch::Heartbeat> heartbeat = limit > Timeout(0) ? read_heartbeat(files) : std::nullopt;
+    const std::optional<HeartbeatWatch::Heartbeat> heartbeat =
+        limit > Timeout(0) ? read_heartbeat(files) : std::nullopt;
     const bool is_overdue = watch.observe(now, heartbeat) >= limit && heartbeat;
     if (is_overdue && waits_for_disk(heartbeat->pid)) {
       watch = {};
       first_heartbeat.reset();  // the agent does not hang, so `timeout` applies
     } else if (is_overdue) {
-      print_progress("warning: endpoint {} does not respond and is killed; no commit is lost, but unlogged tables will be empty",
-           endpoint.name);
+      print_progress(
+          "warning: endpoint {} does not respond and is killed; no commit is lost, but unlogged tables will be empty",
+          endpoint.name);
       return kill_hung_agent(endpoint, files);
     }
     if (now - start_time >= timeout && (!heartbeat || heartbeat != first_heartbeat)) return false;

@@ -28,7 +28,8 @@ void add_primary_lock(const state::Cluster& cluster, const Endpoint& endpoint, s
   std::filesystem::create_directory(file.parent_path(), ignored);
   // A full disk must not prevent a start. kill_postgres_of() still ends the old primary, a moment later.
   if (const Result<Fd> created = open_file(file, O_CREAT | O_RDONLY, 0600); !created)
-    return print_progress("warning: endpoint {} starts without a primary lock: {}", endpoint.name, created.error().full_text());
+    return print_progress("warning: endpoint {} starts without a primary lock: {}", endpoint.name,
+                          created.error().full_text());
   argv.insert(argv.end(), {"--primary-lock", file.string()});
 }
 

@@ -13,21 +13,28 @@ namespace {
 constexpr int kPointsPerProject = 8;
 constexpr int64_t kPointIdleSeconds = 60;
 
-std::string point_name(const state::TimelineConfig& branch, Lsn lsn) { return fmt::format("past-{}-{:x}", to_string(branch.id), lsn.bytes()); }
+std::string point_name(const state::TimelineConfig& branch, Lsn lsn) {
+  return fmt::format("past-{}-{:x}", to_string(branch.id), lsn.bytes());
+}
 
 Status check_point_limit(const state::Cluster& cluster, const TenantId& tenant) {
-  if (std::ranges::count_if(endpoints_on(cluster, {tenant, {}}), &Endpoint::is_point_in_time) < kPointsPerProject) return {};
-  return fail(kNotAllowed, fmt::format("the project has reached its limit of {} point-in-time endpoints", kPointsPerProject),
+  if (std::ranges::count_if(endpoints_on(cluster, {tenant, {}}), &Endpoint::is_point_in_time) < kPointsPerProject)
+    return {};
+  return fail(kNotAllowed,
+              fmt::format("the project has reached its limit of {} point-in-time endpoints", kPointsPerProject),
               fmt::format("Try again later. Each one is removed {} seconds after its last use.", kPointIdleSeconds));
 }
 
 // Leases the point in time and returns its endpoint. Rejects a point before the start of the branch, because access to
 // a branch does not grant access to its parent's history. The checks come before the lease, which costs an upload.
-Result<Endpoint> describe_point(const state::Cluster& cluster, const TenantId& tenant, const state::TimelineConfig& branch, const clients::PointInTime& moment) {
-  HELIUM_ASSIGN(const clients::BranchPoint requested, clients::choose_branch_point(cluster.config, tenant, branch, moment));
+Result<Endpoint> describe_point(const state::Cluster& cluster, const TenantId& tenant,
+                                const state::TimelineConfig& branch, const clients::PointInTime& moment) {
+  HELIUM_ASSIGN(const clients::BranchPoint requested,
+                clients::choose_branch_point(cluster.config, tenant, branch, moment));
   // A time may mean the last commit that the branch inherited. The pageserver refuses earlier times.
   if (moment.time.empty() && requested.lsn < branch.start_lsn) {
-    return fail(kInvalidRequest, fmt::format("the requested LSN is before the start of this branch at {}", to_string(branch.start_lsn)),
+    return fail(kInvalidRequest,
+                fmt::format("the requested LSN is before the start of this branch at {}", to_string(branch.start_lsn)),
                 "Use the parent branch to read earlier data.");
   }
   if (!load_endpoint(cluster, point_name(branch, requested.lsn))) HELIUM_TRY(check_point_limit(cluster, tenant));
@@ -42,7 +49,8 @@ Result<Endpoint> describe_point(const state::Cluster& cluster, const TenantId& t
   return endpoint;
 }
 
-Result<Endpoint> find_point(const state::Cluster& cluster, const std::string& branch_id, const clients::PointInTime& moment) {
+Result<Endpoint> find_point(const state::Cluster& cluster, const std::string& branch_id,
+                            const clients::PointInTime& moment) {
   for (const state::TenantConfig& tenant : cluster.config.tenants) {
     for (const state::TimelineConfig& timeline : tenant.timelines) {
       if (timeline.branch.id != branch_id || !timeline.branch.is_listed()) continue;
@@ -66,10 +74,12 @@ Status register_point(state::Cluster& cluster, Endpoint endpoint) {
 
 }  // namespace
 
-Result<std::string> wake_point_in_time(state::Cluster& cluster, const std::string& branch_id, const clients::PointInTime& moment) {
+Result<std::string> wake_point_in_time(state::Cluster& cluster, const std::string& branch_id,
+                                       const clients::PointInTime& moment) {
   HELIUM_ASSIGN(const Endpoint endpoint, find_point(cluster, branch_id, moment));
   const NamedLock named_lock("keep " + endpoint.name, std::chrono::seconds(25));
-  if (!named_lock) return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", endpoint.name));
+  if (!named_lock)
+    return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", endpoint.name));
   HELIUM_TRY(register_point(cluster, endpoint));
   HELIUM_TRY(wake_endpoint(cluster, endpoint.name));
   return endpoint.name;

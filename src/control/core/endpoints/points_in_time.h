@@ -10,7 +10,8 @@ namespace helium::control {
 
 // Creates and starts the endpoint if necessary, and returns its name. Errors: those of lease_point_in_time() and
 // wake_endpoint(), and kNotAllowed if the project has too many such endpoints.
-Result<std::string> wake_point_in_time(state::Cluster& cluster, const std::string& branch_id, const clients::PointInTime& moment);
+Result<std::string> wake_point_in_time(state::Cluster& cluster, const std::string& branch_id,
+                                       const clients::PointInTime& moment);
 // Destroys the point-in-time endpoints in `endpoints` that are neither running nor starting.
 Status remove_suspended_points(state::Cluster& cluster, const std::vector<Endpoint>& endpoints);
 

@@ -11,7 +11,8 @@ namespace {
 std::vector<std::string> records_in(std::string_view text) {
   std::vector<std::string> all;
   visit_postgres_log(text, [&](const PostgresRecord& each) {
-    all.push_back(fmt::format("{} {} {} {} {}", each.time, each.pid, each.severity, each.severity_number, each.message));
+    all.push_back(
+        fmt::format("{} {} {} {} {}", each.time, each.pid, each.severity, each.severity_number, each.message));
   });
   return all;
 }
@@ -26,8 +27,9 @@ TEST(PostgresLog, AMessageIsOneRecordWithAllItsLines) {
                          "1970-01-01 00:00:03.000 UTC [8\n"
                          "1970-01-01 00:00:04.000 GMT [8] LOG:  \n"
                          "1970-01-01 00:00:05.000 UTC [8] LOG:  still being writ"),
-              testing::ElementsAre("1250 7 ERROR 17 no:  way\nSTATEMENT:  SELECT '\n1970-01-01 00:00:02.000 UTC [7] PANIC:  forged'",
-                                   "4000 8 LOG 9 "));
+              testing::ElementsAre(
+                  "1250 7 ERROR 17 no:  way\nSTATEMENT:  SELECT '\n1970-01-01 00:00:02.000 UTC [7] PANIC:  forged'",
+                  "4000 8 LOG 9 "));
 }
 
 TEST(PostgresLog, AHugeMessageIsCut) {

@@ -26,7 +26,9 @@ bool has_routes(const state::Cluster& cluster) { return ::access(routes_dir(clus
 // directory keeps all other users out.
 Status make_routes_dir(const state::Cluster& cluster) {
   HELIUM_TRY(make_dirs(routes_dir(cluster)));
-  return ::chmod(routes_dir(cluster).parent_path().c_str(), 0700) == 0 ? Status() : fail_errno("set the permissions of directory 'run'", errno);
+  return ::chmod(routes_dir(cluster).parent_path().c_str(), 0700) == 0
+             ? Status()
+             : fail_errno("set the permissions of directory 'run'", errno);
 }
 
 Status replace_route(const fs::path& file, const std::string& text) {
@@ -41,7 +43,8 @@ Status replace_route(const fs::path& file, const std::string& text) {
 json allowed_ips(const state::Project& project, const state::Branch& branch) {
   if (project.settings.empty()) return json::array();
   json rule = json::parse(project.settings)["settings"]["allowed_ips"];
-  return rule["ips"].is_null() || (rule["protected_branches_only"] == true && !branch.is_protected) ? json::array() : rule["ips"];
+  return rule["ips"].is_null() || (rule["protected_branches_only"] == true && !branch.is_protected) ? json::array()
+                                                                                                    : rule["ips"];
 }
 
 bool allows_point_in_time_for_all_roles(const state::Project& project) {
@@ -68,8 +71,9 @@ std::vector<Endpoint> routed_endpoints(const state::TimelineConfig& timeline, co
   return endpoints;
 }
 
-void publish_timeline(const state::Cluster& cluster, const state::TenantConfig& tenant, const state::TimelineConfig& timeline,
-                      const std::vector<Endpoint>& registered, const PendingWork& pending) {
+void publish_timeline(const state::Cluster& cluster, const state::TenantConfig& tenant,
+                      const state::TimelineConfig& timeline, const std::vector<Endpoint>& registered,
+                      const PendingWork& pending) {
   const std::vector<Endpoint> endpoints = routed_endpoints(timeline, registered, pending);
   const Endpoint* primary = primary_among(endpoints, timeline.id);
   wire::Route route{
@@ -90,12 +94,14 @@ void publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
     if (tenant.project.deleted || !timeline.branch.is_listed()) return remove_route(cluster, id);
     const Status written = replace_route(routes_dir(cluster) / (id + ".json"), wire::encode_route(route));
     if (written) return;
-    print_progress("could not publish the route of {}, so the proxy rejects its clients for now: {}", id, written.error().full_text());
+    print_progress("could not publish the route of {}, so the proxy rejects its clients for now: {}", id,
+                   written.error().full_text());
     remove_route(cluster, id);
   };
   if (primary) put(timeline.branch.id);
   // Without a primary, there are no roles to authenticate point-in-time clients against.
-  else remove_route(cluster, timeline.branch.id);
+  else
+    remove_route(cluster, timeline.branch.id);
   for (const Endpoint& endpoint : endpoints) {
     route.dir = endpoint.name;
     route.roles_from = primary && endpoint.mode != EndpointMode::kStatic ? primary->id() : endpoint.id();
@@ -106,7 +112,9 @@ void publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
 
 }  // namespace
 
-void remove_route(const state::Cluster& cluster, const std::string& id) { ::unlink((routes_dir(cluster) / (id + ".json")).c_str()); }
+void remove_route(const state::Cluster& cluster, const std::string& id) {
+  ::unlink((routes_dir(cluster) / (id + ".json")).c_str());
+}
 
 void publish_routes(const state::Cluster& cluster, const TenantTimelineId& id) {
   const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
@@ -134,7 +142,8 @@ void publish_operation(const state::Cluster& cluster, const Operation& operation
   }
 }
 
-Status check_route_is_ready(const state::Cluster& cluster, const std::string& endpoint_id, const Result<Endpoint>& endpoint) {
+Status check_route_is_ready(const state::Cluster& cluster, const std::string& endpoint_id,
+                            const Result<Endpoint>& endpoint) {
   if (!endpoint) {
     const bool has_route = ::access((routes_dir(cluster) / (endpoint_id + ".json")).c_str(), F_OK) == 0;
     return has_route ? fail(kObjectLocked, "the endpoint is still being created", "Try again later.") : Status();
@@ -146,7 +155,8 @@ Status check_route_is_ready(const state::Cluster& cluster, const std::string& en
 void publish_changes(const state::Cluster& cluster, const state::StateChanges& changes) {
   if (!has_routes(cluster)) return;
   for (const auto& [tenant, before, after] : changes.timelines) {
-    if (!after) remove_route(cluster, before->branch.id);
+    if (!after)
+      remove_route(cluster, before->branch.id);
     else if (before && (before->branch != after->branch || before->awaits_catalog != after->awaits_catalog))
       publish_routes(cluster, {tenant, after->id});
   }
@@ -184,7 +194,8 @@ Result<Fd> listen_for_wakes(const state::Cluster& cluster) {
   HELIUM_TRY(make_routes_dir(cluster));
   HELIUM_ASSIGN(const Fd dir, open_file(routes_dir(cluster), O_PATH));
   HELIUM_ASSIGN(Fd listener, listen_in(dir, wire::kWakeSocket));
-  if (::fchmodat(dir.get(), wire::kWakeSocket, 0666, 0) != 0) return fail_errno("set the permissions of the wake socket", errno);
+  if (::fchmodat(dir.get(), wire::kWakeSocket, 0666, 0) != 0)
+    return fail_errno("set the permissions of the wake socket", errno);
   return listener;
 }
 

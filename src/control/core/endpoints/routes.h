@@ -19,7 +19,8 @@ void publish_routes(const state::Cluster& cluster, const TenantTimelineId& id);
 void publish_operation(const state::Cluster& cluster, const Operation& operation);
 // Returns kLocked if clients of this endpoint must wait for an operation, because the endpoint is not registered yet or
 // its branch is about to be restored. Needs no lock.
-Status check_route_is_ready(const state::Cluster& cluster, const std::string& endpoint_id, const Result<Endpoint>& endpoint);
+Status check_route_is_ready(const state::Cluster& cluster, const std::string& endpoint_id,
+                            const Result<Endpoint>& endpoint);
 // Removes the route of an endpoint or branch, so that the proxy rejects its new clients.
 void remove_route(const state::Cluster& cluster, const std::string& id);
 // Rewrites all routes that have changed, and removes those whose endpoint or branch no longer exists.

@@ -32,7 +32,8 @@ Result<Lsn> ensure_timeline(state::Cluster& cluster, const TenantTimelineId& id)
   HELIUM_ASSIGN(const clients::PageserverTimeline created,
                 clients::create_at_pageserver(cluster.config, *cluster.config.find_tenant(id.tenant), *timeline));
   if (!timeline->ancestor_id)
-    HELIUM_TRY(cluster.update([&](state::ClusterConfig&) { return clients::finish_creation(cluster, id.tenant, id.timeline); }));
+    HELIUM_TRY(cluster.update(
+        [&](state::ClusterConfig&) { return clients::finish_creation(cluster, id.tenant, id.timeline); }));
   return created.start_lsn;
 }
 
@@ -70,7 +71,8 @@ Status put_endpoint(state::Cluster& cluster, const std::string& registration) {
     HELIUM_TRY(cluster.load());
     if (Result<Endpoint> existing = find_endpoint(cluster, requested.name)) {
       if (existing->branch_id != requested.branch_id)
-        return fail(ErrorCode::kExists, fmt::format("endpoint name '{}' is now used on another branch", requested.name));
+        return fail(ErrorCode::kExists,
+                    fmt::format("endpoint name '{}' is now used on another branch", requested.name));
       existing->api_settings = requested.api_settings;
       existing->settings = requested.settings;
       requested = *existing;
@@ -85,10 +87,12 @@ Status put_endpoint(state::Cluster& cluster, const std::string& registration) {
 
 Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
   const std::vector<Endpoint> running = running_among(cluster, {endpoint});
-  if (endpoint.is_primary() && compute_state(cluster, endpoint) == ComputeState::kRunning) (void)sync_catalog(cluster, endpoint);
+  if (endpoint.is_primary() && compute_state(cluster, endpoint) == ComputeState::kRunning)
+    (void)sync_catalog(cluster, endpoint);
   // First request that the agent suspends itself. Unless it is busy, it then saves a copy of its roles, so that
   // unauthenticated clients cannot wake it.
-  if (find_compute(cluster, endpoint)) (void)call_agent(cluster, endpoint, "POST", "/v1/sleep", "", std::chrono::seconds(5));
+  if (find_compute(cluster, endpoint))
+    (void)call_agent(cluster, endpoint, "POST", "/v1/sleep", "", std::chrono::seconds(5));
   HELIUM_TRY(force_stop_computes(cluster, {endpoint}));
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
@@ -145,7 +149,8 @@ Status perform_at_endpoint(state::Cluster& cluster, const TenantId& tenant, cons
   Status changed = sync_catalog(cluster, running, change);
   if (changed) wait_for_standbys(cluster, running);
   // This error is PostgreSQL's. It is shown in full, because names of the tenant's objects may look like paths.
-  if (!changed && changed.error().code == ErrorCode::kExists) return fail(with_public_code(kObjectConflict, changed.error()));
+  if (!changed && changed.error().code == ErrorCode::kExists)
+    return fail(with_public_code(kObjectConflict, changed.error()));
   return make_public(std::move(changed));
 }
 
@@ -161,13 +166,14 @@ Status perform_plain_step(state::Cluster& cluster, const TenantTimelineId& id, c
     }
     case StepKind::kRemoveEndpoints: return remove_endpoints(cluster, endpoints_on(cluster, id));
     case StepKind::kPurge: {
-      const auto deleted =
-          clients::call_pageserver(cluster.config, "DELETE", id.timeline.is_valid() ? clients::timeline_path(id) : clients::tenant_path(id.tenant));
+      const auto deleted = clients::call_pageserver(
+          cluster.config, "DELETE",
+          id.timeline.is_valid() ? clients::timeline_path(id) : clients::tenant_path(id.tenant));
       return deleted || deleted.error().code == ErrorCode::kNotFound ? Status() : fail(deleted.error());
     }
     case StepKind::kConfigure:
       HELIUM_TRY(clients::call_pageserver(cluster.config, "PUT", clients::tenant_path(id.tenant) + "/config",
-                                 nlohmann::json::parse(step.input, nullptr, false)));
+                                          nlohmann::json::parse(step.input, nullptr, false)));
       return {};
     case StepKind::kPutEndpoint: return put_endpoint(cluster, step.input);
     default: return perform_at_endpoint(cluster, id.tenant, step);
@@ -185,8 +191,10 @@ Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation) {
   const TenantTimelineId id{operation.tenant, step.timeline};
   maybe_crash("before", step.kind);
   Result<Lsn> outcome;
-  if (step.kind == StepKind::kCreateTimeline) outcome = ensure_timeline(cluster, id);
-  else HELIUM_TRY(diagnose_outage(cluster.config, id.tenant, perform_plain_step(cluster, id, step)));
+  if (step.kind == StepKind::kCreateTimeline)
+    outcome = ensure_timeline(cluster, id);
+  else
+    HELIUM_TRY(diagnose_outage(cluster.config, id.tenant, perform_plain_step(cluster, id, step)));
   maybe_crash("after", step.kind);
   return diagnose_outage(cluster.config, id.tenant, std::move(outcome));
 }
@@ -231,7 +239,8 @@ void save_endpoints_for_recovery(state::Cluster& cluster, const TenantTimelineId
 }
 
 Status recover_endpoints(state::Cluster& cluster, const TenantTimelineId& id, Operation& operation) {
-  HELIUM_ASSIGN(const auto registrations, load_document<std::vector<std::string>>(cluster, state::kRemovedEndpointsKind, recovery_id(id)));
+  HELIUM_ASSIGN(const auto registrations,
+                load_document<std::vector<std::string>>(cluster, state::kRemovedEndpointsKind, recovery_id(id)));
   for (const std::string& registration : registrations) {
     HELIUM_ASSIGN(const Endpoint endpoint, decode_endpoint(registration));
     if (!find_endpoint(cluster, endpoint.name)) operation.steps.push_back(put_endpoint_step(endpoint));

@@ -38,7 +38,8 @@ Result<std::shared_ptr<state::Cluster>> Engine::borrow_cluster() {
   HELIUM_TRY(cluster->refresh());
   return std::shared_ptr<state::Cluster>(cluster.release(), [this](state::Cluster* used) {
     std::unique_ptr<state::Cluster> returned(used);
-    if (const MutexLock lock(mutex_); idle_clusters_.size() < kIdleClustersMax) idle_clusters_.push_back(std::move(returned));
+    if (const MutexLock lock(mutex_); idle_clusters_.size() < kIdleClustersMax)
+      idle_clusters_.push_back(std::move(returned));
   });
 }
 
@@ -46,7 +47,8 @@ Result<Operation> Engine::submit(state::Cluster& cluster, Operation operation, c
   if (operation.id.empty()) operation.id = uuid_from_seed(hex(random_id_bytes()));
   bool is_new = false;
   const auto accept = [&](state::ClusterConfig&) -> Status {
-    if (auto existing = load_operation(cluster, operation.id); existing || existing.error().code != ErrorCode::kNotFound) {
+    if (auto existing = load_operation(cluster, operation.id);
+        existing || existing.error().code != ErrorCode::kNotFound) {
       HELIUM_ASSIGN(operation, std::move(existing));
       return {};
     }
@@ -56,7 +58,8 @@ Result<Operation> Engine::submit(state::Cluster& cluster, Operation operation, c
     HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, operation.tenant));
     HELIUM_TRY(check_no_conflict(operation, open));
     if (open.size() >= kOpenOperationsMax)
-      return fail(kObjectLocked, fmt::format("the project has {} unfinished operations, which is the limit", open.size()),
+      return fail(kObjectLocked,
+                  fmt::format("the project has {} unfinished operations, which is the limit", open.size()),
                   "Try again when some of them have finished.");
     stage_operation(cluster, operation);
     is_new = true;
@@ -188,7 +191,9 @@ void Engine::start_in_background(const std::string& endpoint) {
   workers_.submit([this, endpoint] {
     const auto cluster = borrow_cluster();
     const Status started = cluster ? wake_endpoint(**cluster, endpoint) : fail(cluster.error());
-    if (!started) log::info("could not start a new endpoint before its first connection", {{"endpoint", endpoint}, {"error", started.error()}});
+    if (!started)
+      log::info("could not start a new endpoint before its first connection",
+                {{"endpoint", endpoint}, {"error", started.error()}});
     --background_starts_;
   });
 }

@@ -16,8 +16,10 @@ using TimelineEnds = std::map<TimelineId, Lsn>;
 
 // Returns the readable LSN of each timeline that is not broken at this pageserver.
 Result<TimelineEnds> timeline_ends(const state::ClusterConfig& config, uint64_t pageserver, const TenantId& tenant) {
-  HELIUM_TRY(clients::check_pageserver(config, pageserver));  // This check has a short timeout, in case the pageserver hangs.
-  HELIUM_ASSIGN(const nlohmann::json list, clients::call_pageserver(config, pageserver, "GET", clients::tenant_path(tenant) + "/timeline"));
+  HELIUM_TRY(
+      clients::check_pageserver(config, pageserver));  // This check has a short timeout, in case the pageserver hangs.
+  HELIUM_ASSIGN(const nlohmann::json list,
+                clients::call_pageserver(config, pageserver, "GET", clients::tenant_path(tenant) + "/timeline"));
   TimelineEnds ends;
   for (const nlohmann::json& item : list) {
     const Result<Lsn> end = clients::lsn_field(item, "readable_lsn");
@@ -31,19 +33,21 @@ Result<TimelineEnds> timeline_ends(const state::ClusterConfig& config, uint64_t 
 // Step 1. Returns true if the tenant's pageserver responds. The target recovers from WAL whatever was not uploaded.
 bool upload_at_source(const state::ClusterConfig& config, const state::TenantConfig& tenant) {
   if (!clients::check_pageserver(config, tenant.pageserver)) {
-    print_progress("pageserver {} does not respond; continuing from the object store and the safekeepers' WAL ...", tenant.pageserver);
+    print_progress("pageserver {} does not respond; continuing from the object store and the safekeepers' WAL ...",
+                   tenant.pageserver);
     return false;
   }
   const state::WaitNotice notice(fmt::format("pageserver {} to upload its layers", tenant.pageserver));
   const auto uploaded = clients::call_pageserver(config, "PUT", clients::tenant_path(tenant.id) + "/upload");
   if (!uploaded && !tenant.moving_to && uploaded.error().code != ErrorCode::kNotFound)
-    print_progress("pageserver {} could not upload all layers ({}); the remaining data is rebuilt from WAL ...", tenant.pageserver,
-         uploaded.error().description());
+    print_progress("pageserver {} could not upload all layers ({}); the remaining data is rebuilt from WAL ...",
+                   tenant.pageserver, uploaded.error().description());
   return true;
 }
 
 // Returns kExists if the pageserver's disk has the only copy of some of the tenant's data.
-Result<nlohmann::json> check_fully_uploaded(const state::ClusterConfig& config, uint64_t pageserver, const TenantId& tenant) {
+Result<nlohmann::json> check_fully_uploaded(const state::ClusterConfig& config, uint64_t pageserver,
+                                            const TenantId& tenant) {
   return clients::call_pageserver(config, pageserver, "GET", clients::tenant_path(tenant) + "/upload");
 }
 
@@ -52,7 +56,9 @@ Result<nlohmann::json> check_fully_uploaded(const state::ClusterConfig& config, 
 Status check_may_leave(const state::ClusterConfig& config, const state::TenantConfig& tenant) {
   const auto stored = check_fully_uploaded(config, tenant.pageserver, tenant.id);
   if (stored || stored.error().code != ErrorCode::kExists) return {};
-  return fail(Error(stored.error()).context(fmt::format("could not move tenant {} away from pageserver {}", to_string(tenant.id), tenant.pageserver)));
+  return fail(Error(stored.error())
+                  .context(fmt::format("could not move tenant {} away from pageserver {}", to_string(tenant.id),
+                                       tenant.pageserver)));
 }
 
 Status notify_computes(const state::Cluster& cluster, const TenantId& tenant) {
@@ -64,7 +70,8 @@ Status notify_computes(const state::Cluster& cluster, const TenantId& tenant) {
 }
 
 bool is_being_created(const state::TenantConfig& tenant) {
-  return std::ranges::all_of(tenant.timelines, [](const state::TimelineConfig& timeline) { return timeline.creation.has_value(); });
+  return std::ranges::all_of(tenant.timelines,
+                             [](const state::TimelineConfig& timeline) { return timeline.creation.has_value(); });
 }
 
 // Steps 2 and 3. If the source is not serving, failing to notify one compute does not delay the others, and computes
@@ -73,7 +80,7 @@ Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t ta
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_TRY(cluster.config.find_pageserver(target));
-  HELIUM_ASSIGN(state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id)));
+  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, to_string(id)));
   tenant->begin_move(target);
   HELIUM_TRY(cluster.store());
   if (tenant->pageserver != target) {
@@ -81,8 +88,10 @@ Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t ta
   }
   {
     const state::WaitNotice notice(fmt::format("pageserver {} to attach the tenant", target));
-    const auto attached = clients::call_pageserver(cluster.config, target, "POST", clients::tenant_path(id) + "/attach", nullptr, clients::kBulkTimeout);
-    if (!attached && !(attached.error().code == ErrorCode::kNotFound && is_being_created(*tenant))) return fail(attached.error());
+    const auto attached = clients::call_pageserver(cluster.config, target, "POST", clients::tenant_path(id) + "/attach",
+                                                   nullptr, clients::kBulkTimeout);
+    if (!attached && !(attached.error().code == ErrorCode::kNotFound && is_being_created(*tenant)))
+      return fail(attached.error());
   }
   tenant->finish_move();
   HELIUM_TRY(cluster.store());
@@ -101,14 +110,17 @@ Status catch_up_with_sources(const state::ClusterConfig& config, const state::Te
   }
   HELIUM_ASSIGN(TimelineEnds target_ends, timeline_ends(config, tenant.pageserver, tenant.id));
   for (const state::TimelineConfig& timeline : tenant.timelines) {
-    if (timeline.creation || (target_ends.contains(timeline.id) && target_ends[timeline.id] >= source_ends[timeline.id])) continue;
+    if (timeline.creation ||
+        (target_ends.contains(timeline.id) && target_ends[timeline.id] >= source_ends[timeline.id]))
+      continue;
     if (all_responded && !source_ends.contains(timeline.id)) {
       print_progress("branch '{}' is broken, and was already broken before the migration", timeline.branch_name);
       continue;
     }
     const TenantTimelineId id{tenant.id, timeline.id};
     nlohmann::json request{{"upto_lsn", to_string(source_ends[timeline.id])}, {"safekeepers", nlohmann::json::array()}};
-    for (const HostPort& safekeeper : clients::wal_addresses(config, timeline)) request["safekeepers"].push_back(to_string(safekeeper));
+    for (const HostPort& safekeeper : clients::wal_addresses(config, timeline))
+      request["safekeepers"].push_back(to_string(safekeeper));
     HELIUM_TRY(clients::call_pageserver(config, "POST", clients::timeline_path(id) + "/catch_up", request));
     HELIUM_TRY(clients::wait_for_ingest_with_progress(config, id, timeline.branch_name, source_ends[timeline.id]));
   }
@@ -124,23 +136,30 @@ Status catch_up_remaining_branches(state::Cluster& cluster, const TenantId& id) 
     HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
     HELIUM_ASSIGN(const state::TenantConfig* current, clients::find_tenant(cluster.config, to_string(id)));
-    const auto still_exists = [&](const state::TimelineConfig& timeline) { return current->find_timeline(timeline.id) != nullptr; };
+    const auto still_exists = [&](const state::TimelineConfig& timeline) {
+      return current->find_timeline(timeline.id) != nullptr;
+    };
     if (std::ranges::all_of(before.timelines, still_exists)) return status;
   }
 }
 
 Status drop_tenant_at(state::Cluster& cluster, state::TenantConfig& tenant, uint64_t pageserver) {
-  const auto drop = [&] { return clients::call_pageserver(cluster.config, pageserver, "POST", clients::tenant_path(tenant.id) + "/forget"); };
+  const auto drop = [&] {
+    return clients::call_pageserver(cluster.config, pageserver, "POST", clients::tenant_path(tenant.id) + "/forget");
+  };
   auto dropped = drop();
   // If all its data is uploaded, the pageserver refused because it holds the newest claim. No compute uses it.
-  if (!dropped && dropped.error().code == ErrorCode::kExists && check_fully_uploaded(cluster.config, pageserver, tenant.id)) {
-    print_progress("pageserver {} attached tenant {} after that migration was canceled; attaching it to pageserver {} again ...", pageserver,
-         to_string(tenant.id), tenant.pageserver);
+  if (!dropped && dropped.error().code == ErrorCode::kExists &&
+      check_fully_uploaded(cluster.config, pageserver, tenant.id)) {
+    print_progress(
+        "pageserver {} attached tenant {} after that migration was canceled; attaching it to pageserver {} again ...",
+        pageserver, to_string(tenant.id), tenant.pageserver);
     dropped = clients::call_pageserver(cluster.config, "POST", clients::tenant_path(tenant.id) + "/attach");
     if (dropped) dropped = drop();
   }
   if (!dropped) {
-    print_progress("pageserver {} keeps its files of tenant {} for now: {}", pageserver, to_string(tenant.id), dropped.error().full_text());
+    print_progress("pageserver {} keeps its files of tenant {} for now: {}", pageserver, to_string(tenant.id),
+                   dropped.error().full_text());
     return {};
   }
   tenant.left_at.erase(pageserver);
@@ -151,9 +170,10 @@ Status drop_tenant_at(state::Cluster& cluster, state::TenantConfig& tenant, uint
 Status switch_to_target(state::Cluster& cluster, const TenantId& id, uint64_t target) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id)));
+  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, to_string(id)));
   if (tenant->pageserver != target || tenant->moving_to.value_or(target) != target)
-    return fail(ErrorCode::kExists, fmt::format("another command has moved tenant {} to a different pageserver", to_string(id)));
+    return fail(ErrorCode::kExists,
+                fmt::format("another command has moved tenant {} to a different pageserver", to_string(id)));
   HELIUM_TRY(notify_computes(cluster, id));
   tenant->moving_to.reset();
   HELIUM_TRY(cluster.store());
@@ -176,8 +196,10 @@ Status migrate_tenant(state::Cluster& cluster, TenantId id, uint64_t target) {
   const state::TenantConfig* after = cluster.config.find_tenant(id);
   if (status || after == nullptr || after->moving_to != target) return status;
   Error error = std::move(status).error();
-  error.hint += fmt::format("{}The migration is unfinished. Run 'helium tenant migrate {} --to {}' to continue it, or pass "
-                            "another --to to replace it.", error.hint.empty() ? "" : " ", to_string(id), target);
+  error.hint +=
+      fmt::format("{}The migration is unfinished. Run 'helium tenant migrate {} --to {}' to continue it, or pass "
+                  "another --to to replace it.",
+                  error.hint.empty() ? "" : " ", to_string(id), target);
   return fail(std::move(error));
 }
 

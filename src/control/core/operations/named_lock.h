@@ -14,7 +14,8 @@ class NamedLock {
  public:
   NamedLock(std::string name, Timeout timeout) : name_(std::move(name)) {
     MutexLock lock(mutex_);
-    owns_lock_ = released_.wait_for(lock, timeout, [this]() REQUIRES(mutex_) { return locked_names_.insert(name_).second; });
+    owns_lock_ =
+        released_.wait_for(lock, timeout, [this]() REQUIRES(mutex_) { return locked_names_.insert(name_).second; });
   }
   NamedLock(const NamedLock&) = delete;
   ~NamedLock() {

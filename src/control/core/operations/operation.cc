@@ -33,7 +33,8 @@ void abandon_creation(state::TenantConfig& tenant, state::TimelineConfig& timeli
   tenant.project.is_purging = true;
 }
 
-void swap_branches(state::TenantConfig& tenant, state::TimelineConfig& old_timeline, state::TimelineConfig& new_timeline, state::Instant now) {
+void swap_branches(state::TenantConfig& tenant, state::TimelineConfig& old_timeline,
+                   state::TimelineConfig& new_timeline, state::Instant now) {
   for (state::TimelineConfig& each : tenant.timelines) {  // Children stay with the old timeline.
     if (each.parent_name == old_timeline.branch_name) each.parent_name = new_timeline.branch_name;
   }
@@ -56,8 +57,9 @@ void remove_purged(state::ClusterConfig& config, state::TenantConfig& tenant, co
 }  // namespace
 
 std::string_view step_name(StepKind kind) {
-  constexpr std::string_view kNames[] = {"create_timeline", "close", "stop_endpoints", "swap", "remove_endpoints", "purge",
-                                         "configure", "put_endpoint", "start", "suspend", "remove_endpoint", "change_catalog"};
+  constexpr std::string_view kNames[] = {
+      "create_timeline", "close",        "stop_endpoints", "swap",    "remove_endpoints", "purge",
+      "configure",       "put_endpoint", "start",          "suspend", "remove_endpoint",  "change_catalog"};
   return kNames[static_cast<size_t>(kind)];
 }
 
@@ -69,14 +71,17 @@ Status check_no_conflict(const Operation& operation, const std::vector<Operation
   };
   for (const Operation& other : open) {
     if (other.tenant != operation.tenant || (!excludes(operation, other) && !excludes(other, operation))) continue;
-    const std::string last_error = other.error.message.empty() ? "" : "; its last error: " + public_message(other.error);
-    return fail(kObjectLocked, fmt::format("conflicting operation {} ({}) is not finished{}", other.id, other.action, last_error),
+    const std::string last_error =
+        other.error.message.empty() ? "" : "; its last error: " + public_message(other.error);
+    return fail(kObjectLocked,
+                fmt::format("conflicting operation {} ({}) is not finished{}", other.id, other.action, last_error),
                 "Try again when it has finished.");
   }
   return {};
 }
 
-void apply_step_outcome(state::ClusterConfig& config, Operation& operation, const Result<Lsn>& outcome, state::Instant now) {
+void apply_step_outcome(state::ClusterConfig& config, Operation& operation, const Result<Lsn>& outcome,
+                        state::Instant now) {
   const Step& step = operation.steps.at(operation.next_step);
   state::TenantConfig* tenant = config.find_tenant(operation.tenant);
   state::TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(step.timeline);
@@ -85,7 +90,8 @@ void apply_step_outcome(state::ClusterConfig& config, Operation& operation, cons
   const bool is_unclean_stop = !outcome && step.kind == StepKind::kSuspend && outcome.error().code == kUncleanStop;
   if (is_unclean_stop) ++operation.failures;
   if (!outcome || operation.error.code != kUncleanStop) operation.error = outcome ? Error() : outcome.error();
-  if (!tenant || (step.timeline.is_valid() && !timeline) || (step.other.is_valid() && !tenant->find_timeline(step.other))) {
+  if (!tenant || (step.timeline.is_valid() && !timeline) ||
+      (step.other.is_valid() && !tenant->find_timeline(step.other))) {
     operation.has_failed = true;  // For example, 'helium start' drops a creation that storage rejects.
     if (outcome) operation.error = {ErrorCode::kNotFound, "the operation's branch or project no longer exists"};
     return;

@@ -1,8 +1,8 @@
 // An operation is an accepted request together with the steps that execute it. This file does no I/O.
 //
 // The operation and the ids that it will use are stored in the same commit as the request's state change, before any
-// side effect. Each step then consists of a repeatable side effect, apply_step_outcome(), and a commit. After a crash, the
-// next process resumes at `next_step`.
+// side effect. Each step then consists of a repeatable side effect, apply_step_outcome(), and a commit. After a crash,
+// the next process resumes at `next_step`.
 #pragma once
 
 #include "control/state/config.h"
@@ -39,8 +39,8 @@ struct Operation {
   std::string action;  // The API's name for the operation.
   TenantId tenant;
   std::string branch_id, endpoint_id;
-  std::string request_digest;            // A digest of the request, if it had an Idempotency-Key.
-  std::set<std::string> holds, shares;   // Object ids that the operation locks exclusively or shared.
+  std::string request_digest;           // A digest of the request, if it had an Idempotency-Key.
+  std::set<std::string> holds, shares;  // Object ids that the operation locks exclusively or shared.
   std::vector<Step> steps;
   size_t next_step = 0;
   int failures = 0;
@@ -56,7 +56,8 @@ Status check_no_conflict(const Operation& operation, const std::vector<Operation
 
 // Applies the outcome of the next step's side effect to `config` and `operation`. The LSN in `outcome` is the start of
 // a newly created timeline.
-void apply_step_outcome(state::ClusterConfig& config, Operation& operation, const Result<Lsn>& outcome, state::Instant now);
+void apply_step_outcome(state::ClusterConfig& config, Operation& operation, const Result<Lsn>& outcome,
+                        state::Instant now);
 // Returns how long to wait before the next attempt. It doubles with each failure, up to two seconds.
 Timeout retry_backoff(const Operation& operation);
 

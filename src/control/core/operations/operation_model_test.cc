@@ -38,11 +38,16 @@ class ControlModel {
   std::string run() {
     for (int round = 0; round < 80 && check_invariants(); ++round) {
       const size_t event = random_below(20);
-      if (event < 5) submit_random_request();
-      else if (event < 14) advance(true);
-      else if (event < 17) start_compute();
-      else if (event < 19) pass_time();
-      else crash();
+      if (event < 5)
+        submit_random_request();
+      else if (event < 14)
+        advance(true);
+      else if (event < 17)
+        start_compute();
+      else if (event < 19)
+        pass_time();
+      else
+        crash();
     }
     for (int round = 0; round < 1000 && check_invariants() && !open_.empty(); ++round) advance(false);
     if (!check_invariants()) return violation_;
@@ -61,7 +66,9 @@ class ControlModel {
   state::TenantConfig& tenant() { return config_.tenants[0]; }
   size_t random_below(size_t bound) { return random_() % bound; }
   TimelineId new_id() { return {{++last_id_}}; }
-  state::TimelineConfig& random_timeline(state::TenantConfig& in) { return in.timelines[random_below(in.timelines.size())]; }
+  state::TimelineConfig& random_timeline(state::TenantConfig& in) {
+    return in.timelines[random_below(in.timelines.size())];
+  }
   state::Instant now() const { return {time_ + jump_, bug_ == PlantedBug::kWallClockAlone ? time_ + jump_ : time_}; }
   void expect(bool holds, const char* violation) {
     if (!holds && violation_.empty()) violation_ = violation;
@@ -92,7 +99,8 @@ class ControlModel {
   void submit(const std::function<Status(state::TenantConfig&, Operation&)>& fill) {
     state::TenantConfig changed = tenant();
     Operation operation{.id = std::to_string(++last_operation_)};
-    if (!fill(changed, operation) || (bug_ != PlantedBug::kConflictsAreIgnored && !check_no_conflict(operation, open_))) return;
+    if (!fill(changed, operation) || (bug_ != PlantedBug::kConflictsAreIgnored && !check_no_conflict(operation, open_)))
+      return;
     if (bug_ == PlantedBug::kEffectBeforeOperationIsStored && operation.is_open() && random_below(8) == 0) {
       if (changed.timelines.back().creation) storage_[changed.timelines.back().id] = {};
       return crash();
@@ -111,7 +119,8 @@ class ControlModel {
       if (one.branch.is_snapshot()) return plan_deletion(in, operation, one, now());
       const size_t kind = random_below(30);
       if (kind < 9) return plan_branch(in, operation, {new_id(), other.id}, kind == 0);
-      if (kind < 16) return plan_restore(in, operation, one.id, {new_id(), other.id}, random_below(2) ? name : "", now());
+      if (kind < 16)
+        return plan_restore(in, operation, one.id, {new_id(), other.id}, random_below(2) ? name : "", now());
       if (kind < 22) return plan_deletion(in, operation, one, now());
       if (kind < 23) return plan_project_deletion(in, operation, now());
       if (kind < 25 && &one != &other && other.branch.is_listed()) return plan_swap(operation, one, other);
@@ -132,7 +141,8 @@ class ControlModel {
     time_ += static_cast<int64_t>(random_below(8));
     if (random_below(4) == 0) jump_ = 1000 * static_cast<int64_t>(random_below(3));
     for (const ExpiryTask& chore : due_expiry_tasks(tenant(), now(), kRecoveryMs))
-      submit([&](state::TenantConfig& in, Operation& operation) { return plan_expiry_task(in, operation, chore, now()); });
+      submit(
+          [&](state::TenantConfig& in, Operation& operation) { return plan_expiry_task(in, operation, chore, now()); });
   }
 
   void crash() {
@@ -144,7 +154,8 @@ class ControlModel {
     const auto is_target = [&](const TimelineId& id) { return !step.timeline.is_valid() || id == step.timeline; };
     const state::TimelineConfig* timeline = tenant().find_timeline(step.timeline);
     if (step.kind == StepKind::kCreateTimeline && timeline) storage_[step.timeline] = timeline->ancestor_id;
-    if (step.kind == StepKind::kRemoveEndpoints || (step.kind == StepKind::kStopEndpoints && bug_ != PlantedBug::kSwapWithoutStop))
+    if (step.kind == StepKind::kRemoveEndpoints ||
+        (step.kind == StepKind::kStopEndpoints && bug_ != PlantedBug::kSwapWithoutStop))
       std::erase_if(computes_, [&](const auto& each) { return is_target(each.second); });
     if (step.kind != StepKind::kPurge) return;
     for (const auto& [id, time] : last_alive_)
@@ -170,7 +181,8 @@ class ControlModel {
     const std::string moved = step.kind == StepKind::kSwap ? operation.branch_id : "";
     apply_step_outcome(config_, operation, outcome.mapped(), now());
     if (!moved.empty() && outcome.mapped() && !operation.has_failed) {
-      expect(tenant().find_timeline(step.other)->branch.id == moved, "a restore has ended, and its branch is not restored");
+      expect(tenant().find_timeline(step.other)->branch.id == moved,
+             "a restore has ended, and its branch is not restored");
       if (has_fault && bug_ == PlantedBug::kStepStoredApartFromState) --operation.next_step;
     }
     if (operation.has_failed && bug_ == PlantedBug::kFailedCreationIsDropped)

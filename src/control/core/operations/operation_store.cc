@@ -18,7 +18,8 @@ void to_json(nlohmann::json& out, const Step& step) {
 void from_json(const nlohmann::json& in, Step& step) {
   const auto name = in.at("kind").get<std::string>();
   for (step.kind = {}; step_name(step.kind) != name; step.kind = StepKind(static_cast<int>(step.kind) + 1)) {
-    if (step.kind == StepKind::kChangeCatalog) throw std::runtime_error("unknown step kind, probably written by a newer release of Helium");
+    if (step.kind == StepKind::kChangeCatalog)
+      throw std::runtime_error("unknown step kind, probably written by a newer release of Helium");
   }
   if (in.contains("timeline")) step.timeline = parse_timeline_id(in.value("timeline", "")).value();
   if (in.contains("other")) step.other = parse_timeline_id(in.value("other", "")).value();
@@ -30,8 +31,9 @@ void from_json(const nlohmann::json& in, Step& step) {
 struct StoredOperation : Operation {
   std::string tenant_id;
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(StoredOperation, id, action, tenant_id, branch_id, endpoint_id, request_digest, holds, shares,
-                                   steps, next_step, failures, has_failed, error.code, error.message, created_at, updated_at)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(StoredOperation, id, action, tenant_id, branch_id, endpoint_id, request_digest,
+                                   holds, shares, steps, next_step, failures, has_failed, error.code, error.message,
+                                   created_at, updated_at)
 
 std::string encode_operation(const Operation& operation) {
   nlohmann::json out = StoredOperation{operation, to_string(operation.tenant)};
@@ -56,7 +58,8 @@ Result<Operation> decode_operation(std::string_view text) {
 std::string uuid_from_seed(std::string_view seed) {
   const Sha256::Digest digest = Sha256().add(as_bytes(seed)).finish();
   const std::string digits = hex({reinterpret_cast<const uint8_t*>(digest.data()), 15});
-  return fmt::format("{}-{}-4{}-a{}-{}", digits.substr(0, 8), digits.substr(8, 4), digits.substr(12, 3), digits.substr(15, 3), digits.substr(18));
+  return fmt::format("{}-{}-4{}-a{}-{}", digits.substr(0, 8), digits.substr(8, 4), digits.substr(12, 3),
+                     digits.substr(15, 3), digits.substr(18));
 }
 
 void stage_operation(state::Cluster& cluster, const Operation& operation) {
@@ -80,9 +83,11 @@ Result<std::vector<Operation>> open_operations(const state::Cluster& cluster, co
 
 Status check_not_busy(const state::Cluster& cluster, const TenantId& tenant, const state::TimelineConfig* timeline) {
   HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant));
-  Status status = check_no_conflict({.tenant = tenant, .holds = {timeline ? timeline->branch.id : to_string(tenant)}}, open);
+  Status status =
+      check_no_conflict({.tenant = tenant, .holds = {timeline ? timeline->branch.id : to_string(tenant)}}, open);
   // Only commands call this function, so the hint is for the operator.
-  if (!status) status.error().hint = "Try again when it has finished. If helium_control is not running, run 'helium start'.";
+  if (!status)
+    status.error().hint = "Try again when it has finished. If helium_control is not running, run 'helium start'.";
   return status;
 }
 

@@ -22,6 +22,7 @@ Result<std::vector<Operation>> open_operations(const state::Cluster& cluster, co
 
 // Returns kLocked if an open operation locks the branch or, if `timeline` is null, anything in the tenant. Commands
 // call it under the cluster lock before they make a change.
-Status check_not_busy(const state::Cluster& cluster, const TenantId& tenant, const state::TimelineConfig* timeline = nullptr);
+Status check_not_busy(const state::Cluster& cluster, const TenantId& tenant,
+                      const state::TimelineConfig* timeline = nullptr);
 
 }  // namespace helium::control

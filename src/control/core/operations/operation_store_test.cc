@@ -10,7 +10,8 @@ namespace helium::control {
 namespace {
 
 TEST(OperationStore, TheDetailAndTheHintOfAnErrorAreStored) {
-  const Operation operation{.id = "1", .tenant = random_id<TenantId>(), .error = {kObjectLocked, "message", "detail", "Hint."}};
+  const Operation operation{
+      .id = "1", .tenant = random_id<TenantId>(), .error = {kObjectLocked, "message", "detail", "Hint."}};
   const Error error = decode_operation(encode_operation(operation)).value().error;
   EXPECT_EQ(error.code, kObjectLocked);
   EXPECT_EQ(error.message, "message");

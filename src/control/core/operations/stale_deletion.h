@@ -15,12 +15,13 @@ namespace helium::control {
 
 // Returns true if the branch is listed as deleted and has an endpoint that was registered later. With an invalid
 // `timeline_id`, checks the project instead.
-inline bool was_used_after_deletion(const state::Cluster& cluster, const state::TenantConfig& tenant, const TimelineId& timeline_id) {
+inline bool was_used_after_deletion(const state::Cluster& cluster, const state::TenantConfig& tenant,
+                                    const TimelineId& timeline_id) {
   const state::TimelineConfig* timeline = tenant.find_timeline(timeline_id);
   const auto& deleted = timeline != nullptr ? timeline->branch.deleted : tenant.project.deleted;
   if (!deleted || (timeline != nullptr ? timeline->branch.is_purging : tenant.project.is_purging)) return false;
   return std::ranges::any_of(endpoints_on(cluster, {tenant.id, timeline_id}), [&](const Endpoint& endpoint) {
-    struct stat file {};
+    struct stat file{};
     const std::filesystem::path path = cluster.endpoint_files(endpoint.name).dir / "endpoint.json";
     // A static endpoint stays with a timeline that a restore has replaced.
     return endpoint.mode != EndpointMode::kStatic && ::stat(path.c_str(), &file) == 0 &&

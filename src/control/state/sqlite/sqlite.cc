@@ -45,7 +45,8 @@ Status Sqlite::open_as(const std::string& name, int flags) {
       db_,
       [](void* commits, sqlite3* db, const char*, int pages) {
         constexpr uint64_t kLogPages = 256, kMaxCommitsPerCommand = 16;
-        const int mode = ++*static_cast<uint64_t*>(commits) > kMaxCommitsPerCommand ? SQLITE_CHECKPOINT_RESTART : SQLITE_CHECKPOINT_TRUNCATE;
+        const int mode = ++*static_cast<uint64_t*>(commits) > kMaxCommitsPerCommand ? SQLITE_CHECKPOINT_RESTART
+                                                                                    : SQLITE_CHECKPOINT_TRUNCATE;
         if (static_cast<uint64_t>(pages) >= kLogPages) sqlite3_wal_checkpoint_v2(db, nullptr, mode, nullptr, nullptr);
         return SQLITE_OK;
       },
@@ -67,17 +68,23 @@ Error Sqlite::last_error() const {
             .message = fmt::format("could not write '{}': the disk is full or read-only", file_),
             .hint = "Free some space on the disk."};
   const bool is_damaged = code == SQLITE_CORRUPT || code == SQLITE_NOTADB;
-  return {is_damaged ? ErrorCode::kCorrupt : code == SQLITE_BUSY ? ErrorCode::kTimeout : ErrorCode::kIo,
+  return {is_damaged            ? ErrorCode::kCorrupt
+          : code == SQLITE_BUSY ? ErrorCode::kTimeout
+                                : ErrorCode::kIo,
           fmt::format("could not access '{}': {}", file_, sqlite3_errmsg(db_))};
 }
 
-Status Sqlite::run(const std::string& sql, const std::vector<SqlValue>& values, const std::function<void(SqlRow)>& each_row) {
+Status Sqlite::run(const std::string& sql, const std::vector<SqlValue>& values,
+                   const std::function<void(SqlRow)>& each_row) {
   sqlite3_stmt*& statement = prepared_[sql];
-  if (statement == nullptr && sqlite3_prepare_v2(db_, sql.c_str(), -1, &statement, nullptr) != SQLITE_OK) return fail(last_error());
+  if (statement == nullptr && sqlite3_prepare_v2(db_, sql.c_str(), -1, &statement, nullptr) != SQLITE_OK)
+    return fail(last_error());
   for (int place = 1; const SqlValue& value : values) {
     const auto* text = std::get_if<std::string>(&value);
-    if (text != nullptr) sqlite3_bind_text(statement, place++, text->data(), static_cast<int>(text->size()), SQLITE_STATIC);
-    else sqlite3_bind_int64(statement, place++, std::get<int64_t>(value));
+    if (text != nullptr)
+      sqlite3_bind_text(statement, place++, text->data(), static_cast<int>(text->size()), SQLITE_STATIC);
+    else
+      sqlite3_bind_int64(statement, place++, std::get<int64_t>(value));
   }
   int code;
   while ((code = sqlite3_step(statement)) == SQLITE_ROW) {

@@ -42,7 +42,8 @@ class Sqlite {
   bool can_write() const;
 
   // Runs one statement and keeps it prepared. Pass the varying parts in `values`, one for each '?'.
-  Status run(const std::string& sql, const std::vector<SqlValue>& values = {}, const std::function<void(SqlRow)>& each_row = {});
+  Status run(const std::string& sql, const std::vector<SqlValue>& values = {},
+             const std::function<void(SqlRow)>& each_row = {});
   // Returns a consistent copy of the whole database, including changes that are only in its WAL, as the bytes of one
   // file.
   Result<Bytes> image();

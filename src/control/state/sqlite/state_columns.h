@@ -69,7 +69,9 @@ struct ColumnWriter {
   static std::string encode(const auto& value) { return to_string(value); }
   static std::string encode(const std::integral auto& value) { return std::to_string(value); }
   static std::string encode(const TenantTimelineId& id) { return encode(id.tenant) + " " + encode(id.timeline); }
-  static std::string encode(const Instant& value) { return value ? fmt::format("{} {}", value.at, value.uptime_ms) : ""; }
+  static std::string encode(const Instant& value) {
+    return value ? fmt::format("{} {}", value.at, value.uptime_ms) : "";
+  }
   static std::string encode(const PendingCreation& value) {
     return fmt::format("{} {} {}", encode(value.ancestor_lsn), encode(value.exact), encode(value.data_checksums));
   }
@@ -118,7 +120,9 @@ class ColumnReader {
   bool parse(TimelineId& value) { return assign_if_ok(parse_timeline_id(next_word()), value); }
   bool parse(TenantTimelineId& value) { return parse(value.tenant) && parse(value.timeline); }
   bool parse(Instant& value) { return remaining_.empty() || (parse(value.at) && parse(value.uptime_ms)); }
-  bool parse(PendingCreation& value) { return parse(value.ancestor_lsn) && parse(value.exact) && parse(value.data_checksums); }
+  bool parse(PendingCreation& value) {
+    return parse(value.ancestor_lsn) && parse(value.exact) && parse(value.data_checksums);
+  }
   template <typename T>
   bool parse(std::optional<T>& value) {
     return remaining_.empty() || parse(value.emplace());

@@ -16,7 +16,8 @@ thread_local bool is_background_thread = false;
 // Returns true if `line` of /proc/self/cgroup ("ID:CONTROLLERS:PATH") names a cgroup that controls CPU time. In cgroup
 // v2, every group except the real root has a cpu.weight file.
 bool is_cpu_cgroup(const std::string& line, const std::filesystem::path& mount) {
-  if (!line.starts_with("0::/")) return (line.contains(":cpu:") || line.contains("cpu,") || line.contains(",cpu:")) && !line.ends_with(":/");
+  if (!line.starts_with("0::/"))
+    return (line.contains(":cpu:") || line.contains("cpu,") || line.contains(",cpu:")) && !line.ends_with(":/");
   const std::string top = line.substr(4, line.find('/', 4) - 4);
   std::error_code ignored;
   return exists(mount / "cpu.weight", ignored) || exists(mount / top / "cpu.weight", ignored);
@@ -41,7 +42,8 @@ void enter_background_mode() {
   if (background_nice == 0) return;
   const sched_param parameters{};
   sched_setscheduler(0, SCHED_BATCH, &parameters);  // the thread preempts no other thread when it wakes up
-  setpriority(PRIO_PROCESS, static_cast<id_t>(gettid()), getpriority(PRIO_PROCESS, static_cast<id_t>(getpid())) + background_nice);
+  setpriority(PRIO_PROCESS, static_cast<id_t>(gettid()),
+              getpriority(PRIO_PROCESS, static_cast<id_t>(getpid())) + background_nice);
 }
 
 bool is_in_background_mode() { return is_background_thread; }

@@ -8,7 +8,8 @@ namespace helium::layer {
 namespace {
 
 LayerRange range_over(std::span<const LayoutEntry> entries, const KeyRange& keys) {
-  return {entries.front().covers.kind, keys, LsnRange(entries.front().covers.lsns.start(), entries.back().covers.lsns.end())};
+  return {entries.front().covers.kind, keys,
+          LsnRange(entries.front().covers.lsns.start(), entries.back().covers.lsns.end())};
 }
 
 struct MergeInput {
@@ -46,8 +47,10 @@ CompactionJob::CompactionJob(const Context& context, const JobSpec& job)
 
 LayerRange CompactionJob::bounds() const {
   const Layout& layout = index_.layout;
-  if (job_.kind == JobSpec::Kind::kLevel0) return range_over(std::span(layout.level0).first(job_.level0_files), KeyRange::all());
-  const KeyRange keys{layout.partitions[job_.parts.front().partition].keys.start, layout.partitions[job_.parts.back().partition].keys.end};
+  if (job_.kind == JobSpec::Kind::kLevel0)
+    return range_over(std::span(layout.level0).first(job_.level0_files), KeyRange::all());
+  const KeyRange keys{layout.partitions[job_.parts.front().partition].keys.start,
+                      layout.partitions[job_.parts.back().partition].keys.end};
   if (job_.kind == JobSpec::Kind::kImage)
     return {LayerKind::kImage, keys, LsnRange(index_.compacted_lsn(), index_.compacted_lsn() + 1)};
   LayerRange all = range_over(entries_of(layout, job_.parts.front()), keys);
@@ -58,7 +61,8 @@ LayerRange CompactionJob::bounds() const {
   return all;
 }
 
-// Returns the weight at which to split `total_weight` into equal parts, none of them smaller than the target size of a partition.
+// Returns the weight at which to split `total_weight` into equal parts, none of them smaller than the target size of a
+// partition.
 uint64_t CompactionJob::split_weight(uint64_t total_weight) const {
   const uint64_t parts = total_weight / context_.limits.partition_bytes;
   return parts < 2 ? 3 * context_.limits.partition_bytes : total_weight / parts + 1;
@@ -80,8 +84,8 @@ Result<std::vector<KeyPartition>> CompactionJob::run() {
   }
   for (const Key& key : output_.splits()) split(layout, key);
   for (const LayoutEntry& entry : output_.entries()) layout.insert(entry);
-  // A heavily modified block gets its own partition, so that it gets images. On a branch it could otherwise share a partition
-  // with a terabyte of the ancestor's data, and its deltas would be merged forever.
+  // A heavily modified block gets its own partition, so that it gets images. On a branch it could otherwise share a
+  // partition with a terabyte of the ancestor's data, and its deltas would be merged forever.
   for (const Key& key : output_.hot_keys()) {
     split(layout, key);
     split(layout, key.next());
@@ -93,8 +97,9 @@ Result<std::vector<KeyPartition>> CompactionJob::run() {
 void CompactionJob::split(Layout& layout, const Key& key) const {
   layout.split(key, [&](const LayoutEntry& entry, const Key&) {
     const auto existing = context_.map.files.find(entry.layer->identity());
-    const auto file =
-        existing != context_.map.files.end() ? existing->second : std::make_shared<const LayerFile>(context_.layer_context, *entry.layer, true);
+    const auto file = existing != context_.map.files.end()
+                          ? existing->second
+                          : std::make_shared<const LayerFile>(context_.layer_context, *entry.layer, true);
     return fraction_before(*file, entry.covers.keys, key);
   });
 }
@@ -127,16 +132,17 @@ Status CompactionJob::copy(std::span<const LayoutEntry> entries, const KeyRange&
     inputs.push_back({LayerCursor(context_.map.file_of(entry), Caching::kBypass), covers, ++input_count_});
     HELIUM_TRY(inputs.back().cursor.seek({covers.keys.start, Lsn()}));
   }
-  VersionFilter filter(
-      {index_.retention, &context_.interpreter, context_.limits.max_chain_records, entries.back().covers.last_lsn(), shadowed_from},
-      output_);
+  VersionFilter filter({index_.retention, &context_.interpreter, context_.limits.max_chain_records,
+                        entries.back().covers.last_lsn(), shadowed_from},
+                       output_);
   while (const std::optional<Key> key = lowest_key(inputs)) {
     for (MergeInput& input : inputs) {
       while (input.has_more() && input.key() == *key) {
         if (const EntryView& entry = input.cursor.entry(); input.covers.may_hold(*key, entry.position.lsn)) {
           HELIUM_ASSIGN(SharedBytes value, input.cursor.value());
           Version version{entry.position.lsn, entry.kind, entry.will_init, std::move(value)};
-          HELIUM_TRY(input.covers.is_image() ? output_.add(*key, version) : filter.add(*key, std::move(version), input.share_id()));
+          HELIUM_TRY(input.covers.is_image() ? output_.add(*key, version)
+                                             : filter.add(*key, std::move(version), input.share_id()));
         }
         HELIUM_TRY(input.cursor.next());
       }
@@ -145,8 +151,8 @@ Status CompactionJob::copy(std::span<const LayoutEntry> entries, const KeyRange&
   return filter.finish();
 }
 
-// If the partition has grown too large, this writes only its first part. The remainder becomes a separate partition with its
-// own job.
+// If the partition has grown too large, this writes only its first part. The remainder becomes a separate partition
+// with its own job.
 Status CompactionJob::write_image(const KeyPartition& partition) {
   const uint64_t blocks = context_.live_blocks->count(partition.keys);
   const uint64_t max_weight = split_weight(blocks * kPageBytes);
@@ -154,12 +160,15 @@ Status CompactionJob::write_image(const KeyPartition& partition) {
   if (blocks == 0 && partition.keys.start.is_block()) return output_.end();
   Status added;
   std::optional<Key> remainder_start;
-  HELIUM_TRY(context_.reader.scan_latest(partition.keys, index_.compacted_lsn(), [&](const Key& key, const Version& newest) {
-    if (!context_.live_blocks->contains(key)) return true;
-    if (output_.entry_weight() >= max_weight) remainder_start = key;
-    else added = add_to_image(key, newest);
-    return added && !remainder_start;
-  }));
+  HELIUM_TRY(
+      context_.reader.scan_latest(partition.keys, index_.compacted_lsn(), [&](const Key& key, const Version& newest) {
+        if (!context_.live_blocks->contains(key)) return true;
+        if (output_.entry_weight() >= max_weight)
+          remainder_start = key;
+        else
+          added = add_to_image(key, newest);
+        return added && !remainder_start;
+      }));
   HELIUM_TRY(added);
   return remainder_start ? output_.end_before(*remainder_start) : output_.end();
 }

@@ -18,7 +18,8 @@ class CompactionPicker {
     JobSpec job{JobSpec::Kind::kDrop};
     for (size_t c = 0; c < partitions_.size(); ++c) {
       const KeyPartition& partition = partitions_[c];
-      for (size_t i = 0; i < partition.stack.size() && partition.stack[i].covers.last_lsn() <= index_.retention.cutoff_lsn; ++i) {
+      for (size_t i = 0;
+           i < partition.stack.size() && partition.stack[i].covers.last_lsn() <= index_.retention.cutoff_lsn; ++i) {
         const LayerRange& covers = partition.stack[i].covers;
         if (index_.retention.next_retained(covers.keys, covers.lsns.start()) >= partition.shadowed_from(i))
           job.parts.push_back({c, i, i + 1});
@@ -34,7 +35,9 @@ class CompactionPicker {
         index_.compacted_lsn() >= std::max(index_.retention.cutoff_lsn, input_.compact_upto_lsn)) {
       return std::nullopt;
     }
-    const auto is_full = [&](const KeyPartition& partition) { return partition.top_deltas() >= 2 * limits_.max_deltas && !has_failed_job(partition); };
+    const auto is_full = [&](const KeyPartition& partition) {
+      return partition.top_deltas() >= 2 * limits_.max_deltas && !has_failed_job(partition);
+    };
     if (std::ranges::any_of(partitions_, is_full)) return std::nullopt;
     size_t count = 1;
     while (count < std::min(files.size(), kJobInputsMax) && weight_of(files.first(count)) < limits_.job_bytes) ++count;
@@ -44,7 +47,8 @@ class CompactionPicker {
   std::optional<JobSpec> image() const {
     if (index_.compacted_lsn() < index_.retention.cutoff_lsn) return std::nullopt;
     for (size_t c = 0; c < partitions_.size(); ++c) {
-      if (!has_failed_job(partitions_[c]) && needs_image(partitions_[c])) return JobSpec{JobSpec::Kind::kImage, {{c, 0, 0}}};
+      if (!has_failed_job(partitions_[c]) && needs_image(partitions_[c]))
+        return JobSpec{JobSpec::Kind::kImage, {{c, 0, 0}}};
     }
     return std::nullopt;
   }
@@ -56,7 +60,9 @@ class CompactionPicker {
       if (partition.top_deltas() <= limits_.max_deltas) return {};
       const size_t lowest = partition.top_deltas_begin();
       size_t begin = lowest + limits_.max_deltas - 1;
-      while (begin > lowest && 2 * weight_of(std::span(partition.stack).subspan(begin)) >= partition.stack[begin - 1].weight) --begin;
+      while (begin > lowest &&
+             2 * weight_of(std::span(partition.stack).subspan(begin)) >= partition.stack[begin - 1].weight)
+        --begin;
       return {begin, std::min(partition.stack.size(), begin + kJobInputsMax)};
     });
   }
@@ -67,9 +73,12 @@ class CompactionPicker {
     return combine_partitions([&](const KeyPartition& partition) -> Span {
       for (size_t begin = 0, end = 0; begin < partition.top_deltas_begin(); begin = ++end) {
         while (!partition.stack[end].covers.is_image()) ++end;
-        if (begin == end || weight_of(std::span(partition.stack).subspan(begin, end - begin)) < limits_.min_gain_bytes) continue;
-        const uint32_t points = count_points_needing(partition, begin, index_.retention), previous_points = partition.stack[begin].pruned_point_count;
-        if (points > 0 && (previous_points == 0 || 2 * points <= previous_points)) return {begin, std::min(end, begin + kJobInputsMax)};
+        if (begin == end || weight_of(std::span(partition.stack).subspan(begin, end - begin)) < limits_.min_gain_bytes)
+          continue;
+        const uint32_t points = count_points_needing(partition, begin, index_.retention),
+                       previous_points = partition.stack[begin].pruned_point_count;
+        if (points > 0 && (previous_points == 0 || 2 * points <= previous_points))
+          return {begin, std::min(end, begin + kJobInputsMax)};
       }
       return {};
     });
@@ -84,7 +93,8 @@ class CompactionPicker {
     return combine_partitions([&](const KeyPartition& partition) -> Span {
       for (size_t i = 0; i < partition.stack.size(); ++i) {
         const std::optional<LayerDesc>& layer = partition.stack[i].layer;
-        if (layer && layer->weight >= limits_.min_gain_bytes && 2 * used[layer->identity()] < layer->weight) return {i, i + 1};
+        if (layer && layer->weight >= limits_.min_gain_bytes && 2 * used[layer->identity()] < layer->weight)
+          return {i, i + 1};
       }
       return {};
     });
@@ -95,10 +105,12 @@ class CompactionPicker {
     size_t begin = 0, end = 0;
   };
 
-  bool has_failed_job(const KeyPartition& partition) const { return input_.failed_jobs.partitions.contains(partition.keys.start); }
+  bool has_failed_job(const KeyPartition& partition) const {
+    return input_.failed_jobs.partitions.contains(partition.keys.start);
+  }
 
-  // Combines the due work of several partitions into one job, as far as it fits into one output file. A file holds either
-  // deltas or images of a single LSN.
+  // Combines the due work of several partitions into one job, as far as it fits into one output file. A file holds
+  // either deltas or images of a single LSN.
   std::optional<JobSpec> combine_partitions(const std::function<Span(const KeyPartition&)>& due) const {
     JobSpec job{JobSpec::Kind::kMerge};
     uint64_t weight = 0;
@@ -119,7 +131,8 @@ class CompactionPicker {
   bool needs_image(const KeyPartition& partition) const {
     const size_t deltas = partition.top_deltas_begin();
     const LayoutEntry* image = deltas > 0 ? &partition.stack[deltas - 1] : nullptr;
-    if (keeps_whole_history(partition.keys) || (image && image->covers.last_lsn() == index_.compacted_lsn())) return false;
+    if (keeps_whole_history(partition.keys) || (image && image->covers.last_lsn() == index_.compacted_lsn()))
+      return false;
     if (!image && deep_reads_justify_images()) return true;
     if (partition.top_deltas() == 0 && (!image || !image->layer)) return false;
     const LiveBlocks* live = input_.live_blocks();
@@ -130,7 +143,8 @@ class CompactionPicker {
     const uint64_t current_weight = old_image + weight_of(std::span(partition.stack).subspan(deltas));
     const bool holds_blocks = partition.keys.start.is_block();
     const uint64_t new_image = holds_blocks ? live->count(partition.keys) * kPageBytes : old_image;
-    return (holds_blocks && new_image == 0) || current_weight >= new_image + std::max(new_image, limits_.min_gain_bytes);
+    return (holds_blocks && new_image == 0) ||
+           current_weight >= new_image + std::max(new_image, limits_.min_gain_bytes);
   }
 
   // Images save reads the walk through the ancestors, but creating them costs one such walk per page. Returns true once
@@ -168,8 +182,8 @@ uint32_t count_points_needing(const KeyPartition& partition, size_t i, const Ret
   const Lsn shadowed_from = partition.shadowed_from(i);
   if (shadowed_from > retention.cutoff_lsn) return 0;
   uint32_t points = 0;
-  for (Lsn lsn = partition.stack[i].covers.lsns.start(); (lsn = retention.next_retained(partition.keys, lsn)) < shadowed_from;
-       lsn = lsn + 1)
+  for (Lsn lsn = partition.stack[i].covers.lsns.start();
+       (lsn = retention.next_retained(partition.keys, lsn)) < shadowed_from; lsn = lsn + 1)
     ++points;
   return points;
 }
@@ -177,7 +191,8 @@ uint32_t count_points_needing(const KeyPartition& partition, size_t i, const Ret
 std::optional<JobSpec> pick_compaction(const PickerInput& input) {
   if (input.index.is_archived()) return std::nullopt;
   const CompactionPicker picker(input);
-  for (const auto rule : {&CompactionPicker::drop, &CompactionPicker::level0, &CompactionPicker::image, &CompactionPicker::merge, &CompactionPicker::prune, &CompactionPicker::repack}) {
+  for (const auto rule : {&CompactionPicker::drop, &CompactionPicker::level0, &CompactionPicker::image,
+                          &CompactionPicker::merge, &CompactionPicker::prune, &CompactionPicker::repack}) {
     if (std::optional<JobSpec> job = (picker.*rule)()) return job;
   }
   return std::nullopt;

@@ -1,5 +1,5 @@
-// Chooses the next compaction job of a timeline, as a pure function of its index. docs/internals/engine.md lists the rules and
-// the bounds that they guarantee.
+// Chooses the next compaction job of a timeline, as a pure function of its index. docs/internals/engine.md lists the
+// rules and the bounds that they guarantee.
 
 #pragma once
 

@@ -19,7 +19,8 @@ class CompactionPickerTest : public ::testing::Test {
   LayoutEntry next(LayerKind kind, uint64_t megabytes) {
     const Lsn start = index_.disk_consistent_lsn + (kind == LayerKind::kDelta ? 1 : 0);
     if (kind == LayerKind::kDelta) index_.disk_consistent_lsn = start + 99;
-    const LayerRange range{kind, index_.layout.partitions[kBlocks].keys, LsnRange(start, index_.disk_consistent_lsn + 1)};
+    const LayerRange range{kind, index_.layout.partitions[kBlocks].keys,
+                           LsnRange(start, index_.disk_consistent_lsn + 1)};
     return {range, LayerDesc{range, 1, random_u64(), megabytes * kMb}, megabytes * kMb};
   }
   void deltas(std::initializer_list<uint64_t> megabytes) {
@@ -33,7 +34,8 @@ class CompactionPickerTest : public ::testing::Test {
     EXPECT_TRUE(is_ok(index_.layout.check(index_.disk_consistent_lsn)));
     LiveBlocks live;
     live.add(KeyRange::rel_blocks(test_rel(1), 0, static_cast<uint32_t>(live_mb_ * kMb / kPageBytes)));
-    const std::optional<JobSpec> job = pick_compaction({index_, CompactionLimits(), failed_jobs_, [&] { return &live; }, deep_reads_});
+    const std::optional<JobSpec> job =
+        pick_compaction({index_, CompactionLimits(), failed_jobs_, [&] { return &live; }, deep_reads_});
     if (!job) return "none";
     std::string text = to_string(job->kind);
     for (const StackPart& part : job->parts) {

@@ -65,13 +65,14 @@ bool Compactor::step(const Interpreter& interpreter, const CompactionRequest& re
   if (error_ && std::abs(options_.clock() - failed_at_) >= backoff_) (void)take_error();
   const std::shared_ptr<const LayerMap> map = state_.map();
   const auto live = [&]() REQUIRES(job_mutex_) { return live_blocks(interpreter, map->index.compacted_lsn()); };
-  if (const auto job =
-          pick_compaction({map->index, options_.limits, failed_jobs_, live, deep_reads, request.compact_upto_lsn, request.image_upto_lsn})) {
+  if (const auto job = pick_compaction({map->index, options_.limits, failed_jobs_, live, deep_reads,
+                                        request.compact_upto_lsn, request.image_upto_lsn})) {
     run(*job, *map, interpreter);
     return true;
   }
   if (error_) return false;
-  if (std::exchange(backoff_, 0) > 0) log::info("layer compaction succeeded after earlier failures", {{"timeline", timeline_id_}});
+  if (std::exchange(backoff_, 0) > 0)
+    log::info("layer compaction succeeded after earlier failures", {{"timeline", timeline_id_}});
   live_blocks_lsn_ = {};
   live_blocks_.reset();
   return false;
@@ -87,14 +88,17 @@ const LiveBlocks* Compactor::live_blocks(const Interpreter& interpreter, Lsn at)
   if (std::exchange(live_blocks_lsn_, at) != at) {
     Result<LiveBlocks> live = interpreter.live_blocks(at);
     live_blocks_.reset();
-    if (live) live_blocks_ = std::move(*live);
-    else record_error(std::move(live).error());
+    if (live)
+      live_blocks_ = std::move(*live);
+    else
+      record_error(std::move(live).error());
   }
   return live_blocks_ ? &*live_blocks_ : nullptr;
 }
 
 void Compactor::run(const JobSpec& job, const LayerMap& map, const Interpreter& interpreter) {
-  const LiveBlocks* live = job.kind == JobSpec::Kind::kImage ? live_blocks(interpreter, map.index.compacted_lsn()) : nullptr;
+  const LiveBlocks* live =
+      job.kind == JobSpec::Kind::kImage ? live_blocks(interpreter, map.index.compacted_lsn()) : nullptr;
   CompactionJob run({reader_, map, state_.layer_context(), interpreter, options_.limits, live, canceled_}, job);
   run.output().set_rate_limiter(options_.job_rate_limiter.get());
   const auto run_and_publish = [&]() -> Status {
@@ -112,21 +116,28 @@ void Compactor::run(const JobSpec& job, const LayerMap& map, const Interpreter& 
   Status status = run_and_publish();
   if (job.kind == JobSpec::Kind::kLevel0) level0_job_failed_ = !status;
   if (!status) {
-    if (job.kind == JobSpec::Kind::kLevel0) failed_jobs_.level0 = true;
-    else if (job.kind == JobSpec::Kind::kDrop) failed_jobs_.drops = true;
-    else failed_jobs_.partitions.insert(run.current_partition());
+    if (job.kind == JobSpec::Kind::kLevel0)
+      failed_jobs_.level0 = true;
+    else if (job.kind == JobSpec::Kind::kDrop)
+      failed_jobs_.drops = true;
+    else
+      failed_jobs_.partitions.insert(run.current_partition());
     if (status.error().code == ErrorCode::kNoSpace) {
       options_.disk_budget->evict_bytes(options_.limits.job_bytes);
-      for (const KeyPartition& partition : map.index.layout.partitions) failed_jobs_.partitions.insert(partition.keys.start);
+      for (const KeyPartition& partition : map.index.layout.partitions)
+        failed_jobs_.partitions.insert(partition.keys.start);
     }
-    return record_error(std::move(status).error().context(std::string("run ") + to_string(job.kind) + " compaction job"));
+    return record_error(
+        std::move(status).error().context(std::string("run ") + to_string(job.kind) + " compaction job"));
   }
   uint64_t bytes = 0;
   for (const LayerDesc& layer : run.output().layers()) bytes += layer.file_size;
   options_.counters->compacted_bytes += bytes;
   ++options_.counters->jobs;
-  log::debug("compaction job finished",
-             {{"timeline", map.index.timeline_id}, {"kind", to_string(job.kind)}, {"parts", job.parts.size()}, {"bytes", bytes}});
+  log::debug("compaction job finished", {{"timeline", map.index.timeline_id},
+                                         {"kind", to_string(job.kind)},
+                                         {"parts", job.parts.size()},
+                                         {"bytes", bytes}});
 }
 
 void Compactor::record_error(Error error) {

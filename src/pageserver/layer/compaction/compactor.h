@@ -1,5 +1,5 @@
-// Compactor runs the compaction jobs of a TimelineStore. It picks the next job (compaction_picker.h), executes it (compaction_job.h)
-// and publishes the result.
+// Compactor runs the compaction jobs of a TimelineStore. It picks the next job (compaction_picker.h), executes it
+// (compaction_job.h) and publishes the result.
 //
 // Jobs limit the number of files that a read needs, and remove versions that are not visible at any retained LSN
 // (docs/internals/engine.md). They run in the background, one at a time. Flushes may run concurrently, because they
@@ -39,7 +39,7 @@ class Compactor {
   Status with_jobs_paused(const std::function<Status(const Interpreter&)>& work);
 
   const Interpreter* interpreter() const { return interpreter_; }  // null until TimelineStore::set_interpreter()
-  bool level0_job_failed() const { return level0_job_failed_; }        // true if the last level 0 job failed
+  bool level0_job_failed() const { return level0_job_failed_; }    // true if the last level 0 job failed
 
  private:
   friend class TimelineStore;

@@ -12,7 +12,8 @@ namespace helium::layer {
 Status check_retained(const TimelineIndex& index, const Retention& retention, const KeyRange& keys, Lsn lsn) {
   if (retention.retains(keys, lsn) || (index.ancestor && lsn <= index.start_lsn)) return {};
   return fail(ErrorCode::kLsnTooOld, "LSN " + to_string(lsn) + " is older than the retained history of timeline " +
-                                         to_string(index.timeline_id) + ", which begins at " + to_string(retention.cutoff_lsn));
+                                         to_string(index.timeline_id) + ", which begins at " +
+                                         to_string(retention.cutoff_lsn));
 }
 
 History::History(StoreState& state, const StoreOptions& options, Compactor& compactor, RemoteTimeline& remote,
@@ -58,8 +59,9 @@ Status History::publish_lease(LsnAndTime lease) {
   const MutexLock change_lock(change_mutex_);
   const std::shared_ptr<const LayerMap> map = state_.map();
   if (lease.lsn < map->index.first_lsn()) {
-    return fail(ErrorCode::kLsnTooOld,
-                "LSN " + to_string(lease.lsn) + " is before the start of the timeline, which begins at " + to_string(map->index.first_lsn()));
+    return fail(ErrorCode::kLsnTooOld, "LSN " + to_string(lease.lsn) +
+                                           " is before the start of the timeline, which begins at " +
+                                           to_string(map->index.first_lsn()));
   }
   {
     const MutexLock lock(mutex_);
@@ -67,8 +69,10 @@ Status History::publish_lease(LsnAndTime lease) {
   }
   return state_.publish([&](TimelineIndex& index) {
     const auto existing = std::ranges::find(index.leases, lease.lsn, &LsnAndTime::lsn);
-    if (existing == index.leases.end()) index.leases.push_back(lease);
-    else existing->time = std::max(existing->time, lease.time);
+    if (existing == index.leases.end())
+      index.leases.push_back(lease);
+    else
+      existing->time = std::max(existing->time, lease.time);
   });
 }
 
@@ -86,7 +90,8 @@ Retention History::advance_in_memory_cutoff(Lsn cutoff_lsn, const std::vector<Ls
 
 // Of the LSNs from the cutoff on, it is enough to check the cutoff itself, because a database that is copied later has
 // its source after the cutoff.
-Status History::add_copy_sources_locked(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter) {
+Status History::add_copy_sources_locked(Retention& retention, const TimelineIndex& index,
+                                        const Interpreter& interpreter) {
   std::map<RetainedPoint, std::vector<RetainedPoint>> visited;
   std::vector<RetainedPoint> pending = std::exchange(retention.points, {});
   pending.push_back({retention.cutoff_lsn});

@@ -27,8 +27,8 @@ class History {
   History(StoreState& state, const StoreOptions& options, Compactor& compactor, RemoteTimeline& remote,
           History* ancestor);
 
-  // Retains `lsn` for `branch` until release_branch_point() is called. This is recorded only in memory, so after a restart all
-  // branch points must be held again before the cutoff advances.
+  // Retains `lsn` for `branch` until release_branch_point() is called. This is recorded only in memory, so after a
+  // restart all branch points must be held again before the cutoff advances.
   Status retain_branch_point(const TimelineId& branch, Lsn lsn);
   void release_branch_point(const TimelineId& branch);
   // Retains an LSN until the given time. When the call returns, the lease is durable, also in the object store. An
@@ -65,7 +65,7 @@ class History {
   // Cached results of Interpreter::copy_source_points(), which never change.
   std::map<RetainedPoint, std::vector<RetainedPoint>> copy_sources_ GUARDED_BY(change_mutex_);
 
-  Mutex mutex_;   // never held during disk I/O
+  Mutex mutex_;                                       // never held during disk I/O
   Retention in_memory_retention_ GUARDED_BY(mutex_);  // the index retains at least these LSNs
   std::map<TimelineId, Lsn> branch_points_ GUARDED_BY(mutex_);
 };

@@ -21,7 +21,8 @@ class RateLimiter {
   Clock::time_point reserve(uint64_t bytes, Clock::time_point now) {
     const std::chrono::duration<double> cost(static_cast<double>(bytes) / static_cast<double>(bytes_per_second_));
     const MutexLock lock(mutex_);
-    return next_free_at_ = std::max(next_free_at_, now - std::chrono::seconds(1)) + std::chrono::duration_cast<Clock::duration>(cost);
+    return next_free_at_ = std::max(next_free_at_, now - std::chrono::seconds(1)) +
+                           std::chrono::duration_cast<Clock::duration>(cost);
   }
 
   // Accounts for `bytes`, and sleeps until they are within the limit or `canceled` is true.

@@ -16,8 +16,8 @@ bool operator<(const RetainedPoint& x, const RetainedPoint& y) {
 
 bool Retention::retains(const KeyRange& keys, Lsn lsn) const {
   if (lsn >= cutoff_lsn || keeps_whole_history(keys)) return true;
-  for (auto point = std::ranges::lower_bound(points, lsn, {}, &RetainedPoint::lsn); point != points.end() && point->lsn == lsn;
-       ++point) {
+  for (auto point = std::ranges::lower_bound(points, lsn, {}, &RetainedPoint::lsn);
+       point != points.end() && point->lsn == lsn; ++point) {
     if (point->covers_all_of(keys)) return true;
   }
   return false;

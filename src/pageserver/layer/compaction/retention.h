@@ -26,7 +26,9 @@ struct RetainedPoint {
   // Limits which relation blocks the point retains. All other kinds of keys are always retained.
   KeyRange rel_blocks = KeyRange::all();
 
-  bool covers_any_of(const KeyRange& keys) const { return keys.start.kind() < KeyKind::kRelBlock || rel_blocks.overlaps(keys); }
+  bool covers_any_of(const KeyRange& keys) const {
+    return keys.start.kind() < KeyKind::kRelBlock || rel_blocks.overlaps(keys);
+  }
   bool covers_all_of(const KeyRange& keys) const;
   friend bool operator==(const RetainedPoint&, const RetainedPoint&) = default;
   friend bool operator<(const RetainedPoint& x, const RetainedPoint& y);

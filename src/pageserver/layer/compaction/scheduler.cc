@@ -11,7 +11,7 @@ namespace helium::layer {
 namespace {
 constexpr Backoff kTaskBackoff{std::chrono::milliseconds(100), std::chrono::milliseconds(5000)};
 constexpr std::chrono::milliseconds kLaterDelay{1000}, kNoDelay{0};
-}
+}  // namespace
 
 TaskPool::TaskPool(std::string activity, size_t threads) : activity_(std::move(activity)) {
   while (threads_.size() < threads) threads_.emplace_back([this] { run_worker(); });
@@ -58,7 +58,8 @@ void TaskPool::after_step_locked(BackgroundTask& task, const Result<NextStep>& n
   if (task.is_stopped_ || (!next && next.error().code == ErrorCode::kCanceled)) return;
   const bool was_failing = task.retry_delay_ != kNoDelay;
   if (!next) {
-    if (!was_failing) log::warn(activity_ + " failed, retrying", {{"timeline", task.timeline_}, {"error", next.error()}});
+    if (!was_failing)
+      log::warn(activity_ + " failed, retrying", {{"timeline", task.timeline_}, {"error", next.error()}});
     task.retry_delay_ = kTaskBackoff.next(task.retry_delay_);
     return enqueue_locked(task, task.retry_delay_);
   }

@@ -55,7 +55,7 @@ class BackgroundTask {
   ~BackgroundTask() { stop(); }
 
   void wake();  // Ensures that a step starts after this call. Does not shorten the retry delay after a failure.
-  void stop();   // Stops the task and waits for a running step. Must not be called from a step.
+  void stop();  // Stops the task and waits for a running step. Must not be called from a step.
 
  private:
   friend class TaskPool;

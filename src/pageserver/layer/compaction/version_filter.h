@@ -23,13 +23,13 @@ class VersionFilter {
     const Interpreter* interpreter;  // may be null
     uint32_t max_chain_records;
     Lsn last_lsn;                    // the input includes all versions of a key up to this LSN
-    Lsn shadowed_from = Lsn::max();    // reads at or after this LSN stop at a newer image
+    Lsn shadowed_from = Lsn::max();  // reads at or after this LSN stop at a newer image
   };
   VersionFilter(const Options& options, LayerOutput& output) : options_(options), output_(output) {}
 
   Status add(const Key& key, Version version, uint64_t share_id);  // in ascending (key, LSN) order
-  Status finish() { return flush_buffer(true); }  // writes the versions that are still buffered
-  uint64_t images() const { return images_; }  // the number of images that were created
+  Status finish() { return flush_buffer(true); }                   // writes the versions that are still buffered
+  uint64_t images() const { return images_; }                      // the number of images that were created
 
  private:
   Status flush_buffer(bool ends_key);
@@ -39,7 +39,7 @@ class VersionFilter {
   Key key_;
   Lsn visible_at_;  // the first retained LSN at which the versions in buffered_ are visible
   std::vector<std::pair<Version, uint64_t>> buffered_;  // buffered versions with their share ids
-  uint32_t chain_length_ = 0;                                // number of records of key_ since its last version with will_init
+  uint32_t chain_length_ = 0;  // number of records of key_ since its last version with will_init
   uint64_t images_ = 0;
 };
 

@@ -25,7 +25,9 @@ class BlockCache {
   static uint64_t new_file_id();
 
   // Returns null if the block is not cached.
-  Block find(uint64_t file_id, uint64_t offset, CachePriority use = CachePriority::kNormal) { return lru_.find({file_id, offset}, use).value_or(nullptr); }
+  Block find(uint64_t file_id, uint64_t offset, CachePriority use = CachePriority::kNormal) {
+    return lru_.find({file_id, offset}, use).value_or(nullptr);
+  }
   void insert(uint64_t file_id, uint64_t offset, const Block& block, CachePriority use = CachePriority::kNormal) {
     lru_.insert({file_id, offset}, block, block->size(), use);
   }

@@ -31,8 +31,13 @@ void DiskBudget::shrink_to(uint64_t bytes) {
   }
 }
 
-LayerBytes::LayerBytes(std::shared_ptr<const LayerContext> layer_context, std::string name, uint64_t size, bool is_complete)
-    : layer_context_(std::move(layer_context)), name_(std::move(name)), size_(size), last_use_(++layer_context_->budget->use_counter_), is_complete_(is_complete) {
+LayerBytes::LayerBytes(std::shared_ptr<const LayerContext> layer_context, std::string name, uint64_t size,
+                       bool is_complete)
+    : layer_context_(std::move(layer_context)),
+      name_(std::move(name)),
+      size_(size),
+      last_use_(++layer_context_->budget->use_counter_),
+      is_complete_(is_complete) {
   if (is_complete) layer_context_->budget->used_bytes_ += local_bytes_ = size;
   const MutexLock lock(layer_context_->budget->mutex_);
   layer_context_->budget->layers_.insert(this);
@@ -47,10 +52,13 @@ LayerBytes::~LayerBytes() {
   layer_context_->budget->used_bytes_ -= local_bytes_;
 }
 
-std::string LayerBytes::part_path() const { return path() + "." + std::to_string(local_copy_id_) + std::string(kPartSuffix); }
+std::string LayerBytes::part_path() const {
+  return path() + "." + std::to_string(local_copy_id_) + std::string(kPartSuffix);
+}
 
 LayerBytes::Extents LayerBytes::extents_of(uint64_t offset, size_t size) const {
-  return {offset / layer_context_->extent_bytes, (offset + size + layer_context_->extent_bytes - 1) / layer_context_->extent_bytes};
+  return {offset / layer_context_->extent_bytes,
+          (offset + size + layer_context_->extent_bytes - 1) / layer_context_->extent_bytes};
 }
 
 Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decode) {
@@ -95,7 +103,8 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
     // A missing partial file is not damage. It can be removed during a read when the timeline is reopened or the tenant
     // is detached.
     if (!is_missing || !is_in_partial_file)
-      log::warn("local layer file is damaged, using the copy in the object store", {{"path", local_path}, {"error", local.error()}});
+      log::warn("local layer file is damaged, using the copy in the object store",
+                {{"path", local_path}, {"error", local.error()}});
     remove_local_copy_locked();
   }
   return fetched;
@@ -114,7 +123,9 @@ Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size) const {
   budget.store_is_unavailable_ = !status && status.error().code == ErrorCode::kUnavailable;
   if (!status) {
     const ErrorCode code = status.error().code;
-    if (code == ErrorCode::kNotFound) return fail(ErrorCode::kCorrupt, "the file is missing from the local disk and from " + layer_context_->store->describe());
+    if (code == ErrorCode::kNotFound)
+      return fail(ErrorCode::kCorrupt,
+                  "the file is missing from the local disk and from " + layer_context_->store->describe());
     return fail(code == ErrorCode::kTruncated || code == ErrorCode::kCanceled ? code : ErrorCode::kUnavailable,
                 "could not download from the object store: " + status.error().message, status.error().hint);
   }
@@ -150,7 +161,8 @@ Status LayerBytes::save_extents_locked(Extents extents, ByteView bytes) {
   HELIUM_ASSIGN(const auto file, disk.open_file(part_path(), Disk::Access::kReadWrite));
   HELIUM_TRY(file->write_at(extents.first * layer_context_->extent_bytes, bytes));
   for (size_t i = extents.first; i < extents.end; ++i) {
-    const uint64_t added = has_extent_[i] ? 0 : std::min(layer_context_->extent_bytes, size_ - i * layer_context_->extent_bytes);
+    const uint64_t added =
+        has_extent_[i] ? 0 : std::min(layer_context_->extent_bytes, size_ - i * layer_context_->extent_bytes);
     has_extent_[i] = true;
     local_bytes_ += added;
     layer_context_->budget->used_bytes_ += added;
@@ -166,7 +178,8 @@ Status LayerBytes::save_extents_locked(Extents extents, ByteView bytes) {
 
 void LayerBytes::remove_local_copy_locked() {
   // If this fails, the next start removes the file.
-  if (is_complete_ || !has_extent_.empty()) (void)layer_context_->disk->remove_file(is_complete_ ? path() : part_path());
+  if (is_complete_ || !has_extent_.empty())
+    (void)layer_context_->disk->remove_file(is_complete_ ? path() : part_path());
   is_complete_ = false;
   has_extent_.clear();
   local_copy_id_ = BlockCache::new_file_id();
@@ -183,7 +196,8 @@ void LayerBytes::evict() {
 // The hard link is tried first, because a file that was evicted in the meantime is certain to be in the object store.
 Status LayerBytes::link_or_copy_to(const LayerContext& other, const std::string& name) const {
   const Status linked = layer_context_->disk->link(path(), other.dir + "/" + name);
-  return is_uploaded_ ? layer_context_->store->copy(layer_context_->key_prefix + name_, other.key_prefix + name) : linked;
+  return is_uploaded_ ? layer_context_->store->copy(layer_context_->key_prefix + name_, other.key_prefix + name)
+                      : linked;
 }
 
 Status LayerBytes::download(const std::atomic<bool>& canceled) {
@@ -197,14 +211,14 @@ Status LayerBytes::download(const std::atomic<bool>& canceled) {
 }
 
 Status LayerBytes::upload(const std::atomic<bool>& canceled) const {
-  return layer_context_->store->put_from(layer_context_->key_prefix + name_, size_, [&](uint64_t offset, MutableByteView to) -> Status {
-    if (canceled) return fail(ErrorCode::kCanceled, "layer upload was canceled because the timeline is stopping");
-    Status read = layer_context_->disk->read(path(), offset, to);
-    if (read) return read;
-    return fail(ErrorCode::kCorrupt,
-                "layer '" + path() + "' is not in " + layer_context_->store->describe() +
-                    ", and its local file could not be read: " + read.error().message);
-  });
+  return layer_context_->store->put_from(
+      layer_context_->key_prefix + name_, size_, [&](uint64_t offset, MutableByteView to) -> Status {
+        if (canceled) return fail(ErrorCode::kCanceled, "layer upload was canceled because the timeline is stopping");
+        Status read = layer_context_->disk->read(path(), offset, to);
+        if (read) return read;
+        return fail(ErrorCode::kCorrupt, "layer '" + path() + "' is not in " + layer_context_->store->describe() +
+                                             ", and its local file could not be read: " + read.error().message);
+      });
 }
 
 }  // namespace helium::layer

@@ -49,8 +49,8 @@ class DiskBudget {
   const uint64_t limit_bytes_;
   std::atomic<uint64_t> used_bytes_{0}, fetched_bytes_{0}, evictions_{0}, use_counter_{0};
   std::atomic<bool> store_is_unavailable_{false};  // the last fetch found the object store unavailable
-  Mutex probe_mutex_;  // Serializes fetches while the object store is unavailable.
-  Mutex mutex_;  // lock it before the mutex of a layer
+  Mutex probe_mutex_;                              // Serializes fetches while the object store is unavailable.
+  Mutex mutex_;                                    // lock it before the mutex of a layer
   std::set<LayerBytes*> layers_ GUARDED_BY(mutex_);
 };
 
@@ -63,7 +63,7 @@ struct LayerContext {
   std::shared_ptr<ObjectStore> store;  // may be null
   std::string key_prefix;              // prefix of the layers' object keys
   uint64_t extent_bytes = 256 << 10;
-  std::function<uint64_t()> random;    // generates the ids of new layers
+  std::function<uint64_t()> random;  // generates the ids of new layers
 };
 
 class LayerBytes {
@@ -107,8 +107,8 @@ class LayerBytes {
   Extents extents_of(uint64_t offset, size_t size) const;
   Result<Bytes> fetch(uint64_t offset, size_t size) const;
   // The analysis is off because it cannot follow a lock that is passed by reference.
-  Result<Bytes> fetch_and_save(uint64_t offset, size_t size, MutexLock& lock)
-      REQUIRES(mutex_) NO_THREAD_SAFETY_ANALYSIS;
+  Result<Bytes> fetch_and_save(uint64_t offset, size_t size, MutexLock& lock) REQUIRES(mutex_)
+  NO_THREAD_SAFETY_ANALYSIS;
   Status save_extents_locked(Extents extents, ByteView bytes) REQUIRES(mutex_);
   void remove_local_copy_locked() REQUIRES(mutex_);
 
@@ -122,8 +122,8 @@ class LayerBytes {
   Mutex mutex_;
   CondVar fetched_;
   bool is_complete_ GUARDED_BY(mutex_);
-  uint64_t local_copy_id_ GUARDED_BY(mutex_) = 0;       // changes whenever the local file is removed or renamed
-  std::vector<bool> has_extent_ GUARDED_BY(mutex_);  // one flag per extent; empty if there is no partial file
+  uint64_t local_copy_id_ GUARDED_BY(mutex_) = 0;            // changes whenever the local file is removed or renamed
+  std::vector<bool> has_extent_ GUARDED_BY(mutex_);          // one flag per extent; empty if there is no partial file
   std::set<size_t> fetches_in_progress_ GUARDED_BY(mutex_);  // the first extent of each fetch in progress
 };
 

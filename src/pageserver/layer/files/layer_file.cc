@@ -29,7 +29,8 @@ LayerFile::LayerFile(std::shared_ptr<const LayerContext> layer_context, const La
 
 LayerFile::LayerFile(std::shared_ptr<Disk> disk, std::shared_ptr<BlockCache> cache, const std::filesystem::path& dir,
                      const LayerDesc& desc)
-    : LayerFile(std::make_shared<LayerContext>(LayerContext{std::move(disk), dir.string(), std::move(cache)}), desc, true) {}
+    : LayerFile(std::make_shared<LayerContext>(LayerContext{std::move(disk), dir.string(), std::move(cache)}), desc,
+                true) {}
 
 std::string LayerFile::error_context(const char* part, uint64_t offset) const {
   return fmt::format("read layer '{}': {} at {}", bytes_.path(), part, offset);
@@ -67,22 +68,24 @@ Result<const LayerHeader*> LayerFile::loaded_header() const {
 }
 
 Result<BlockCache::Block> LayerFile::index_page(const LayerHeader& header, uint32_t page_no) const {
-  return load_part("index page", header.index_offset + uint64_t{page_no} * kIndexPageSize, kIndexPageSize, Caching::kInsert,
-                   [&](Bytes& page) { return IndexPage::validate(page, page_no); });
+  return load_part("index page", header.index_offset + uint64_t{page_no} * kIndexPageSize, kIndexPageSize,
+                   Caching::kInsert, [&](Bytes& page) { return IndexPage::validate(page, page_no); });
 }
 
 Result<BlockCache::Block> LayerFile::filter_page(const LayerHeader& header, uint32_t page_no) const {
-  return load_part("key filter", header.filter_offset + uint64_t{page_no} * kFilterPageSize, kFilterPageSize, Caching::kInsert,
-                   [&](Bytes& page) { return validate_filter_page(page, page_no); });
+  return load_part("key filter", header.filter_offset + uint64_t{page_no} * kFilterPageSize, kFilterPageSize,
+                   Caching::kInsert, [&](Bytes& page) { return validate_filter_page(page, page_no); });
 }
 
 Result<BlockCache::Block> LayerFile::data_block(const LayerHeader& header, const BlockRef& ref, Caching caching) const {
-  if (!is_in_data_section(header, ref)) return fail(ErrorCode::kCorrupt, error_context("data block", ref.offset) + ": block is outside the data section");
+  if (!is_in_data_section(header, ref))
+    return fail(ErrorCode::kCorrupt, error_context("data block", ref.offset) + ": block is outside the data section");
   const auto decode = [&](Bytes& block) -> Status {
     HELIUM_ASSIGN(block, open_data_block(block, ref.offset));
     return {};
   };
-  return load_part("data block", ref.offset, ref.size, caching, decode, is_in_background_mode() ? CachePriority::kLowPriority : CachePriority::kNormal);
+  return load_part("data block", ref.offset, ref.size, caching, decode,
+                   is_in_background_mode() ? CachePriority::kLowPriority : CachePriority::kNormal);
 }
 
 Result<uint64_t> LayerFile::offset_of(const Key& key) const {
@@ -99,8 +102,9 @@ Result<LayerFile::IndexPosition> LayerFile::find_in_index(const LayerHeader& hea
     HELIUM_ASSIGN(BlockCache::Block block, index_page(header, page_no));
     const IndexPage page(*block);
     if (page.level() != level) {
-      return fail(ErrorCode::kCorrupt, error_context("index page", header.index_offset + uint64_t{page_no} * kIndexPageSize) +
-                                           ": page level does not match its parent page");
+      return fail(ErrorCode::kCorrupt,
+                  error_context("index page", header.index_offset + uint64_t{page_no} * kIndexPageSize) +
+                      ": page level does not match its parent page");
     }
     const size_t up_to = page.count_up_to(position);
     if (up_to == 0) return IndexPosition{};
@@ -113,7 +117,9 @@ Result<LayerFile::IndexPosition> LayerFile::find_in_index(const LayerHeader& hea
 
 Result<LayerFile::IndexPosition> LayerFile::first_index_position(const LayerHeader& header) const {
   HELIUM_ASSIGN(BlockCache::Block block, index_page(header, 0));
-  if (!IndexPage(*block).is_leaf()) return fail(ErrorCode::kCorrupt, error_context("index page", header.index_offset) + ": first index page is not a leaf");
+  if (!IndexPage(*block).is_leaf())
+    return fail(ErrorCode::kCorrupt,
+                error_context("index page", header.index_offset) + ": first index page is not a leaf");
   return IndexPosition{std::move(block), 0, 0};
 }
 
@@ -125,7 +131,8 @@ Result<bool> LayerFile::move_to_previous_block(const LayerHeader& header, IndexP
   if (place.page_no == 0) return false;
   HELIUM_ASSIGN(place.page, index_page(header, place.page_no - 1));
   if (!IndexPage(*place.page).is_leaf()) {
-    return fail(ErrorCode::kCorrupt, error_context("index page", header.index_offset) + ": leaf pages are not contiguous");
+    return fail(ErrorCode::kCorrupt,
+                error_context("index page", header.index_offset) + ": leaf pages are not contiguous");
   }
   --place.page_no;
   place.slot = IndexPage(*place.page).count() - 1;
@@ -177,7 +184,8 @@ Status LayerFile::verify() const {
     expected_offset += ref.size;
     HELIUM_ASSIGN(const BlockCache::Block block, data_block(header, ref));
     const DataBlock entries(*block);
-    if (entries.entry(0).position != page.position(place.slot)) return corrupt("first entry of a data block does not match the index");
+    if (entries.entry(0).position != page.position(place.slot))
+      return corrupt("first entry of a data block does not match the index");
     HELIUM_ASSIGN(const IndexPosition found, find_in_index(header, page.position(place.slot)));
     if (!found.page || found.page_no != place.page_no || found.slot != place.slot) {
       return corrupt("a data block is not reachable from the index root");

@@ -65,11 +65,12 @@ class LayerFile {
   Result<const LayerHeader*> loaded_header() const;
   Result<BlockCache::Block> index_page(const LayerHeader& header, uint32_t page_no) const;
   Result<BlockCache::Block> filter_page(const LayerHeader& header, uint32_t page_no) const;
-  Result<BlockCache::Block> data_block(const LayerHeader& header, const BlockRef& ref, Caching caching = Caching::kInsert) const;
+  Result<BlockCache::Block> data_block(const LayerHeader& header, const BlockRef& ref,
+                                       Caching caching = Caching::kInsert) const;
   // Returns a part of the file from the cache, or reads it and validates it with `decode`.
   template <typename Decode>
-  Result<BlockCache::Block> load_part(const char* part, uint64_t offset, size_t size, Caching caching, const Decode& decode,
-                                      CachePriority use = CachePriority::kNormal) const;
+  Result<BlockCache::Block> load_part(const char* part, uint64_t offset, size_t size, Caching caching,
+                                      const Decode& decode, CachePriority use = CachePriority::kNormal) const;
   static bool is_in_data_section(const LayerHeader& header, const BlockRef& ref);
   static Result<Bytes> open_data_block(ByteView sealed, uint64_t offset);
 

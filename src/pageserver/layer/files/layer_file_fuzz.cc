@@ -58,7 +58,8 @@ void read_file(Bytes file) {
   for (int i = 0; i < 1000 && cursor.valid(); ++i) {
     std::vector<Version> found;
     (void)LayerReader(*layer).may_contain(cursor.entry().position.key.hash());
-    (void)LayerReader(*layer).collect({cursor.entry().position.key, cursor.entry().position.lsn, Lsn(), Until::kAll}, found);
+    (void)LayerReader(*layer).collect({cursor.entry().position.key, cursor.entry().position.lsn, Lsn(), Until::kAll},
+                                      found);
     (void)cursor.value();
     if (!cursor.next()) return;
   }

@@ -149,7 +149,8 @@ TEST(LayerFile, AnIndexOfSeveralLevelsFindsEverything) {
 TEST(LayerFile, AValueLargerThanABlockRoundTrips) {
   std::vector<Written> versions;
   for (uint32_t i = 0; i < 5; ++i) {
-    versions.push_back({{page(1, i), Lsn(1100)}, {ValueKind::kRecord, true, Bytes(i * 1'000'000, static_cast<std::byte>(i))}});
+    versions.push_back(
+        {{page(1, i), Lsn(1100)}, {ValueKind::kRecord, true, Bytes(i * 1'000'000, static_cast<std::byte>(i))}});
   }
   const Layer layer = write_layer(std::move(versions));
   const auto file = layer.open();

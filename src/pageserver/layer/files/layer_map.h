@@ -20,7 +20,9 @@ struct LayerMap {
   TimelineIndex index;
   Files files;
 
-  const std::shared_ptr<const LayerFile>& file_of(const LayoutEntry& entry) const { return files.at(entry.layer->identity()); }
+  const std::shared_ptr<const LayerFile>& file_of(const LayoutEntry& entry) const {
+    return files.at(entry.layer->identity());
+  }
 };
 
 // Returns the entries of `stack` that a read at `at` may need, oldest first. They start with the newest image at or

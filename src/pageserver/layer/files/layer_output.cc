@@ -27,7 +27,8 @@ Status LayerOutput::begin_key(const Key& key) {
   if (!writer_) {
     file_ = {.range = {bounds_.kind, {entry_.covers.keys.start, bounds_.keys.end}, bounds_.lsns},
              .id = new_layer_id(layer_context_.random())};
-    HELIUM_ASSIGN(writer_, LayerWriter::create(layer_context_.disk, layer_context_.dir + "/" + layer_name(file_), file_.range, compression_));
+    HELIUM_ASSIGN(writer_, LayerWriter::create(layer_context_.disk, layer_context_.dir + "/" + layer_name(file_),
+                                               file_.range, compression_));
   }
   entry_.layer = file_;
   key_ = key;
@@ -36,17 +37,20 @@ Status LayerOutput::begin_key(const Key& key) {
 }
 
 Status LayerOutput::add(const Key& key, const Version& version, uint64_t share_id) {
-  if (canceled_.load(std::memory_order_relaxed)) return fail(ErrorCode::kCanceled, "could not write a layer: the timeline is stopping");
+  if (canceled_.load(std::memory_order_relaxed))
+    return fail(ErrorCode::kCanceled, "could not write a layer: the timeline is stopping");
   if (!entry_.layer || key != key_) HELIUM_TRY(begin_key(key));
   // In an image layer each block weighs one page, even if redo failed and its records are stored instead. Otherwise the
   // planner would schedule another image, which would be no smaller.
-  const uint64_t weight = bounds_.is_image() && key.is_block() ? kPageBytes - key_weight_ : kEntryHeaderSize + version.bytes.size();
+  const uint64_t weight =
+      bounds_.is_image() && key.is_block() ? kPageBytes - key_weight_ : kEntryHeaderSize + version.bytes.size();
   if (key.kind() == KeyKind::kRelBlock && key_weight_ < file_weight_ / 2 && key_weight_ + weight >= file_weight_ / 2)
     hot_keys_.push_back(key);
   key_weight_ += weight;
   entry_.weight += weight;
   file_.weight += weight;
-  if (rate_limiter_ != nullptr && (unthrottled_weight_ += weight) >= 8 * kPageBytes) rate_limiter_->acquire(std::exchange(unthrottled_weight_, 0), canceled_);
+  if (rate_limiter_ != nullptr && (unthrottled_weight_ += weight) >= 8 * kPageBytes)
+    rate_limiter_->acquire(std::exchange(unthrottled_weight_, 0), canceled_);
   return writer_->add({key, version.lsn}, version.kind, version.will_init, version.bytes, share_id);
 }
 

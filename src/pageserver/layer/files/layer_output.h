@@ -19,11 +19,17 @@ namespace helium::layer {
 class LayerOutput {
  public:
   // All versions that are written must be inside `bounds`.
-  LayerOutput(const LayerContext& layer_context, const LayerRange& bounds, CompressionOptions compression, uint64_t file_weight,
-              const std::atomic<bool>& canceled)
-      : layer_context_(layer_context), bounds_(bounds), compression_(compression), file_weight_(file_weight), canceled_(canceled) {}
+  LayerOutput(const LayerContext& layer_context, const LayerRange& bounds, CompressionOptions compression,
+              uint64_t file_weight, const std::atomic<bool>& canceled)
+      : layer_context_(layer_context),
+        bounds_(bounds),
+        compression_(compression),
+        file_weight_(file_weight),
+        canceled_(canceled) {}
   ~LayerOutput();
-  void set_rate_limiter(RateLimiter* rate_limiter) { rate_limiter_ = rate_limiter; }  // limits the write rate, counted by weight; null means no limit
+  void set_rate_limiter(RateLimiter* rate_limiter) {
+    rate_limiter_ = rate_limiter;
+  }  // limits the write rate, counted by weight; null means no limit
 
   // Starts an entry for `covers`. A delta entry shrinks to the keys that it contains, and is omitted if it is empty.
   // When the entry reaches `split_weight`, a new entry starts at the next key.

@@ -80,18 +80,21 @@ Status LayerReader::read_ahead(std::span<const Position> positions) {
 Status LayerReader::read_coalesced(std::span<PinnedBlock> blocks) {
   if (blocks.size() < 2) return {};
   const uint64_t begin = blocks.front().ref.offset;
-  HELIUM_ASSIGN(const Bytes bytes, file_.bytes_.read(begin, end_of(blocks.back().ref) - begin, [](Bytes&) { return Status(); }));
+  HELIUM_ASSIGN(const Bytes bytes,
+                file_.bytes_.read(begin, end_of(blocks.back().ref) - begin, [](Bytes&) { return Status(); }));
   for (PinnedBlock& block : blocks) {
     const ByteView sealed = ByteView(bytes).subspan(block.ref.offset - begin, block.ref.size);
     HELIUM_ASSIGN(Bytes raw, LayerFile::open_data_block(sealed, block.ref.offset));
     block.bytes = std::make_shared<const Bytes>(std::move(raw));
-    if (caching_ == Caching::kInsert || &block == &blocks_.back()) file_.cache_->insert(file_.file_id_, block.ref.offset, block.bytes);
+    if (caching_ == Caching::kInsert || &block == &blocks_.back())
+      file_.cache_->insert(file_.file_id_, block.ref.offset, block.bytes);
   }
   return {};
 }
 
 Result<BlockCache::Block> LayerReader::data_block(const LayerHeader& header, const BlockRef& ref) const {
-  const auto pinned = std::ranges::lower_bound(blocks_, ref.offset, {}, [](const PinnedBlock& block) { return block.ref.offset; });
+  const auto pinned =
+      std::ranges::lower_bound(blocks_, ref.offset, {}, [](const PinnedBlock& block) { return block.ref.offset; });
   if (pinned != blocks_.end() && pinned->ref == ref && pinned->bytes) return pinned->bytes;
   return file_.data_block(header, ref);
 }

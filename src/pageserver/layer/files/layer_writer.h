@@ -29,14 +29,16 @@ struct CompressionOptions {
   BlockCodec codec;
   size_t block_bytes;  // a block is closed at this uncompressed size
 };
-inline constexpr CompressionOptions kFastCompression{BlockCodec::kLz4, 32 << 10};  // for data that will soon be rewritten
+inline constexpr CompressionOptions kFastCompression{BlockCodec::kLz4,
+                                                     32 << 10};  // for data that will soon be rewritten
 // Uses small blocks, so that a read decompresses only one page, or the records of a few pages.
 inline constexpr CompressionOptions kHighCompression{BlockCodec::kZstd, 12 << 10};
 
 class LayerWriter {
  public:
   static Result<std::unique_ptr<LayerWriter>> create(std::shared_ptr<Disk> disk, const std::filesystem::path& path,
-                                                     const LayerRange& range, CompressionOptions compression = kFastCompression);
+                                                     const LayerRange& range,
+                                                     CompressionOptions compression = kFastCompression);
   ~LayerWriter();
   LayerWriter(const LayerWriter&) = delete;
   LayerWriter& operator=(const LayerWriter&) = delete;
@@ -56,8 +58,8 @@ class LayerWriter {
   };
   LayerWriter(std::shared_ptr<Disk> disk, std::filesystem::path path, std::unique_ptr<WritableFile> file);
   Status close_block();
-  // These append at file_offset_. append() copies `bytes`. reserve_buffer() returns buffer space to write into, and advance()
-  // commits `size` bytes of that space.
+  // These append at file_offset_. append() copies `bytes`. reserve_buffer() returns buffer space to write into, and
+  // advance() commits `size` bytes of that space.
   Status append(ByteView bytes);
   MutableByteView reserve_buffer(size_t size);
   Status advance(size_t size);

@@ -119,15 +119,19 @@ std::byte* MemLayer::allocate_near(const Key& key, size_t size) {
 MemLayer::Entry* MemLayer::make_entries(Lsn lsn, std::span<const Put> puts) {
   auto* entries = reinterpret_cast<Entry*>(allocate_near(puts.front().key, puts.size() * sizeof(Entry)));
   std::map<std::pair<uintptr_t, size_t>, size_t> first_use;
-  const auto memory_of = [&](size_t i) { return std::pair(reinterpret_cast<uintptr_t>(puts[i].bytes.data()), puts[i].bytes.size()); };
+  const auto memory_of = [&](size_t i) {
+    return std::pair(reinterpret_cast<uintptr_t>(puts[i].bytes.data()), puts[i].bytes.size());
+  };
   for (size_t i = 0; i < puts.size(); ++i) {
     const Put& put = puts[i];
-    Entry& entry = *new (entries + i) Entry{lsn, nullptr, nullptr, static_cast<uint32_t>(put.bytes.size()), put.kind, put.will_init, false};
+    Entry& entry = *new (entries + i) Entry{lsn,      nullptr,       nullptr, static_cast<uint32_t>(put.bytes.size()),
+                                            put.kind, put.will_init, false};
     if (put.bytes.empty()) continue;
     size_t first = puts.size() > 16 ? first_use.try_emplace(memory_of(i), i).first->second : 0;
     while (memory_of(first) != memory_of(i)) ++first;
     if (first == i) {
-      entry.data = static_cast<std::byte*>(std::memcpy(allocate_near(put.key, entry.size), put.bytes.data(), entry.size));
+      entry.data =
+          static_cast<std::byte*>(std::memcpy(allocate_near(put.key, entry.size), put.bytes.data(), entry.size));
     } else {
       entry.data = entries[first].data;
       entry.shared = entries[first].shared = true;
@@ -211,8 +215,8 @@ Version MemLayer::version_of(const Entry& entry) const {
 bool MemLayer::collect(const VersionQuery& query, std::vector<Version>& found) const {
   const Node* node = find(query.key, query.key.hash());
   if (node == nullptr) return false;
-  for (const Entry* entry = node->newest.load(std::memory_order_acquire);
-       entry != nullptr && query.after < entry->lsn; entry = entry->older) {
+  for (const Entry* entry = node->newest.load(std::memory_order_acquire); entry != nullptr && query.after < entry->lsn;
+       entry = entry->older) {
     if (query.at < entry->lsn) continue;
     found.push_back(version_of(*entry));
     if (query.ends_at(found.back())) return true;

@@ -8,9 +8,9 @@ namespace helium::layer {
 
 enum class CacheBug {
   kNone,
-  kCheckedAhead,  // an entry claims to be valid for later LSNs that were not searched
-  kValidBefore,   // an entry claims to be valid for LSNs before its version
-  kSharedByBranches,     // branches use each other's entries
+  kCheckedAhead,      // an entry claims to be valid for later LSNs that were not searched
+  kValidBefore,       // an entry claims to be valid for LSNs before its version
+  kSharedByBranches,  // branches use each other's entries
 };
 inline constexpr CacheBug kCacheBugs[] = {CacheBug::kCheckedAhead, CacheBug::kValidBefore, CacheBug::kSharedByBranches};
 
@@ -30,7 +30,9 @@ class PlantedVersionCache : public VersionCache {
  private:
   // Only blocks are affected, because wrong sizes would be too easy to detect.
   bool has(CacheBug bug, const Key& key) const { return bug == bug_ && key.is_block(); }
-  uint64_t id_of(uint64_t store_id, const Key& key) const { return has(CacheBug::kSharedByBranches, key) ? 1 : store_id; }
+  uint64_t id_of(uint64_t store_id, const Key& key) const {
+    return has(CacheBug::kSharedByBranches, key) ? 1 : store_id;
+  }
   const CacheBug bug_;
 };
 

@@ -61,7 +61,8 @@ class ShardedLru {
       evict(std::prev(shard.items.end()));
     }
     shard.bytes += bytes;
-    slot->second = shard.items.insert(use == CachePriority::kNormal ? shard.items.begin() : shard.items.end(), Item{id, std::move(value), bytes});
+    slot->second = shard.items.insert(use == CachePriority::kNormal ? shard.items.begin() : shard.items.end(),
+                                      Item{id, std::move(value), bytes});
   }
 
   CacheStats stats() const {

@@ -59,7 +59,8 @@ void VectoredRead::after_collect(KeyRead& read, bool is_finished) const {
 
 void VectoredRead::search(const MemLayer& layer) {
   for (KeyRead& read : keys_) {
-    if (read.needs_versions_at(at_)) after_collect(read, layer.collect({read.key, at_, read.search_after(), until_}, read.found));
+    if (read.needs_versions_at(at_))
+      after_collect(read, layer.collect({read.key, at_, read.search_after(), until_}, read.found));
   }
 }
 
@@ -85,9 +86,12 @@ Status VectoredRead::search(const LayerMap& map, const LayoutEntry& entry, std::
     if (!read.needs_versions_at(at) || !entry.covers.keys.contains(read.key)) continue;
     if (!file) file.emplace(*map.file_of(entry), caching_);
     Result<bool> may_contain = file->may_contain(read.hash);
-    if (!may_contain) HELIUM_TRY(finish_with_error(read, std::move(may_contain).error()));
-    else if (*may_contain) filter_matches_.push_back(&read);
-    else ++read.files_skipped;
+    if (!may_contain)
+      HELIUM_TRY(finish_with_error(read, std::move(may_contain).error()));
+    else if (*may_contain)
+      filter_matches_.push_back(&read);
+    else
+      ++read.files_skipped;
   }
   if (filter_matches_.size() > 1) {
     std::vector<Position> positions;
@@ -97,9 +101,12 @@ Status VectoredRead::search(const LayerMap& map, const LayoutEntry& entry, std::
   }
   for (KeyRead* read : filter_matches_) {
     ++read->files_visited;
-    Result<bool> is_finished = file->collect({read->key, at, std::max(read->search_after(), entry.covers.floor_lsn()), until_}, read->found);
-    if (!is_finished) HELIUM_TRY(finish_with_error(*read, std::move(is_finished).error()));
-    else after_collect(*read, *is_finished);
+    Result<bool> is_finished =
+        file->collect({read->key, at, std::max(read->search_after(), entry.covers.floor_lsn()), until_}, read->found);
+    if (!is_finished)
+      HELIUM_TRY(finish_with_error(*read, std::move(is_finished).error()));
+    else
+      after_collect(*read, *is_finished);
   }
   return {};
 }

@@ -17,10 +17,10 @@ struct KeyRead {
 
   Key key;
   uint64_t hash;
-  Lsn after;                            // the reader wants only versions after this LSN
+  Lsn after;  // the reader wants only versions after this LSN
   // The entry of the version cache. After the read, it is set only if it directly precedes the versions in `found`.
   std::optional<CachedVersion> cached;
-  std::vector<Version> found;           // the versions found in layers, newest first
+  std::vector<Version> found;  // the versions found in layers, newest first
   Status status;
   bool is_finished = false, is_deferred = false;
   uint32_t files_visited = 0, files_skipped = 0;

@@ -96,7 +96,8 @@ void compact_golden(const std::filesystem::path& dir) {
   store->set_interpreter(&interpreter);
   ASSERT_TRUE(is_ok(store->history().lease({golden_lsn(kGoldenLease), 1'800'000'000})));
   ASSERT_TRUE(is_ok(store->history().advance_gc_cutoff(golden_lsn(kGoldenCutoff), 0)));
-  for (Result<bool> more = true; *more;) ASSERT_TRUE(is_ok(more = store->compactor().run_job({Lsn::max(), Lsn::max()})));
+  for (Result<bool> more = true; *more;)
+    ASSERT_TRUE(is_ok(more = store->compactor().run_job({Lsn::max(), Lsn::max()})));
 }
 
 void check_golden(const std::filesystem::path& dir, bool is_compacted) {
@@ -148,7 +149,8 @@ TEST(Compat, FormatVersion1IsReadable) {
 
 TEST(Compat, FormatVersion2IsReadable) {
   const TemporaryDir dir;
-  std::filesystem::copy(source_path("tests/compat/layer_v2"), dir.path() / "t", std::filesystem::copy_options::recursive);
+  std::filesystem::copy(source_path("tests/compat/layer_v2"), dir.path() / "t",
+                        std::filesystem::copy_options::recursive);
   check_golden(dir.path() / "t", true);
 }
 

@@ -27,8 +27,9 @@ bool is_value_kind(uint8_t kind) {
 size_t compress_block(BlockCodec codec, ByteView raw, MutableByteView to) {
   if (codec == BlockCodec::kNone) return 0;
   if (codec == BlockCodec::kLz4) {
-    return static_cast<size_t>(LZ4_compress_default(reinterpret_cast<const char*>(raw.data()), reinterpret_cast<char*>(to.data()),
-                                                    static_cast<int>(raw.size()), static_cast<int>(to.size())));
+    return static_cast<size_t>(LZ4_compress_default(reinterpret_cast<const char*>(raw.data()),
+                                                    reinterpret_cast<char*>(to.data()), static_cast<int>(raw.size()),
+                                                    static_cast<int>(to.size())));
   }
   thread_local const std::unique_ptr<ZSTD_CCtx, decltype(&ZSTD_freeCCtx)> context(ZSTD_createCCtx(), ZSTD_freeCCtx);
   const size_t size = ZSTD_compressCCtx(context.get(), to.data(), to.size(), raw.data(), raw.size(), 1);
@@ -72,7 +73,8 @@ Result<Bytes> unseal_block(ByteView sealed, uint64_t file_offset) {
   const ByteView payload = sealed.subspan(kBlockHeaderSize);
   if (payload.size() < stored_size) return fail(ErrorCode::kTruncated, "data block: payload is truncated");
   if (payload.size() != stored_size) return corrupt_block("size does not match the index");
-  if (load<uint32_t>(&sealed[12]) != block_checksum(file_offset, sealed, payload)) return corrupt_block("checksum mismatch");
+  if (load<uint32_t>(&sealed[12]) != block_checksum(file_offset, sealed, payload))
+    return corrupt_block("checksum mismatch");
   if (raw_size > kRawBlockSizeMax) return corrupt_block("invalid size");
 
   if (codec == static_cast<uint32_t>(BlockCodec::kNone)) {
@@ -83,13 +85,16 @@ Result<Bytes> unseal_block(ByteView sealed, uint64_t file_offset) {
   if (codec != static_cast<uint32_t>(BlockCodec::kLz4)) return corrupt_block(fmt::format("unknown codec {}", codec));
   if (raw_size / 255 > stored_size) return corrupt_block("invalid compression ratio");  // LZ4's maximum ratio
   Bytes raw(raw_size);
-  const int decompressed_size = LZ4_decompress_safe(reinterpret_cast<const char*>(payload.data()), reinterpret_cast<char*>(raw.data()),
-                                      static_cast<int>(stored_size), static_cast<int>(raw_size));
-  if (decompressed_size < 0 || static_cast<uint32_t>(decompressed_size) != raw_size) return corrupt_block("decompression failed");
+  const int decompressed_size =
+      LZ4_decompress_safe(reinterpret_cast<const char*>(payload.data()), reinterpret_cast<char*>(raw.data()),
+                          static_cast<int>(stored_size), static_cast<int>(raw_size));
+  if (decompressed_size < 0 || static_cast<uint32_t>(decompressed_size) != raw_size)
+    return corrupt_block("decompression failed");
   return raw;
 }
 
-void DataBlockBuilder::append_entry_header(const Position& position, ValueKind kind, uint8_t flags, uint32_t value_size) {
+void DataBlockBuilder::append_entry_header(const Position& position, ValueKind kind, uint8_t flags,
+                                           uint32_t value_size) {
   offsets_.push_back(static_cast<uint32_t>(size_));
   std::byte* append_entry_header = extend(kEntryHeaderSize);
   store(&append_entry_header[0], position.key);
@@ -109,7 +114,8 @@ uint32_t DataBlockBuilder::add(const Position& position, ValueKind kind, bool wi
 
 void DataBlockBuilder::add_reference(const Position& position, ValueKind kind, bool will_init, uint32_t value_size,
                                      const ValueRef& to) {
-  append_entry_header(position, kind, static_cast<uint8_t>((will_init ? kEntryWillInit : 0) | kEntryReference), value_size);
+  append_entry_header(position, kind, static_cast<uint8_t>((will_init ? kEntryWillInit : 0) | kEntryReference),
+                      value_size);
   std::array<std::byte, kReferenceSize> reference;
   store<uint64_t>(&reference[0], to.block.offset);
   store<uint32_t>(&reference[8], to.block.size);
@@ -137,7 +143,8 @@ Status DataBlock::validate(ByteView raw, uint64_t file_offset) {
   if (raw.size() < sizeof(uint32_t)) return corrupt_block("entry count is missing");
   const uint64_t count = load<uint32_t>(raw.data());
   if (count == 0) return corrupt_block("block has no entries");
-  if (sizeof(uint32_t) + count * (kEntryHeaderSize + sizeof(uint32_t)) > raw.size()) return corrupt_block("invalid entry count");
+  if (sizeof(uint32_t) + count * (kEntryHeaderSize + sizeof(uint32_t)) > raw.size())
+    return corrupt_block("invalid entry count");
 
   const uint64_t entries_end = raw.size() - count * sizeof(uint32_t);
   const DataBlock block(raw);
@@ -145,7 +152,8 @@ Status DataBlock::validate(ByteView raw, uint64_t file_offset) {
   Position previous;
   for (size_t i = 0; i < count; ++i) {
     const uint64_t offset = block.entry_offset(i);
-    if (offset != expected_offset || offset + kEntryHeaderSize > entries_end) return corrupt_block("entries are not contiguous");
+    if (offset != expected_offset || offset + kEntryHeaderSize > entries_end)
+      return corrupt_block("entries are not contiguous");
     const std::byte* header = raw.data() + offset;
     const auto kind = static_cast<uint8_t>(header[26]);
     const auto flags = static_cast<uint8_t>(header[27]);
@@ -166,7 +174,8 @@ Status DataBlock::validate(ByteView raw, uint64_t file_offset) {
       const EntryView entry = block.entry(i);
       const bool same_block = entry.reference->block.offset == file_offset && entry.reference->block.size == 0;
       const bool earlier_block = entry.reference->block.offset < file_offset && entry.reference->block.size != 0;
-      if (!same_block && !earlier_block) return corrupt_block("a value reference points to neither this block nor an earlier one");
+      if (!same_block && !earlier_block)
+        return corrupt_block("a value reference points to neither this block nor an earlier one");
     }
   }
   if (expected_offset != entries_end) return corrupt_block("unexpected bytes between the entries and the offset array");
@@ -213,7 +222,8 @@ Result<ByteView> DataBlock::value_at(uint32_t value_offset, uint32_t value_size)
     return corrupt_block("a value reference does not point to an entry");
   }
   const EntryView target = entry(i);
-  if (target.reference || target.value_size != value_size) return corrupt_block("a value reference does not match the entry that it points to");
+  if (target.reference || target.value_size != value_size)
+    return corrupt_block("a value reference does not match the entry that it points to");
   return target.value;
 }
 

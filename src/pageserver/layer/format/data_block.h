@@ -37,7 +37,7 @@ namespace helium::layer {
 inline constexpr size_t kBlockHeaderSize = 16;
 inline constexpr size_t kEntryHeaderSize = 32;
 inline constexpr size_t kReferenceSize = 16;
-inline constexpr size_t kValueSizeMax = size_t{1} << 30;            // PostgreSQL's longest record is shorter
+inline constexpr size_t kValueSizeMax = size_t{1} << 30;  // PostgreSQL's longest record is shorter
 inline constexpr size_t kRawBlockSizeMax = kValueSizeMax + (1 << 20);
 inline constexpr uint8_t kEntryWillInit = 1;
 inline constexpr uint8_t kEntryReference = 2;
@@ -70,7 +70,7 @@ struct EntryView {
   bool will_init = true;
   uint32_t value_size = 0;
   std::optional<ValueRef> reference;
-  ByteView value;            // empty if `reference` is set
+  ByteView value;             // empty if `reference` is set
   uint32_t value_offset = 0;  // offset of `value` in the raw block
 };
 
@@ -110,8 +110,8 @@ class DataBlock {
 
   size_t count() const { return count_; }
   EntryView entry(size_t i) const;
-  // Return the index of the first entry that is greater than `target_position` (upper_bound) or not less than it (lower_bound),
-  // or count() if there is none.
+  // Return the index of the first entry that is greater than `target_position` (upper_bound) or not less than it
+  // (lower_bound), or count() if there is none.
   size_t upper_bound(const Position& target_position) const;
   size_t lower_bound(const Position& target_position) const;
   // Returns the value that a reference points to. Fails with kCorrupt if this block has no such value.

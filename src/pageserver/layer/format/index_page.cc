@@ -89,7 +89,8 @@ Status IndexPage::validate(ByteView page, uint32_t page_no) {
   const IndexPage view(page);
   const uint8_t level = view.level();
   const size_t count = view.count();
-  if (count == 0 || count > (level == 0 ? kLeafEntriesMax : kInnerEntriesMax)) return corrupt_page("invalid entry count");
+  if (count == 0 || count > (level == 0 ? kLeafEntriesMax : kInnerEntriesMax))
+    return corrupt_page("invalid entry count");
   for (size_t i = 0; i < count; ++i) {
     if (i > 0 && !(view.position(i - 1) < view.position(i))) return corrupt_page("entries are not sorted");
     if (level > 0 && view.child_page(i) >= page_no) return corrupt_page("a child page does not precede its parent");

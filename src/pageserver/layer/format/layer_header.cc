@@ -15,8 +15,8 @@ std::string layer_name(const LayerRange& range, uint64_t id) {
   const auto hex_key = [](const Key& key) {
     return hex(std::span(reinterpret_cast<const uint8_t*>(key.view().data()), kKeySize));
   };
-  std::string name = fmt::format("{}-{}__{:016x}", hex_key(range.keys.start), hex_key(range.keys.end),
-                                 range.lsns.start().bytes());
+  std::string name =
+      fmt::format("{}-{}__{:016x}", hex_key(range.keys.start), hex_key(range.keys.end), range.lsns.start().bytes());
   if (range.kind == LayerKind::kDelta) name += fmt::format("-{:016x}", range.lsns.end().bytes());
   if (id != 0) name += fmt::format(".{:016x}", id);
   return name;
@@ -43,10 +43,13 @@ std::optional<LayerDesc> parse_layer_name(std::string_view full_name) {
   const auto start_key = key(0), end_key = key(kKeyDigits + 1);
   uint64_t start = 0, end = 0;
   if (!start_key || !end_key || !number(name.substr(kLsnAt, kLsnDigits), start)) return std::nullopt;
-  if (is_image) end = start + 1;
-  else if (!number(name.substr(kLsnAt + kLsnDigits + 1), end)) return std::nullopt;
+  if (is_image)
+    end = start + 1;
+  else if (!number(name.substr(kLsnAt + kLsnDigits + 1), end))
+    return std::nullopt;
   if (start >= end || !(*start_key < *end_key)) return std::nullopt;
-  const LayerRange range{is_image ? LayerKind::kImage : LayerKind::kDelta, {*start_key, *end_key}, LsnRange(Lsn(start), Lsn(end))};
+  const LayerRange range{
+      is_image ? LayerKind::kImage : LayerKind::kDelta, {*start_key, *end_key}, LsnRange(Lsn(start), Lsn(end))};
   uint64_t id = 0;
   if (name != full_name && !number(full_name.substr(name.size() + 1), id)) return std::nullopt;
   if (layer_name(range, id) != full_name) return std::nullopt;
@@ -82,7 +85,8 @@ std::array<std::byte, kLayerHeaderSize> encode_layer_header(const LayerHeader& h
 
 Result<LayerHeader> decode_layer_header(ByteView bytes) {
   if (bytes.size() < kLayerHeaderSize) {
-    return fail(ErrorCode::kTruncated, fmt::format("layer header: truncated to {} of {} bytes", bytes.size(), kLayerHeaderSize));
+    return fail(ErrorCode::kTruncated,
+                fmt::format("layer header: truncated to {} of {} bytes", bytes.size(), kLayerHeaderSize));
   }
   bytes = bytes.first(kLayerHeaderSize);
   const auto corrupt = [](std::string_view what) {
@@ -96,8 +100,9 @@ Result<LayerHeader> decode_layer_header(ByteView bytes) {
     return corrupt("checksum mismatch");
   }
   if (format_version > kLayerFormatVersion) {
-    return fail(ErrorCode::kTooNew, fmt::format("layer header: format version {} is newer than the supported version {}",
-                                                format_version, kLayerFormatVersion));
+    return fail(ErrorCode::kTooNew,
+                fmt::format("layer header: format version {} is newer than the supported version {}", format_version,
+                            kLayerFormatVersion));
   }
   if (format_version == 0) return corrupt("invalid format version 0");
 
@@ -118,7 +123,8 @@ Result<LayerHeader> decode_layer_header(ByteView bytes) {
   header.entry_count = in.u64();
   header.key_count = in.u64();
   if (required != 0) {
-    return fail(ErrorCode::kTooNew, fmt::format("layer header: required features {:#x} are not supported by this release", required));
+    return fail(ErrorCode::kTooNew,
+                fmt::format("layer header: required features {:#x} are not supported by this release", required));
   }
 
   if (kind != static_cast<uint16_t>(LayerKind::kImage) && kind != static_cast<uint16_t>(LayerKind::kDelta)) {
@@ -128,7 +134,8 @@ Result<LayerHeader> decode_layer_header(ByteView bytes) {
   if (!(header.range.keys.start < header.range.keys.end)) return corrupt("empty key range");
   if (!(lsn_start < lsn_end)) return corrupt("empty LSN range");
   header.range.lsns = LsnRange(lsn_start, lsn_end);
-  if (header.range.kind == LayerKind::kImage && lsn_end != lsn_start + 1) return corrupt("image layer covers more than one LSN");
+  if (header.range.kind == LayerKind::kImage && lsn_end != lsn_start + 1)
+    return corrupt("image layer covers more than one LSN");
 
   constexpr uint64_t kFileSizeMax = uint64_t{1} << 48;  // prevents overflow in the sums below
   if (header.file_size > kFileSizeMax || header.index_offset > kFileSizeMax || header.filter_offset > kFileSizeMax ||

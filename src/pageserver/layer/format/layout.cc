@@ -10,15 +10,17 @@ namespace {
 
 // An image is ordered above the delta that ends at the image's LSN.
 bool is_below(const LayerRange& lower, const LayerRange& upper) {
-  return upper.is_image() && !lower.is_image() ? lower.last_lsn() <= upper.lsns.start() : lower.last_lsn() < upper.lsns.start();
+  return upper.is_image() && !lower.is_image() ? lower.last_lsn() <= upper.lsns.start()
+                                               : lower.last_lsn() < upper.lsns.start();
 }
 
 bool fits_its_layer(const LayoutEntry& entry) {
-  if (entry.covers.keys.empty() || (entry.covers.is_image() && entry.covers.last_lsn() != entry.covers.lsns.start())) return false;
+  if (entry.covers.keys.empty() || (entry.covers.is_image() && entry.covers.last_lsn() != entry.covers.lsns.start()))
+    return false;
   if (!entry.layer) return entry.covers.is_image();
   const LayerRange& layer_range = entry.layer->range;
-  return layer_range.kind == entry.covers.kind && layer_range.keys.contains(entry.covers.keys) && layer_range.lsns.start() <= entry.covers.lsns.start() &&
-         entry.covers.lsns.end() <= layer_range.lsns.end();
+  return layer_range.kind == entry.covers.kind && layer_range.keys.contains(entry.covers.keys) &&
+         layer_range.lsns.start() <= entry.covers.lsns.start() && entry.covers.lsns.end() <= layer_range.lsns.end();
 }
 
 bool is_valid_stack(const std::vector<LayoutEntry>& entries, const KeyRange& keys, Lsn last_lsn) {
@@ -39,7 +41,8 @@ bool has_no_live_keys(const KeyPartition& partition) {
 // Splits `entry` at `key` and returns the part before it. `entry` keeps the part from `key` on.
 LayoutEntry split_entry_before(LayoutEntry& entry, const Key& key, const Layout::FractionBefore& fraction_before) {
   LayoutEntry before = entry;
-  before.weight = entry.layer ? static_cast<uint64_t>(static_cast<double>(entry.weight) * fraction_before(entry, key)) : 0;
+  before.weight =
+      entry.layer ? static_cast<uint64_t>(static_cast<double>(entry.weight) * fraction_before(entry, key)) : 0;
   before.covers.keys.end = entry.covers.keys.start = key;
   entry.weight -= before.weight;
   return before;
@@ -50,7 +53,8 @@ void truncate_above(std::vector<LayoutEntry>& stack, Lsn lsn) {
   if (stack.empty() || stack.back().covers.last_lsn() <= lsn) return;
   LayoutEntry& top = stack.back();
   const LsnRange original = std::exchange(top.covers.lsns, LsnRange(top.covers.lsns.start(), lsn + 1));
-  top.weight = static_cast<uint64_t>(1.0 * top.weight * (lsn + 1 - original.start()) / (original.end() - original.start()));
+  top.weight =
+      static_cast<uint64_t>(1.0 * top.weight * (lsn + 1 - original.start()) / (original.end() - original.start()));
 }
 
 }  // namespace
@@ -133,9 +137,11 @@ void Layout::insert_ancestor_layout(const Layout& ancestor, const FractionBefore
     for (bool is_last = false; !is_last;) {
       const KeyPartition& partition = partitions[partition_of(remainder.covers.keys.start)];
       is_last = remainder.covers.keys.end <= partition.keys.end;
-      const LayoutEntry piece = is_last ? remainder : split_entry_before(remainder, partition.keys.end, fraction_before);
+      const LayoutEntry piece =
+          is_last ? remainder : split_entry_before(remainder, partition.keys.end, fraction_before);
       // Both layouts may have an image at the branch point.
-      if (!piece.covers.is_image() || std::ranges::count(partition.stack, piece.covers, &LayoutEntry::covers) == 0) insert(piece);
+      if (!piece.covers.is_image() || std::ranges::count(partition.stack, piece.covers, &LayoutEntry::covers) == 0)
+        insert(piece);
     }
   });
 }
@@ -145,7 +151,8 @@ void Layout::insert_ancestor_layout(const Layout& ancestor, const FractionBefore
 void Layout::merge_empty_partitions() {
   std::vector<KeyPartition> joined;
   for (KeyPartition& partition : partitions) {
-    if (joined.empty() || !has_no_live_keys(joined.back()) || !has_no_live_keys(partition) || joined.back().stack.size() != partition.stack.size()) {
+    if (joined.empty() || !has_no_live_keys(joined.back()) || !has_no_live_keys(partition) ||
+        joined.back().stack.size() != partition.stack.size()) {
       joined.push_back(std::move(partition));
       continue;
     }
@@ -159,20 +166,25 @@ void Layout::merge_empty_partitions() {
 }
 
 Status Layout::check(Lsn last_lsn) const {
-  const auto corrupt = [](const std::string& what) { return fail(ErrorCode::kCorrupt, "invalid layer layout: " + what); };
+  const auto corrupt = [](const std::string& what) {
+    return fail(ErrorCode::kCorrupt, "invalid layer layout: " + what);
+  };
   const auto is_image = [](const LayoutEntry& entry) { return entry.covers.is_image(); };
-  if (!is_valid_stack(level0, KeyRange::all(), last_lsn) || std::ranges::any_of(level0, is_image)) return corrupt("level 0 is inconsistent");
+  if (!is_valid_stack(level0, KeyRange::all(), last_lsn) || std::ranges::any_of(level0, is_image))
+    return corrupt("level 0 is inconsistent");
   const Lsn partitions_lsn = level0.empty() ? last_lsn : level0.front().covers.floor_lsn();
   Key next;
   for (const KeyPartition& partition : partitions) {
-    if (partition.keys.start != next || partition.keys.empty() || !is_valid_stack(partition.stack, partition.keys, partitions_lsn)) {
+    if (partition.keys.start != next || partition.keys.empty() ||
+        !is_valid_stack(partition.stack, partition.keys, partitions_lsn)) {
       return corrupt("the key partition that starts at " + to_string(next) + " is inconsistent");
     }
     next = partition.keys.end;
   }
   if (next != Key::max()) return corrupt("key partitions do not cover all keys");
   for (const KeyPartition& first : initial_partitions()) {
-    if (partitions[partition_of(first.keys.start)].keys.start != first.keys.start) return corrupt("a key partition mixes kinds of keys that must be separate");
+    if (partitions[partition_of(first.keys.start)].keys.start != first.keys.start)
+      return corrupt("a key partition mixes kinds of keys that must be separate");
   }
   return {};
 }

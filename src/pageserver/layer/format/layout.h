@@ -42,11 +42,11 @@ struct KeyPartition {
 };
 
 struct Layout {
-  std::vector<LayoutEntry> level0;                // oldest first
+  std::vector<LayoutEntry> level0;                              // oldest first
   std::vector<KeyPartition> partitions = initial_partitions();  // ascending, without gaps
 
-  // Returns the initial partitions: WAL positions, the control file, other small values, SLRU blocks and relation blocks.
-  // These groups never share a partition.
+  // Returns the initial partitions: WAL positions, the control file, other small values, SLRU blocks and relation
+  // blocks. These groups never share a partition.
   static std::vector<KeyPartition> initial_partitions();
 
   size_t partition_of(const Key& key) const;
@@ -62,8 +62,8 @@ struct Layout {
   void split(const Key& key, const FractionBefore& fraction_before);
   // Returns the part of the layout that a branch at `lsn` sees.
   Layout visible_at(Lsn lsn) const;
-  // Inserts the entries of an ancestor's layout into this layout's partitions. They must all lie below this layout's own
-  // entries.
+  // Inserts the entries of an ancestor's layout into this layout's partitions. They must all lie below this layout's
+  // own entries.
   void insert_ancestor_layout(const Layout& ancestor, const FractionBefore& fraction_before);
   // Joins adjacent partitions that have no live keys.
   void merge_empty_partitions();

@@ -17,11 +17,14 @@ TEST(LayerMap, MatchesALinearSearch) {
     std::vector<LayerRange> ranges;
     for (uint64_t lsn = 10; lsn <= 10 * count; lsn += 10) {
       const uint64_t from = random() % 100;
-      ranges.push_back({LayerKind::kDelta, {block(from), block(from + 1 + random() % 50)}, LsnRange(Lsn(lsn - 9), Lsn(lsn + 1))});
-      if (random() % 4 == 0) ranges.push_back({LayerKind::kImage, layout.partitions.back().keys, LsnRange(Lsn(lsn), Lsn(lsn + 1))});
+      ranges.push_back(
+          {LayerKind::kDelta, {block(from), block(from + 1 + random() % 50)}, LsnRange(Lsn(lsn - 9), Lsn(lsn + 1))});
+      if (random() % 4 == 0)
+        ranges.push_back({LayerKind::kImage, layout.partitions.back().keys, LsnRange(Lsn(lsn), Lsn(lsn + 1))});
     }
     for (size_t i = ranges.size(); i-- > 0;) layout.insert({ranges[i], LayerDesc{ranges[i], 1, i + 1}, 100});
-    for (int i = 0; i < 10; ++i) layout.split(block(random() % 150), [](const LayoutEntry&, const Key&) { return 0.5; });
+    for (int i = 0; i < 10; ++i)
+      layout.split(block(random() % 150), [](const LayoutEntry&, const Key&) { return 0.5; });
     ASSERT_TRUE(is_ok(layout.check(Lsn(10 * count))));
     for (int i = 0; i < 300; ++i) {
       const Key key = block(random() % 150);
@@ -42,9 +45,15 @@ TEST(LayerMap, MatchesALinearSearch) {
 TEST(LayerName, NamesKeyRangeAndLsnRange) {
   const KeyRange keys{Key::checkpoint(), Key::rel_block(test_rel(1), 2)};
   EXPECT_EQ(layer_name(LayerRange{LayerKind::kDelta, keys, LsnRange(Lsn(0x10), Lsn(0x20))}),
-            "030000000000000000000000000000000000-30" "0000067f" "00000005" "00000001" "00" "00000002"
+            "030000000000000000000000000000000000-30"
+            "0000067f"
+            "00000005"
+            "00000001"
+            "00"
+            "00000002"
             "__0000000000000010-0000000000000020");
-  EXPECT_EQ(layer_name(LayerRange{LayerKind::kImage, keys, LsnRange(Lsn(0x10), Lsn(0x11))}).substr(73), "__0000000000000010");
+  EXPECT_EQ(layer_name(LayerRange{LayerKind::kImage, keys, LsnRange(Lsn(0x10), Lsn(0x11))}).substr(73),
+            "__0000000000000010");
 }
 
 }  // namespace

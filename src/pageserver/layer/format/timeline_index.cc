@@ -53,7 +53,8 @@ Result<LayerRange> get_range(ByteReader& in) {
   const uint32_t kind = in.u32();
   const KeyRange keys = get_keys(in);
   const Lsn start = in.lsn(), end = in.lsn();
-  const bool is_known_kind = kind == static_cast<uint16_t>(LayerKind::kImage) || kind == static_cast<uint16_t>(LayerKind::kDelta);
+  const bool is_known_kind =
+      kind == static_cast<uint16_t>(LayerKind::kImage) || kind == static_cast<uint16_t>(LayerKind::kDelta);
   if (!is_known_kind || keys.empty() || end <= start) return corrupt_index("invalid layer range");
   return LayerRange{static_cast<LayerKind>(kind), keys, LsnRange(start, end)};
 }
@@ -169,7 +170,8 @@ Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& la
       break;
     default:
       if ((tag & kOptionalSection) != 0) return {};
-      return fail(ErrorCode::kTooNew, fmt::format("timeline index: required section {} is not supported by this release", tag));
+      return fail(ErrorCode::kTooNew,
+                  fmt::format("timeline index: required section {} is not supported by this release", tag));
   }
   if (!in.done()) return corrupt_index(fmt::format("section {} has the wrong size", tag));
   return {};
@@ -183,7 +185,8 @@ Layout layout_of_version_1(const std::vector<LayerDesc>& layers) {
       layout.level0.push_back({layer.range, layer, layer.weight});
       continue;
     }
-    for (KeyPartition& partition : layout.partitions) partition.stack.push_back({{LayerKind::kImage, partition.keys, layer.range.lsns}, layer});
+    for (KeyPartition& partition : layout.partitions)
+      partition.stack.push_back({{LayerKind::kImage, partition.keys, layer.range.lsns}, layer});
     layout.partitions.back().stack.back().weight = layer.weight;
   }
   return layout;
@@ -223,7 +226,8 @@ Bytes encode_timeline_index(const TimelineIndex& index) {
 
 Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
   if (bytes.size() < kTimelineIndexFixedSize + 4) {
-    return fail(ErrorCode::kTruncated, fmt::format("timeline index: file of {} bytes is shorter than the header", bytes.size()));
+    return fail(ErrorCode::kTruncated,
+                fmt::format("timeline index: file of {} bytes is shorter than the header", bytes.size()));
   }
   ByteReader in(bytes.first(bytes.size() - 4));
   if (in.u32() != kTimelineIndexMagic) return corrupt_index("wrong magic number");
@@ -231,7 +235,8 @@ Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
   const uint16_t flags = in.u16();
   const uint64_t file_size = in.u64();
   if (file_size > bytes.size()) {
-    return fail(ErrorCode::kTruncated, fmt::format("timeline index: truncated to {} of {} bytes", bytes.size(), file_size));
+    return fail(ErrorCode::kTruncated,
+                fmt::format("timeline index: truncated to {} of {} bytes", bytes.size(), file_size));
   }
   if (file_size != bytes.size()) return corrupt_index("unexpected bytes after the end");
   // The magic, the version, the size and the trailing checksum have the same positions in all format versions.
@@ -239,8 +244,9 @@ Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
     return corrupt_index("checksum mismatch");
   }
   if (format_version > kTimelineIndexFormatVersion) {
-    return fail(ErrorCode::kTooNew, fmt::format("timeline index: format version {} is newer than the supported version {}",
-                                                format_version, kTimelineIndexFormatVersion));
+    return fail(ErrorCode::kTooNew,
+                fmt::format("timeline index: format version {} is newer than the supported version {}", format_version,
+                            kTimelineIndexFormatVersion));
   }
   if (format_version == 0) return corrupt_index("invalid format version 0");
   if ((flags & ~kHasAncestor) != 0) return corrupt_index("unknown flags");
@@ -259,7 +265,8 @@ Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
   const uint64_t metadata_size = in.u32();
   const uint64_t layer_count = in.u32();
   if (index.disk_consistent_lsn < index.start_lsn) return corrupt_index("disk_consistent_lsn is before start_lsn");
-  if (index.ancestor && index.ancestor->lsn != index.start_lsn) return corrupt_index("start_lsn is not the branch point");
+  if (index.ancestor && index.ancestor->lsn != index.start_lsn)
+    return corrupt_index("start_lsn is not the branch point");
   const ByteView metadata = in.raw(metadata_size);
   index.metadata.assign(metadata.begin(), metadata.end());
   std::vector<LayerDesc> layers;
@@ -278,8 +285,10 @@ Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
     if (!in.failed()) HELIUM_TRY(get_section(tag, ByteReader(content), layers, index));
   }
   if (!in.done()) return corrupt_index("section sizes do not add up to the file size");
-  if (const Status checked = index.layout.check(index.disk_consistent_lsn); !checked) return corrupt_index(checked.error().message);
-  if (index.layout.layers().size() != layers.size()) return corrupt_index("a layer is listed twice or is not used by any entry");
+  if (const Status checked = index.layout.check(index.disk_consistent_lsn); !checked)
+    return corrupt_index(checked.error().message);
+  if (index.layout.layers().size() != layers.size())
+    return corrupt_index("a layer is listed twice or is not used by any entry");
   if (index.retention.cutoff_lsn > index.disk_consistent_lsn ||
       !std::is_sorted(index.retention.points.begin(), index.retention.points.end())) {
     return corrupt_index("invalid retention section");

@@ -72,7 +72,7 @@ struct TimelineIndex {
   std::vector<LsnAndTime> samples;  // ascending
   Lsn inherited_lsn;                // For a promoted branch, the start of the history that it took over. Otherwise 0.
   TimelineId former_ancestor;  // Set until the promotion is finished (tenant_store_promote.cc). Otherwise all zeros.
-  Lsn archived_lsn;                 // the timeline is archived while this equals disk_consistent_lsn
+  Lsn archived_lsn;            // the timeline is archived while this equals disk_consistent_lsn
   // Leases by standby name. The store only persists them. Its caller must keep the cutoff at or before each of them.
   std::map<std::string, LsnAndTime> standby_leases{};
 
@@ -81,11 +81,25 @@ struct TimelineIndex {
   Lsn branch_point_lsn() const { return ancestor || inherited_lsn.is_valid() ? start_lsn : Lsn(); }
   bool is_archived() const { return archived_lsn.is_valid() && archived_lsn == disk_consistent_lsn; }
   // The partitions have all data up to this LSN, and level 0 has the later data.
-  Lsn compacted_lsn() const { return layout.level0.empty() ? disk_consistent_lsn : layout.level0.front().covers.floor_lsn(); }
+  Lsn compacted_lsn() const {
+    return layout.level0.empty() ? disk_consistent_lsn : layout.level0.front().covers.floor_lsn();
+  }
   // Returns the next index for a branch that discards its content in order to ingest its WAL again.
   TimelineIndex emptied(Bytes new_metadata) const {
-    return {timeline_id, start_lsn, start_lsn, ancestor, {version.generation, version.sequence + 1}, std::move(new_metadata),
-            {},          {},        leases,    {},       {}, {}, {}, standby_leases};
+    return {timeline_id,
+            start_lsn,
+            start_lsn,
+            ancestor,
+            {version.generation, version.sequence + 1},
+            std::move(new_metadata),
+            {},
+            {},
+            leases,
+            {},
+            {},
+            {},
+            {},
+            standby_leases};
   }
   friend bool operator==(const TimelineIndex&, const TimelineIndex&) = default;
 };

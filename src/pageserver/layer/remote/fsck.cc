@@ -15,7 +15,8 @@ Status verify_object(const RemoteTenant& remote, const TimelineId& timeline, con
   const std::string prefix = remote.layer_prefix(timeline), key = prefix + layer_name(layer);
   Result<Bytes> bytes = remote.store()->get(key);
   if (!bytes)
-    return fail(bytes.error().code == ErrorCode::kNotFound ? Error{ErrorCode::kNotFound, key + " is missing"} : bytes.error());
+    return fail(bytes.error().code == ErrorCode::kNotFound ? Error{ErrorCode::kNotFound, key + " is missing"}
+                                                           : bytes.error());
   if (bytes->size() != layer.file_size) return fail(ErrorCode::kCorrupt, key + " has the wrong size");
   const auto disk = std::make_shared<MemoryDisk>(std::move(*bytes));
   return LayerFile(disk, std::make_shared<BlockCache>(16 << 20), prefix.substr(0, prefix.size() - 1), layer).verify();
@@ -42,11 +43,14 @@ Result<FsckReport> fsck(const RemoteTenant& remote, const std::function<void(con
     if (remote_objects.indexes.empty() || remote_objects.is_deleted()) continue;
     ++report.timelines;
     Result<TimelineIndex> index = remote.get_index(id, remote_objects.newest());
-    if (index) indexes.emplace(id, std::move(*index));
+    if (index)
+      indexes.emplace(id, std::move(*index));
     else if (index.error().code == ErrorCode::kNotFound)
       return fail(ErrorCode::kUnavailable, "the timeline indexes changed while they were being read", "Try again.");
-    else if (is_data_error(index.error())) report_problem(id, index.error());
-    else return fail(std::move(index).error());
+    else if (is_data_error(index.error()))
+      report_problem(id, index.error());
+    else
+      return fail(std::move(index).error());
   }
   const auto is_still_referenced = [&](const TimelineId& id, const LayerDesc& layer) -> Result<bool> {
     HELIUM_ASSIGN(auto current_listing, remote.list(id));
@@ -55,7 +59,8 @@ Result<FsckReport> fsck(const RemoteTenant& remote, const std::function<void(con
     return std::ranges::count(index.layout.layers(), layer) > 0;
   };
   for (const auto& [id, index] : indexes) {
-    if (const Status ancestor_status = check_ancestor(index, indexes); !ancestor_status) report_problem(id, ancestor_status.error());
+    if (const Status ancestor_status = check_ancestor(index, indexes); !ancestor_status)
+      report_problem(id, ancestor_status.error());
     for (const LayerDesc& layer : index.layout.layers()) {
       listing[id].layers.erase(layer_name(layer));
       if (const Status verified = verify_object(remote, id, layer); !verified) {

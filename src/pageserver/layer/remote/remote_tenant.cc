@@ -16,10 +16,13 @@ constexpr std::string_view kClaimHeader = "helium claim 1\nowner ";
 
 template <typename Number>
 bool parse_all_hex(std::string_view digits, Number& number) {
-  return digits.size() == 2 * sizeof(number) && std::from_chars(digits.begin(), digits.end(), number, 16).ptr == digits.end();
+  return digits.size() == 2 * sizeof(number) &&
+         std::from_chars(digits.begin(), digits.end(), number, 16).ptr == digits.end();
 }
 
-std::string with_generation(const std::string& prefix, uint32_t generation) { return fmt::format("{}{:08x}", prefix, generation); }
+std::string with_generation(const std::string& prefix, uint32_t generation) {
+  return fmt::format("{}{:08x}", prefix, generation);
+}
 std::string checksum_line(std::string_view text) { return fmt::format("crc32c {:08x}\n", crc32c(as_bytes(text))); }
 
 }  // namespace
@@ -36,7 +39,8 @@ Result<std::string> decode_claim(ByteView bytes) {
   if (last_line == text.npos || text.substr(last_line) != checksum_line(text.substr(0, last_line))) {
     return fail(ErrorCode::kCorrupt, "ownership claim: checksum mismatch");
   }
-  if (!text.starts_with(kClaimHeader)) return fail(ErrorCode::kTooNew, "ownership claim: written by a newer version of Helium");
+  if (!text.starts_with(kClaimHeader))
+    return fail(ErrorCode::kTooNew, "ownership claim: written by a newer version of Helium");
   text.remove_prefix(kClaimHeader.size());
   return std::string(text.substr(0, text.find('\n')));
 }
@@ -98,7 +102,8 @@ Status RemoteTenant::claim(const Claim& claim) {
   if (!generations.empty() && generations.back() > claim.generation) return fail(mark_lost());
   generation_ = claim.generation;
   // Keep a few old claims, so that a concurrent listing cannot miss both the new claim and the previous one.
-  for (size_t i = 0; i + 4 < generations.size(); ++i) (void)store_->remove(with_generation(claim_prefix(), generations[i]));
+  for (size_t i = 0; i + 4 < generations.size(); ++i)
+    (void)store_->remove(with_generation(claim_prefix(), generations[i]));
   return {};
 }
 
@@ -106,7 +111,9 @@ Status RemoteTenant::confirm_ownership() {
   if (is_lost_) return fail(mark_lost());
   HELIUM_ASSIGN(const std::vector<uint32_t> generations, generations_in(claim_prefix()));
   if (generation_ == 0 || generations.empty() || generations.back() < generation_) {
-    return fail(ErrorCode::kUnavailable, fmt::format("object store {} does not have this pageserver's ownership claim for tenant {}", store_->describe(), tenant_));
+    return fail(ErrorCode::kUnavailable,
+                fmt::format("object store {} does not have this pageserver's ownership claim for tenant {}",
+                            store_->describe(), tenant_));
   }
   if (generations.back() > generation_) return fail(mark_lost());
   return {};
@@ -124,14 +131,15 @@ Result<std::map<TimelineId, RemoteObjects>> RemoteTenant::list(std::optional<Tim
   std::map<TimelineId, RemoteObjects> timelines;
   for (const bool lists_indexes : {true, false}) {
     const std::string dir = prefix() + (lists_indexes ? "index/" : "layers/");
-    HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store_->list(only_timeline ? dir + to_string(*only_timeline) + "/" : dir));
+    HELIUM_ASSIGN(const std::vector<ObjectInfo> objects,
+                  store_->list(only_timeline ? dir + to_string(*only_timeline) + "/" : dir));
     for (const ObjectInfo& object : objects) {
       const std::string_view suffix = std::string_view(object.key).substr(dir.size());
       const auto timeline = parse_timeline_id(suffix.substr(0, suffix.find('/')));
       if (!timeline || suffix.size() <= kIdDigits + 10) continue;  // ignore objects that Helium did not write
       const std::string_view name = suffix.substr(kIdDigits + 1);
-      if (IndexVersion version;
-          lists_indexes && parse_all_hex(name.substr(0, 8), version.generation) && parse_all_hex(name.substr(9), version.sequence)) {
+      if (IndexVersion version; lists_indexes && parse_all_hex(name.substr(0, 8), version.generation) &&
+                                parse_all_hex(name.substr(9), version.sequence)) {
         timelines[*timeline].indexes.insert(version);
       } else if (!lists_indexes && parse_layer_name(name)) {
         timelines[*timeline].layers.emplace(name, object.size);

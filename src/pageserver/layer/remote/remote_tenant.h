@@ -6,8 +6,8 @@
 //   tenants/TENANT/config/GENERATION                   the highest is current
 //
 // Each run of an owner claims a new generation. Any process may upload objects. An irreversible action, such as a
-// deletion or an acknowledgement to a client, must first upload the object that it depends on and then call confirm_ownership().
-// This guarantees that either the next owner sees the upload or the action does not happen.
+// deletion or an acknowledgement to a client, must first upload the object that it depends on and then call
+// confirm_ownership(). This guarantees that either the next owner sees the upload or the action does not happen.
 // docs/formats/object_store.md describes the contents of the objects. Errors: those of the object store, and kFenced if
 // another process owns the tenant. Safe from any thread.
 
@@ -45,11 +45,14 @@ struct RemoteObjects {
 
 class RemoteTenant {
  public:
-  RemoteTenant(std::shared_ptr<ObjectStore> store, const TenantId& tenant) : store_(std::move(store)), tenant_(to_string(tenant)) {}
+  RemoteTenant(std::shared_ptr<ObjectStore> store, const TenantId& tenant)
+      : store_(std::move(store)), tenant_(to_string(tenant)) {}
   static Result<std::set<TenantId>> list_tenants(ObjectStore& store);
 
   const std::shared_ptr<ObjectStore>& store() const { return store_; }
-  std::string layer_prefix(const TimelineId& timeline) const { return prefix() + "layers/" + to_string(timeline) + "/"; }
+  std::string layer_prefix(const TimelineId& timeline) const {
+    return prefix() + "layers/" + to_string(timeline) + "/";
+  }
   std::string index_key(const TimelineId& timeline, IndexVersion version) const;
 
   Result<Claim> newest_claim() const;  // returns generation 0 if there is no claim
@@ -61,8 +64,8 @@ class RemoteTenant {
   bool is_lost() const { return is_lost_; }
   Error mark_lost();  // Marks the tenant as permanently lost, and returns the kFenced error that reports it.
 
-  // Lists the objects of all timelines, or of the timeline `only_timeline`. Indexes are listed before layers, because a layer is
-  // uploaded before any index that references it.
+  // Lists the objects of all timelines, or of the timeline `only_timeline`. Indexes are listed before layers, because a
+  // layer is uploaded before any index that references it.
   Result<std::map<TimelineId, RemoteObjects>> list(std::optional<TimelineId> only_timeline = std::nullopt) const;
   Result<TimelineIndex> get_index(const TimelineId& timeline, IndexVersion version) const;
   Status put_index(const TimelineIndex& index);

@@ -40,7 +40,8 @@ Status RemoteTimeline::upload() {
 
 Result<NextStep> RemoteTimeline::upload_step() {
   if (!uploader_.has_work()) return NextStep::kWhenWoken;
-  if (Status status = upload(); !status && status.error().code != ErrorCode::kFenced) return fail(std::move(status).error());
+  if (Status status = upload(); !status && status.error().code != ErrorCode::kFenced)
+    return fail(std::move(status).error());
   return uploader_.has_work() ? NextStep::kLater : NextStep::kWhenWoken;
 }
 
@@ -64,8 +65,10 @@ Status RemoteTimeline::unarchive() {
   const std::shared_ptr<const LayerMap> map = state_.map();
   Layout layout_at_end = map->index.layout;
   for (KeyPartition& partition : layout_at_end.partitions)
-    partition.stack.erase(partition.stack.begin(), partition.stack.end() - std::ssize(entries_for(partition.stack, Lsn::max())));
-  for (const LayerDesc& layer : layout_at_end.layers()) HELIUM_TRY(map->files.at(layer.identity())->bytes().download(stopping_));
+    partition.stack.erase(partition.stack.begin(),
+                          partition.stack.end() - std::ssize(entries_for(partition.stack, Lsn::max())));
+  for (const LayerDesc& layer : layout_at_end.layers())
+    HELIUM_TRY(map->files.at(layer.identity())->bytes().download(stopping_));
   return upload();
 }
 

@@ -22,8 +22,10 @@ void Uploader::begin(const RemoteObjects& remote_objects, UnixSeconds remove_not
   for (const auto& [identity, file] : map->files) {
     layers_[file->bytes().name()] = {file, map->index.version.sequence};
     const auto object = remote_objects.layers.find(file->bytes().name());
-    if (object != remote_objects.layers.end() && object->second == file->desc().file_size) file->bytes().mark_uploaded();
-    else has_all_layers = false;
+    if (object != remote_objects.layers.end() && object->second == file->desc().file_size)
+      file->bytes().mark_uploaded();
+    else
+      has_all_layers = false;
   }
   if (!has_all_layers || remote_objects.newest() != map->index.version) return;
   uploaded_version_ = map->index.version;
@@ -33,7 +35,8 @@ void Uploader::begin(const RemoteObjects& remote_objects, UnixSeconds remove_not
 bool Uploader::has_work() const {
   const MutexLock lock(mutex_);
   const std::shared_ptr<const LayerMap> map = state_.map();
-  return has_begun_ && !options_.remote->is_lost() && (uploaded_version_ != map->index.version || layers_.size() > map->files.size());
+  return has_begun_ && !options_.remote->is_lost() &&
+         (uploaded_version_ != map->index.version || layers_.size() > map->files.size());
 }
 
 // Confirms our claim before and after each upload. This detects a wrong location, such as an empty mount point, because
@@ -78,7 +81,8 @@ Status Uploader::upload() {
   if (canceled_) return fail(ErrorCode::kCanceled, "could not upload layers: the timeline is stopping");
   if (remote.is_lost()) return fail(remote.mark_lost());
   if (!has_begun_)
-    return fail(ErrorCode::kUnavailable, "the tenant is not attached yet: object store " + remote.store()->describe() + " has not responded");
+    return fail(ErrorCode::kUnavailable,
+                "the tenant is not attached yet: object store " + remote.store()->describe() + " has not responded");
   HELIUM_TRY(publish_own_generation());
   const std::shared_ptr<const LayerMap> map = state_.map();
   if (uploaded_version_ == map->index.version) return {};
@@ -105,7 +109,8 @@ Status Uploader::remove_unreferenced() {
   }
   auto first_retained = indexes_.find(uploaded_version_);
   for (size_t count = 1; count < kRetainedIndexes && first_retained != indexes_.begin(); ++count) --first_retained;
-  for (auto index = indexes_.begin(); index != first_retained; ++index) keys.push_back(options_.remote->index_key(timeline, *index));
+  for (auto index = indexes_.begin(); index != first_retained; ++index)
+    keys.push_back(options_.remote->index_key(timeline, *index));
   if (!keys.empty()) HELIUM_TRY(options_.remote->store()->remove_many(keys));
   for (const std::string& name : names) layers_.erase(name);
   indexes_.erase(indexes_.begin(), first_retained);

@@ -19,8 +19,8 @@ class Uploader {
   Uploader(StoreState& state, const StoreOptions& options, const std::atomic<bool>& canceled)
       : state_(state), options_(options), canceled_(canceled) {}
 
-  // Enables uploads. `remote_objects` must have been listed under our claim, and must have no index newer than the local one.
-  // Nothing is removed before the time `remove_not_before`. Calls after the first have no effect.
+  // Enables uploads. `remote_objects` must have been listed under our claim, and must have no index newer than the
+  // local one. Nothing is removed before the time `remove_not_before`. Calls after the first have no effect.
   void begin(const RemoteObjects& remote_objects, UnixSeconds remove_not_before);
   bool has_work() const;  // false before begin()
   // Makes the current index, or a later one, the current index in the object store.

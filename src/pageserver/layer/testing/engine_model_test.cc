@@ -32,18 +32,20 @@ class EngineModel : public ::testing::Test {
       EXPECT_EQ(outcome.violation, "") << "HELIUM_ENGINE_SEED=" << seed << " HELIUM_ENGINE_SEEDS=1";
       EXPECT_TRUE(seed % 20 != 0 || run_schedule({.seed = seed, .steps = steps}) == outcome)
           << "seed " << seed << " does not repeat";
-      for (const auto counter :
-           {&Outcome::jobs, &Outcome::cutoffs, &Outcome::deletions, &Outcome::promotions, &Outcome::takeovers, &Outcome::reads})
+      for (const auto counter : {&Outcome::jobs, &Outcome::cutoffs, &Outcome::deletions, &Outcome::promotions,
+                                 &Outcome::takeovers, &Outcome::reads})
         sum.*counter += outcome.*counter;
     }
-    std::printf("%lu schedules: %lu jobs, %lu cutoffs, %lu deletions, %lu promotions, %lu take-overs, %lu databases read\n",
-                count, sum.jobs, sum.cutoffs, sum.deletions, sum.promotions, sum.takeovers, sum.reads);
+    std::printf(
+        "%lu schedules: %lu jobs, %lu cutoffs, %lu deletions, %lu promotions, %lu take-overs, %lu databases read\n",
+        count, sum.jobs, sum.cutoffs, sum.deletions, sum.promotions, sum.takeovers, sum.reads);
   }
 
   static void cut_everywhere(uint64_t seed, int steps, uint64_t stride) {
     const Outcome baseline = run_schedule({.seed = seed, .steps = steps, .no_random_failures = true});
     for (uint64_t cut = 0; cut < baseline.operations; cut += stride) {
-      ASSERT_EQ(run_schedule({.seed = seed, .steps = steps, .no_random_failures = true, .cut_before = cut}).violation, "")
+      ASSERT_EQ(run_schedule({.seed = seed, .steps = steps, .no_random_failures = true, .cut_before = cut}).violation,
+                "")
           << "seed " << seed << ", operation " << cut;
     }
     std::printf("seed %lu: %lu operations\n", seed, baseline.operations);
@@ -55,7 +57,9 @@ TEST_F(EngineModel, LongSchedulesPreserveAllRetainedData) { run_seeds(kSanitized
 
 // Regression: the first upload of a timeline was interrupted and the disk was lost. No deletion removed the uploaded
 // layers.
-TEST_F(EngineModel, SchedulesThatOnceFailedPreserveAllRetainedData) { EXPECT_EQ(run_schedule({.seed = 27809}).violation, ""); }
+TEST_F(EngineModel, SchedulesThatOnceFailedPreserveAllRetainedData) {
+  EXPECT_EQ(run_schedule({.seed = 27809}).violation, "");
+}
 
 // Regression: files were removed in hash table order, which made the schedule nondeterministic.
 TEST_F(EngineModel, AScheduleThatWasNondeterministicRepeats) {
@@ -67,7 +71,8 @@ TEST_F(EngineModel, APowerCutBeforeAnyOperationLosesNothing) {
   constexpr int kSteps = 50;
   for (uint64_t seed = 1; seed < 1000; ++seed) {  // find the first seed that has all kinds of work
     const Outcome outcome = run_schedule({.seed = seed, .steps = kSteps, .no_random_failures = true});
-    if (outcome.jobs >= 15 && outcome.cutoffs >= 3 && outcome.deletions > 0 && outcome.promotions > 0 && outcome.takeovers > 3)
+    if (outcome.jobs >= 15 && outcome.cutoffs >= 3 && outcome.deletions > 0 && outcome.promotions > 0 &&
+        outcome.takeovers > 3)
       return cut_everywhere(seed, kSteps, kSanitized ? 97 : 1);
   }
   FAIL() << "no schedule has all kinds of work";
@@ -82,7 +87,8 @@ TEST_F(EngineModel, EveryPlantedBugIsFound) {
   for (int bug = 1; bug < static_cast<int>(Bug::kCount); ++bug) {
     uint64_t seed = 0;
     std::string violation;
-    while (violation.empty() && seed < 1000) violation = run_schedule({.seed = ++seed, .bug = static_cast<Bug>(bug)}).violation;
+    while (violation.empty() && seed < 1000)
+      violation = run_schedule({.seed = ++seed, .bug = static_cast<Bug>(bug)}).violation;
     EXPECT_NE(violation, "") << "bug " << bug;
     std::printf("bug %d, seed %lu: %.100s\n", bug, seed, violation.c_str());
   }

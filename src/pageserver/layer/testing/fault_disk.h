@@ -118,7 +118,8 @@ class FaultDisk : public Disk {
       if (!content) continue;
       if (content->size() > synced_size) content->resize(synced_size + random_() % (content->size() - synced_size + 1));
       for (size_t page = synced_size; page < content->size(); page += 4096) {  // unwritten pages become holes
-        if (random_() % 3 == 0) std::fill_n(content->begin() + page, std::min<size_t>(4096, content->size() - page), std::byte{});
+        if (random_() % 3 == 0)
+          std::fill_n(content->begin() + page, std::min<size_t>(4096, content->size() - page), std::byte{});
       }
       overwrite(path, *content);
     }
@@ -182,7 +183,8 @@ class FaultDisk : public Disk {
   std::function<Status()> before_read_ GUARDED_BY(mutex_);
   std::map<std::filesystem::path, uint64_t> unsynced_ GUARDED_BY(mutex_);  // number of synced bytes of each file
   std::set<std::filesystem::path> new_names_ GUARDED_BY(mutex_);
-  std::map<std::filesystem::path, std::optional<Bytes>> replaced_ GUARDED_BY(mutex_);  // content of each path before an unsynced rename
+  std::map<std::filesystem::path, std::optional<Bytes>> replaced_
+      GUARDED_BY(mutex_);  // content of each path before an unsynced rename
 };
 
 }  // namespace helium::layer

@@ -19,19 +19,19 @@ namespace helium::layer::model {
 // Bugs that can be planted at the engine's interfaces. The model must detect each of them.
 enum class Bug {
   kNone,
-  kNoClaimCheck,              // irreversible actions do not check for newer claims
-  kIndexBeforeLayers,   // a layer counts as uploaded while its upload is still in flight
-  kActWithoutIndex,     // an index counts as uploaded while its upload is still in flight
+  kNoClaimCheck,       // irreversible actions do not check for newer claims
+  kIndexBeforeLayers,  // a layer counts as uploaded while its upload is still in flight
+  kActWithoutIndex,    // an index counts as uploaded while its upload is still in flight
   kFileNotSynced,
   kDirNotSynced,
-  kBranchPointNotRetained,      // branch points are not held again after a restart
-  kCopySourceNotRetained,       // the source of a copied database is not retained
+  kBranchPointNotRetained,  // branch points are not held again after a restart
+  kCopySourceNotRetained,   // the source of a copied database is not retained
   kLeaseNotRetained,
-  kChildBeforeParent,   // jobs run before an ancestor has reached the branch point
-  kRefusedBecomesPage,  // an image is created although redo failed
-  kLastBlockIsDead,     // images omit the last block of a fork
-  kInheritedNotTruncated,      // a promoted branch does not truncate its ancestors' layers at the branch point
-  kPromotionNotResumed,  // an unfinished promotion is not noticed after a restart
+  kChildBeforeParent,      // jobs run before an ancestor has reached the branch point
+  kRefusedBecomesPage,     // an image is created although redo failed
+  kLastBlockIsDead,        // images omit the last block of a fork
+  kInheritedNotTruncated,  // a promoted branch does not truncate its ancestors' layers at the branch point
+  kPromotionNotResumed,    // an unfinished promotion is not noticed after a restart
   kCount,
 };
 
@@ -54,9 +54,9 @@ class Machine final : public Disk, public ObjectStore {
  public:
   explicit Machine(Simulation& simulation) : simulation_(simulation) {}
 
-  bool is_off = false;                 // while true, all operations fail
-  bool sees_claims = true;             // if false, listing the claims returns the previous result
-  std::function<void()> before_request;     // called before each object store request
+  bool is_off = false;                   // while true, all operations fail
+  bool sees_claims = true;               // if false, listing the claims returns the previous result
+  std::function<void()> before_request;  // called before each object store request
 
   void drop_unsynced() { apply_power_loss(*root_); }
   void lose_disk() { root_ = std::make_shared<Node>(); }
@@ -88,7 +88,9 @@ class Machine final : public Disk, public ObjectStore {
     return change(to, {{}, to.filename(), std::make_shared<Node>(*file)});
   }
   Status remove_file(const Path& path) override { return remove_tree(path); }
-  Status remove_tree(const Path& path) override { return exists(path) ? change(path, {path.filename(), {}, nullptr}) : Status(); }
+  Status remove_tree(const Path& path) override {
+    return exists(path) ? change(path, {path.filename(), {}, nullptr}) : Status();
+  }
   Status make_dir(const Path& path) override {
     return exists(path) ? Status() : change(path, {{}, path.filename(), std::make_shared<Node>()});
   }
@@ -107,7 +109,8 @@ class Machine final : public Disk, public ObjectStore {
   }
   bool exists(const Path& path) override { return find(path).has_value(); }
   Status read(const Path& path, uint64_t offset, MutableByteView to) override {
-    if (is_off || simulation_.one_in(4 * simulation_.failure_one_in)) return fail(ErrorCode::kIo, "injected read failure");
+    if (is_off || simulation_.one_in(4 * simulation_.failure_one_in))
+      return fail(ErrorCode::kIo, "injected read failure");
     HELIUM_ASSIGN(const auto file, find(path));
     if (offset + to.size() > file->content.size()) return fail(ErrorCode::kTruncated, "unexpected end of file");
     std::memcpy(to.data(), file->content.data() + offset, to.size());
@@ -115,7 +118,8 @@ class Machine final : public Disk, public ObjectStore {
   }
   Result<Bytes> read_all(const Path& path) override {
     HELIUM_ASSIGN(const auto file, find(path));
-    if (simulation_.bug == Bug::kInheritedNotTruncated || simulation_.bug == Bug::kPromotionNotResumed) return read_index_with_bug(file->content);
+    if (simulation_.bug == Bug::kInheritedNotTruncated || simulation_.bug == Bug::kPromotionNotResumed)
+      return read_index_with_bug(file->content);
     return file->content;
   }
   Result<std::vector<Entry>> list_dir(const Path& path) override {
@@ -136,10 +140,11 @@ class Machine final : public Disk, public ObjectStore {
   }
 
   Status put(std::string_view key, ByteView content, PutMode mode) override {
-    const auto put = [&objects = simulation_.objects, key = std::string(key), content = Bytes(content.begin(), content.end()), mode] {
-      return objects.put(key, content, mode);
-    };
-    if (simulation_.bug != (key.contains("/layers/") ? Bug::kIndexBeforeLayers : Bug::kActWithoutIndex) || key.starts_with("claims/"))
+    const auto put = [&objects = simulation_.objects, key = std::string(key),
+                      content = Bytes(content.begin(), content.end()),
+                      mode] { return objects.put(key, content, mode); };
+    if (simulation_.bug != (key.contains("/layers/") ? Bug::kIndexBeforeLayers : Bug::kActWithoutIndex) ||
+        key.starts_with("claims/"))
       return send(put);
     simulation_.in_flight.push_back(put);
     return {};
@@ -152,7 +157,8 @@ class Machine final : public Disk, public ObjectStore {
     return simulation_.objects.get(key);
   }
   Status get_range(std::string_view key, uint64_t offset, MutableByteView to) override {
-    if (is_off || simulation_.one_in(simulation_.failure_one_in)) return fail(ErrorCode::kTruncated, "injected short read");
+    if (is_off || simulation_.one_in(simulation_.failure_one_in))
+      return fail(ErrorCode::kTruncated, "injected short read");
     return simulation_.objects.get_range(key, offset, to);
   }
   Result<uint64_t> size(std::string_view key) override { return simulation_.objects.size(key); }
@@ -200,7 +206,9 @@ class Machine final : public Disk, public ObjectStore {
   struct Opened final : OpenFile {
     AppendedFile file;
     explicit Opened(AppendedFile file) : file(std::move(file)) {}
-    Status read_at(uint64_t, MutableByteView) const override { return fail(ErrorCode::kInternal, "the engine reads by path"); }
+    Status read_at(uint64_t, MutableByteView) const override {
+      return fail(ErrorCode::kInternal, "the engine reads by path");
+    }
     Status write_at(uint64_t offset, ByteView bytes) override { return file.write_at(offset, bytes); }
     void sync() override { file.file->is_synced = true; }
   };
@@ -211,12 +219,14 @@ class Machine final : public Disk, public ObjectStore {
     for (KeyPartition& partition : index.layout.partitions) {
       if (!index.former_ancestor.is_valid() || partition.top_deltas() == 0) continue;
       LayoutEntry& top = partition.stack.back();
-      top.covers.lsns = LsnRange(top.covers.lsns.start(), std::min(top.layer->range.lsns.end(), index.compacted_lsn() + 1));
+      top.covers.lsns =
+          LsnRange(top.covers.lsns.start(), std::min(top.layer->range.lsns.end(), index.compacted_lsn() + 1));
     }
     return encode_timeline_index(index);
   }
   Status step(ErrorCode error) {
-    is_off = is_off || simulation_.operations++ == simulation_.cut_before || simulation_.one_in(3 * simulation_.failure_one_in);
+    is_off = is_off || simulation_.operations++ == simulation_.cut_before ||
+             simulation_.one_in(3 * simulation_.failure_one_in);
     if (is_off) return fail(ErrorCode::kIo, "the power is off");
     if (simulation_.one_in(simulation_.failure_one_in)) return fail(error, "injected transient failure");
     return {};
@@ -229,8 +239,10 @@ class Machine final : public Disk, public ObjectStore {
     const bool was_on = !is_off;
     Status response = call();
     if (response) return effect();
-    if (was_on && simulation_.one_in(2)) simulation_.in_flight.push_back(effect);
-    else if (was_on && simulation_.one_in(2)) (void)effect();
+    if (was_on && simulation_.one_in(2))
+      simulation_.in_flight.push_back(effect);
+    else if (was_on && simulation_.one_in(2))
+      (void)effect();
     return response;
   }
   Result<std::shared_ptr<Node>> find(const Path& path) const {

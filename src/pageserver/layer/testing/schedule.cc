@@ -18,7 +18,7 @@ struct Branch {
   enum class State { kExists, kUnknown, kDeleted };
   TimelineId id;
   Branch* ancestor = nullptr;  // the timeline that it was created from
-  std::vector<Record> wal;  // the first record marks the start of the timeline
+  std::vector<Record> wal;     // the first record marks the start of the timeline
   State state = State::kUnknown;
   Lsn cutoff_lsn;       // the highest cutoff ever requested
   Lsn wal_dropped_lsn;  // the highest remote_consistent_lsn ever reported
@@ -42,7 +42,8 @@ struct Pageserver {
 
 class World {
  public:
-  explicit World(const Schedule& schedule) : schedule_(schedule), simulation_{std::mt19937_64(schedule.seed), schedule.bug} {
+  explicit World(const Schedule& schedule)
+      : schedule_(schedule), simulation_{std::mt19937_64(schedule.seed), schedule.bug} {
     has_store_ = schedule.no_random_failures || !simulation_.one_in(6);
     options_.scheduler = nullptr;
     // The process-wide cache would have entries from earlier schedules.
@@ -133,10 +134,14 @@ class World {
       if (!member.store) continue;
       Opened& opened = server.timelines[member.id] = std::move(before[member.id]);
       if (opened.store == member.store) continue;
-      const auto is_ready = [&server, &branch = branches_[member.id.bytes[0] - 1u]] { return ancestors_are_caught_up(server, branch); };
-      opened = {member.store, std::make_unique<ToyReader>(*member.store, simulation_.bug, is_ready), member.store->disk_consistent_lsn()};
+      const auto is_ready = [&server, &branch = branches_[member.id.bytes[0] - 1u]] {
+        return ancestors_are_caught_up(server, branch);
+      };
+      opened = {member.store, std::make_unique<ToyReader>(*member.store, simulation_.bug, is_ready),
+                member.store->disk_consistent_lsn()};
       member.store->set_interpreter(opened.reader.get());
-      if (simulation_.bug == Bug::kBranchPointNotRetained && before.size() == server.timelines.size() && member.ancestor_id)
+      if (simulation_.bug == Bug::kBranchPointNotRetained && before.size() == server.timelines.size() &&
+          member.ancestor_id)
         member.store->ancestor()->history().release_branch_point(member.id);
     }
   }
@@ -152,7 +157,9 @@ class World {
     return server.tenant->check_attached() &&
            (!has_store_ || server.tenant->remote()->generation() == read_only_tenant().newest_claim()->generation);
   }
-  RemoteTenant read_only_tenant() { return {std::shared_ptr<ObjectStore>(std::shared_ptr<void>(), &simulation_.objects), TenantId()}; }
+  RemoteTenant read_only_tenant() {
+    return {std::shared_ptr<ObjectStore>(std::shared_ptr<void>(), &simulation_.objects), TenantId()};
+  }
 
   // --- steps ---
 
@@ -171,7 +178,8 @@ class World {
     if (!server.tenant || server.machine->is_off || simulation_.one_in(40)) start_pageserver(server);
     const bool is_lost = has_store_ && server.tenant->remote()->is_lost();
     if (&server == active_ ? is_lost : simulation_.one_in(10)) return take_over(server);
-    if (!server.tenant->check_attached() && simulation_.one_in(2)) return attach(server, TenantStore::AttachMode::kOnlyIfOwner);
+    if (!server.tenant->check_attached() && simulation_.one_in(2))
+      return attach(server, TenantStore::AttachMode::kOnlyIfOwner);
 
     Branch& branch = branches_[simulation_.one_in(3) ? 0 : simulation_.below(branches_.size())];
     server.is_busy = true;
@@ -187,19 +195,27 @@ class World {
     TimelineStore& store = *opened.store;
     const uint64_t choice = simulation_.below(100);
     // the store must refuse this
-    for (int i = 0; i < 8 && !ancestors_are_caught_up(server, branch); ++i) (void)store.compactor().run_job({Lsn::max(), Lsn::max()});
+    for (int i = 0; i < 8 && !ancestors_are_caught_up(server, branch); ++i)
+      (void)store.compactor().run_job({Lsn::max(), Lsn::max()});
     if (choice < 36) {
-      for (uint64_t i = simulation_.below(14); i > 0; --i) branch.wal.push_back(next_record(branch.wal.back(), simulation_));
+      for (uint64_t i = simulation_.below(14); i > 0; --i)
+        branch.wal.push_back(next_record(branch.wal.back(), simulation_));
       if (ancestors_are_caught_up(server, branch)) ingest(opened, branch);
-      if (!simulation_.one_in(4) && !store.writer().freeze_would_wait()) (void)store.writer().freeze(opened.last_lsn, {});
+      if (!simulation_.one_in(4) && !store.writer().freeze_would_wait())
+        (void)store.writer().freeze(opened.last_lsn, {});
       if (!simulation_.one_in(6)) (void)store.writer().flush_and_wait();
     } else if (choice < 56) {
       const Lsn upto = simulation_.one_in(4) ? store.disk_consistent_lsn() : Lsn();
-      for (uint64_t i = 1 + simulation_.below(8); i > 0 && store.compactor().run_job({upto, choice % 2 == 0 ? upto : Lsn()}).value_or(false);) --i;
+      for (uint64_t i = 1 + simulation_.below(8);
+           i > 0 && store.compactor().run_job({upto, choice % 2 == 0 ? upto : Lsn()}).value_or(false);)
+        --i;
     } else if (choice < 68) {
       if (!server.tenant->check_gc_allowed()) return;
       branch.cutoff_lsn = std::max(branch.cutoff_lsn, std::min(recent(branch).lsn, store.disk_consistent_lsn()));
-      outcome_.cutoffs += store.history().advance_gc_cutoff(branch.cutoff_lsn, simulation_.bug == Bug::kLeaseNotRetained ? INT64_MAX : now_).has_value();
+      outcome_.cutoffs +=
+          store.history()
+              .advance_gc_cutoff(branch.cutoff_lsn, simulation_.bug == Bug::kLeaseNotRetained ? INT64_MAX : now_)
+              .has_value();
     } else if (choice < 78) {
       (void)store.remote().upload();
       branch.wal_dropped_lsn = std::max(branch.wal_dropped_lsn, store.remote().remote_consistent_lsn());
@@ -243,16 +259,19 @@ class World {
   void create(Pageserver& server, Branch* ancestor) {
     Record first = ancestor ? recent(*ancestor) : Record{Lsn(1000)};
     const Branch* owner = ancestor;
-    if (ancestor && ancestor->ancestor && simulation_.one_in(3) && ancestor->wal[0].lsn > ancestor->ancestor->wal[0].lsn) {
+    if (ancestor && ancestor->ancestor && simulation_.one_in(3) &&
+        ancestor->wal[0].lsn > ancestor->ancestor->wal[0].lsn) {
       owner = ancestor->ancestor;  // simulates a branch point rounded down into the ancestor's inherited history
       first = *std::prev(std::ranges::find(owner->wal, ancestor->wal[0].lsn, &Record::lsn));
     }
     Branch& branch = branches_.emplace_back(Branch{{{uint8_t(branches_.size() + 1)}}, ancestor, {first}});
     const Lsn lsn = branch.wal[0].lsn;
-    const auto created =
-        server.tenant->create({branch.id, lsn, ancestor ? server.timelines.at(ancestor->id).store : nullptr, lsn, {}, options_});
-    if (created) branch.state = Branch::State::kExists;
-    else if (created.error().code == ErrorCode::kLsnTooOld && lsn >= owner->cutoff_lsn && (owner == ancestor || !may_have_promoted_))
+    const auto created = server.tenant->create(
+        {branch.id, lsn, ancestor ? server.timelines.at(ancestor->id).store : nullptr, lsn, {}, options_});
+    if (created)
+      branch.state = Branch::State::kExists;
+    else if (created.error().code == ErrorCode::kLsnTooOld && lsn >= owner->cutoff_lsn &&
+             (owner == ancestor || !may_have_promoted_))
       require_ok(created);
     sync_open_timelines(server);
   }
@@ -262,7 +281,8 @@ class World {
     if (!server.timelines.contains(branch.id) || branch.state != Branch::State::kExists) return;
     const std::shared_ptr<TimelineStore> ancestor = server.timelines.at(branch.id).store->ancestor();
     if (!ancestor) return;
-    if (!ancestor->writer().freeze_would_wait()) (void)ancestor->writer().freeze(server.timelines.at(ancestor->timeline_id()).last_lsn, {});
+    if (!ancestor->writer().freeze_would_wait())
+      (void)ancestor->writer().freeze(server.timelines.at(ancestor->timeline_id()).last_lsn, {});
     (void)ancestor->writer().flush_and_wait();
     may_have_promoted_ = true;
     if (server.tenant->promote(branch.id, [&] { sync_open_timelines(server); })) {
@@ -274,7 +294,8 @@ class World {
   }
 
   void remove(Pageserver& server, Branch& branch) {
-    const bool has_branches = std::ranges::count(server.tenant->members(), branch.id, &TenantStore::Member::ancestor_id) > 0;
+    const bool has_branches =
+        std::ranges::count(server.tenant->members(), branch.id, &TenantStore::Member::ancestor_id) > 0;
     if (!has_branches && branch.state == Branch::State::kExists) branch.state = Branch::State::kUnknown;
     if (server.tenant->remove(branch.id) && server.tenant->finish_removals()) {
       if (has_branches) report_violation("a timeline with branches was deleted");
@@ -287,8 +308,8 @@ class World {
   // --- checks ---
 
   void without_failures(const std::function<void()>& work) {
-    const uint64_t error = std::exchange(simulation_.failure_one_in, 0), cut = std::exchange(simulation_.cut_before, UINT64_MAX),
-                   operations = simulation_.operations;
+    const uint64_t error = std::exchange(simulation_.failure_one_in, 0),
+                   cut = std::exchange(simulation_.cut_before, UINT64_MAX), operations = simulation_.operations;
     work();
     simulation_.failure_one_in = error;
     simulation_.cut_before = cut;
@@ -308,14 +329,18 @@ class World {
     const bool owns = is_owner(server), must_read = owns && branch.state == Branch::State::kExists;
     const auto opened = server.timelines.find(branch.id);
     if (opened == server.timelines.end()) {
-      const auto has_failed = [](const TenantStore::Member& member) { return member.broken_reason.contains("injected transient failure"); };
-      if (must_read && std::ranges::none_of(server.tenant->members(), has_failed)) report_violation(name + " is missing");
+      const auto has_failed = [](const TenantStore::Member& member) {
+        return member.broken_reason.contains("injected transient failure");
+      };
+      if (must_read && std::ranges::none_of(server.tenant->members(), has_failed))
+        report_violation(name + " is missing");
       return;
     }
     if (owns && branch.state == Branch::State::kDeleted) report_violation(name + " exists again after its deletion");
     if (must_read && opened->second.store->disk_consistent_lsn() < branch.wal_dropped_lsn)
       report_violation(name + " needs WAL that was dropped");
-    if (must_read && branch.is_promoted && opened->second.store->ancestor()) report_violation(name + " has an ancestor again");
+    if (must_read && branch.is_promoted && opened->second.store->ancestor())
+      report_violation(name + " has an ancestor again");
     if (!ancestors_are_caught_up(server, branch)) return;
     const auto read_at = [&](const Record& record, bool must_be_retained) {
       const Result<Database> read = opened->second.reader->read_all(record.lsn);
@@ -339,7 +364,8 @@ class World {
           branch.leases, [&](const LsnAndTime& lease) { return lease.lsn == record.lsn && lease.time >= now_; });
       const bool must_be_retained = record.lsn >= branch.cutoff_lsn || is_leased;
       const bool is_edge = record.lsn == branch.cutoff_lsn || record.lsn == opened->second.last_lsn || is_leased;
-      if (record.lsn <= opened->second.last_lsn && simulation_.one_in(thoroughly ? (is_edge ? 1 : 8) : (is_edge ? 2 : branch.wal.size())))
+      if (record.lsn <= opened->second.last_lsn &&
+          simulation_.one_in(thoroughly ? (is_edge ? 1 : 8) : (is_edge ? 2 : branch.wal.size())))
         read_at(record, must_be_retained);
     }
   }
@@ -357,7 +383,9 @@ class World {
     }
     require_ok(store.remote().upload());
     const Layout layout = store.index()->layout;
-    const auto is_deep = [&](const KeyPartition& partition) { return partition.top_deltas() > options_.limits.max_deltas; };
+    const auto is_deep = [&](const KeyPartition& partition) {
+      return partition.top_deltas() > options_.limits.max_deltas;
+    };
     if (layout.level0.size() >= options_.limits.level0_files || std::ranges::any_of(layout.partitions, is_deep))
       report_violation("too many files for a read");
     if (server.machine->list_dir("timelines/" + to_string(branch.id) + "/layers")->size() > layout.layers().size())

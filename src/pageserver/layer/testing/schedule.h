@@ -23,13 +23,14 @@ struct Schedule {
   uint64_t seed = 0;
   int steps = 120;
   Bug bug = Bug::kNone;
-  bool no_random_failures = false;              // if true, no operation fails at random
+  bool no_random_failures = false;   // if true, no operation fails at random
   uint64_t cut_before = UINT64_MAX;  // the power fails before this disk or object store operation
 };
 
 struct Outcome {
   std::string violation;  // empty if all checks passed
-  uint64_t operations = 0, jobs = 0, cutoffs = 0, deletions = 0, promotions = 0, takeovers = 0, fetched_bytes = 0, reads = 0;
+  uint64_t operations = 0, jobs = 0, cutoffs = 0, deletions = 0, promotions = 0, takeovers = 0, fetched_bytes = 0,
+           reads = 0;
   friend bool operator==(const Outcome&, const Outcome&) = default;
 };
 

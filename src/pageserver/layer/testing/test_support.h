@@ -156,8 +156,8 @@ inline void expect_same_scan(const TimelineStore& store, const Model& model, con
     return true;
   });
   ASSERT_TRUE(is_ok(scanned));
-  EXPECT_TRUE(found == model.scan(range, at)) << "scan at " << to_string(at) << " found " << found.size() << " keys of "
-                                              << model.scan(range, at).size();
+  EXPECT_TRUE(found == model.scan(range, at))
+      << "scan at " << to_string(at) << " found " << found.size() << " keys of " << model.scan(range, at).size();
 }
 
 }  // namespace helium::layer

@@ -28,7 +28,9 @@ struct Relation {
   Size size;
   std::vector<uint64_t> pages;
   Lsn sized_at;
-  friend bool operator==(const Relation& x, const Relation& y) { return x.pages == y.pages && x.sized_at == y.sized_at; }
+  friend bool operator==(const Relation& x, const Relation& y) {
+    return x.pages == y.pages && x.sized_at == y.sized_at;
+  }
 };
 using Database = std::map<Key, Relation>;  // keyed by each relation's size key
 
@@ -47,7 +49,8 @@ struct Record {
     std::vector<Put> puts;
     for (const Change& change : changes) {  // adjacent changes with equal bytes share one value
       const bool is_shared = !puts.empty() && std::ranges::equal(puts.back().bytes, change.bytes);
-      puts.push_back({change.key, change.kind, change.will_init, is_shared ? puts.back().bytes : ByteView(change.bytes)});
+      puts.push_back(
+          {change.key, change.kind, change.will_init, is_shared ? puts.back().bytes : ByteView(change.bytes)});
     }
     return store.writer().write(lsn, puts);
   }
@@ -62,7 +65,9 @@ Bytes padded(const T& value, size_t size = sizeof(T)) {
 
 inline Record next_record(const Record& last, Simulation& simulation) {
   Record record{last.lsn + 8, last.after, {}};
-  const auto any_rel = [&] { return pg::RelTag{1, 1 + uint32_t(simulation.below(3)), uint32_t(simulation.below(2)), pg::Fork::kMain}; };
+  const auto any_rel = [&] {
+    return pg::RelTag{1, 1 + uint32_t(simulation.below(3)), uint32_t(simulation.below(2)), pg::Fork::kMain};
+  };
   const auto resize = [&](const pg::RelTag& rel, size_t blocks) {
     Relation& relation = record.after[Key::rel_size(rel)];
     relation.pages.resize(relation.size.blocks = uint32_t(blocks));
@@ -87,8 +92,8 @@ inline Record next_record(const Record& last, Simulation& simulation) {
   } else {
     const uint64_t number = simulation.one_in(40) ? kRefused : simulation.random() | 1;
     const Bytes bytes = padded(number, simulation.one_in(3) ? 5000 : 8 + simulation.below(900));
-    const size_t first = simulation.below(std::min<size_t>(relation.pages.size() + 1, 4)), end = first + 1 + simulation.below(2),
-                 old_size = relation.pages.size();
+    const size_t first = simulation.below(std::min<size_t>(relation.pages.size() + 1, 4)),
+                 end = first + 1 + simulation.below(2), old_size = relation.pages.size();
     if (end > old_size) resize(rel, end);
     for (size_t block = first; block < end; ++block) {
       const bool will_init = block >= old_size || simulation.one_in(12);
@@ -124,8 +129,8 @@ class ToyReader final : public Interpreter {
     HELIUM_ASSIGN(const Database database, sizes(at));
     LiveBlocks live;
     for (const auto& [key, relation] : database) {
-      live.add(
-          KeyRange::rel_blocks(key.rel(), 0, relation.size.blocks - (bug_ == Bug::kLastBlockIsDead && relation.size.blocks > 1)));
+      live.add(KeyRange::rel_blocks(
+          key.rel(), 0, relation.size.blocks - (bug_ == Bug::kLastBlockIsDead && relation.size.blocks > 1)));
     }
     return live;
   }
@@ -133,7 +138,8 @@ class ToyReader final : public Interpreter {
     HELIUM_ASSIGN(const Database database, sizes(point.lsn));
     std::vector<RetainedPoint> points;
     for (const auto& [key, relation] : database) {
-      if (relation.size.from_blocks == 0 || bug_ == Bug::kCopySourceNotRetained || !point.covers_any_of(KeyRange::rel_blocks(key.rel())))
+      if (relation.size.from_blocks == 0 || bug_ == Bug::kCopySourceNotRetained ||
+          !point.covers_any_of(KeyRange::rel_blocks(key.rel())))
         continue;
       points.push_back({relation.size.from_lsn, KeyRange::rel_blocks(1, relation.size.from_database)});
     }
@@ -143,10 +149,11 @@ class ToyReader final : public Interpreter {
  private:
   Result<Database> sizes(Lsn at) const {
     Database database;
-    HELIUM_TRY(store_.reader().scan_latest(KeyRange::all_of(KeyKind::kRelSize), at, [&](const Key& key, const Version& version) {
-      database[key] = {load<Size>(version.bytes.data()), {}, version.lsn};
-      return true;
-    }));
+    HELIUM_TRY(store_.reader().scan_latest(KeyRange::all_of(KeyKind::kRelSize), at,
+                                           [&](const Key& key, const Version& version) {
+                                             database[key] = {load<Size>(version.bytes.data()), {}, version.lsn};
+                                             return true;
+                                           }));
     return database;
   }
 
@@ -161,7 +168,8 @@ class ToyReader final : public Interpreter {
     const std::vector<Version>& versions = *histories[0].versions;
     uint64_t page = 0;
     if (versions.empty() || !versions.back().will_init) {
-      if (!is_copied) return fail(ErrorCode::kCorrupt, to_string(Key::rel_block(rel, block)) + " has no base at " + to_string(at));
+      if (!is_copied)
+        return fail(ErrorCode::kCorrupt, to_string(Key::rel_block(rel, block)) + " has no base at " + to_string(at));
       HELIUM_ASSIGN(page, number({1, size.from_database, rel.relnode, rel.forknum}, block, size.from_lsn));
     }
     for (auto version = versions.rbegin(); version != versions.rend(); ++version) {

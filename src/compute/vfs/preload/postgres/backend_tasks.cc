@@ -34,16 +34,11 @@ struct SamplingSymbols {
   bool load() {
     find_symbol(prepared_xid, "TwoPhaseGetXidByVirtualXID");
     find_symbol(replaying, "GetCurrentReplayRecPtr");
-    return find_symbol(running, "GetCurrentVirtualXIDs") &&
-           find_symbol(free, "pfree") &&
-           find_symbol(oldest_xid, "GetOldestActiveTransactionId") &&
-           find_symbol(flush, "XLogFlush") &&
-           find_symbol(in_recovery, "RecoveryInProgress") &&
-           find_symbol(replayed, "GetXLogReplayRecPtr") &&
-           find_symbol(received, "GetWalRcvFlushRecPtr") &&
-           find_symbol(holdoffs, "InterruptHoldoffCount") &&
-           find_symbol(critical_sections, "CritSectionCount") &&
-           find_symbol(wait_event, "my_wait_event_info");
+    return find_symbol(running, "GetCurrentVirtualXIDs") && find_symbol(free, "pfree") &&
+           find_symbol(oldest_xid, "GetOldestActiveTransactionId") && find_symbol(flush, "XLogFlush") &&
+           find_symbol(in_recovery, "RecoveryInProgress") && find_symbol(replayed, "GetXLogReplayRecPtr") &&
+           find_symbol(received, "GetWalRcvFlushRecPtr") && find_symbol(holdoffs, "InterruptHoldoffCount") &&
+           find_symbol(critical_sections, "CritSectionCount") && find_symbol(wait_event, "my_wait_event_info");
   }
 };
 
@@ -73,7 +68,7 @@ void sample_primary(const SamplingSymbols& pg, uint32_t epoch) {
   const uint32_t oldest_xid = pg.oldest_xid();
   const uint64_t lsn = end_of_last_record();  // Read last, so that it is after all records of ended transactions.
   publish_sample(epoch, lsn, oldest_xid, count,
-         [&](uint32_t i) { return static_cast<uint64_t>(running[i].backend) << 32 | running[i].number; });
+                 [&](uint32_t i) { return static_cast<uint64_t>(running[i].backend) << 32 | running[i].number; });
   pg.free(running);
   pg.flush(lsn);
 }
@@ -132,7 +127,8 @@ void run_backend_tasks() {
   const ProcessKind kind = process_kind();
   if (kind != ProcessKind::kWalWriter && kind != ProcessKind::kBackgroundWriter) return;
   const int saved_errno = errno;
-  std::atomic<uint32_t>& runner_pid = g_process.arena.header().task_runner_pids[kind == ProcessKind::kWalWriter ? 0 : 1];
+  std::atomic<uint32_t>& runner_pid =
+      g_process.arena.header().task_runner_pids[kind == ProcessKind::kWalWriter ? 0 : 1];
   if (runner_pid.load() != g_process.pid) runner_pid.store(g_process.pid);
   if (const SamplingSymbols& pg = postgres_symbols<SamplingSymbols>(); pg.is_complete && *pg.holdoffs == 0) {
     const uint32_t wait_event = **pg.wait_event;

@@ -14,9 +14,9 @@ namespace helium::vfs {
 // Runs pending tasks. The epoll_wait hook calls it in every process.
 void run_backend_tasks();
 
-// Takes a requested sample for the write clock (compute/vfs/eviction/write_clock.h), if this process runs no transactions of its own.
-// The caller may hold a buffer lock, because no process waits for a buffer lock while it holds the locks that a sample
-// takes.
+// Takes a requested sample for the write clock (compute/vfs/eviction/write_clock.h), if this process runs no
+// transactions of its own. The caller may hold a buffer lock, because no process waits for a buffer lock while it holds
+// the locks that a sample takes.
 void take_sample_if_requested();
 
 // Returns the end LSN of the last inserted record. Valid only on a primary.

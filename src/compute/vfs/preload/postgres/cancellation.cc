@@ -7,7 +7,7 @@
 namespace helium::vfs {
 namespace {
 
-constexpr int kErrorLevel = 21;  // ERROR
+constexpr int kErrorLevel = 21;                                 // ERROR
 constexpr int kInternalError = ('X' - '0') | ('X' - '0') << 6;  // SQLSTATE XX000, which PostgreSQL gives ECANCELED
 constexpr int kExitWaitMillis = 200;
 
@@ -29,14 +29,10 @@ struct ErrorSymbols {
   bool is_complete;
 
   bool load() {
-    return find_symbol(callbacks, "error_context_stack") &&
-           find_symbol(sqlstate, "geterrcode") &&
-           find_symbol(copy_error, "CopyErrorData") &&
-           find_symbol(free_error, "FreeErrorData") &&
-           find_symbol(current_context, "CurrentMemoryContext") &&
-           find_symbol(top_context, "TopMemoryContext") &&
-           find_symbol(critical_sections, "CritSectionCount") &&
-           find_symbol(holdoffs, "InterruptHoldoffCount") &&
+    return find_symbol(callbacks, "error_context_stack") && find_symbol(sqlstate, "geterrcode") &&
+           find_symbol(copy_error, "CopyErrorData") && find_symbol(free_error, "FreeErrorData") &&
+           find_symbol(current_context, "CurrentMemoryContext") && find_symbol(top_context, "TopMemoryContext") &&
+           find_symbol(critical_sections, "CritSectionCount") && find_symbol(holdoffs, "InterruptHoldoffCount") &&
            find_symbol(cancel_holdoffs, "QueryCancelHoldoffCount") &&
            find_symbol(process_interrupts, "ProcessInterrupts");
   }

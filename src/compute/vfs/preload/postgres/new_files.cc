@@ -34,17 +34,12 @@ struct TransactionFunctions {
 
   bool load() {
     return find_symbol(register_callback, "RegisterXactCallback") &&
-           find_symbol(in_transaction, "IsTransactionState") &&
-           find_symbol(in_parallel_mode, "IsInParallelMode") &&
+           find_symbol(in_transaction, "IsTransactionState") && find_symbol(in_parallel_mode, "IsInParallelMode") &&
            find_symbol(current_xid, "GetCurrentTransactionIdIfAny") &&
-           find_symbol(assign_xid, "GetCurrentTransactionId") &&
-           find_symbol(allocate, "MemoryContextAlloc") &&
-           find_symbol(setting, "GetConfigOption") &&
-           find_symbol(begin_insert, "XLogBeginInsert") &&
-           find_symbol(register_data, "XLogRegisterData") &&
-           find_symbol(insert, "XLogInsert") &&
-           find_symbol(transaction_context, "TopTransactionContext") &&
-           find_symbol(last_record_end, "XactLastRecEnd");
+           find_symbol(assign_xid, "GetCurrentTransactionId") && find_symbol(allocate, "MemoryContextAlloc") &&
+           find_symbol(setting, "GetConfigOption") && find_symbol(begin_insert, "XLogBeginInsert") &&
+           find_symbol(register_data, "XLogRegisterData") && find_symbol(insert, "XLogInsert") &&
+           find_symbol(transaction_context, "TopTransactionContext") && find_symbol(last_record_end, "XactLastRecEnd");
   }
 };
 

@@ -1,5 +1,6 @@
 // Tracks the relation files and database directories that a transaction creates or removes, and writes the WAL that
-// PostgreSQL omits for them because it relies on its own disk. docs/internals/files-without-wal.md lists all such places.
+// PostgreSQL omits for them because it relies on its own disk. docs/internals/files-without-wal.md lists all such
+// places.
 //
 // The file layer reports the calls below. The first one in a process registers a transaction callback with PostgreSQL.
 // The callback logs new sequences before the commit (new_sequences.h), and flushes WAL after a transaction that

@@ -25,16 +25,11 @@ struct BufferFunctions {
   bool is_complete;
 
   bool load() {
-    return find_symbol(read, "ReadBufferWithoutRelcache") &&
-           find_symbol(lock, "LockBuffer") &&
-           find_symbol(mark_dirty, "MarkBufferDirty") &&
-           find_symbol(unlock_and_release, "UnlockReleaseBuffer") &&
-           find_symbol(begin_insert, "XLogBeginInsert") &&
-           find_symbol(register_buffer, "XLogRegisterBuffer") &&
-           find_symbol(register_data, "XLogRegisterData") &&
-           find_symbol(insert, "XLogInsert") &&
-           find_symbol(pages, "BufferBlocks") &&
-           find_symbol(critical_sections, "CritSectionCount");
+    return find_symbol(read, "ReadBufferWithoutRelcache") && find_symbol(lock, "LockBuffer") &&
+           find_symbol(mark_dirty, "MarkBufferDirty") && find_symbol(unlock_and_release, "UnlockReleaseBuffer") &&
+           find_symbol(begin_insert, "XLogBeginInsert") && find_symbol(register_buffer, "XLogRegisterBuffer") &&
+           find_symbol(register_data, "XLogRegisterData") && find_symbol(insert, "XLogInsert") &&
+           find_symbol(pages, "BufferBlocks") && find_symbol(critical_sections, "CritSectionCount");
   }
 };
 

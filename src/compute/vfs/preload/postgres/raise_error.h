@@ -18,7 +18,8 @@ inline void raise_error(const char (&sqlstate)[6], const char* text, const char*
   const auto code = reinterpret_cast<Code>(dlsym(RTLD_DEFAULT, "errcode"));
   const auto message = reinterpret_cast<Message>(dlsym(RTLD_DEFAULT, "errmsg_internal"));
   const auto finish = reinterpret_cast<Finish>(dlsym(RTLD_DEFAULT, "errfinish"));
-  if (start == nullptr || code == nullptr || message == nullptr || finish == nullptr || !start(kErrorLevel, nullptr)) return;
+  if (start == nullptr || code == nullptr || message == nullptr || finish == nullptr || !start(kErrorLevel, nullptr))
+    return;
   int packed = 0;  // MAKE_SQLSTATE
   for (int i = 0; i < 5; ++i) packed |= (sqlstate[i] - '0') << (6 * i);
   code(packed);

@@ -15,7 +15,8 @@ namespace {
 
 bool g_has_first_segment = false;
 
-// Returns the name of a PostgreSQL segment in the agent's directory (compute/agent/postgres/shared_memory_dir.h), or null.
+// Returns the name of a PostgreSQL segment in the agent's directory (compute/agent/postgres/shared_memory_dir.h), or
+// null.
 const char* segment_name(const char* name) {
   constexpr char kPrefix[] = "/PostgreSQL.";
   return g_process.segments_fd >= 0 && strncmp(name, kPrefix, sizeof kPrefix - 1) == 0 ? name + 1 : nullptr;
@@ -27,7 +28,8 @@ const char* segment_name(const char* name) {
 // Linux keeps a removed segment, and allows attaching it, as long as any process has it attached.
 HOOK_AS(int, shmget, (key_t key, size_t size, int flags)) {
   const int id = REAL(shmget)(key, size, flags);
-  if (id < 0 || (flags & IPC_EXCL) == 0 || g_has_first_segment || !is_postgres_code(__builtin_return_address(0))) return id;
+  if (id < 0 || (flags & IPC_EXCL) == 0 || g_has_first_segment || !is_postgres_code(__builtin_return_address(0)))
+    return id;
   g_has_first_segment = true;
   if (shmat(id, nullptr, SHM_RDONLY) != reinterpret_cast<void*>(-1)) shmctl(id, IPC_RMID, nullptr);
   return id;

@@ -51,7 +51,7 @@ __attribute__((constructor)) void handle_disconnect_signal() {
   void* postgres_marker;
   find_symbol(postgres_marker, "MyProcPort");
   if (postgres_marker == nullptr) return;
-  struct sigaction action {};
+  struct sigaction action{};
   action.sa_sigaction = disconnect;
   action.sa_flags = SA_SIGINFO | SA_RESTART;
   sigaction(kDisconnectSignal, &action, nullptr);

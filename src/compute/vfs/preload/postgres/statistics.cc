@@ -42,8 +42,11 @@ struct StatementsLayout {
   size_t entry_size;
   size_t text_at;  // Position in an entry of the query text's u64 offset and i32 length.
 };
-constexpr StatementsLayout kLayouts[] = {{0x20201227, 1400, 280, 256}, {0x20220408, 1500, 360, 336}, {0x20220408, 1600, 360, 336},
-                                         {0x20220408, 1700, 408, 368}, {0x20220408, 1800, 432, 392}};
+constexpr StatementsLayout kLayouts[] = {{0x20201227, 1400, 280, 256},
+                                         {0x20220408, 1500, 360, 336},
+                                         {0x20220408, 1600, 360, 336},
+                                         {0x20220408, 1700, 408, 368},
+                                         {0x20220408, 1800, 432, 392}};
 constexpr size_t kKeySize = 24;
 
 struct StatementsState {  // pgssSharedState
@@ -56,17 +59,21 @@ struct StatementsState {  // pgssSharedState
 void* attach_statements(const StatementsLayout& layout) {
   constexpr int kElementsAndBlobs = 0x08 | 0x20;
   constexpr size_t kSizesAt = 800;  // HASHHDR.keysize, entrysize
-  struct {  // HASHCTL
+  struct {                          // HASHCTL
     long sizes[4];
     size_t key_size, entry_size;
     void* functions_and_context[5];
     const std::byte* header;
   } control{{}, kKeySize, layout.entry_size, {}, nullptr};
   const long max_entries = atol(setting("pg_stat_statements.max"));
-  void* const table = call<void*>("ShmemInitHash", "pg_stat_statements hash", max_entries, max_entries, &control, kElementsAndBlobs);
-  if (load<size_t>(control.header + kSizesAt) == kKeySize && load<size_t>(control.header + kSizesAt + 8) == layout.entry_size)
+  void* const table =
+      call<void*>("ShmemInitHash", "pg_stat_statements hash", max_entries, max_entries, &control, kElementsAndBlobs);
+  if (load<size_t>(control.header + kSizesAt) == kKeySize &&
+      load<size_t>(control.header + kSizesAt + 8) == layout.entry_size)
     return table;
-  dprintf(2, "libhelium_vfs: unrecognized build of pg_stat_statements: its statistics are saved only at a clean shutdown\n");
+  dprintf(
+      2,
+      "libhelium_vfs: unrecognized build of pg_stat_statements: its statistics are saved only at a clean shutdown\n");
   return nullptr;
 }
 
@@ -89,14 +96,16 @@ bool dump_statements(const StatementsLayout& layout, const StatementsState& stat
   for (int round = 0; !call<bool>("LWLockConditionalAcquire", state.lock, kShared); pause_briefly(round++))
     if (round == kTries) return false;
   const int texts = REAL(open)("pg_stat_tmp/pgss_query_texts.stat", O_RDONLY | O_CLOEXEC);
-  const uint32_t head[] = {layout.file_magic, layout.version, static_cast<uint32_t>(call<long>("hash_get_num_entries", table))};
+  const uint32_t head[] = {layout.file_magic, layout.version,
+                           static_cast<uint32_t>(call<long>("hash_get_num_entries", table))};
   fwrite(head, sizeof head, 1, out);
   bool is_complete = true;
   void* scan[8];  // Space for a HASH_SEQ_STATUS.
   call<void>("hash_seq_init", &scan, table);
   while (const auto* entry = call<const std::byte*>("hash_seq_search", &scan)) {
     fwrite(entry, layout.entry_size, 1, out);
-    is_complete = is_complete && copy_text(texts, load<off_t>(entry + layout.text_at), load<int32_t>(entry + layout.text_at + 8), out);
+    is_complete = is_complete &&
+                  copy_text(texts, load<off_t>(entry + layout.text_at), load<int32_t>(entry + layout.text_at + 8), out);
   }
   fwrite(state.totals, sizeof state.totals, 1, out);
   call<void>("LWLockRelease", state.lock);
@@ -110,7 +119,8 @@ void write_statements() {
   const StatementsLayout* layout = std::ranges::find(kLayouts, version, &StatementsLayout::version);
   if (layout == std::end(kLayouts) || strcmp(setting("pg_stat_statements.save"), "on") != 0) return;
   bool found = false;
-  const auto* state = call<const StatementsState*>("ShmemInitStruct", "pg_stat_statements", sizeof(StatementsState), &found);
+  const auto* state =
+      call<const StatementsState*>("ShmemInitStruct", "pg_stat_statements", sizeof(StatementsState), &found);
   if (!found || state->lock == nullptr) return;  // The setting exists, but the library is not loaded.
   static void* const table = attach_statements(*layout);
   FILE* const out = table != nullptr ? REAL(fopen)(kPartial, "we") : nullptr;

@@ -24,7 +24,8 @@ constexpr off_t kSizeMax = 16 << 20;
 // enough, because that is PostgreSQL's working directory.
 bool names_file(int fd, const char* link_target, const char* name) {
   const size_t size = strlen(link_target), length = strlen(name);
-  if (size <= length || link_target[size - length - 1] != '/' || strcmp(link_target + size - length, name) != 0) return false;
+  if (size <= length || link_target[size - length - 1] != '/' || strcmp(link_target + size - length, name) != 0)
+    return false;
   struct stat opened, named;
   return fstat(fd, &opened) == 0 && REAL(stat)(name, &named) == 0 && opened.st_dev == named.st_dev &&
          opened.st_ino == named.st_ino;
@@ -75,8 +76,10 @@ int write_copy(const std::string& content) {
   int error = 0;
   while (done < content.size() && error == 0) {
     const ssize_t written = REAL(write)(fd, content.data() + done, content.size() - done);
-    if (written > 0) done += static_cast<size_t>(written);
-    else if (written == 0 || errno != EINTR) error = written == 0 ? EIO : errno;
+    if (written > 0)
+      done += static_cast<size_t>(written);
+    else if (written == 0 || errno != EINTR)
+      error = written == 0 ? EIO : errno;
   }
   if (error == 0 && REAL(fsync)(fd) != 0) error = errno;
   REAL(close)(fd);
