@@ -4,6 +4,7 @@
 
 #include "common/base/log.h"
 #include "common/http/target.h"
+#include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/log_limiter.h"
 #include "control/core/endpoints/points_in_time.h"

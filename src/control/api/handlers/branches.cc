@@ -1,5 +1,6 @@
 // Handlers for branches.
 #include "common/auth/base64.h"
+#include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/storage_errors.h"
 #include "control/api/handlers/protection.h"

@@ -1,6 +1,7 @@
 // Handlers for roles, databases, connection strings and schemas. Reading roles and databases does not wake an endpoint,
 // but changing them does.
 #include "control/state/names.h"
+#include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/catalog/schema_dump.h"

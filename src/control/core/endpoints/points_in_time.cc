@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/storage_errors.h"

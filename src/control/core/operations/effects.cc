@@ -8,6 +8,7 @@
 #include "control/core/documents.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/old_primaries.h"
+#include "control/core/endpoints/wake.h"
 #include "control/core/storage_errors.h"
 #include "control/core/operations/named_lock.h"
 #include "control/core/usage.h"
@@ -17,7 +18,7 @@
 namespace helium::control {
 namespace {
 
-constexpr Timeout kSuspendTimeout = std::chrono::seconds(30), kWakeTimeout = std::chrono::seconds(25);
+constexpr Timeout kSuspendTimeout = std::chrono::seconds(30);
 
 // A failpoint for tests, selected by values like HELIUM_CONTROL_DIES_AT="before swap" or "after start".
 void maybe_crash(std::string_view when, StepKind kind) {
@@ -197,35 +198,6 @@ Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation) {
     HELIUM_TRY(diagnose_outage(cluster.config, id.tenant, perform_plain_step(cluster, id, step)));
   maybe_crash("after", step.kind);
   return diagnose_outage(cluster.config, id.tenant, std::move(outcome));
-}
-
-Status wake_endpoint(state::Cluster& cluster, const std::string& name) {
-  const NamedLock named_lock("start " + name, kWakeTimeout);
-  if (!named_lock) return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", name));
-  HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(const Endpoint endpoint, find_endpoint(cluster, name));
-  HELIUM_TRY(check_may_start(cluster, endpoint));
-  const bool is_catalog_pending = awaits_catalog(cluster, endpoint);
-  if (is_catalog_pending && !endpoint.is_primary()) {
-    const std::vector<Endpoint> endpoints = endpoints_on(cluster, {endpoint.tenant, endpoint.timeline});
-    const Endpoint* primary = primary_among(endpoints, endpoint.timeline);
-    if (primary == nullptr)
-      return fail(kNotAllowed, "a read replica cannot start until this branch has had a read-write endpoint",
-                  "Create one, then connect again.");
-    HELIUM_TRY(wake_endpoint(cluster, primary->name));
-  }
-  const ComputeState state = compute_state(cluster, endpoint);
-  if (state == ComputeState::kRunning && !is_catalog_pending) return {};
-  HELIUM_TRY(diagnose_outage(cluster.config, endpoint.tenant, check_quota(cluster, endpoint)));
-  const bool is_exiting = state == ComputeState::kStopping || state == ComputeState::kFailed;
-  if (is_exiting && !process::wait_until_stopped(cluster.endpoint_files(name).pid_file, kWakeTimeout))
-    return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to stop", name));
-  Status started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse);
-  // Retry once. An agent that has stopped responding looks like one that is still starting, and an agent may be killed
-  // during its start.
-  if (!started && started.error().code == ErrorCode::kInternal)
-    started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse);
-  return diagnose_outage(cluster.config, endpoint.tenant, std::move(started));
 }
 
 Step put_endpoint_step(const Endpoint& endpoint) {

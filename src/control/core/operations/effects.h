@@ -10,10 +10,6 @@ namespace helium::control {
 // Performs the operation's next step. Pass the result to apply_step_outcome().
 Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation);
 
-// Starts the endpoint if necessary, and returns when it accepts connections with the passwords that the API reports. If
-// several threads call this at once, only one starts the endpoint.
-Status wake_endpoint(state::Cluster& cluster, const std::string& name);
-
 // Returns the step that creates or updates the endpoint's registration. Ports are assigned when the step is performed.
 Step put_endpoint_step(const Endpoint& endpoint);
 // Stages the registrations of a timeline's endpoints, or of the project's if `id` has no timeline. A deletion removes

@@ -3,6 +3,7 @@
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "control/core/documents.h"
+#include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/endpoints/routes.h"
 
