@@ -27,6 +27,7 @@ def is_refused(branch, **options):
         return str(error)
 
 
+@pytest.mark.sanitized
 def test_branches_are_created_reset_restored_deleted_and_recovered(api, main):
     dev = main.child(name="preview/dev")
     assert dev.password == main.password and dev.get()["parent_id"] == main.id
@@ -317,6 +318,7 @@ def test_the_logs_of_a_branch_are_searched_and_paged(api, main):
     api("DELETE", dev.path)
 
 
+@pytest.mark.sanitized
 def test_concurrent_requests_pagination_and_idempotency_keys(api, main):
     branches = f"{main.project}/branches"
 
@@ -374,6 +376,7 @@ def test_a_key_grants_access_only_to_its_scope(api, main):
         revoked.expect_error(401, "GET", "/projects")
 
 
+@pytest.mark.sanitized
 def test_hostile_requests_are_refused_and_slow_ones_delay_nobody(api, main):
     def connect(text):
         connection = socket.create_connection(("127.0.0.1", api.cluster.api_port), timeout=60)

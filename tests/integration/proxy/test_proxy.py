@@ -25,6 +25,8 @@ from harness.control_plane import as_admin, node_modules
 from harness.cluster import PG_BIN, ROOT, free_port_block, http, pid_alive, wait_until
 from harness.proxy_support import Client, Refused, metric
 
+pytestmark = pytest.mark.sanitized_long
+
 OWNER = "neondb_owner"
 
 
@@ -176,6 +178,7 @@ def test_a_stock_client_wakes_a_suspended_endpoint(api, main, temp_dir, client):
 
 # --- wake and sleep
 
+@pytest.mark.sanitized
 def test_many_clients_cause_one_start_and_queue_at_max_connections(api, main, size):
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     wait_for_idle_suspend(main)
@@ -232,6 +235,7 @@ def test_an_endpoint_is_suspended_after_the_api_timeout_but_not_inside_a_transac
 
 # --- authentication
 
+@pytest.mark.sanitized
 def test_all_failed_logins_get_the_same_error_and_wake_nothing(api, main):
     main.sql("SELECT 1")
     as_admin(main, "CREATE USER old PASSWORD 'pw' VALID UNTIL '2001-01-01'; CREATE USER bare; CREATE ROLE shut PASSWORD 'pw';"
@@ -369,6 +373,7 @@ def test_slow_logins_delay_no_others(api, main):
 
 # --- restarts and failures
 
+@pytest.mark.sanitized
 def test_restarts_drop_no_session_and_only_the_right_key_cancels(api, main):
     cluster = api.cluster
 
