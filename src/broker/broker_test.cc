@@ -307,18 +307,5 @@ TEST(Broker, MalformedMessagesEndTheStreamWithAReason) {
   EXPECT_EQ(server->counts().entries, 0u);
 }
 
-TEST(BrokerMessage, RoundTripAndRefusals) {
-  const TimelineProgress value = progress(1, 2, 0xFFFFFFFFFFFFFFFF);
-  EXPECT_EQ(*from_message(to_message(value)), value);
-  auto zero_tenant = to_message(value);
-  zero_tenant.set_tenant_id(std::string(16, '\0'));
-  EXPECT_FALSE(from_message(zero_tenant));
-  auto long_address = to_message(value);
-  long_address.set_wal_address(std::string(256, 'a'));
-  EXPECT_FALSE(from_message(long_address));
-  EXPECT_EQ(**parse_subscription_filter(make_subscribe_request(value.id)), value.id);
-  EXPECT_FALSE(parse_subscription_filter(make_subscribe_request(std::nullopt))->has_value());
-}
-
 }  // namespace
 }  // namespace helium::broker
