@@ -252,9 +252,8 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   server.stop();
   if (status == kExitFenced) write_marker_file(kFencedFile, "another compute took the timeline over\n");
   discard_local_files(".", kDiscardTimeout);
-  if (status == kExitFailed) {
-    return fail(ErrorCode::kInternal, fmt::format("endpoint {} cannot start: {}", spec.name, state.error));
-  }
+  // The process that started the agent reads this error from the log, and adds the endpoint's name.
+  if (status == kExitFailed) return fail(ErrorCode::kInternal, state.error);
   log::info("compute_ctl exiting", {{"status", status}});
   return status;
 }

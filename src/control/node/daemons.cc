@@ -112,7 +112,7 @@ class WaitReporter {
 Error error_with_log_tail(std::string message, const process::DaemonFiles& files, uintmax_t log_offset) {
   const std::string tail = process::log_tail(files.log_file, log_offset, kLogLines);
   if (const std::string error_line = final_error_line(tail); !error_line.empty()) {
-    message = error_line.starts_with("endpoint ") ? error_line : message + ": " + error_line;
+    message += ": " + error_line;
   } else if (tail.empty()) {
     message += fmt::format(" (it wrote nothing to its log '{}')", files.log_file.string());
   } else {
