@@ -117,15 +117,15 @@ Status create_at_safekeepers(state::Cluster& cluster, const TenantId& tenant, st
   for (const uint64_t id : timeline.members) {
     if (!has_confirmed(timeline, id)) pending[id] = std::async(create_on_safekeeper, addresses, id, tenant, timeline);
   }
-  std::string first_error;
+  Error first_error;
   while (!pending.empty()) {
     const size_t known = timeline.confirmed_by.size();
     std::erase_if(pending, [&](auto& each) {
       if (each.second.wait_for(std::chrono::milliseconds(20)) == std::future_status::timeout) return false;
       if (const Status created = each.second.get())
         timeline.confirmed_by.push_back(each.first);
-      else if (first_error.empty())
-        first_error = created.error().message;
+      else if (first_error.message.empty())
+        first_error = created.error();
       return true;
     });
     if (timeline.confirmed_by.size() > known)
@@ -134,8 +134,8 @@ Status create_at_safekeepers(state::Cluster& cluster, const TenantId& tenant, st
   if (timeline.has_wal()) return {};
   return fail(ErrorCode::kUnavailable,
               fmt::format("only {} of {} safekeepers have created timeline {}: {}", timeline.confirmed_by.size(),
-                          timeline.members.size(), to_string(timeline.id), first_error),
-              "Start the others with 'helium start'.");
+                          timeline.members.size(), to_string(timeline.id), first_error.message),
+              first_error.hint.empty() ? "Start the others with 'helium start'." : first_error.hint);
 }
 
 std::vector<HostPort> wal_addresses(const state::ClusterConfig& config, const state::TimelineConfig& timeline) {

@@ -102,8 +102,8 @@ Status TenantStore::load() {
 TenantStore::Member TenantStore::open(const TimelineId& id, const Result<TimelineIndex>& index) const {
   Member member{.id = id, .may_hide_branch_point = true};
   if (!index) {
-    member.broken_reason =
-        index.error().code == ErrorCode::kNotFound ? missing_file_message(dir_of(id) / "index") : index.error().message;
+    member.broken_reason = index.error().code == ErrorCode::kNotFound ? missing_file_message(dir_of(id) / "index")
+                                                                      : index.error().full_text();
     // so that no index from the object store replaces it
     if (index.error().code == ErrorCode::kTooNew) member.loaded_version.generation = UINT32_MAX;
     return member;
@@ -128,7 +128,7 @@ TenantStore::Member TenantStore::open(const TimelineId& id, const Result<Timelin
   if (store)
     member.store = std::move(*store);
   else
-    member.broken_reason = store.error().message;
+    member.broken_reason = store.error().full_text();
   return member;
 }
 

@@ -205,7 +205,8 @@ Status Tenant::load_config() {
   config_ = stored ? apply_config_changes({}, as_text(*stored)) : fail(stored.error());
   if (!config_)
     config_ = fail(ErrorCode::kCorrupt,
-                   "no history expires until the tenant's settings are set again: " + config_.error().message);
+                   "no history expires until the tenant's settings are set again: " + config_.error().message,
+                   config_.error().hint);
   return config_ ? Status() : fail(config_.error());
 }
 

@@ -78,7 +78,7 @@ int run(const Arguments& arguments) {
   const Result<bool> good = inspect(arguments);
   std::fflush(stdout);
   if (!good) {
-    fmt::print(stderr, "error: {}\n", good.error().message);
+    fmt::print(stderr, "error: {}\n", good.error().full_text());
     return 1;
   }
   return *good ? 0 : 1;
@@ -116,7 +116,7 @@ std::optional<int> run_inspection(int argc, char** argv) {
   parse_option(tenant, arguments.tenant, parse_tenant_id);
   parse_option(timeline, arguments.timeline, parse_timeline_id);
   if (!parsed) {
-    fmt::print(stderr, "error: {}\n", parsed.error().message);
+    fmt::print(stderr, "error: {}\n", parsed.error().full_text());
     return 2;
   }
   return run(arguments);

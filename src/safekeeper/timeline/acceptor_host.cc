@@ -121,7 +121,7 @@ Status AcceptorHost::append(const wire::Append& append) {
   if (is_in_same_segment && skipped == false) return written;
   return fail(
       ErrorCode::kUnavailable,
-      !skipped ? "could not skip expired WAL: " + skipped.error().message
+      !skipped ? "could not skip expired WAL: " + skipped.error().full_text()
       : *skipped
           ? fmt::format("expired WAL was skipped, and the next append must start at {}", to_string(state_.flush_lsn()))
           : written.error().message + ", and this safekeeper cannot confirm that the missing WAL has expired");

@@ -276,7 +276,7 @@ void PageClient::run_reader() {
         shutdown_socket(*socket);
         MutexLock lock(mutex_);
         socket_.reset();
-        connect_error_ = ended.error().message;
+        connect_error_ = ended.error().full_text();
         changed_.notify_all();
       }
       if (is_fatal(ended.error())) return report_fatal_error(ended.error());
@@ -289,7 +289,7 @@ void PageClient::run_reader() {
       {
         const MutexLock lock(mutex_);
         first = !was_connected_;
-        connect_error_ = error.message;
+        connect_error_ = error.full_text();
       }
       if (first && is_permanent_refusal(error.code)) fail_all(error);
       if (!has_logged) {

@@ -70,7 +70,7 @@ Result<ByteView> CommittedWal::next() {
   socket_.reset();
   const Error& error = wal.error();
   last_error_ = fmt::format("safekeeper {} at {}: {}", source_.id, to_string(source_.wal),
-                            error.message.empty() ? "the connection was closed" : error.message);
+                            error.message.empty() ? "the connection was closed" : error.full_text());
   // Report expired WAL only when a safekeeper returns that error twice. By then the others have been tried too.
   const Failure before = std::exchange(failures_[source_.id], {Clock::now(), error.code});
   if (error.code == ErrorCode::kLsnTooOld && before.code == error.code) return wal;

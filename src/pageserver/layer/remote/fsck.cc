@@ -36,7 +36,7 @@ Result<FsckReport> fsck(const RemoteTenant& remote, const std::function<void(con
   HELIUM_ASSIGN(auto listing, remote.list());
   FsckReport report;
   const auto report_problem = [&](const TimelineId& id, const Error& error) {
-    report.problems.push_back("timeline " + to_string(id) + ": " + error.message);
+    report.problems.push_back("timeline " + to_string(id) + ": " + error.full_text());
   };
   std::map<TimelineId, TimelineIndex> indexes;
   for (const auto& [id, remote_objects] : listing) {
