@@ -63,8 +63,8 @@ LONG_UNDER_ASAN = {
                         "PageService.ATwoPhaseFileLarger*"],
     "redo_test": ["Redo/DamagedWal.*/4"],  # indexes of version 15; those of 18 stay daily
     "safekeeper_test": ["MembershipChange.CompetingChangers*"],
-    "vfs_test": ["ArenaModel.WhoeverComesLate*", "BlockState.EveryInterleaving*"],
-    "wire_test": ["PageService.AReplyPastTheFrameLimit*"],
+    "vfs_test": ["ArenaModel.LateAccessToRemovedFile*", "BlockState.EveryInterleaving*"],
+    "wire_test": ["PageService.AReplyOverTheFrameLimit*"],
 }
 
 # These components use no threads in their code or tests, so they are not built for ThreadSanitizer.

@@ -61,7 +61,7 @@ TEST(DecideNow, TheHighestLogTermCountsNotTheLongestLog) {
   EXPECT_EQ(decision.target, (NowTarget{5, Lsn(100)}));
 }
 
-TEST(DecideNow, LongerLogOfAnOlderTermDoesNotCount) {
+TEST(DecideNow, ALongerLogOfAnOlderTermDoesNotCount) {
   const NowDecision decision = decide(3, {at(1, 4, 900), at(2, 5, 100)});
   EXPECT_EQ(decision.kind, Kind::kWait);
   EXPECT_EQ(decision.laggards, (std::vector<uint64_t>{1}));

@@ -134,7 +134,7 @@ def test_ceph_passes_the_same_tests_as_the_test_s3_server(make_cluster, temp_dir
     with ceph_server(temp_dir / "ceph") as server:
         environment = os.environ | {"HELIUM_TEST_S3_ENDPOINT": server.endpoint, "HELIUM_TEST_S3_BUCKET": server.bucket,
                                     "AWS_ACCESS_KEY_ID": server.key_id, "AWS_SECRET_ACCESS_KEY": server.secret}
-        store_tests = subprocess.run([BIN.parent / "tests" / "store_test", "--gtest_filter=*EveryStore*/s3"], env=environment,
+        store_tests = subprocess.run([BIN.parent / "tests" / "object_store_test", "--gtest_filter=*EveryStore*/s3"], env=environment,
                                      capture_output=True, text=True, timeout=600)
         assert store_tests.returncode == 0 and "[       OK ]" in store_tests.stdout, store_tests.stdout + store_tests.stderr
         check_refusals(server, make_cluster("refused", start=False), temp_dir)
