@@ -261,10 +261,10 @@ TEST(Broker, SafekeepersPublishOnlyTheirOwnProgressAndOnlyDaemonsSubscribe) {
     context.AddMetadata(kTokenMetadata, token);
     const auto stream = stub->Subscribe(&context, make_subscribe_request(std::nullopt));
     v1::TimelineProgress message;
-    const bool heard = stream->Read(&message);
-    if (heard) keys.rotate();  // The rotation ends the stream.
+    const bool got_message = stream->Read(&message);
+    if (got_message) keys.rotate();  // The rotation ends the stream.
     EXPECT_FALSE(stream->Finish().ok());
-    return heard;
+    return got_message;
   };
   const std::string compute = keys.token({Role::kCompute, 1, progress(1, 1, 1).id}),
                     pageserver = keys.token({Role::kPageserver, 1});

@@ -46,9 +46,9 @@ Result<Bytes> read_feed(const Cluster& cluster, int n, Lsn start, Lsn upto) {
 TEST(Cluster, CommittedWalIsReadBackFromEverySafekeeper) {
   Cluster cluster(3);
   cluster.create_timeline();
-  std::atomic<uint64_t> told = 0;
+  std::atomic<uint64_t> notified_lsn = 0;
   auto options = cluster.proposer_options();
-  options.on_commit = [&](Lsn lsn) { told = lsn.bytes(); };
+  options.on_commit = [&](Lsn lsn) { notified_lsn = lsn.bytes(); };
   WalProposer proposer(options);
   const auto elected = proposer.elect(kElection);
   ASSERT_TRUE(elected.has_value()) << elected.error().message;
@@ -68,7 +68,7 @@ TEST(Cluster, CommittedWalIsReadBackFromEverySafekeeper) {
     all.insert(all.end(), wal.begin(), wal.end());
   }
   ASSERT_TRUE(proposer.wait_commit(maker.end(), 20s));
-  EXPECT_TRUE(eventually([&] { return told == maker.end().bytes(); }));
+  EXPECT_TRUE(eventually([&] { return notified_lsn == maker.end().bytes(); }));
   for (int n = 1; n <= 3; ++n) {
     const auto read = read_feed(cluster, n, kStart, maker.end());
     ASSERT_TRUE(read.has_value()) << n << ": " << read.error().message;
@@ -299,9 +299,9 @@ TEST(Cluster, StockPgReceivewalFollowsAndItsFilesAreTheSafekeepersBytes) {
   for (const std::string name : {"000000010000000000000001", "000000010000000000000002"}) {
     const bool whole = std::filesystem::exists(target / name);
     const auto received = read_file(target / (whole ? name : name + ".partial"));
-    const auto kept = read_file(cluster.timeline_dir(2) / name);
+    const auto stored_segment = read_file(cluster.timeline_dir(2) / name);
     ASSERT_TRUE(received.has_value()) << *read_text_file(log);
-    EXPECT_TRUE(*received == *kept) << name;
+    EXPECT_TRUE(*received == *stored_segment) << name;
   }
 
   // Without a timeline in the connection string, the error names the missing option.

@@ -132,13 +132,13 @@ TEST_F(Starting, InterruptedCreationIsUndoneOrComplete) {
     ASSERT_LT(changes, 100);
     ASSERT_TRUE(open());  // Creates the id file.
     const auto disk = std::make_shared<FailingDisk>(changes);
-    bool was_told = false;
-    if (auto safekeeper = open(disk)) was_told = (*safekeeper)->create_timeline(control_).has_value();
+    bool acknowledged = false;
+    if (auto safekeeper = open(disk)) acknowledged = (*safekeeper)->create_timeline(control_).has_value();
     was_whole = !disk->has_failed();
     auto again = open();
     ASSERT_TRUE(again) << again.error().message;
     const auto found = (*again)->timeline(control_.id);
-    EXPECT_TRUE(found || !was_told) << changes;
+    EXPECT_TRUE(found || !acknowledged) << changes;
     if (!found) {
       EXPECT_EQ(found.error().code, ErrorCode::kNotFound) << changes << ": " << found.error().message;
       EXPECT_FALSE(fs::exists(dir())) << changes;

@@ -50,7 +50,19 @@ RETIRED_IN_NAMES = {
 
 # Names that users, stored files or other programs depend on, so they cannot change.
 FIXED_NAMES = [
+    # The standard term "look up".
     r"look_?[uU]p|Look[uU]p",
+    # Command-line options.
+    r"--cluster-folder\b",
+    r'--strangers\b|(?<=add_number_option\()"strangers"',
+    # Environment variables.
+    r"\bHELIUM_CACHE_PATIENT\b",
+    r"\bHELIUM_VFS_BELL_FD\b",
+    # The protocol parameter and HTTP header that has the cluster's directory.
+    r"\bhelium-cluster-folder\b",
+    # JSON keys and log fields, quoted in code or in a page.
+    r'"(cluster_)?folder"|`(cluster_)?folder`',
+    r'"trouble"',
 ]
 
 WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")  # splits snake_case and CamelCase names too

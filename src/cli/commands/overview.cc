@@ -155,7 +155,7 @@ Status cluster_status(bool as_json) {
              format_size(clients::number_field(page["disk"], "free_bytes")),
              format_size(clients::number_field(page["disk"], "total_bytes")));
   print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
-  print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "TROUBLE"},
+  print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "PROBLEM"},
                        {"id", "name", "branches", "trouble"});
   print_overview_table(page["endpoints"], {"ENDPOINT", "ID", "PROJECT", "BRANCH", "MODE", "ADDRESS", "LAG", "STATUS"},
                        {"name", "id", "project", "branch_name", "mode", "address", "lag_bytes", "status"});

@@ -153,7 +153,7 @@ TEST_F(Directory, ADirectoryIsRemovedWithItsLastObject) {
   EXPECT_TRUE(store->put("a/b/c/1", {}, PutMode::kIfAbsent));
 }
 
-TEST_F(Directory, NoPutFailsBecauseAnotherRemovesItsFolder) {
+TEST_F(Directory, NoPutFailsBecauseAnotherRemovesItsDirectory) {
   const auto store = *DirectoryStore::open(dir_, [](int) { return 0; });
   const auto churn = [&](const char* key) {
     for (int i = 0; i < 300; ++i) {
@@ -224,7 +224,7 @@ TEST_F(Directory, TheEntryOfARecreatedDirectoryIsSyncedAgain) {
     EXPECT_TRUE(store->size("a/1"));
     return before - store_syncs_left;
   };
-  for (int life = 0; life < 2; ++life) {
+  for (int run_number = 0; run_number < 2; ++run_number) {
     fs::remove_all(dir_ / "a");
     fs::create_directory(dir_ / "a");  // Simulates a writer that crashed before syncing.
     {
@@ -267,7 +267,7 @@ void in_a_child(Check check) {
   const pid_t child = fork();
   if (child == 0) {
     const std::string failure = check();
-    [[maybe_unused]] const ssize_t told = write(response[1], failure.data(), failure.size());
+    [[maybe_unused]] const ssize_t reported = write(response[1], failure.data(), failure.size());
     _exit(0);
   }
   ::close(response[1]);

@@ -137,8 +137,8 @@ Status repair_fragmentation(MutableByteView page, bool truncate_unused) {
   HELIUM_TRY(check_page_pointers(page));
   const uint32_t count = pg::page_item_count(page);
   const uint32_t special = pg::page_special(page);
-  std::array<CompactionItem, kMaxItemIds> kept;
-  uint32_t nkept = 0;
+  std::array<CompactionItem, kMaxItemIds> retained;
+  uint32_t nretained = 0;
   uint32_t total = 0;
   uint32_t last_used = 0;
   uint32_t unused = 0;
@@ -155,11 +155,11 @@ Status repair_fragmentation(MutableByteView page, bool truncate_unused) {
     if (id.offset < pg::page_upper(page) || id.offset + max_align(id.length) > special)
       return redo_error("corrupted line pointer {}: offset {}, length {}", i, id.offset, id.length);
     total += max_align(id.length);
-    kept[nkept++] = CompactionItem{number, id};
+    retained[nretained++] = CompactionItem{number, id};
   }
   if (pg::page_lower(page) + total > special)
     return redo_error("corrupted item lengths: a total of {} bytes does not fit on the page", total);
-  compact(page, std::span(kept).first(nkept));
+  compact(page, std::span(retained).first(nretained));
   if (truncate_unused && last_used != count) {
     const uint32_t truncated_count = count - last_used;
     unused -= truncated_count;
@@ -226,8 +226,8 @@ Status delete_index_items(MutableByteView page, ByteView numbers) {
   }
   HELIUM_TRY(check_page_pointers(page));
   const uint32_t count = pg::page_item_count(page);
-  std::array<CompactionItem, kMaxItemIds> kept;
-  uint32_t nkept = 0;
+  std::array<CompactionItem, kMaxItemIds> retained;
+  uint32_t nretained = 0;
   uint32_t total = 0;
   size_t next = 0;
   for (uint32_t i = 1; i <= count; ++i) {
@@ -237,16 +237,16 @@ Status delete_index_items(MutableByteView page, ByteView numbers) {
       continue;
     }
     total += max_align(id.length);
-    kept[nkept] = CompactionItem{static_cast<uint16_t>(nkept + 1), id};
-    ++nkept;
+    retained[nretained] = CompactionItem{static_cast<uint16_t>(nretained + 1), id};
+    ++nretained;
   }
   if (next != ndelete)
     return redo_error("offset number {} to delete is out of order or exceeds the page's {} line pointers",
                       number_at(next), count);
   if (pg::page_lower(page) + total > pg::page_special(page))
     return redo_error("corrupted item lengths: a total of {} bytes does not fit on the page", total);
-  pg::set_page_lower(page, static_cast<uint16_t>(kPageHeaderSize + nkept * kItemIdSize));
-  compact(page, std::span(kept).first(nkept));
+  pg::set_page_lower(page, static_cast<uint16_t>(kPageHeaderSize + nretained * kItemIdSize));
+  compact(page, std::span(retained).first(nretained));
   return {};
 }
 

@@ -46,7 +46,8 @@ class BigEndianReader {
   ByteReader in_;
 };
 
-// Removes a zero-terminated string from the start of `rest` and returns it. Returns nullopt if there is no terminator.
+// Removes a zero-terminated string from the start of `remaining_text` and returns it. Returns nullopt if there is no
+// terminator.
 std::optional<std::string_view> take_text(std::string_view& remaining_text) {
   const size_t end = remaining_text.find('\0');
   if (end == std::string_view::npos) return std::nullopt;

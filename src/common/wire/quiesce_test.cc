@@ -98,7 +98,7 @@ class SuspendModel {
   void agent_reads(int number) {
     std::deque<LinkVote>& votes = proxies_[number].outbox;
     if (votes.empty()) return;
-    if (bug_ == SuspendBug::kOldVoteCounts) votes.front().epoch = asked_.epoch;
+    if (bug_ == SuspendBug::kOldVoteCounts) votes.front().epoch = quiesce_request_.epoch;
     quiesce_.on_vote(number, votes.front());
     votes.pop_front();
   }
@@ -108,12 +108,12 @@ class SuspendModel {
     }
   }
   void request_votes() {
-    std::set<int> asked;
+    std::set<int> polled_proxies;
     for (int number = 0; number < std::ssize(proxies_); ++number) {
-      if (std::exchange(proxies_[number].opened, false)) asked.insert(number);
+      if (std::exchange(proxies_[number].opened, false)) polled_proxies.insert(number);
     }
-    asked_ = quiesce_.begin(asked);
-    for (const int number : asked) proxies_[number].inbox.emplace_back(asked_);
+    quiesce_request_ = quiesce_.begin(polled_proxies);
+    for (const int number : polled_proxies) proxies_[number].inbox.emplace_back(quiesce_request_);
   }
   void agent_acts() {
     using enum Quiesce::State;
@@ -131,7 +131,7 @@ class SuspendModel {
   const SuspendBug bug_;
   std::array<Proxy, 3> proxies_;
   Quiesce quiesce_;
-  LinkQuiesce asked_;
+  LinkQuiesce quiesce_request_;
   bool stopped_ = false;
 };
 

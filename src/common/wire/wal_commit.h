@@ -14,11 +14,12 @@
 //   'V'  VoteReply      acceptor  u32 generation, u64 term, u8 granted, u64 flush_lsn, u64 commit_lsn,
 //                                 u32 n, n x {u64 term, u64 lsn}
 //   'e'  Elected        proposer  u32 generation, u64 term, proposer 16, u32 n, n x {u64 term, u64 lsn}
-//   'a'  Append         proposer  u32 generation, u64 term, u8 reply_requested, u64 start_lsn, u64 commit_lsn, WAL
-//   bytes 'A'  AppendReply    acceptor  u32 generation, u64 term, u64 log_term, u64 flush_lsn, u64 commit_lsn, u8
-//   filling 'R'  Refusal        acceptor  u32 generation, u64 term, u16 code (ErrorCode), u32 size, text, membership
-//   'm'  MembershipUpdate proposer  membership
-//   'M'  MembershipUpdateReply acceptor  u64 term, u8 filling, membership
+//   'a'  Append         proposer  u32 generation, u64 term, u8 reply_requested, u64 start_lsn, u64 commit_lsn,
+//                                 WAL bytes
+//   'A'  AppendReply    acceptor  u32 generation, u64 term, u64 log_term, u64 flush_lsn, u64 commit_lsn, u8 filling
+//   'R'  Refusal        acceptor  u32 generation, u64 term, u16 code (ErrorCode), u32 size, text, membership
+//   'm'  MembershipUpdate       proposer  membership
+//   'M'  MembershipUpdateReply  acceptor  u64 term, u8 filling, membership
 //
 // common/wire/membership.h describes the encoding of a membership. An acceptor reports its membership in GreetingReply,
 // MembershipUpdateReply and Refusal.

@@ -1,10 +1,10 @@
 // ComputeRun is one run of a compute, from claiming the timeline until its last process has exited. It owns and
 // connects these parts:
 //
-//   WalRole     decides the start LSN and the read LSNs, and makes WAL durable
-//   LocalFiles  writes the data directory and the settings
-//   Services    runs the cache and its connection to the pageserver
-//   WarmStart   adopts the cache of an earlier run, and saves the cache for the next one
+//   WalRole       decides the start LSN and the read LSNs, and makes WAL durable
+//   LocalFiles    writes the data directory and the settings
+//   ReadServices  runs the cache and its connection to the pageserver
+//   WarmStart     adopts the cache of an earlier run, and saves the cache for the next one
 //
 // prepare() first does the local steps that may fail. It then claims the timeline, fetches the bootstrap, writes the
 // data directory and starts the file layer. The caller then spawns postgres with command() from the main thread. end()

@@ -1,5 +1,5 @@
-// Services owns the parts that serve PostgreSQL's reads during one run: the cache, the pageserver connections, and the
-// page source that links them.
+// ReadServices owns the parts that serve PostgreSQL's reads during one run: the cache, the pageserver connections, and
+// the page source that links them.
 //
 // Call make_cache(), connect() and start() in this order. They make cache(), client() and source() valid, respectively.
 // Errors: kCanceled after cancel(), and the cache's errors.

@@ -4,7 +4,7 @@
 //   stage path|server SOURCE PGDATA PG_DISTRIB_DIR
 //       Turns the empty directory PGDATA into a cluster that the pageserver can import. Prints to stdout one line of
 //       JSON with its roles and databases, then notes for the user. On failure, prints the error and exits with 1.
-//   export FOLDER PAGE_SERVICE HTTP TENANT TIMELINE PG_VERSION LSN RENEWAL_LSN CREDENTIALS
+//   export DIR PAGE_SERVICE HTTP TENANT TIMELINE PG_VERSION LSN RENEWAL_LSN CREDENTIALS
 //       Exports a timeline. Its output goes directly to the user.
 
 #include <fmt/format.h>

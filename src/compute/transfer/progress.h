@@ -15,7 +15,7 @@ namespace helium::transfer {
 
 class Progress {
  public:
-  // all_bytes may be an estimate.
+  // total_bytes may be an estimate.
   Progress(std::string what, uint64_t total_bytes) : what_(std::move(what)), total_bytes_(total_bytes) {
     fmt::print(stderr, "{}: {} ...\n", what_, format_size(total_bytes_));
   }

@@ -991,7 +991,7 @@ class PreloadAuxiliary : public Preload {
   static constexpr const char* kSnapshot = "pg_logical/snapshots/0-16B5A50.snap";
 };
 
-TEST_F(PreloadAuxiliary, ASlotGoesIntoWalWhenItsFolderIsSynced) {
+TEST_F(PreloadAuxiliary, ASlotGoesIntoWalWhenItsDirectoryIsSynced) {
   Program p = program();
   EXPECT_EQ(p("fsync pg_replslot/s"), "0");
   EXPECT_TRUE(inserted(p).records.empty()) << "it has no state yet";
@@ -1072,18 +1072,18 @@ TEST_F(PreloadAuxiliary, AlterSystemIsSavedAndManagedSettingsAreRefused) {
     EXPECT_EQ(p("rename postgresql.auto.conf.tmp postgresql.auto.conf"), "0");
     return p("fsync postgresql.auto.conf");
   };
-  const auto kept = [&] {
+  const auto saved_settings = [&] {
     std::ifstream file(root_ + "/postgresql.auto.conf");
     return std::string(std::istreambuf_iterator<char>(file), {});
   };
   EXPECT_EQ(alter("# by hand\nwork_mem = '77MB'\n"), "0");
-  EXPECT_EQ(kept(), "# by hand\nwork_mem = '77MB'\n");
+  EXPECT_EQ(saved_settings(), "# by hand\nwork_mem = '77MB'\n");
   EXPECT_EQ(alter("work_mem = '78MB'\n"), "0");
-  EXPECT_EQ(kept(), "work_mem = '78MB'\n");
+  EXPECT_EQ(saved_settings(), "work_mem = '78MB'\n");
   // In a real PostgreSQL, the reason is reported with ereport.
   EXPECT_EQ(alter("work_mem = '79MB'\nfsync = 'off'\n"), errno_response(EPERM));
   EXPECT_EQ(alter("full_page_writes = 'on'\n"), errno_response(EPERM));
-  EXPECT_EQ(kept(), "work_mem = '78MB'\n");
+  EXPECT_EQ(saved_settings(), "work_mem = '78MB'\n");
   EXPECT_TRUE(inserted(p).records.empty());
   // If the settings cannot be saved, the call fails before PostgreSQL's own file has them. Otherwise they would be in
   // effect after an ERROR.
@@ -1093,9 +1093,9 @@ TEST_F(PreloadAuxiliary, AlterSystemIsSavedAndManagedSettingsAreRefused) {
   EXPECT_EQ(p("unlink postgresql.auto.conf.tmp"), "0");
   fs::remove(root_ + "/postgresql.auto.conf.new");
   EXPECT_EQ(p("fsync postgresql.auto.conf"), "0");
-  EXPECT_EQ(kept(), "work_mem = '78MB'\n");
+  EXPECT_EQ(saved_settings(), "work_mem = '78MB'\n");
   EXPECT_EQ(alter("work_mem = '81MB'\n"), "0");
-  EXPECT_EQ(kept(), "work_mem = '81MB'\n");
+  EXPECT_EQ(saved_settings(), "work_mem = '81MB'\n");
 }
 
 TEST_F(PreloadAuxiliary, NoRecordIsWrittenWhenWalIsNotWritable) {

@@ -46,7 +46,7 @@ struct Call {
   std::vector<control::Endpoint> endpoints_of(const state::TimelineConfig& timeline) {
     return control::endpoints_on(cluster, {project(true).id, timeline.id});
   }
-  // Throws kNotAllowed if the branch has no primary, or kLocked if it has none while an operation on it is open.
+  // Throws kNotAllowed if the branch has no primary, or kObjectLocked if it has none while an operation on it is open.
   control::Endpoint primary_of(const state::TimelineConfig& timeline);
   bool can_access(const state::TenantConfig& tenant) const {
     return key.project.empty() || key.project == to_string(tenant.id);

@@ -1,4 +1,4 @@
-// Publishes the result of storage_client::check_storage_health() as Prometheus gauges (docs/reference/metrics.md).
+// Publishes the result of clients::check_storage_health() as Prometheus gauges (docs/reference/metrics.md).
 // One thread calls measure(), which may block for some seconds.
 #pragma once
 

@@ -1,7 +1,8 @@
 // The rules for changing projects and branches, and the steps that each change takes. Does no I/O.
 //
 // Each plan_…() function modifies the tenant and fills in the operation. The caller then stores both together, or
-// neither after an error. Errors: kInvalid for a malformed name, kBadRequest, kConflict, kNotAllowed, kLocked.
+// neither after an error. Errors: kInvalid for a malformed name, kInvalidRequest, kObjectConflict, kNotAllowed,
+// kObjectLocked.
 #pragma once
 
 #include "control/core/operations/operation.h"

@@ -5,7 +5,7 @@
 namespace helium::state {
 namespace {
 
-TEST(Pgpass, AdminLineComesFirstAndOtherLinesAreKept) {
+TEST(Pgpass, AdminLineComesFirstAndOtherLinesArePreserved) {
   const HostPort endpoint{"127.0.0.1", 5543};
   const std::string others = "# mine\n*:*:*:*:x\n127.0.0.1:55432:*:cloud_admin:y";
   const std::string text = with_admin_password("127.0.0.1:5543:*:cloud_admin:old\n" + others, endpoint, "a:b\\");

@@ -335,14 +335,15 @@ TEST_F(StoreJobs, ALayerRemovedAfterTheListingDoesNotFailTheAttach) {
   flush_upto(6);
   ASSERT_TRUE(is_ok(store_->remote().upload()));
   ASSERT_TRUE(is_ok(tenant_->reopen(branch(2)->timeline_id(), std::nullopt)));
-  int asked = 0;
+  int size_requests = 0;
   objects_->before = [&](MemoryStore::Operation operation, std::string_view) -> Status {
-    return operation == MemoryStore::Operation::kSize && ++asked == 1 ? fail(ErrorCode::kNotFound, "removed meanwhile")
-                                                                      : Status();
+    return operation == MemoryStore::Operation::kSize && ++size_requests == 1
+               ? fail(ErrorCode::kNotFound, "removed meanwhile")
+               : Status();
   };
   EXPECT_TRUE(is_ok(tenant_->attach(TenantStore::AttachMode::kOnlyIfOwner)));
   objects_->before = nullptr;
-  EXPECT_GE(asked, 1);
+  EXPECT_GE(size_requests, 1);
 }
 
 TEST_F(StoreJobs, LongEachFlippedBitOfALayerIsRepairedOrReportedWithTheFileName) {

@@ -396,7 +396,7 @@ TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHidesOlderKeys) {
   {
     auto store = *TimelineStore::create(dir, root_options(Lsn(5)));
   }
-  const Key kept = Key::rel_block(test_rel(1), 0);
+  const Key live_key = Key::rel_block(test_rel(1), 0);
   const Key dropped = Key::rel_block(test_rel(1), 1);
   TimelineIndex index = *decode_timeline_index(*real_disk()->read_all(dir / "index"));
   index.disk_consistent_lsn = Lsn(100);
@@ -413,13 +413,15 @@ TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHidesOlderKeys) {
     index.layout.insert({{range.kind, range.keys, LsnRange(Lsn(31), range.lsns.end())}, layer});
   };
   constexpr auto kRecord = ValueKind::kRecord;
-  add_layer({LayerKind::kDelta, {kept, dropped.next()}, LsnRange(Lsn(6), Lsn(101))}, {{{kept, Lsn(10)}, kRecord},
-                                                                                      {{kept, Lsn(20)}, kRecord},
-                                                                                      {{kept, Lsn(30)}, kRecord},
-                                                                                      {{kept, Lsn(40)}, kRecord},
-                                                                                      {{dropped, Lsn(10)}, kRecord},
-                                                                                      {{dropped, Lsn(20)}, kRecord}});
-  add_layer({LayerKind::kImage, KeyRange::all(), LsnRange(Lsn(30), Lsn(31))}, {{{kept, Lsn(30)}, ValueKind::kImage}});
+  add_layer({LayerKind::kDelta, {live_key, dropped.next()}, LsnRange(Lsn(6), Lsn(101))},
+            {{{live_key, Lsn(10)}, kRecord},
+             {{live_key, Lsn(20)}, kRecord},
+             {{live_key, Lsn(30)}, kRecord},
+             {{live_key, Lsn(40)}, kRecord},
+             {{dropped, Lsn(10)}, kRecord},
+             {{dropped, Lsn(20)}, kRecord}});
+  add_layer({LayerKind::kImage, KeyRange::all(), LsnRange(Lsn(30), Lsn(31))},
+            {{{live_key, Lsn(30)}, ValueKind::kImage}});
   ASSERT_TRUE(is_ok(real_disk()->replace_file(dir / "index", encode_timeline_index(index))));
 
   auto store = *TimelineStore::open(dir, no_ancestor);
@@ -429,14 +431,14 @@ TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHidesOlderKeys) {
     for (const Version& version : versions) found.push_back(version.lsn.bytes());
     return found;
   };
-  EXPECT_EQ(lsns(kept, Lsn(50)), (std::vector<uint64_t>{40, 30}));
-  EXPECT_EQ((*store->reader().get_versions(kept, Lsn(50)))[1].kind, ValueKind::kImage);
-  EXPECT_EQ(lsns(kept, Lsn(30)), (std::vector<uint64_t>{30}));
-  EXPECT_EQ(lsns(kept, Lsn(29)), (std::vector<uint64_t>{20, 10}));
+  EXPECT_EQ(lsns(live_key, Lsn(50)), (std::vector<uint64_t>{40, 30}));
+  EXPECT_EQ((*store->reader().get_versions(live_key, Lsn(50)))[1].kind, ValueKind::kImage);
+  EXPECT_EQ(lsns(live_key, Lsn(30)), (std::vector<uint64_t>{30}));
+  EXPECT_EQ(lsns(live_key, Lsn(29)), (std::vector<uint64_t>{20, 10}));
   EXPECT_EQ(lsns(dropped, Lsn(29)), (std::vector<uint64_t>{20, 10}));
   EXPECT_EQ(lsns(dropped, Lsn(30)), (std::vector<uint64_t>{}));
   EXPECT_FALSE((*store->reader().get_latest(dropped, Lsn(50))).has_value());
-  EXPECT_EQ(store->reader().list_versions(kept, Lsn(), Lsn(50))->size(), 2u);
+  EXPECT_EQ(store->reader().list_versions(live_key, Lsn(), Lsn(50))->size(), 2u);
   const auto scanned = [&](Lsn at) {
     size_t keys = 0;
     EXPECT_TRUE(is_ok(

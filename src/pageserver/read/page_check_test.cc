@@ -22,7 +22,7 @@ class PageChecks : public TestTimeline {
   void put(const pg::RelTag& rel, uint32_t blkno, ByteView page) {
     ingest(RecordBuilder(pg::Rmgr::kXlog, 0xB0).image(0, rel, blkno, page));
   }
-  PageFindings look() {
+  PageFindings run_check() {
     PageFindings findings;
     PageCheck check(timeline_->reader(), timeline_->last_record_lsn(), [](uint64_t, uint64_t) { return true; });
     const Status done = check.run(findings);
@@ -37,7 +37,7 @@ TEST_F(PageChecks, GoodPagesAreCountedByFork) {
   Bytes map = empty_page();
   map[pg::kPageHeaderSize] = std::byte{0x01};  // Block 0 is all-visible.
   put(kMap, 0, map);
-  const PageFindings found = look();
+  const PageFindings found = run_check();
   EXPECT_EQ(found.differences, 0u) << found.first_differences[0].location << ": " << found.first_differences[0].detail;
   EXPECT_EQ(found.forks, 2u);
   EXPECT_EQ(found.pages[0], 3u);
@@ -53,7 +53,7 @@ TEST_F(PageChecks, TheCheckBypassesTheVersionCache) {
   timeline_->store()->reader().cache_page(timeline_->store()->reader().get_blocks({&block, 1}, end)->front(),
                                           layer::SharedBytes::copy_of(empty_page()));
   ASSERT_EQ(timeline_->reader().get_rel_page(kRel, 0, end)->to_bytes(), empty_page());
-  EXPECT_EQ(look().differences, 1u);
+  EXPECT_EQ(run_check().differences, 1u);
 }
 
 TEST_F(PageChecks, AnAllVisibleBitWithoutThePageFlagIsADifference) {
@@ -61,7 +61,7 @@ TEST_F(PageChecks, AnAllVisibleBitWithoutThePageFlagIsADifference) {
   Bytes map = empty_page();
   map[pg::kPageHeaderSize + 1] = std::byte{0x05};  // Blocks 4 and 5 are all-visible.
   put(kMap, 0, map);
-  const PageFindings found = look();
+  const PageFindings found = run_check();
   ASSERT_EQ(found.differences, 1u);
   EXPECT_EQ(found.first_differences[0].location, "1663/5/16384 blk 5");
   EXPECT_EQ(found.first_differences[0].detail,
@@ -73,7 +73,7 @@ TEST_F(PageChecks, AnImpossibleHeaderAndAPageThatRedoRefusesAreDifferences) {
   put(kRel, 1, Bytes(pg::kBlockSize, std::byte{7}));
   const Bytes insert = words({0x00010001});  // A heap insert at offset 1, without a tuple.
   ingest(RecordBuilder(pg::Rmgr::kHeap, 0x00, 700).block(0, kRel, 2, false).main(ByteView(insert).first(3)));
-  const PageFindings found = look();
+  const PageFindings found = run_check();
   ASSERT_EQ(found.differences, 2u);
   EXPECT_EQ(found.first_differences[0].location, "1663/5/16384 blk 1");
   EXPECT_EQ(found.first_differences[0].detail, "the page header is invalid");

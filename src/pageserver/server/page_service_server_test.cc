@@ -307,9 +307,9 @@ TEST_F(PageService, ASupersededComputeIsNotifiedImmediatelyAndDisconnected) {
   tool.expect<wire::HelloAck>();
   Client new_compute(server_->port(), id_, 4);
   new_compute.expect<wire::HelloAck>();
-  const auto told = old_compute.expect<wire::ErrorReply>();
-  EXPECT_EQ(told.request_id, 0u);
-  EXPECT_EQ(told.error.code, ErrorCode::kFenced);
+  const auto error_reply = old_compute.expect<wire::ErrorReply>();
+  EXPECT_EQ(error_reply.request_id, 0u);
+  EXPECT_EQ(error_reply.error.code, ErrorCode::kFenced);
   EXPECT_FALSE(old_compute.receive().has_value());
   Client again(server_->port(), id_, 3);
   EXPECT_EQ(again.expect<wire::ErrorReply>().error.code, ErrorCode::kFenced);
@@ -521,9 +521,9 @@ TEST_F(PageService, AConnectionWhoseTimelineWasClosedIsEnded) {
   Client client(server_->port(), id_, 1);
   client.expect<wire::HelloAck>();
   timeline_->close();  // A rebuild does this.
-  const auto told = client.expect<wire::ErrorReply>();
-  EXPECT_EQ(told.request_id, 0u);
-  EXPECT_EQ(told.error.code, ErrorCode::kUnavailable) << "the client tries again, on a new connection";
+  const auto error_reply = client.expect<wire::ErrorReply>();
+  EXPECT_EQ(error_reply.request_id, 0u);
+  EXPECT_EQ(error_reply.error.code, ErrorCode::kUnavailable) << "the client tries again, on a new connection";
   EXPECT_FALSE(client.receive().has_value());
 }
 

@@ -1,4 +1,4 @@
-// Caretaker runs the periodic maintenance of all tenants on two threads.
+// Maintenance runs the periodic background work of all tenants on two threads.
 //
 // - The first thread runs five times a second and never blocks. It expires LSN waiters, freezes old in-memory layers,
 //   lets WAL receivers check their sources, and enforces the memory budget.

@@ -103,7 +103,7 @@ TEST_F(Window, AClockThatJumpsAheadCostsADayAtMost) {
   HistoryClock running(*real_disk(), dir_ / "clock");
   EXPECT_EQ(running.read(kNow, start), kNow);
   EXPECT_EQ(running.read(kWrong, start + std::chrono::seconds(60)), kNow + 120);
-  for (int life = 0; life < 3; ++life)
+  for (int run_number = 0; run_number < 3; ++run_number)
     EXPECT_EQ(HistoryClock(*real_disk(), dir_ / "clock").read(kWrong, start), kNow + 86'400);
   EXPECT_EQ(HistoryClock(*real_disk(), dir_ / "clock").read(kNow + 500, start), kNow + 500);
 }

@@ -1,6 +1,6 @@
 // Tenants is the set of tenants on a pageserver. It contains those under <datadir>/tenants, and those whose newest
 // claim in the object store names this pageserver. It adds and removes tenants and forwards broker updates to them.
-// Caretaker does their periodic maintenance.
+// Maintenance does their periodic background work.
 //
 // A broken tenant does not affect the others, and none of its files are removed. Startup removes only the leftovers of
 // an unfinished creation or removal, which have a special name (pageserver/layer/partial_dir.h).

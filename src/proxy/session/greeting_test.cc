@@ -69,7 +69,8 @@ TEST(Greeting, TheProtocolIsNegotiatedAsThatPostgresWould) {
 
 TEST(Greeting, PasswordsAreNormalizedWithSaslPrep) {
   EXPECT_EQ(sasl_prepared("I\u00adX\u2168"), "IXIX");
-  for (const char* kept : {"plain", "\u2168\a", "\xff\xfe", "\u00ad"}) EXPECT_EQ(sasl_prepared(kept), kept);
+  for (const char* unchanged : {"plain", "\u2168\a", "\xff\xfe", "\u00ad"})
+    EXPECT_EQ(sasl_prepared(unchanged), unchanged);
 }
 
 }  // namespace

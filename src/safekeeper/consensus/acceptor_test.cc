@@ -363,16 +363,16 @@ TEST(AcceptorRule7, APromiseEndsTheCountingOfEarlierTerms) {
     state.history = {{5, kBase}};
     return Acceptor(id, state, Lsn(1700));
   };
-  const auto said = [](uint64_t id, uint64_t term) {
+  const auto report_from = [](uint64_t id, uint64_t term) {
     MemberProgress progress = peer_report(id, 5, Lsn(1700), kBase, kStable.generation);
     progress.term = term;
     return progress;
   };
   Acceptor newcomer = member(4, 6);
-  EXPECT_FALSE(apply_reports(newcomer, {said(1, 5)}));
+  EXPECT_FALSE(apply_reports(newcomer, {report_from(1, 5)}));
   Acceptor first = member(1, 5);
-  EXPECT_FALSE(apply_reports(first, {said(4, 6)}));
-  EXPECT_TRUE(apply_reports(first, {said(4, 5)})) << "nobody has promised more";
+  EXPECT_FALSE(apply_reports(first, {report_from(4, 6)}));
+  EXPECT_TRUE(apply_reports(first, {report_from(4, 5)})) << "nobody has promised more";
 }
 
 // Member 2 voted for term 3, whose winner chose 1's shorter log of term 2. Then 1 and 3 elected term 4 with 3's log,

@@ -63,7 +63,7 @@ class Compute {
   std::optional<walclient::Proposer> proposer_;  // The proposer of the current run.
   uint64_t last_won_term_ = 0;
   bool votes_requested_ = false;
-  bool term_registered_ = false;  // The term was won and its log is registered with Truth.
+  bool term_registered_ = false;  // The term was won and its log is registered with the Oracle.
   Lsn reported_commit_lsn_;
   WalWriter writer_;
   bool wrote_checkpoint_ = false;

@@ -1,4 +1,4 @@
-// Truth holds the simulation's checkers. They know the log of every term and all WAL that was ever reported as
+// Oracle holds the simulation's checkers. They know the log of every term and all WAL that was ever reported as
 // committed.
 //
 // Only the first violation is recorded, and it stops the simulation. Not thread safe.

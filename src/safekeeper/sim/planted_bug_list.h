@@ -15,16 +15,16 @@ struct PlantedBug {
   uint64_t seed;    // The first such schedule that found it in the last search.
 };
 inline constexpr PlantedBug kPlantedBugs[] = {
-    {Bug::kVotesWithAdoptedTerm, "VoteWithUncutHistory", Profile::kGeneral, 59},
+    {Bug::kVotesWithAdoptedTerm, "VotesWithAdoptedTerm", Profile::kGeneral, 59},
     {Bug::kStartCommittedByVote, "StartCommittedByVote", Profile::kGeneral, 76},
-    {Bug::kPartialRecordCounts, "IncompleteRecordCounts", Profile::kGeneral, 6},
+    {Bug::kPartialRecordCounts, "PartialRecordCounts", Profile::kGeneral, 6},
     {Bug::kNoTruncation, "NoTruncation", Profile::kDisks, 159},
     {Bug::kHistoryBeforeTruncation, "HistoryBeforeTruncation", Profile::kDisks, 543},
     {Bug::kVoteBeforeFlush, "VoteBeforeFlush", Profile::kDisks, 127},
     {Bug::kVoteNotPersisted, "VoteNotPersisted", Profile::kGeneral, 6},
     {Bug::kTermGrantedTwice, "TermGrantedTwice", Profile::kGeneral, 3},
-    {Bug::kPromiseStopsCompute, "FencedByPromise", Profile::kGeneral, 49},
-    {Bug::kRefusalStopsCompute, "FencedByRefusal", Profile::kChanges, 10},
+    {Bug::kPromiseStopsCompute, "PromiseStopsCompute", Profile::kGeneral, 49},
+    {Bug::kRefusalStopsCompute, "RefusalStopsCompute", Profile::kChanges, 10},
     {Bug::kPeersOfAnyTerm, "PeersOfAnyTerm", Profile::kDisks, 263},
     {Bug::kCommitOfAnyTerm, "CommitOfAnyTerm", Profile::kDisks, 263},
     {Bug::kCountsAfterLaterPromise, "CountsAfterLaterPromise", Profile::kChanges, 362},
@@ -34,7 +34,7 @@ inline constexpr PlantedBug kPlantedBugs[] = {
     {Bug::kRejoinsAfterDiskLoss, "RejoinsAfterDiskLoss", Profile::kGeneral, 25},
     {Bug::kOldGenerationAccepted, "OldGenerationAccepted", Profile::kChanges, 8},
     {Bug::kJointIgnoresNewMembers, "JointIgnoresNewMembers", Profile::kChanges, 21},
-    {Bug::kNewMemberVotesEmpty, "NewMemberVotesWithoutWal", Profile::kChanges, 2},
+    {Bug::kNewMemberVotesEmpty, "NewMemberVotesEmpty", Profile::kChanges, 2},
     {Bug::kChangerSkipsPrepare, "ChangerSkipsPrepare", Profile::kChanges, 53},
     {Bug::kVoteInUnownedTerm, "VoteInUnownedTerm", Profile::kGeneral, kSeedsWithTokens + 6},
     {Bug::kElectedInUnownedTerm, "ElectedInUnownedTerm", Profile::kGeneral, kSeedsWithTokens + 6},
@@ -45,9 +45,9 @@ inline constexpr PlantedBug kPlantedBugs[] = {
     {Bug::kServeUncommitted, "ServeUncommitted", Profile::kGeneral, 4},
     {Bug::kControlNotSynced, "ControlNotSynced", Profile::kGeneral, 3},
     {Bug::kDirNotSynced, "DirNotSynced", Profile::kGeneral, 1},
-    {Bug::kFlushLsnNotLowered, "FlushedLsnNotLowered", Profile::kDisks, 263},
+    {Bug::kFlushLsnNotLowered, "FlushLsnNotLowered", Profile::kDisks, 263},
     {Bug::kRecoveryNotSynced, "RecoveryNotSynced", Profile::kDisks, 703},
-    {Bug::kDamageTakenForTornWrite, "DamageTakenForEndOfLog", Profile::kGeneral, 193},
+    {Bug::kDamageTakenForTornWrite, "DamageTakenForTornWrite", Profile::kGeneral, 193},
 };
 
 }  // namespace helium::sim

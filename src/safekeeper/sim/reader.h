@@ -38,7 +38,7 @@ class Reader {
   Lsn durable_;
   TermHistory durable_history_;
   Node* node_ = nullptr;
-  uint64_t node_run_number_ = 0;                    // The node's life() when the connection was made.
+  uint64_t node_run_number_ = 0;                    // The node's run_number() when the connection was made.
   const safekeeper::Timeline* timeline_ = nullptr;  // The timeline of that run.
   std::unique_ptr<safekeeper::FeedCursor> cursor_;
   TermHistory announced_;      // The last history announced on this connection.

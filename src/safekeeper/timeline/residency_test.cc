@@ -49,9 +49,10 @@ class PowerFailureDisk : public Disk {
     HELIUM_TRY(step());
     return real_->sync_dir(path);
   }
-  Status create_filled(const fs::path& path, std::span<const Piece> pieces, uint64_t size, uint64_t room) override {
+  Status create_filled(const fs::path& path, std::span<const Piece> pieces, uint64_t size,
+                       uint64_t allocated_size) override {
     HELIUM_TRY(step());
-    return real_->create_filled(path, pieces, size, room);
+    return real_->create_filled(path, pieces, size, allocated_size);
   }
   bool exists(const fs::path& path) override { return !cut_ && real_->exists(path); }
 
@@ -244,21 +245,21 @@ TEST(TimelineResidency, PeerLagIsTakenFromItsLastReport) {
   ManualTime time;
   TestTimeline fixture(false, true);
   ASSERT_TRUE(fixture.open(real_disk(), time) && fixture.elect() && fixture.write(1000));
-  const MemberProgress news{.safekeeper_id = 2,
-                            .generation = 1,
-                            .filling = false,
-                            .term = 1,
-                            .log_term = 1,
-                            .flush_lsn = fixture.acknowledged,
-                            .commit_lsn = fixture.acknowledged};
-  fixture.timeline->on_peer_progress(news);
+  const MemberProgress peer_update{.safekeeper_id = 2,
+                                   .generation = 1,
+                                   .filling = false,
+                                   .term = 1,
+                                   .log_term = 1,
+                                   .flush_lsn = fixture.acknowledged,
+                                   .commit_lsn = fixture.acknowledged};
+  fixture.timeline->on_peer_progress(peer_update);
   ASSERT_TRUE(fixture.write(100'000));
   EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, fixture.acknowledged);
   time.advance(kMaxFreshReportAge + Age(1));
-  EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, news.commit_lsn)
+  EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, peer_update.commit_lsn)
       << "it has left the timeline, perhaps";
-  fixture.timeline->on_peer_progress(news);
-  EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, news.commit_lsn);
+  fixture.timeline->on_peer_progress(peer_update);
+  EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, peer_update.commit_lsn);
 }
 
 TEST(TimelineResidency, DamageInARecordThatBeganInAnEarlierRoundIsNotOffloaded) {
@@ -339,18 +340,18 @@ TEST(TimelineResidency, WithoutAStoreNoWalIsRemoved) {
 TEST(TimelineResidency, IdleTimelineIsEvictedAndRestoredOnUse) {
   TestTimeline fixture;
   ASSERT_TRUE(fixture.open());
-  for (int life = 0; life < 3; ++life) {
+  for (int restart = 0; restart < 3; ++restart) {
     ASSERT_TRUE(fixture.elect());
     ASSERT_TRUE(fixture.write(kSegment + 12345));
     fixture.run_offloader(Age(0));
     EXPECT_EQ(fixture.timeline->view().residency, Residency::kEvicted);
     EXPECT_EQ(fixture.segments_on_disk(), 0u);
     EXPECT_EQ(fixture.timeline->view().flush_lsn, fixture.acknowledged);
-    if (life == 1) {
+    if (restart == 1) {
       ASSERT_TRUE(fixture.open());  // A restart does not restore the timeline.
       EXPECT_EQ(fixture.timeline->view().residency, Residency::kEvicted);
     }
-    if (life == 2) {
+    if (restart == 2) {
       fixture.check_nothing_is_lost();  // A reader restores it.
       EXPECT_EQ(fixture.timeline->view().residency, Residency::kOpen);
     }

@@ -123,10 +123,10 @@ TEST_F(Archive, OldPartialsOfThisSafekeeperAreRemovedAndNothingElse) {
                                   .safekeeper_id = safekeeper},
                                  Bytes(size, std::byte{'x'}));
   };
-  const std::string old = put(3, 8), kept = put(3, 16), others = put(4, 8);
-  ASSERT_TRUE(archive_.remove_partials(3, kept));
+  const std::string old = put(3, 8), retained = put(3, 16), others = put(4, 8);
+  ASSERT_TRUE(archive_.remove_partials(3, retained));
   EXPECT_EQ(archive_.get_partial(old).error().code, ErrorCode::kNotFound);
-  EXPECT_TRUE(archive_.get_partial(kept));
+  EXPECT_TRUE(archive_.get_partial(retained));
   EXPECT_TRUE(archive_.get_partial(others));
   ASSERT_TRUE(archive_.remove_partials(3, ""));
   EXPECT_EQ(store_->list("")->size(), 2u);

@@ -44,7 +44,7 @@ class S3 : public ::testing::Test {
     ASSERT_EQ(error_text(put("a", "0123456789")), "");
   }
   void reopen() { store_ = S3Store::create(location_, limits_).value(); }
-  static std::string ask(const std::string& expression) { return TestS3Server::shared().eval(expression); }
+  static std::string server_eval(const std::string& expression) { return TestS3Server::shared().eval(expression); }
   Status put(std::string_view key, std::string_view text, PutMode mode = PutMode::kReplace) {
     return store_->put(key, as_bytes(text), mode);
   }
@@ -60,12 +60,12 @@ class S3 : public ::testing::Test {
 };
 
 TEST_F(S3, AFaultAtAnyRequestIsHiddenByRetries) {
-  ask("set(part_min=10)");
+  server_eval("set(part_min=10)");
   for (const std::string kind : {"503", "lost", "lost_as_500", "cut", "damaged_upload"}) {
     for (int skip = 0;; ++skip) {
       SCOPED_TRACE(kind + " at request " + std::to_string(skip));
       reopen();
-      ask("inject('" + kind + "', skip=" + std::to_string(skip) + ")");
+      server_eval("inject('" + kind + "', skip=" + std::to_string(skip) + ")");
       ASSERT_EQ(error_text(put("b", "ours", PutMode::kIfAbsent)), "");
       ASSERT_EQ(code_of(put("b", "ours", PutMode::kIfAbsent)), ErrorCode::kExists);
       ASSERT_EQ(error_text(put("c", large_)), "");
@@ -73,7 +73,7 @@ TEST_F(S3, AFaultAtAnyRequestIsHiddenByRetries) {
       ASSERT_EQ(store_->list("").value(), (std::vector<ObjectInfo>{{"a", 10}, {"b", 4}, {"c", large_.size()}}));
       ASSERT_EQ(error_text(store_->remove_many(std::vector<std::string>{"b", "c"})), "");
       ASSERT_EQ(code_of(store_->size("b")), ErrorCode::kNotFound);
-      if (ask("heal()") == "0") continue;
+      if (server_eval("heal()") == "0") continue;
       ASSERT_GT(skip, 15);
       break;
     }
@@ -83,32 +83,32 @@ TEST_F(S3, AFaultAtAnyRequestIsHiddenByRetries) {
 TEST_F(S3, AShortOrShiftedRangeIsNeitherDataNorTheEnd) {
   for (const std::string kind : {"short_range", "shifted_range", "cut"}) {
     Bytes part(4);
-    ask("inject('" + kind + "', times=2)");
+    server_eval("inject('" + kind + "', times=2)");
     EXPECT_TRUE(store_->get_range("a", 3, part));
     EXPECT_EQ(as_text(part), "3456");
-    ask("inject('" + kind + "', times=6)");
+    server_eval("inject('" + kind + "', times=6)");
     EXPECT_EQ(code_of(store_->get_range("a", 3, part)), ErrorCode::kUnavailable);
-    EXPECT_EQ(ask("heal()"), "0");
+    EXPECT_EQ(server_eval("heal()"), "0");
   }
 }
 
 TEST_F(S3, AChecksumMismatchIsRetriedAndThenAnError) {
-  ask("inject('damaged_answer', times=7)");
+  server_eval("inject('damaged_answer', times=7)");
   EXPECT_EQ(code_of(store_->get("a")), ErrorCode::kCorrupt);
   EXPECT_EQ(text("a"), "0123456789");
 }
 
 TEST_F(S3, AnErrorWithStatus200FailsAndLeavesNoParts) {
-  ask("set(part_min=10), inject('failure_in_200', 'POST .*(uploadId|delete)', times=None)");
+  server_eval("set(part_min=10), inject('failure_in_200', 'POST .*(uploadId|delete)', times=None)");
   EXPECT_EQ(code_of(put("a", large_)), ErrorCode::kUnavailable);
-  EXPECT_EQ(ask("len(uploads)"), "0");
+  EXPECT_EQ(server_eval("len(uploads)"), "0");
   EXPECT_EQ(code_of(store_->remove_many(std::vector<std::string>{"a"})), ErrorCode::kUnavailable);
   EXPECT_EQ(text("a"), "0123456789");
 }
 
 TEST_F(S3, AMissingBucketOrAWebServerIsNotAMissingObject) {
   for (const char* change : {"set(bucket='another')", "inject('web_page', times=None)"}) {
-    ask(change);
+    server_eval(change);
     Bytes part(1);
     for (const auto code :
          {code_of(store_->get("a")), code_of(store_->size("a")), code_of(store_->list("")), code_of(put("a", "")),
@@ -119,40 +119,40 @@ TEST_F(S3, AMissingBucketOrAWebServerIsNotAMissingObject) {
 }
 
 TEST_F(S3, ARefusalIsNotTriedAgain) {
-  ask("inject('507', times=2)");
+  server_eval("inject('507', times=2)");
   EXPECT_EQ(code_of(put("a", "")), ErrorCode::kNoSpace);
-  EXPECT_EQ(ask("heal()"), "1");
+  EXPECT_EQ(server_eval("heal()"), "1");
 }
 
 TEST_F(S3, AStallEndsTheAttemptAndADeadlineTheCall) {
   limits_.stall_timeout = 300ms;
   reopen();
-  ask("inject('stall')");
+  server_eval("inject('stall')");
   EXPECT_EQ(text("a"), "0123456789");
   limits_ = {.attempts = 1000, .stall_timeout = 1h, .deadline = 100ms};
   reopen();
-  ask("inject('stall', times=None)");
+  server_eval("inject('stall', times=None)");
   EXPECT_EQ(code_of(store_->get("a")), ErrorCode::kUnavailable);
 }
 
 TEST_F(S3, ConnectionsAreLimitedAndReused) {
   limits_.connections = 2;
   reopen();
-  ask("set(connections=0)");
+  server_eval("set(connections=0)");
   std::vector<std::jthread> readers;
   for (int i = 0; i < 20; ++i) readers.emplace_back([&] { EXPECT_EQ(text("a"), "0123456789"); });
   readers.clear();
-  EXPECT_LE(std::stoi(ask("connections")), 2);
+  EXPECT_LE(std::stoi(server_eval("connections")), 2);
 }
 
 TEST_F(S3, LargePutsLeaveConnectionsForReadsAndCanBeCanceled) {
   limits_ = {.connections = 2, .stall_timeout = 1h, .deadline = 1h};
   reopen();
   ASSERT_TRUE(store_->check(30s));
-  ask("inject('stall', 'PUT', times=None)");
+  server_eval("inject('stall', 'PUT', times=None)");
   const auto upload = [&] { EXPECT_EQ(code_of(put("b", std::string(1 << 20, 'x'))), ErrorCode::kCanceled); };
   const std::jthread one(upload), two(upload);
-  while (ask("injected") == "0") std::this_thread::sleep_for(20ms);
+  while (server_eval("injected") == "0") std::this_thread::sleep_for(20ms);
   EXPECT_EQ(text("a"), "0123456789");
   store_->cancel();
 }
@@ -160,23 +160,23 @@ TEST_F(S3, LargePutsLeaveConnectionsForReadsAndCanBeCanceled) {
 TEST_F(S3, AServerThatWasUnavailableAtStartIsCheckedBeforeTheFirstPut) {
   int warnings = 0;
   const auto when_away = [&](const Error&) { ++warnings; };
-  ask("inject('403', times=None)");
+  server_eval("inject('403', times=None)");
   EXPECT_FALSE(open_store(location_));
   const auto store = open_store(location_, when_away).value();
-  ask("heal()");
+  server_eval("heal()");
   for (const std::string flaw : {"ignores_conditions", "refuses_conditions", "stale_lists"}) {
-    ask("set(flaw='" + flaw + "')");
+    server_eval("set(flaw='" + flaw + "')");
     EXPECT_EQ(code_of(store->put("a", {}, PutMode::kIfAbsent)), ErrorCode::kInvalid) << flaw;
     EXPECT_EQ(code_of(open_store(location_, when_away)), ErrorCode::kInvalid) << flaw;
   }
-  ask("set(flaw=None)");
+  server_eval("set(flaw=None)");
   EXPECT_EQ(code_of(store->put("a", {}, PutMode::kIfAbsent)), ErrorCode::kExists);
   EXPECT_EQ(warnings, 1);
-  EXPECT_EQ(ask("len(objects)"), "1") << "probes are removed";
+  EXPECT_EQ(server_eval("len(objects)"), "1") << "probes are removed";
 }
 
 TEST_F(S3, KeysMayChangeUnderARunningStore) {
-  ask("set(secret='next', session_token='a+b/c=')");
+  server_eval("set(secret='next', session_token='a+b/c=')");
   EXPECT_EQ(code_of(store_->size("a")), ErrorCode::kIo);
   ::setenv("AWS_SECRET_ACCESS_KEY", "next", 1);
   ::setenv("AWS_SESSION_TOKEN", "a+b/c=", 1);

@@ -36,8 +36,8 @@ enum class SettingRule : uint8_t {
   kManaged,   // The user must not set it at all.
   kMustBeOn,  // The value must be a true boolean.
   kMustBeOff,
-  kMustEqual,  // The value must equal `wanted`.
-  kMustNotBe,  // The value must differ from `wanted`.
+  kMustEqual,  // The value must equal RestrictedSetting::value.
+  kMustNotBe,  // The value must differ from RestrictedSetting::value.
 };
 
 struct RestrictedSetting {

@@ -45,8 +45,8 @@ Result<IndexTupleBuffer> form_posting(ByteView base, uint32_t key_size, ByteView
 Result<IndexTupleBuffer> remove_from_posting(ByteView posting, ByteView deleted) {
   if (!is_posting(posting)) return redo_error("not a posting list tuple");
   HELIUM_ASSIGN(const TidList list, tid_list_of(posting));
-  std::array<std::byte, pg::kBlockSize> kept;
-  uint32_t nkept = 0;
+  std::array<std::byte, pg::kBlockSize> retained;
+  uint32_t nretained = 0;
   size_t next = 0;
   const size_t ndeleted = deleted.size() / 2;
   for (uint32_t i = 0; i < list.count(); ++i) {
@@ -54,11 +54,11 @@ Result<IndexTupleBuffer> remove_from_posting(ByteView posting, ByteView deleted)
       ++next;
       continue;
     }
-    std::memcpy(kept.data() + nkept++ * kTidSize, list.tids.data() + i * kTidSize, kTidSize);
+    std::memcpy(retained.data() + nretained++ * kTidSize, list.tids.data() + i * kTidSize, kTidSize);
   }
-  if (next != ndeleted || nkept == 0)
+  if (next != ndeleted || nretained == 0)
     return redo_error("cannot delete {} TIDs from a posting list of {} TIDs", ndeleted, list.count());
-  return form_posting(posting, list.key_size, std::span(kept).first(nkept * kTidSize));
+  return form_posting(posting, list.key_size, std::span(retained).first(nretained * kTidSize));
 }
 
 Result<IndexTupleBuffer> swap_posting(IndexTupleBuffer& new_item, ByteView posting, uint32_t index) {

@@ -2,7 +2,8 @@
 //
 // Clients get a few seconds to finish. After that, every process that still has a network connection is disconnected
 // and terminated (compute/vfs/preload/postgres/shutdown.h). The shutdown itself may take any time while it makes
-// progress. Ownership: a plain value. Errors: none; a process that cannot be inspected shows no progress. Threads: one.
+// progress.
+// Ownership: a plain value. Errors: none; a process that cannot be inspected shows no progress. Threads: one.
 
 #pragma once
 

@@ -1,8 +1,8 @@
 // PgConnection is a client connection from compute_ctl to its own PostgreSQL, through the Unix socket in the endpoint's
 // directory. It supports only simple queries and trust authentication. It does not use libpq, whose 25 libraries would
-// have to be linked at each start.
-// The session has the settings from common/pg/admin_session.h and no encoding conversion. A result over 64 MB ends it
-// with an error. Errors: kUnavailable if it cannot connect. kInternal, with PostgreSQL's message, if a statement fails.
+// have to be linked at each start. The session has the settings from common/pg/admin_session.h and no encoding
+// conversion. A result over 64 MB ends it with an error.
+// Errors: kUnavailable if it cannot connect. kInternal, with PostgreSQL's message, if a statement fails.
 // Threads: one at a time.
 
 #pragma once

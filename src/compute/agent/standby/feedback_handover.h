@@ -3,9 +3,10 @@
 // PostgreSQL forgets hot standby feedback when it stops. Before it starts again, the agent requests the xmin of each
 // standby. If any standby has one, no process may read a table until the agent has sent that xmin through its own
 // replication connection (compute/vfs/preload/postgres/launcher.h). The agent keeps that connection until each standby
-// has connected itself or has stopped. Ownership: `spec` and `peers` must outlive this object. Errors: prepare()
-// returns kIo. Later errors are logged, and the primary accepts clients anyway. Threads: prepare() runs on the thread
-// that prepares the run, and the other methods on the main thread.
+// has connected itself or has stopped.
+// Ownership: `spec` and `peers` must outlive this object.
+// Errors: prepare() returns kIo. Later errors are logged, and the primary accepts clients anyway.
+// Threads: prepare() runs on the thread that prepares the run, and the other methods on the main thread.
 
 #pragma once
 

@@ -35,21 +35,21 @@ TEST(ReadStreams, WorkersOfAParallelScanSeldomMiss) {
   constexpr uint32_t kWorkers = 3, kBlocks = 8 * kWorkers * 1024;
   for (const uint32_t chunk : {1u, 8u, 32u, 128u, 1024u}) {
     ReadStreams streams;
-    std::vector<bool> asked(2 * kBlocks), marked(2 * kBlocks);
+    std::vector<bool> requested(2 * kBlocks), marked(2 * kBlocks);
     uint32_t misses = 0;
     for (uint32_t step = 0; step < kBlocks; ++step) {
       const uint32_t own = step / kWorkers, blkno = (own / chunk * kWorkers + step % kWorkers) * chunk + own % chunk;
       BlockRange window;
-      if (!asked[blkno])
+      if (!requested[blkno])
         window = streams.on_miss({blkno, 1}, 256);
       else if (marked[blkno])
         window = streams.on_prefetch_hit(blkno, 256);
-      misses += !asked[blkno];
-      asked[blkno] = true;
+      misses += !requested[blkno];
+      requested[blkno] = true;
       uint32_t middle = window.middle();
-      while (middle < window.end() && asked[middle]) ++middle;
+      while (middle < window.end() && requested[middle]) ++middle;
       if (middle < window.end()) marked[middle] = true;
-      for (uint32_t each = window.first; each < window.end(); ++each) asked[each] = true;
+      for (uint32_t each = window.first; each < window.end(); ++each) requested[each] = true;
     }
     EXPECT_LT(misses, kBlocks / 50) << "chunks of " << chunk;
   }

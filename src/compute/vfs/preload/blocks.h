@@ -17,7 +17,7 @@
 namespace helium::vfs {
 
 // If `caller` is given, a cancel may raise PostgreSQL's ERROR from inside this call instead of returning ECANCELED. See
-// ask().
+// send_request().
 ssize_t read_blocks(int fd, const iovec* iov, int count, off_t offset, const void* caller = nullptr);
 ssize_t write_blocks(int fd, const iovec* iov, int count, off_t offset);
 int truncate_blocks(int fd, off_t length);

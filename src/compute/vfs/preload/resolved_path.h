@@ -1,5 +1,5 @@
-// Place resolves a path from PostgreSQL into its meaning for the file layer (`path`) and the name to pass to libc
-// (`name`).
+// ResolvedPath resolves a path from PostgreSQL into its meaning for the file layer (`path`) and the name to pass to
+// libc (`name`).
 //
 // The name differs from the given path when a tablespace is accessed by its location, as a base backup does
 // ("/mnt/fast/PG_15_202209061/5/16384"). The location holds no files, so such a path is rewritten to pg_tblspc/OID/…

@@ -69,7 +69,7 @@ enum class MailKind : uint32_t {
   kFetchForBackup = 6,  // Like kFetch, but a block that storage does not have gives ENOENT and is not logged.
   kWalToRead = 8,       // Fetch WAL segment `blkno` (wal_request.h).
   kWalToArchive = 9,
-  kSlot = 16,  // Free a block slot. `blkno` holds the Need. EAGAIN means retry soon.
+  kSlot = 16,  // Free a block slot. `blkno` holds the SlotPriority. EAGAIN means retry soon.
 };
 struct MailWord {
   uint32_t raw = 0;

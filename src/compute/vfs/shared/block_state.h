@@ -22,7 +22,7 @@
 //   cancels the fill.
 // - Evict: Call begin_evict() and decide whether the block may be evicted. Then either call end_evict() and free the
 //   slot, or call cancel_evict().
-// - Truncate: Increment the file's `shape` counter (while it is odd, readers wait and then retry), and lower the limit.
+// - Truncate: Increment the file's `resize_seq` (while it is odd, readers wait and then retry), and lower the limit.
 //   Call discard() on each touched block after the new end and free its slot. Lower the size, and increment the counter
 //   again.
 //

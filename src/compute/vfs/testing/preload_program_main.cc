@@ -13,27 +13,33 @@
 //   sync FD | ls PATH | mkdir PATH | rmdir PATH | symlink TARGET PATH | readlink PATH | chmod PATH | map FD
 //   copy FROM TO | slurp PATH | advise FD BLKNO
 //   lsn N                              sets the WAL insert position
-//   be KIND                            sets the backend type; "walwriter" and "background writer" sleep between
-//   commands running N… | prepared N            sets the transactions that a sample finds truncating N sets the number
-//   of transactions that delay the end of a checkpoint replay BEGUN DONE                  enters recovery, with these
-//   replay positions page FD BLKNO PATH                 writes the first 8 kB of the file PATH as a block torn FD BLKNO
-//   writes a block from a buffer whose end is inaccessible sizes FD PATH                      returns the size
-//   according to fstat, statx and the end of a stream storm PATH BLOCKS FIRST STEP SECONDS   see storm(); returns the
-//   number of errors churn FOLDER FIRST COUNT BLOCKS    creates, writes, reads and removes files in turn; returns the
-//   number of errors databases FIRST COUNT              creates and removes databases with one file each; returns the
-//   number of errors late FOLDER FIRST COUNT SECONDS    keeps using descriptors of the files of "churn"; returns the
-//   number of errors speed FD COUNT                     returns the CPU nanoseconds per read of block 0 fsync PATH |
-//   rename FROM TO | append PATH TEXT   for plain files checkpoints                        returns the number of
-//   checkpoints requested since the last such command walsender 0|1                      sets am_walsender wal returns
-//   "flushed N" and, in hex, the records inserted since the last such command walpage FD LSN BYTE                writes
-//   a page from the WAL buffers copied BYTE                        changes the last byte of that page, only in the
-//   buffers walword OFFSET VALUE               changes four bytes of that page, only in the buffers lock 0|1 releases
-//   or takes WALWriteLock cancel PENDING CRITICAL HOLDOFF    sets QueryCancelPending, CritSectionCount and
-//   InterruptHoldoffCount way NAME FD PATH                   reads the first block in one of the ways of
-//   access_methods.h write2 FD BLKNO BYTE FLAGS         pwritev2 syncall FD                         returns the results
-//   of fsync, fdatasync, sync_file_range and syncfs event NAME                         reports this wait event of class
-//   IO from now on traced OPERATION FD                makes one call between two SIGUSR1s, for a test that single-steps
-//   it forked COMMAND…                    runs the command in a child process
+//   be KIND                            sets the backend type; "walwriter" and "background writer" sleep when idle
+//   running N… | prepared N            sets the transactions that a sample finds
+//   truncating N                       sets the number of transactions that delay the end of a checkpoint
+//   replay BEGUN DONE                  enters recovery, with these replay positions
+//   page FD BLKNO PATH                 writes the first 8 kB of the file PATH as a block
+//   torn FD BLKNO                      writes a block from a buffer whose end is inaccessible
+//   sizes FD PATH                      returns the size according to fstat, statx and the end of a stream
+//   storm PATH BLOCKS FIRST STEP SECONDS   see storm(); returns the number of errors
+//   churn DIR FIRST COUNT BLOCKS       creates, writes, reads and removes files in turn; returns the number of errors
+//   databases FIRST COUNT              creates and removes databases with one file each; returns the number of errors
+//   late DIR FIRST COUNT SECONDS       keeps using descriptors of the files of "churn"; returns the number of errors
+//   speed FD COUNT                     returns the CPU nanoseconds per read of block 0
+//   fsync PATH | rename FROM TO | append PATH TEXT   for plain files
+//   checkpoints                        returns the number of checkpoints requested since the last such command
+//   walsender 0|1                      sets am_walsender
+//   wal                                returns "flushed N" and, in hex, the records inserted since the last "wal"
+//   walpage FD LSN BYTE                writes a page from the WAL buffers
+//   copied BYTE                        changes the last byte of that page, only in the buffers
+//   walword OFFSET VALUE               changes four bytes of that page, only in the buffers
+//   lock 0|1                           releases or takes WALWriteLock
+//   cancel PENDING CRITICAL HOLDOFF    sets QueryCancelPending, CritSectionCount and InterruptHoldoffCount
+//   way NAME FD PATH                   reads the first block in one of the ways of access_methods.h
+//   write2 FD BLKNO BYTE FLAGS         pwritev2
+//   syncall FD                         returns the results of fsync, fdatasync, sync_file_range and syncfs
+//   event NAME                         reports this wait event of class IO from now on
+//   traced OPERATION FD                makes one call between two SIGUSR1s, for a test that single-steps it
+//   forked COMMAND…                    runs the command in a child process
 //
 // The program also provides stand-ins for the PostgreSQL symbols that the library looks up.
 

@@ -2,7 +2,7 @@
 // objects, start its endpoints and, unless the project forbids it, copy it. Everything else needs an owner key, which
 // is neither read-only nor limited to a project.
 //
-// The functions reject a request with kForbidden. docs/operations/api-keys.md has the rules, and
+// The functions reject a request with kPermissionDenied. docs/operations/api-keys.md has the rules, and
 // docs/decisions/0025-tenant-boundaries.md has the reasons.
 #pragma once
 

@@ -17,8 +17,8 @@ void publish_routes(const state::Cluster& cluster, const TenantTimelineId& id);
 // Updates the routes that depend on the operation's remaining steps (pending_work.h). Call when the operation has been
 // stored for the first time, and when it has ended.
 void publish_operation(const state::Cluster& cluster, const Operation& operation);
-// Returns kLocked if clients of this endpoint must wait for an operation, because the endpoint is not registered yet or
-// its branch is about to be restored. Needs no lock.
+// Returns kObjectLocked if clients of this endpoint must wait for an operation, because the endpoint is not registered
+// yet or its branch is about to be restored. Needs no lock.
 Status check_route_is_ready(const state::Cluster& cluster, const std::string& endpoint_id,
                             const Result<Endpoint>& endpoint);
 // Removes the route of an endpoint or branch, so that the proxy rejects its new clients.

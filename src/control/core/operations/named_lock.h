@@ -1,4 +1,5 @@
-// Turn is a process-wide lock identified by a name. It serializes threads that perform the same action on one object.
+// NamedLock is a process-wide lock identified by a name. It serializes threads that perform the same action on one
+// object.
 #pragma once
 
 #include <set>

@@ -51,7 +51,7 @@ struct Operation {
   bool is_open() const { return !has_failed && next_step < steps.size(); }
 };
 
-// Returns kLocked, naming the other operation, if `operation` conflicts with an open one.
+// Returns kObjectLocked, naming the other operation, if `operation` conflicts with an open one.
 Status check_no_conflict(const Operation& operation, const std::vector<Operation>& open);
 
 // Applies the outcome of the next step's side effect to `config` and `operation`. The LSN in `outcome` is the start of

@@ -140,9 +140,10 @@ class ControlModel {
   void pass_time() {
     time_ += static_cast<int64_t>(random_below(8));
     if (random_below(4) == 0) jump_ = 1000 * static_cast<int64_t>(random_below(3));
-    for (const ExpiryTask& chore : due_expiry_tasks(tenant(), now(), kRecoveryMs))
-      submit(
-          [&](state::TenantConfig& in, Operation& operation) { return plan_expiry_task(in, operation, chore, now()); });
+    for (const ExpiryTask& due_task : due_expiry_tasks(tenant(), now(), kRecoveryMs))
+      submit([&](state::TenantConfig& in, Operation& operation) {
+        return plan_expiry_task(in, operation, due_task, now());
+      });
   }
 
   void crash() {

@@ -20,8 +20,8 @@ Result<Operation> load_operation(const state::Cluster& cluster, const std::strin
 // Returns the tenant's operations that have neither finished nor failed.
 Result<std::vector<Operation>> open_operations(const state::Cluster& cluster, const TenantId& tenant);
 
-// Returns kLocked if an open operation locks the branch or, if `timeline` is null, anything in the tenant. Commands
-// call it under the cluster lock before they make a change.
+// Returns kObjectLocked if an open operation locks the branch or, if `timeline` is null, anything in the tenant.
+// Commands call it under the cluster lock before they make a change.
 Status check_not_busy(const state::Cluster& cluster, const TenantId& tenant,
                       const state::TimelineConfig* timeline = nullptr);
 
