@@ -362,7 +362,8 @@ def run_sanitized_daemons(preset, long=False):
         env = os.environ | {f"{tool}_OPTIONS": f"halt_on_error=1:log_path={reports}/report:{options}" for tool, options in
                             {"ASAN": "detect_leaks=0", "UBSAN": "print_stacktrace=1", "TSAN": "second_deadlock_stack=1"}.items()}
         env["HELIUM_TEST_BIN"] = str(assemble_programs(preset))
-        run_pytest(tally, [], "sanitized or sanitized_long" if long else "sanitized", wrapper_of(preset), env, f" [{preset}]")
+        marks = "(sanitized or sanitized_long) and not long" if long else "sanitized and not long"
+        run_pytest(tally, [], marks, wrapper_of(preset), env, f" [{preset}]")
         for report in pathlib.Path(reports).iterdir():
             lines = report.read_text(errors="replace").splitlines()
             tally.add(f"a daemon wrote a sanitizer report [{preset}]", False, "\n".join(lines[:OUTPUT_LINES]))

@@ -12,8 +12,12 @@ import urllib.parse
 
 import psycopg
 
+import pytest
+
 from harness.control_plane import Api, Branch, ControlPlaneCluster, as_admin
 from harness.cluster import wait_until
+
+pytestmark = pytest.mark.sanitized_long
 
 
 def in_seconds(seconds):

@@ -179,6 +179,8 @@ def test_a_compute_cannot_redirect_the_pageserver(shared, main):
 # A fake server that prints what it receives on each connection.
 IMPOSTOR = """
 import os, socket, sys, threading
+
+pytestmark = pytest.mark.sanitized_long
 os.setuid(54321)
 def listen(port):
     server = socket.create_server(("127.0.0.1", port))

@@ -9,6 +9,8 @@ import pytest
 
 from harness.cluster import PASSWORD, USER, http, pid_alive, wait_until
 
+pytestmark = pytest.mark.sanitized_long
+
 ODD = "a\"b';%I\\ ../é{}"
 SALT = "W22ZaJ0SNY7soEsUEjb6gQ=="
 VERIFIER = f"SCRAM-SHA-256$4096:{SALT}$WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=:wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU="

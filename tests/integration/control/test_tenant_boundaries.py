@@ -16,6 +16,8 @@ import pytest
 from harness.control_plane import Api, Branch, as_admin
 from harness.cluster import wait_until
 
+pytestmark = pytest.mark.sanitized_long
+
 
 def project_key(api, branch):
     return api.cluster.key("project", "--project", branch.project_id)

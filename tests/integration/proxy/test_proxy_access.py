@@ -13,6 +13,8 @@ from harness.s3_fixtures import s3_options
 from test_control_failures import interrupt
 from test_proxy import OWNER, client_at_challenge
 
+pytestmark = pytest.mark.sanitized_long
+
 
 def early_clients(cluster, endpoint_id, role=OWNER, database="neondb", count=12):
     """Returns clients that have sent their startup packets. Twelve exceeds the limit of wrong passwords per minute."""

@@ -12,6 +12,8 @@ import pytest
 from harness.cluster import wait_until
 from harness.proxy_support import LOGIN_COMPLETE, SSL_REQUEST, Client, Refused, StandaloneProxy, message, metric, startup
 
+pytestmark = pytest.mark.sanitized_long
+
 
 @pytest.fixture
 def proxy(temp_dir):
