@@ -162,7 +162,7 @@ bool Compute::wait_for_event(milliseconds timeout) {
   return true;
 }
 
-// Logs when the compute starts and stops waiting for storage, and runs the role's periodic work.
+// Logs when the compute starts and stops waiting for storage, and runs the periodic checks of the run's WalRole.
 void Compute::watch_storage() {
   const Clock::time_point now = Clock::now();
   if (now - storage_checked_at_ < kStorageCheckInterval) return;
@@ -336,7 +336,8 @@ Compute::Outcome Compute::run_once() {
   }
   if (current_run->fenced()) outcome = Outcome::kFenced;
   is_saving_ = outcome == Outcome::kStopped;
-  // That cache holds the only copy of the unlogged tables.
+  // If PostgreSQL failed to start after the saved cache was reused, that cache must be saved again, because it holds
+  // the only copy of the unlogged tables.
   const bool has_unused_cache = exited_before_ready_ && current_run->why_cold().empty();
   if (outcome == Outcome::kStopped || has_unused_cache) current_run->on_stopped();
   current_run->end();
@@ -353,7 +354,7 @@ PostgresCommand Compute::base_command() const {
           .log_fd = options_.log.get()};
 }
 
-// Waits for prepare() to finish. Returns the outcome of the run for the case that postgres is not spawned.
+// Waits for prepare() to finish. Returns the outcome that the run has if the caller does not go on to spawn postgres.
 Compute::Outcome Compute::wait_prepared(std::thread& preparing, const Status& prepared, HeldPostgres& postgres) {
   bool canceled = false;
   std::optional<PostgresCommand> predicted;

@@ -33,8 +33,8 @@ inline constexpr int kExitFailed = 1;
 inline constexpr int kExitFenced = 3;
 inline constexpr int kExitUnclean = 4;  // a fast stop was requested, and unlogged tables were lost
 
-// After a clean stop the main thread writes the cache to disk, and does not run its loop meanwhile. This counts as
-// progress for this long.
+// After a clean stop the main thread writes the cache to disk, and does not run its loop meanwhile. For up to this
+// long, the agent still counts as making progress, so that it is not killed as hung.
 inline constexpr std::chrono::minutes kSaveTimeout{10};
 
 enum class StopMode : uint8_t { kNone, kFast, kImmediate };
@@ -74,7 +74,8 @@ class Compute {
     std::string unclean_stop;                                // why the stop was not clean; empty if it was
   };
   State state() const;
-  // Returns true if any run has won a majority of votes. From that moment, another compute may learn of this one's WAL.
+  // Returns true if any run was elected by a majority of the safekeepers. From that moment, the timeline's previous
+  // primary can no longer commit.
   bool was_elected() const;
   // Returns the current run, or null before the first one and after the last one.
   std::shared_ptr<ComputeRun> current_run() const;
@@ -130,7 +131,8 @@ class Compute {
   int failed_starts_ = 0;                  // Number of failed starts with these settings.
   bool auto_conf_disabled_ = false;        // The current attempt runs without these settings.
   bool failed_without_auto_conf_ = false;  // PostgreSQL also failed to start without these settings.
-  RestartState restart_state_;  // State from the previous run, since the safekeeper membership can change at any time.
+  // The safekeepers, terms and commit LSN that the previous run last knew. They may be newer than the spec.
+  RestartState restart_state_;
   StorageWatch storage_watch_;
   std::chrono::steady_clock::time_point storage_checked_at_;
   std::thread cleaner_;  // Removes the files of earlier runs.

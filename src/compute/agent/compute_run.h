@@ -1,14 +1,15 @@
-// ComputeRun is one run of a compute, from claiming the timeline until its last process has exited. It owns and
-// connects these parts:
+// ComputeRun is one run of a compute: one start of PostgreSQL, from its preparation until its last process has exited.
+// It owns and connects these parts:
 //
 //   WalRole       decides the start LSN and the read LSNs, and makes WAL durable
 //   LocalFiles    writes the data directory and the settings
 //   ReadServices  runs the cache and its connection to the pageserver
-//   WarmStart     adopts the cache of an earlier run, and saves the cache for the next one
+//   WarmStart     reuses the cache of an earlier run, and saves the cache for the next one
 //
-// prepare() first does the local steps that may fail. It then claims the timeline, fetches the bootstrap, writes the
-// data directory and starts the file layer. The caller then spawns postgres with command() from the main thread. end()
-// undoes all of this. A run is never repaired after a crash. A new run starts instead.
+// prepare() first does the local steps that may fail. It then acquires the right to run on the timeline
+// (WalRole::claim()), fetches the timeline's initial state from the pageserver, writes the data directory and starts
+// the file layer. The caller then spawns postgres with command() from the main thread. end() undoes all of this. A run
+// is never repaired after a crash. A new run starts instead.
 //
 // Ownership: shared with HTTP handlers, which may still hold it after end().
 // Errors: prepare() returns the errors of WalRole.
@@ -37,8 +38,8 @@ namespace helium::agent {
 
 class ComputeRun {
  public:
-  // Wakes the main loop after a state change, such as fenced or damaged. It is called from any thread and must not
-  // block.
+  // Wakes the main loop after a state change, for example when the run is fenced or needs a restart. It is called from
+  // any thread and must not block.
   using Wake = std::function<void()>;
 
   ComputeRun(const EndpointSpec& spec, RestartState restart_state, Peers& peers, Wake wake);
@@ -53,8 +54,9 @@ class ComputeRun {
   void set_pageservers(const std::vector<HostPort>& pageservers) { read_services_.set_pageservers(pageservers); }
   HostPort pageserver() const { return read_services_.pageserver(); }
 
-  // Returns the predicted postgres command (see LocalFiles), or nullopt if it is not known yet. It becomes known early
-  // in prepare(), which then wakes the main loop. Any thread may call it.
+  // Returns the postgres command that this run will probably use, so that the process can be started early. Returns
+  // nullopt if the command is not known yet. It becomes known early in prepare(), which then wakes the main loop. Any
+  // thread may call it.
   std::optional<PostgresCommand> predicted_command(const PostgresCommand& base) const {
     return has_begun_ ? std::optional(files_.predicted_command(base, read_services_.cache())) : std::nullopt;
   }
@@ -64,21 +66,19 @@ class ComputeRun {
   bool interception_proven() const { return read_services_.cache().is_interception_verified(); }
   const SavedSettings& saved_settings() const { return files_.saved_settings(); }
   const std::string& why_cold() const { return warm_start_.why_cold(); }
-  void prewarm() {
-    warm_start_.prewarm(files_.requirements(), read_services_.cache());
-  }  // Call it once, from the main thread.
+  // Starts fetching frequently used blocks (see WarmStart). Call it once, from the main thread.
+  void prewarm() { warm_start_.prewarm(files_.requirements(), read_services_.cache()); }
   // When each phase of prepare() finished, in milliseconds since prepare() began. Used for the log.
   struct Phases {
-    double elected_ms = 0;       // The timeline was claimed.
+    double elected_ms = 0;       // WalRole::claim() returned. For a primary, this is the election.
     double bootstrapped_ms = 0;  // The pageserver's bootstrap response arrived.
     double prepared_ms = 0;
   };
   const Phases& phases() const { return phases_; }
 
   bool fenced() const { return fenced_.load(); }
-  bool needs_restart() const {
-    return needs_restart_.load();
-  }  // True if PostgreSQL was killed and a new run must start.
+  // Returns true if PostgreSQL was killed and a new run must start.
+  bool needs_restart() const { return needs_restart_.load(); }
   // Returns the storage responses that the compute is currently waiting for.
   std::vector<StorageWait> waits() const;
   // After prepare(): a number that grows whenever storage commits WAL or returns a page.

@@ -33,11 +33,12 @@ struct SafekeeperAddress {
 // Warm start options of one compute_ctl process. They come from its arguments and environment, not from the file.
 struct WarmStartOptions {
   bool starts_cold = false;  // Ignore a saved cache, and prewarm only if `prewarms` is set.
-  bool prewarms = false;     // Always prewarm.
+  bool prewarms = false;     // Always fetch the timeline's frequently used blocks after the start.
   bool saves_cache = true;   // Save the list of hot blocks, and the cache at a clean stop.
 };
 
-// These come from the agent's command line. See vfs::CacheOptions.
+// Limits on the disk space of temporary files and of the cache. They come from the agent's command line. See
+// vfs::CacheOptions.
 struct DiskLimits {
   uint64_t temporary_limit_bytes = 0;
   uint64_t disk_reserve_bytes = 0;
@@ -59,10 +60,11 @@ struct EndpointSpec {
   HostPort http_address;                  // where compute_ctl listens
   std::vector<HostPort> pageservers;      // The tenant's pageserver, then the one that the tenant is moving to, if any.
   ByLag<LagLimit> lag_limits = kDefaultLagLimits;
-  uint64_t cache_bytes = 0;  // The cache budget. 0 derives it from the free disk space.
+  uint64_t cache_bytes = 0;  // The disk space that the cache may use. 0 derives it from the free disk space.
   WarmStartOptions warm_start;
   DiskLimits disk_limits{};
-  // See primary_lock.h. Opened from a command line argument, and kept open until compute_ctl exits.
+  // The lock file through which a new primary finds older primaries on this machine (primary_lock.h). A command line
+  // argument names it, and it stays open until compute_ctl exits.
   int primary_lock_fd = -1;
   double suspend_timeout_seconds = 0;  // Idle time after which the endpoint suspends. 0 means never.
   // Static endpoints only: rely on the proxy for authentication, because the endpoint's own passwords are outdated.

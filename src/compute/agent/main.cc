@@ -116,7 +116,9 @@ Status check_can_serve(const EndpointSpec& spec, bool takes_over) {
     error.hint = "Choose another port with 'helium endpoint create'.";
     return fail(std::move(error));
   }
-  if (!takes_over) return {};  // A failed start stops no other compute, and a trial takes as long as the start itself.
+  // Without a take-over, a failed start stops no other compute. So skip the trial start that tests the settings, which
+  // takes as long as the real start.
+  if (!takes_over) return {};
   HELIUM_TRY(make_empty_dirs("."));  // If an earlier run filled the disk, there is no space for a trial either.
   // ALTER SYSTEM settings never block a start. If only they keep PostgreSQL from starting, they are set aside later,
   // with a notice.

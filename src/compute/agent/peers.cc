@@ -17,8 +17,8 @@ using nlohmann::json;
 constexpr Timeout kPeerTimeout{2000};
 
 // Sends a GET request. Returns an empty object if there is no valid response.
-json get_json(const HostPort& api, const std::string& path, const auth::ClientToken& pass) {
-  json response = json::parse(http::expect_ok(http::request(pass, api, "GET", path, "", kPeerTimeout)).value_or(""),
+json get_json(const HostPort& api, const std::string& path, const auth::ClientToken& token) {
+  json response = json::parse(http::expect_ok(http::request(token, api, "GET", path, "", kPeerTimeout)).value_or(""),
                               nullptr, false);
   return response.is_object() ? response : json::object();
 }

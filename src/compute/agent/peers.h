@@ -4,7 +4,7 @@
 //
 // The safekeepers report their own membership. The control plane provides the addresses of pageservers and primaries.
 // Errors: none. A peer that does not respond is skipped.
-// Threads: thread-safe. The ask_* methods block for up to two seconds per peer.
+// Threads: thread-safe. find_primary(), fetch_feedback() and poll_safekeepers() block for up to two seconds per peer.
 
 #pragma once
 
@@ -51,9 +51,9 @@ class Peers {
     Lsn commit_lsn;
   };
   struct WalService {
-    std::vector<Safekeeper> responding;  // Those that responded to the last poll, highest commit_lsn first.
+    std::vector<Safekeeper> responding;  // The safekeepers that responded to the last poll, highest commit_lsn first.
     Lsn start_lsn;                       // where the timeline's own WAL begins
-    Lsn commit_lsn;                      // The highest value reported so far.
+    Lsn commit_lsn;                      // The highest commit LSN reported so far.
   };
   // Requests the status of every safekeeper, and updates wal_service() and the membership from the responses.
   void poll_safekeepers();

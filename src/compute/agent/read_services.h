@@ -37,15 +37,16 @@ class ReadServices {
   vfs::CacheServer& cache() const NO_THREAD_SAFETY_ANALYSIS { return *cache_; }
   PageClient& client() const NO_THREAD_SAFETY_ANALYSIS { return *client_; }
   PageserverSource& source() const { return *source_; }
-  std::vector<StorageWait> waits() const;  // Call it after start().
+  // Returns the current waits for pages and for cache space. Call it after start().
+  std::vector<StorageWait> waits() const;
 
   // Sets the pageserver addresses (see PageClient). It may be called at any time.
   void set_pageservers(const std::vector<HostPort>& pageservers);
   HostPort pageserver() const;
 
-  void kill_postgres();  // Fences the cache and kills every PostgreSQL process.
+  void kill_postgres();  // Kills every PostgreSQL process. One that is missed kills itself at its next file access.
   void cancel();         // Fails outstanding pageserver requests with kCanceled.
-  void stop();           // Call it after cancel().
+  void stop();           // Stops the cache's threads. Call it after cancel().
 
  private:
   // These methods need no lock, because they are called only after the step that sets the pointer has returned.

@@ -162,7 +162,7 @@ http::Response serve_api(control::Engine& engine, const http::Request& request) 
     log_fields.key_id = key.id;
     if (key.has_expired(state::unix_millis()))
       reject_request(control::kUnauthenticated, "this API key has expired", "Ask the server's operator for a new key.");
-    // Both are now valid UTF-8.
+    // Pass the query parameters through json_text(), so that they are valid UTF-8 like the body.
     const json query = json::parse(control::json_text(request.query)), body = parse_body(request.body);
     Call call{engine, *cluster, key, {}, {&query, ""}, {&body, ""}};
     const Route& route = find_route(request, call);

@@ -82,16 +82,17 @@ Routes consumption_routes();
 Routes jwks_routes();
 Routes log_routes();
 
-// The branch point and catalog for a new timeline. choose_source() picks the given LSN or time, or else the current end
-// of the branch. It sends requests to storage, so call it before submit().
+// The branch point of a new timeline, and the roles and databases (the catalog) that it inherits. choose_source() picks
+// the given LSN or time, or else the current end of the branch. It sends requests to storage, so call it before
+// submit().
 struct BranchSource {
   control::BranchSpec spec;
   control::Catalog stored;   // The ancestor's catalog as stored in control.db.
   control::Catalog catalog;  // `stored`, updated with PostgreSQL's current state.
 };
 BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, const Input& lsn, const Input& time);
-// Checks the branch quota and stages the catalog of the timeline that was just added. The passwords of `replaced` stay
-// valid on it. Call it within submit().
+// Checks the branch quota, and stages the roles and databases of the timeline that was just added. In a restore,
+// `replaced` is the branch's old timeline, whose passwords stay valid on the new one. Call it within submit().
 state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& source,
                                                std::optional<TimelineId> replaced = std::nullopt);
 // Plans a snapshot of the branch that the path names. Call it within submit().

@@ -10,7 +10,8 @@
 namespace helium::api {
 namespace {
 
-constexpr const char* kProvisioner = "k8s-pod";  // Clients accept two values. This is the one without autoscaling.
+// Neon's clients accept two values for "provisioner". This is the one without autoscaling.
+constexpr const char* kProvisioner = "k8s-pod";
 
 void add_times(json& view, state::UnixMillis created_at, state::UnixMillis updated_at) {
   view["created_at"] = rfc3339(created_at);
@@ -34,7 +35,8 @@ std::string port_suffix(const state::ProxyConfig& proxy) {
   return proxy.listen.port == 5432 ? "" : fmt::format(":{}", proxy.listen.port);
 }
 
-// Each role has its own allowance, so that a flood of requests for one password cannot hide the reveal of another.
+// Writes an audit line for a revealed password. The rate of these lines is limited for each role separately, so that a
+// flood of requests for one password cannot hide the reveal of another.
 void log_password_reveal(Call& call, const std::string& role) {
   static control::LogLimiter reveals(60);
   const std::string branch = call.operation.branch_id.empty() ? call.path["branch"] : call.operation.branch_id;

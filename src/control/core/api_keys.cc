@@ -27,7 +27,7 @@ void from_json(const nlohmann::json& in, ApiKey& key) {
 namespace {
 
 constexpr const char* kKeyKind = "api_key";
-// A separate document, so that recording a use cannot recreate a revoked key.
+// A key's last use is stored in a separate document, so that recording a use cannot recreate a revoked key.
 constexpr const char* kKeyUseKind = "api_key_use";
 constexpr size_t kKeysMax = 1000;
 

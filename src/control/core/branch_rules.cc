@@ -170,7 +170,8 @@ Status plan_swap(Operation& operation, const state::TimelineConfig& target, cons
   for (const state::TimelineConfig* each : {&other, &target}) {
     HELIUM_TRY(check_unprotected(*each));
     lock_branch(operation, "create_branch", *each);
-    if (each == &other && other.creation) continue;  // A new timeline is created closed.
+    // A new timeline has no endpoints to stop, and already has is_closed set.
+    if (each == &other && other.creation) continue;
     operation.steps.push_back({StepKind::kClose, each->id});
     operation.steps.push_back({StepKind::kStopEndpoints, each->id});
   }

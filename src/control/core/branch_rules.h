@@ -13,7 +13,8 @@ namespace helium::control {
 state::TimelineConfig* find_branch_by_id(state::TenantConfig& tenant, std::string_view branch_id);
 // Returns the branch that was set as the default, or else "main", or else the oldest one.
 const state::TimelineConfig& default_branch(const state::TenantConfig& tenant);
-// Returns the listed branch that `timeline` was created from, or null if there is none.
+// Returns the branch that `timeline` was created from, skipping snapshots and deleted branches, or null if there is
+// none.
 const state::TimelineConfig* parent_of(const state::TenantConfig& tenant, const state::TimelineConfig& timeline);
 
 // Fails if no endpoint may start on the timeline, because it is deleted, a snapshot, or being restored.
@@ -57,7 +58,8 @@ struct ExpiryTask {
   TimelineId timeline;    // Unset if the task applies to the whole project.
   friend bool operator==(const ExpiryTask&, const ExpiryTask&) = default;
 };
-// Returns the tasks that are due. Deleted objects are purged after `recovery_ms` has passed on both clocks of `now`.
+// Returns the tasks that are due. Deleted objects are purged after `recovery_ms` has passed both in wall-clock time and
+// in the control plane's running time, so that a clock jump cannot cause an early purge.
 std::vector<ExpiryTask> due_expiry_tasks(const state::TenantConfig& tenant, state::Instant now, int64_t recovery_ms);
 Status plan_expiry_task(state::TenantConfig& tenant, Operation& operation, const ExpiryTask& task, state::Instant now);
 

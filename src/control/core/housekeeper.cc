@@ -43,7 +43,8 @@ Status Housekeeper::tick() {
     unstored_usage_[endpoint.tenant][endpoint.branch_id] += {seconds, seconds * endpoint.api_settings.min_units};
     on_usage_(endpoint, seconds);
   }
-  // The running time matters only while something awaits its purge.
+  // Count the control plane's running time only while a deleted branch or project exists, because it is used only to
+  // decide when to purge one.
   if (std::ranges::any_of(cluster->config.tenants, has_deleted_objects)) unstored_time_ += elapsed;
   HELIUM_ASSIGN(const state::Instant now, read_clocks(*cluster));
   submit_due_tasks(*cluster, now);
@@ -99,8 +100,8 @@ Status Housekeeper::record_usage(state::Cluster& cluster, const std::vector<Endp
                       .steps = {{.kind = StepKind::kSuspend, .endpoint = endpoint.name}}};
     (void)engine_.submit(cluster, std::move(suspend), [](Operation&, state::Instant) { return Status(); });
   }
-  // Skip this unless all safekeepers respond, because an unresponsive one would keep the cluster lock held. A stopped
-  // safekeeper receives the deletions when it is started.
+  // Delete purged timelines at the safekeepers only if all of them respond, because an unresponsive one would keep the
+  // cluster lock held. A stopped safekeeper receives the deletions when it is started.
   const state::ClusterConfig& config = cluster.config;
   if (config.deletions.empty() || clients::reachable_safekeepers(config).size() < config.active_safekeepers().size())
     return {};
@@ -115,7 +116,8 @@ Status Housekeeper::clean_up(state::Cluster& cluster, const std::vector<Endpoint
     else
       (void)save_observed_catalog(cluster, endpoint);
   }
-  // A takeover may have died after a safekeeper's vote, together with the command that started it.
+  // A takeover may have died after a safekeeper voted for it, together with the command that started it. That
+  // safekeeper now rejects the running primary's WAL, so restart that primary.
   for (const Endpoint& candidate : load_endpoints(cluster)) {
     const auto has_superseded = [&](const Endpoint& primary) {
       return primary.conflicts_with(candidate) && is_superseded(cluster, primary);

@@ -23,7 +23,8 @@ constexpr Backoff kRequestBackoff{milliseconds(20), milliseconds(1000)};
 constexpr size_t kReceiveBuffer = 64 * 1024;  // Initial size.
 constexpr uint16_t kVersionWithoutProgress = 2;
 constexpr uint16_t kVersionWithoutHistory = 3;
-// Only one progress request is outstanding, and no read uses this id.
+// The id of every request for the pageserver's ingest progress. One fixed id is enough, because only one such request
+// is outstanding at a time. No read uses this id.
 constexpr uint64_t kProgressRequestId = UINT64_MAX;
 
 bool is_retryable_code(ErrorCode code) {

@@ -39,7 +39,8 @@
 
 namespace helium::agent {
 
-// Describes a request that retries a failed one.
+// Describes a request that retries a failed one: how long to wait before sending it, the id of the first attempt, and
+// why the last attempt failed.
 struct PageRetry {
   std::chrono::milliseconds delay{0};
   uint64_t first_id = 0;
@@ -105,8 +106,8 @@ class PageClient {
   void set_pageservers(std::vector<HostPort> pageservers);
   HostPort pageserver() const;  // Returns the connected pageserver, or the first one if there is no connection.
 
-  // Requests the pageserver's progress. Does nothing if the previous request is outstanding, if there is no connection,
-  // or if the pageserver is too old to support it.
+  // Requests the LSNs up to which the pageserver has received, flushed and uploaded the timeline's WAL. Does nothing if
+  // the previous request is outstanding, if there is no connection, or if the pageserver is too old to support it.
   void request_progress(wire::ProgressRequest request);
   // Returns the last progress response on the current connection. All fields are 0 if there is none or if it is older
   // than kProgressMaxAge.

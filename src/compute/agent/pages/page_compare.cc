@@ -158,7 +158,8 @@ std::optional<PageDifference> compare_slru_pages(ByteView local, ByteView remote
 std::optional<std::string> compare_evicted_page(const vfs::BlockFile& file, uint32_t blkno, ByteView local,
                                                 ByteView stored) {
   if (!redo::compare_pages(local, stored)) return "";
-  // Map and SLRU pages are evicted only if they were not modified locally, and they can change without a new LSN.
+  // Visibility map, free space map and SLRU pages cannot be compared, because they can change in storage without a new
+  // LSN. They are evicted only if they were not modified locally.
   const auto* rel = std::get_if<pg::RelTag>(&file);
   if (rel == nullptr || rel->forknum == pg::Fork::kVm || rel->forknum == pg::Fork::kFsm) return {};
   const bool became_visible = pg::page_flags(stored) & ~pg::page_flags(local) & pg::kPdAllVisible;

@@ -1,8 +1,9 @@
 // PageserverSource implements vfs::PageSource, so that the cache can read from the pageserver.
 //
-// Every read names two LSNs. read_lsn is the highest position that this compute has shipped. It is never "the latest",
-// which could return a page written by a later compute. not_modified_since comes from the cache's knowledge of the
-// blocks, but is never below the compute's start LSN X, because a pageserver that has just restarted may lag X again.
+// Every read names two LSNs. The first, read_lsn, is the end of the WAL that this compute has sent to the safekeepers.
+// It is never "the latest", which could return a page written by a later compute. The second, not_modified_since, is an
+// LSN after which the cache knows that the blocks have not changed. It is never below the compute's start LSN, because
+// a pageserver that has just restarted may be behind that LSN again.
 //
 // Ownership: the clients must outlive it. Errors: see vfs::PageSource. Threads: any.
 
@@ -23,11 +24,14 @@ class PageserverSource : public vfs::PageSource {
  public:
   struct Options {
     PageClient* client = nullptr;
-    Lsn start_lsn;                     // The start LSN X.
-    std::function<Lsn()> shipped_lsn;  // This compute's highest shipped position. It may be below X.
-    std::function<Lsn(Lsn)> to_storage_lsn = std::identity();  // For this function and the next, see WalRole.
+    Lsn start_lsn;  // The LSN at which this compute started.
+    // Returns the LSN at which to read pages (WalRole::read_lsn()). It may be below start_lsn.
+    std::function<Lsn()> shipped_lsn;
+    // This function and the next call the WalRole methods of the same names (wal_role.h).
+    std::function<Lsn(Lsn)> to_storage_lsn = std::identity();
     std::function<bool()> writes_are_stored = [] { return true; };
-    // If connected, it carries the prefetch requests that no process is waiting for yet.
+    // A second pageserver connection. While it is connected, it carries the prefetch requests that no process is
+    // waiting for yet.
     PageClient* prefetch_connection = nullptr;
   };
   struct Metrics {

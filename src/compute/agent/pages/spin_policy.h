@@ -40,10 +40,10 @@ class SpinPolicy {
   }
 
  private:
-  static constexpr uint64_t kSyncsMin = 20;   // Minimum number of syncs per period.
+  static constexpr uint64_t kSyncsMin = 20;   // Spinning needs at least this many WAL syncs per period.
   static constexpr int kBackoffPeriods = 25;  // Periods without spinning after most spins timed out.
-  // Periods that spinning continues without idle time. Spinning hides the idle time that it uses, and only a period
-  // without spinning reveals it again.
+  // Spinning continues for this many periods after the cores were last seen idle. A spinning process makes its core
+  // look busy, so the real idle time can be measured only in a period without spinning.
   static constexpr int kSpinPeriods = 5;
 
   // Returns true if the cores were idle for a quarter of their total time, or for the time of one whole core.

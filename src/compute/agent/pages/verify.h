@@ -1,7 +1,7 @@
 // Compares the compute's data, page by page, with what storage would give a new compute.
 //
 // It first runs a CHECKPOINT, so that the cache files contain PostgreSQL's state. It then compares the following with
-// the pageserver, at the position shipped by that time:
+// the pageserver, at the LSN that WAL has reached by then:
 // - every block that is present in the cache
 // - the size of every fork of every permanent relation, except free space maps, which storage does not keep in sync
 // - SLRU pages and segment sizes

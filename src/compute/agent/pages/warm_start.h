@@ -1,4 +1,4 @@
-// WarmStart adopts the cache that an earlier run saved, and saves the cache for the next run
+// WarmStart reuses (adopts) the cache that an earlier run saved, and saves the cache for the next run
 // (docs/operations/warm-start.md).
 //
 // Errors: none. Any failure results in a cold start, and the reason is logged.
@@ -22,10 +22,11 @@ class WarmStart {
   // Adopts the saved cache if it is still valid, and discards it otherwise. Call it after pgdata is written and before
   // the cache is started.
   void adopt(Lsn start_lsn, const FileRequirements& requirements, vfs::CacheServer& cache);
-  // Starts fetching the hot blocks, if prewarming applies. Call it once PostgreSQL accepts connections.
+  // Starts fetching the blocks that an earlier run listed as frequently used. This happens if prewarming was requested,
+  // or after a cold start that was not requested. Call it once PostgreSQL accepts connections.
   void prewarm(const FileRequirements& requirements, vfs::CacheServer& cache) const;
   // Saves the cache, and returns whether that succeeded. Preconditions: PostgreSQL has shut down cleanly, its WAL is
-  // committed up to the seal, and the cache is stopped.
+  // committed up to `seal.lsn`, and the cache is stopped.
   bool save(const vfs::CacheSeal& seal, vfs::CacheServer& cache) const;
 
   const std::string& why_cold() const { return why_cold_; }  // Empty after a warm start.

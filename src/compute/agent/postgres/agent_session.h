@@ -18,7 +18,8 @@ class AgentSession {
  public:
   explicit AgentSession(HostPort postgres) : postgres_(std::move(postgres)) {}
 
-  // `work` takes the connection and returns a Result.
+  // Calls `work` with the session's connection, and returns the Result that `work` returns. An error closes the
+  // session.
   template <typename Work>
   std::invoke_result_t<Work, PgConnection&> run(Work work) {
     const MutexLock lock(mutex_);

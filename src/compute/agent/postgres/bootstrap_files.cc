@@ -20,7 +20,7 @@ namespace helium::agent {
 Status BootstrapFiles::register_slot(const wire::BootstrapPiece& piece, bool& keep) {
   const Result<pg::SlotFile> slot = pg::decode_slot_file(piece.content);
   if (!slot) return fail(Error(slot.error()).context(fmt::format("read the timeline's file '{}'", piece.path)));
-  keep = slot->persistent;  // Other slots ended with their session.
+  keep = slot->persistent;  // A temporary slot ended with its session, so it is not restored.
   if (!keep) return {};
   ++requirements_.slots;
   requirements_.logical = requirements_.logical || slot->logical();
@@ -40,7 +40,8 @@ Status BootstrapFiles::write(const wire::BootstrapPiece& piece) {
   return {};
 }
 
-// Marks a file as restored from WAL, so that it is not written to WAL again.
+// Gives a restored file the special modification time which means that its content is already in WAL, so that it is not
+// written to WAL again.
 Status BootstrapFiles::mark_restored(const std::string& path, uint64_t size) {
   if (pg::auxiliary_kind(path) == pg::AuxiliaryKind::kNone) return {};
   const timespec times[2] = {{0, UTIME_OMIT}, pg::auxiliary_mark(static_cast<int64_t>(size))};

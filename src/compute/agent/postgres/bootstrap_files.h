@@ -25,7 +25,8 @@ struct FileRequirements {
   int32_t prepared_transactions = 0;
   int32_t slots = 0;
   bool logical = false;  // True if at least one slot is logical.
-  // This field and the following ones come from the agent's own notes (common/pg/files/auxiliary_file.h).
+  // This field and the following ones come from small state files that an earlier agent saved in WAL
+  // (common/pg/files/auxiliary_file.h).
   std::optional<Lsn> archive_lsn;
   bool owns_subscriptions = false;
   bool admin_has_password = false;

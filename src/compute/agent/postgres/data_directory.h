@@ -5,8 +5,9 @@
 //   cache/       the blocks, filled lazily by the file layer
 //   kept_cache/  the cache saved between a clean stop and the next start (compute/vfs/warm_start/saved_cache.h)
 // pgdata contains the directories that PostgreSQL expects, the small files from the bootstrap response, and the
-// configuration. It also contains a pg_control that shows a clean shutdown at the start LSN X, and the WAL segment with
-// the synthetic checkpoint at X. Nothing is synced, because the files are written again after a crash.
+// configuration. It also contains a pg_control that shows a clean shutdown at the start LSN, and a WAL segment with a
+// checkpoint record that the agent builds for that LSN (the synthetic checkpoint). Nothing is synced, because the files
+// are written again after a crash.
 //
 // Errors: kIo, kNoSpace, kInvalid if a path in the response leads outside pgdata, kCorrupt for a damaged control file.
 // Threads: not thread-safe.

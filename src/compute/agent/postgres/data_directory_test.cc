@@ -1,4 +1,4 @@
-// Goal: the data directory contains what PostgreSQL needs to start at X, and no path leads outside it.
+// Goal: the data directory contains what PostgreSQL needs to start at the start LSN, and no path leads outside it.
 // Method: the tests write it from a handmade bootstrap response and read the files back. The integration tests check
 // that PostgreSQL starts from it.
 
@@ -195,7 +195,7 @@ TEST_F(DataDirectoryTest, OnlyLinksInTheResponseAreTablespaces) {
   }
 }
 
-// Rule 11: the checkpoint record crosses a page boundary at 1.4 % of all offsets, and sometimes a segment boundary.
+// The checkpoint record crosses a page boundary at 1.4 % of all offsets, and sometimes a segment boundary.
 TEST_F(DataDirectoryTest, TheStartCheckpointParsesAtEveryOffset) {
   for (uint64_t offset = 0; offset < pg::kWalPageSize; offset += 8) {
     const Lsn page(offset % 16 == 0 ? 0x3000000 : 0x4000000 - pg::kWalPageSize);

@@ -64,13 +64,14 @@ Status run_generated(PgConnection& connection, const std::string& query) {
   return {};
 }
 
-// Updates the row, because ALTER DATABASE ends the session for a database that an interrupted DROP has left invalid.
+// Sets the flags by updating the pg_database row directly, because ALTER DATABASE ends the session for a database that
+// an interrupted DROP has left invalid.
 Status set_database_flags(PgConnection& main, const std::string& database, std::string_view flags) {
   HELIUM_TRY(run_api_statement(main, fmt::format("UPDATE pg_database SET {} WHERE oid = {}", flags, database)));
   return {};
 }
 
-// Also connects to a database whose owner has set ALLOW_CONNECTIONS to false.
+// Connects to the database with this oid, even if its owner has set ALLOW_CONNECTIONS to false.
 Result<PgConnection> connect_to_database(const HostPort& postgres, PgConnection& main, const std::string& database) {
   HELIUM_ASSIGN(const auto rows,
                 run_api_statement(main, "SELECT datname, datallowconn FROM pg_database WHERE oid = " + database));
@@ -164,7 +165,8 @@ Status drop_role_in_use(const HostPort& postgres, uint32_t role_oid) {
     return fail(ErrorCode::kExists, fmt::format("database \"{}\" depends on this role", owned[0][0]),
                 "Change the owner of the database, or delete the database first.");
   }
-  // A connection pool would log in again at once, and lock or create objects.
+  // Forbid logins while the role is dropped. Otherwise a connection pool would log in again at once, and lock or create
+  // objects.
   const auto set_login = [&](std::string_view to) {
     return run_api_statement(main, fmt::format("UPDATE pg_authid SET rolcanlogin = {0} WHERE oid = {1} "
                                                "AND rolcanlogin <> {0} RETURNING oid",

@@ -13,14 +13,15 @@
 
 namespace helium::agent {
 
-// Terminates the role's sessions, and refuses new ones while it works. In each database, the role's objects are
-// reassigned to the database's owner, or to the role helium_orphans if that owner is a superuser or can use the
-// server's files or programs. The role's privileges, default privileges, policies and memberships are removed, and so
-// are the grants that it made. A role that owns a database is refused before anything changes.
+// Drops a role. The function first terminates the role's sessions, and refuses new ones while it works. In each
+// database, the role's objects are reassigned to the database's owner, or to the role helium_orphans if that owner is a
+// superuser or can use the server's files or programs. The role's privileges, default privileges, policies and
+// memberships are removed, and so are the grants that it made. A role that owns a database is refused before anything
+// changes.
 Status drop_role_in_use(const HostPort& postgres, uint32_t role_oid);
 
-// Also drops a template. Rolls back the database's prepared transactions, drops its subscriptions (their slots at the
-// publishers stay) and its logical replication slots, and ends its sessions.
+// Drops a database, even a template. The function first rolls back the database's prepared transactions, drops its
+// subscriptions (their slots at the publishers stay) and its logical replication slots, and ends its sessions.
 Status drop_database_in_use(const HostPort& postgres, uint32_t database_oid);
 
 }  // namespace helium::agent

@@ -25,8 +25,8 @@ class FreeSpaceMaps {
     bool is_complete = true;
   };
 
-  // Returns the changed pages, up to about `max_bytes`, starting after the last page that was sent. `copied_lsn` is
-  // stored in each pg::PageMessage.
+  // Returns the changed pages, up to about `max_bytes`, starting after the last page that was sent. `copied_lsn` is the
+  // LSN as of which the pages are copied, and is stored in each pg::PageMessage.
   Changes changes(const vfs::CacheInspector& cache, const pg::AuxiliaryKey& key, Lsn copied_lsn, size_t max_bytes);
   // Records that these changes are in WAL, so that changes() does not return them again.
   void mark_saved(const Changes& changes);

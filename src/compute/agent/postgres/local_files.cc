@@ -40,7 +40,8 @@ Result<FileRequirements> fetch_files(PageClient& client, Lsn lsn, const Endpoint
   return files.finish();
 }
 
-// Must run before the data directory is written, because database directories are created through these links.
+// Creates the tablespace links and registers the database directories with the cache. It must run before the data
+// directory is written, because database directories are created through these links.
 Status make_tablespaces(const wire::BootstrapReply& bootstrap, vfs::CacheServer& cache) {
   HELIUM_ASSIGN(const auto tablespaces, tablespaces_of(bootstrap));
   for (const Tablespace& tablespace : tablespaces) {

@@ -25,8 +25,9 @@ class LocalFiles {
  public:
   explicit LocalFiles(const EndpointSpec& spec) : spec_(spec) {}
 
-  // Does the steps that do not need storage. Afterwards any thread may call predicted_command(). That command is final
-  // unless the timeline requires higher settings.
+  // Does the steps that do not need storage: it loads the ALTER SYSTEM settings, predicts PostgreSQL's arguments and
+  // writes pg_hba.conf. Afterwards any thread may call predicted_command(). That command is final unless the timeline
+  // requires higher settings.
   Status begin();
   // Fills the empty pgdata, and registers the directories and SLRU segments with the cache.
   Status write(const wire::BootstrapReply& bootstrap, const std::optional<RecoveryStart>& recovery, PageClient& client,
@@ -43,7 +44,8 @@ class LocalFiles {
   const pg::SyntheticCheckpoint& checkpoint() const { return checkpoint_; }
   const pg::ServerLimits& limits() const { return settings_.limits; }
   const FileRequirements& requirements() const { return requirements_; }
-  const Sha256::Digest& message_key() const { return message_key_; }  // See common/pg/files/auxiliary_file.h.
+  // Returns the key that authenticates the agent's own messages in WAL (common/pg/files/auxiliary_file.h).
+  const Sha256::Digest& message_key() const { return message_key_; }
   const PgSettings& settings() const { return settings_; }
   bool is_branch() const { return is_branch_; }
   // Returns the ALTER SYSTEM settings that this run uses, and those that it had to leave out.

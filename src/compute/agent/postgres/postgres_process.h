@@ -1,7 +1,8 @@
 // Spawns the postmaster directly (without pg_ctl), with the file layer preloaded, and kills its processes.
 //
 // Loading and linking postgres takes as long as the election and the bootstrap together, so it runs concurrently with
-// them. The file layer blocks the process at a gate, before main() and before it accesses any file.
+// them. The file layer makes the process wait on an eventfd, called the gate, before main() and before it accesses any
+// file.
 // The postmaster and all its children die with compute_ctl. The parent-death signal is sent when the spawning thread
 // exits, so only the main thread may spawn. compute_ctl is a subreaper, so the postmaster's orphans become its
 // children, and kill_and_reap_descendants() kills them too.
@@ -38,20 +39,20 @@ struct PostgresCommand {
 // a line in the log.
 Result<pid_t> spawn_postgres(const PostgresCommand& command);
 
-// A postgres process that is started early and waits at the gate. If it is never released, it remains until
-// kill_and_reap_descendants().
+// A postgres process that is started before its data directory is ready, and waits before main() until it is released.
+// If it is never released, it remains until kill_and_reap_descendants().
 class HeldPostgres {
  public:
   // Starts the process with the predicted command. Call it at most once. This is only an optimization: if it fails,
   // release() spawns the process.
   void hold(const PostgresCommand& predicted);
-  // Starts postgres like spawn_postgres(). Opens the gate if the held process is still alive and its command equals
-  // `command`. Otherwise spawns a new process.
+  // Starts postgres like spawn_postgres(). Lets the waiting process continue if it is still alive and its command
+  // equals `command`. Otherwise spawns a new process.
   Result<pid_t> release(const PostgresCommand& command);
 
  private:
   PostgresCommand predicted_;
-  Fd gate_;  // an eventfd
+  Fd gate_;  // The eventfd on which the process waits.
   pid_t pid_ = 0;
 };
 

@@ -163,7 +163,7 @@ Status apply_setting(const std::string& name, const std::string& value, bool is_
       minimum != effective.minimums.end()) {
     const std::optional<int64_t> number = parse_number(value);
     if (!is_from_auto_conf && (!number || *number < 0)) {
-      return fail(ErrorCode::kInvalid, fmt::format("setting {} = '{}' is not a number", name, value));
+      return fail(ErrorCode::kInvalid, fmt::format("setting {} = '{}' must be a non-negative integer", name, value));
     }
     // An ALTER SYSTEM value in a format that only PostgreSQL parses counts as 0, so the minimum applies.
     minimum->configured = number.value_or(0);

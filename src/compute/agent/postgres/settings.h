@@ -53,9 +53,10 @@ struct PgSettings {
   std::string postgresql_conf;            // Content of postgresql.conf.
   std::string auto_conf;                  // Content of postgresql.auto.conf.
   std::vector<std::string> command_line;  // "-c", "name=value", …
-  bool full_page_writes = false;          // This field and the next go into the synthetic checkpoint.
-  int32_t wal_level = 1;                  // 1 replica, 2 logical
-  pg::ServerLimits limits{};              // Used by standbys only.
+  // This field and the next go into the checkpoint record that the agent builds for the start.
+  bool full_page_writes = false;
+  int32_t wal_level = 1;      // 1 replica, 2 logical
+  pg::ServerLimits limits{};  // Used by standbys only.
   bool archives = false;
   bool summarizes = false;
   bool sends_feedback = false;  // hot_standby_feedback
@@ -73,7 +74,7 @@ Result<PgSettings> make_settings(const SettingsInput& input);
 // Returns the TCP lines of the endpoint's pg_hba.conf, which is outside the data directory. They require SCRAM, or
 // trust this machine if authentication is off.
 std::string make_pg_hba();
-// Returns the lines of that file for the Unix socket, which only Helium can reach.
+// Returns the lines of the endpoint's pg_hba.conf for the Unix socket, which only Helium can reach.
 std::string make_socket_hba(bool trusts_proxy);
 // Returns the pg_hba.conf inside the data directory, which only a server restored from a base backup reads. It requires
 // passwords or peer authentication.

@@ -33,10 +33,11 @@ Result<SavedSettings> load_saved_settings(const std::filesystem::path& endpoint_
 
 // Renames the file, so that the next run starts without these settings.
 Status disable_saved_settings(const std::filesystem::path& endpoint_dir);
-// Restores the file if it was set aside. If ALTER SYSTEM has written a newer one, renames it to kRejectedSettingsFile
-// instead.
+// Undoes disable_saved_settings(), if it was called. If ALTER SYSTEM has written a newer file since, the disabled file
+// is renamed to kRejectedSettingsFile instead.
 Status restore_saved_settings(const std::filesystem::path& endpoint_dir);
-// Makes that permanent. Call it after PostgreSQL has started without the settings.
+// Disables the settings permanently, by renaming the disabled file to kRejectedSettingsFile. Call it after PostgreSQL
+// has started without the settings.
 Status reject_saved_settings(const std::filesystem::path& endpoint_dir);
 
 }  // namespace helium::agent

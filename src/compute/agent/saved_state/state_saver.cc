@@ -174,8 +174,8 @@ std::vector<Bytes> StateSaver::shutdown_messages(Lsn end_of_wal) {
   FileChanges changes;
   if (spec_.warm_start.saves_cache)
     store(changes[pg::kCacheTokenFile].emplace(sizeof cache_token_).data(), cache_token_);
-  // A failed start may have been an attempt without some settings. The state that belongs to those settings must not be
-  // deleted.
+  // If PostgreSQL never accepted connections, save nothing else. The start may have been an attempt without the ALTER
+  // SYSTEM settings, and the state that depends on them, such as the archiver's position, must not be deleted.
   if (!has_served_) return encode_file_changes(changes, files_.message_key());
   changes.merge(pending_changes());
   changes.merge(hot_blocks());

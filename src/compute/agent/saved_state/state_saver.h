@@ -5,7 +5,7 @@
 //                      and a marker that cloud_admin has a password
 //   every 10 minutes   the list of hot blocks
 //   every 15 minutes   statistics and free space maps
-//   at a clean stop    the remaining changes to all of these, and the token of the cache's seal
+//   at a clean stop    the remaining changes to all of these, and the value of cache_token()
 //
 // Ownership: the constructor's arguments must stay valid until after stop().
 // Errors: a failed attempt is logged, and the next one saves what it missed.
@@ -57,8 +57,9 @@ class StateSaver {
   OldWal& old_wal_;
 
   bool holds_subscriptions_ = false;
-  bool inherits_subscriptions_ = false;  // The WAL does not have the marker yet that the branch owns its subscriptions.
-  // The WAL has the password marker, so later starts need no session to check.
+  // True until the WAL records that this branch has disabled the subscriptions inherited from its parent.
+  bool inherits_subscriptions_ = false;
+  // True if the WAL records that cloud_admin has a password. Later starts then need not query PostgreSQL to check that.
   bool saved_password_marker_ = files_.requirements().admin_has_password;
   bool has_password_ = saved_password_marker_;
   std::optional<Lsn> saved_archive_lsn_;

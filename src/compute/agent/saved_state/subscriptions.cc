@@ -11,8 +11,8 @@
 namespace helium::agent {
 namespace {
 
-// Replication origins are not inherited. So a subscription whose origin has progress here belongs to this branch, and
-// was created under an earlier release.
+// This statement disables the inherited subscriptions. A branch does not inherit replication origins. So a subscription
+// whose origin has progress here belongs to this branch, and was created under an earlier release.
 constexpr const char* kDetach = R"(
   UPDATE pg_subscription SET subenabled = false, subslotname = NULL
   WHERE NOT EXISTS (SELECT FROM pg_replication_origin_status WHERE external_id = 'pg_' || oid) RETURNING subname)";

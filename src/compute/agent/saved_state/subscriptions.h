@@ -13,8 +13,8 @@
 
 namespace helium::agent {
 
-// Blocks the launcher. Call it before PostgreSQL starts. Returns false, and blocks nothing, if pg_subscription has no
-// blocks at `lsn`.
+// Keeps PostgreSQL's logical replication launcher from starting any subscription. Call it before PostgreSQL starts.
+// Returns false, and blocks nothing, if pg_subscription has no blocks at `lsn`.
 Result<bool> block_subscriptions(const std::filesystem::path& pgdata, PageClient& client, Lsn lsn);
 
 // Disables the inherited subscriptions and unblocks the launcher. Call it once PostgreSQL accepts connections. After an

@@ -5,9 +5,9 @@
 namespace helium::agent {
 namespace {
 
-// Returns one row for each reason to stay awake, and one row with the trace. Idle sessions and walsenders that have
-// caught up are not a reason. A walsender that is not streaming yet counts like a session, because it may be copying a
-// table or holding an exported snapshot.
+// Returns one row for each reason to stay awake, and one row with the fingerprint, which changes whenever a session
+// starts, ends or runs a statement. Idle sessions and walsenders that have caught up are not a reason. A walsender that
+// is not streaming yet counts like a session, because it may be copying a table or holding an exported snapshot.
 constexpr const char* kActivityQuery = R"(
   WITH others AS (SELECT * FROM pg_stat_get_activity(NULL) WHERE pid <> pg_backend_pid())
   SELECT CASE WHEN starts_with(state, 'idle in') THEN 'open transaction'

@@ -34,7 +34,7 @@ constexpr const char* kListCatalog = R"(
                        FROM pg_database WHERE datname NOT IN ('postgres', 'template0', 'template1')
                        ORDER BY oid LIMIT {2})))";
 
-// The saved copy of the roles (wire::kRolesCopy) cannot hold more roles than this.
+// The role list that a suspending endpoint saves for the proxy (wire::kRolesCopy) cannot hold more roles than this.
 constexpr size_t kRolesCopyRows = wire::kRolesCopyBytes / 100;
 
 constexpr const char* kReadRoles = R"(

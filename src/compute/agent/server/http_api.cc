@@ -365,7 +365,7 @@ void add_catalog_routes(http::Server& server, const Compute& compute, AgentSessi
   const auto respond = [&](std::optional<std::string_view> changes) {
     Result<std::string> catalog = change_and_list_catalog(compute, session, changes);
     if (catalog) return http::Response{200, *catalog};
-    // The endpoint may be suspending.
+    // Report a failed query as retryable, because the endpoint may be suspending.
     if (catalog.error().code == ErrorCode::kInternal) catalog.error().code = ErrorCode::kUnavailable;
     return http::error_response(catalog.error());
   };
@@ -385,9 +385,9 @@ void add_suspend_routes(http::Server& server, SuspendController& suspend_control
     return http::Response{200, "{}"};
   });
   server.route("GET", "/v1/activity", [&suspend_controller](const http::Request&) {
-    const IdleTracker clock = suspend_controller.activity();
-    const double seconds = std::chrono::duration<double>(clock.idle()).count();
-    return http::Response{200, json{{"idle_seconds", seconds}, {"keeps_awake", clock.keeps_awake()}}.dump()};
+    const IdleTracker activity = suspend_controller.activity();
+    const double seconds = std::chrono::duration<double>(activity.idle()).count();
+    return http::Response{200, json{{"idle_seconds", seconds}, {"keeps_awake", activity.keeps_awake()}}.dump()};
   });
 }
 

@@ -206,7 +206,8 @@ bool SuspendController::try_suspend() {
       session_.close_if_older({});
       compute_.request_stop(StopMode::kFast);
       if (roles) save_roles(*roles);
-      // Without this file the control plane uses what it saw last.
+      // Save the roles and databases, so that the API can list them while the endpoint is suspended. If this fails, the
+      // control plane uses the list that it last read.
       const std::string catalog_copy = to_string(compute_.spec().timeline.timeline) + "\n" + catalog;
       if (!catalog.empty()) (void)write_durable(wire::kCatalogCopy, as_bytes(catalog_copy));
     }

@@ -1,6 +1,7 @@
-// SuspendController is the agent's side of its links to proxies (docs/guides/proxy.md). It notifies them when
-// PostgreSQL accepts clients, and returns the current verifier of a role on request. It also suspends an idle endpoint:
-// it quiesces the proxies, checks for activity once more, saves a copy of the roles and requests a fast stop.
+// SuspendController handles the agent's connections (links) to proxies (docs/guides/proxy.md). It notifies the proxies
+// when PostgreSQL accepts clients, and returns the current verifier of a role on request. It also suspends an idle
+// endpoint: it makes the proxies hold back new clients, checks for activity once more, saves a copy of the roles and
+// requests a fast stop.
 //
 // It runs no SQL if the endpoint has no suspend timeout and no proxy sends a request.
 // Ownership: the Compute must outlive it. Threads: it runs its own thread. Any other thread may call the public

@@ -21,9 +21,11 @@ class FeedbackHandover {
  public:
   FeedbackHandover(const EndpointSpec& spec, const Peers& peers) : spec_(spec), peers_(peers) {}
 
-  // Call this after the data directory is written and before PostgreSQL starts. `term` is the primary's.
+  // Requests the standbys' xmin values, and blocks table access if there are any. Call it after the data directory is
+  // written and before PostgreSQL starts. `term` is the term that this primary won.
   Status prepare(uint64_t term);
-  // Call this once PostgreSQL accepts connections, until it returns true: the feedback is then in force.
+  // Returns true when PostgreSQL has received the standbys' xmin, or the attempt has failed. Call it repeatedly once
+  // PostgreSQL accepts connections. The first call starts sending the xmin.
   bool is_ready(Lsn commit_lsn);
   void stop() { thread_ = {}; }
 

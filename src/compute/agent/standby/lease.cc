@@ -13,8 +13,9 @@ namespace {
 
 constexpr Timeout kLeaseTimeout{5000};  // Also limits how long a request can delay a stop.
 constexpr Timeout kLeaseRetry{100};
-// A lease lasts ten minutes. Renewing a static endpoint's lease costs an upload. A standby's lease advances with its
-// replay.
+// The intervals between renewals of a lease, which lasts ten minutes. A static endpoint renews rarely, because each
+// renewal makes the pageserver upload to the object store. A standby renews often, because its leased LSN advances with
+// its replay.
 constexpr std::chrono::seconds kStaticRenewal{60}, kStandbyRenewal{1};
 
 }  // namespace

@@ -22,7 +22,7 @@ class Lease {
   Lease(const EndpointSpec& spec, Peers& peers) : spec_(spec), peers_(peers) {}
 
   // Requests the lease, and retries until it is granted or refused, or until `stop` is requested (kCanceled). Returns
-  // the position at or before `lsn` at which a compute can start.
+  // the last LSN at or before `lsn` at which a compute can start.
   Result<Lsn> acquire(Lsn lsn, const std::stop_token& stop);
   // Sends one renewal request if a renewal is due. Returns an error only if the history is gone. Only one thread may
   // call it.

@@ -132,7 +132,8 @@ std::optional<OpenTransactions> OpenTransactionScan::finish(const pg::Checkpoint
     open.locks = prepared_locks_;
   } else {
     if (!std::ranges::all_of(snapshots_, &redo::RunningXacts::subxid_overflow)) return std::nullopt;
-    // The checkpoint logs such a snapshot itself. An older one may lack transactions that precede next_xid.
+    // Use the first RUNNING_XACTS record whose next xid has reached the checkpoint's. The checkpoint logs such a record
+    // itself. An older one may lack transactions that precede next_xid.
     const auto snapshot = std::ranges::find_if(
         snapshots_, [&](const redo::RunningXacts& each) { return !xid_precedes(each.next_xid, open.next_xid); });
     if (snapshot == snapshots_.end()) return std::nullopt;

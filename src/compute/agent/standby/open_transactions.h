@@ -49,16 +49,19 @@ class OpenTransactionScan {
  public:
   explicit OpenTransactionScan(int pg_version) : pg_version_(pg_version) {}
 
-  // Takes each record from the checkpoint's redo position to the position at which the standby opens.
+  // Collects the transaction ids in one WAL record. Call it for each record from the checkpoint's redo LSN to the LSN
+  // at which the standby accepts connections.
   Status observe(const pg::DecodedRecord& record);
-  // Takes the content of a file in pg_twophase.
+  // Adds a prepared transaction and its locks. `state` is the content of its file in pg_twophase.
   Status add_prepared(ByteView state);
-  // Returns nothing if PostgreSQL can learn all that it needs from the WAL.
+  // Returns the transactions that are open at the checkpoint, or nullopt if PostgreSQL can learn all that it needs from
+  // the WAL.
   std::optional<OpenTransactions> finish(const pg::Checkpoint& checkpoint, const SubtransReader& read_subtrans) const;
 
  private:
   const int pg_version_;
-  std::vector<redo::RunningXacts> snapshots_;          // without the transactions that ended afterwards
+  // The RUNNING_XACTS records seen, without the transactions that ended afterwards.
+  std::vector<redo::RunningXacts> snapshots_;
   std::map<uint32_t, std::vector<uint32_t>> subxids_;  // by top-level transaction, unsorted
   std::vector<uint32_t> prepared_xids_;
   std::vector<OpenTransactions::Lock> prepared_locks_;

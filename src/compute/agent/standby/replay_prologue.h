@@ -1,6 +1,6 @@
 // Builds the WAL that a standby replays before the timeline's own WAL, to learn the open transactions.
 //
-// The prologue takes the positions just before the redo position, which this PostgreSQL never needs otherwise:
+// This WAL, the prologue, replaces the real WAL just before the redo LSN, which the standby never reads:
 //
 //   CHECKPOINT_ONLINE   a copy of the real checkpoint, whose redo position is this record
 //   RUNNING_XACTS       the open top-level transactions, marked as complete
@@ -28,7 +28,8 @@ struct ReplayPrologue {
   Lsn end_lsn() const { return start_lsn + wal.size(); }
 };
 
-// `first_record` is the whole record at checkpoint.redo, without page headers.
+// Builds the WAL that reports the transactions in `open` to a standby. `first_record` is the whole record at
+// checkpoint.redo, without page headers.
 Result<ReplayPrologue> build_replay_prologue(const OpenTransactions& open, pg::Checkpoint checkpoint,
                                              Bytes first_record, uint64_t system_identifier, int pg_version);
 

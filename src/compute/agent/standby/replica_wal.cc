@@ -16,7 +16,8 @@ namespace {
 
 constexpr Timeout kReplicaPollInterval{200};
 constexpr Timeout kSafekeeperPollInterval{500};
-// The lease lags the read position, because requests in flight name earlier positions.
+// The standby leases the LSN that it read at this long ago, because page requests in flight may still name earlier LSNs
+// than the current one.
 constexpr std::chrono::seconds kLeaseLag{60};
 // With more WAL than this to replay, a checkpoint is requested from the primary.
 constexpr uint64_t kReplayedAtStartBytes = uint64_t{8} << 20;
@@ -251,7 +252,8 @@ void ReplicaWal::request_restart(const Error& reason) {
 }
 
 void ReplicaWal::renew_lease() {
-  // Pages of one history and WAL of another would give wrong rows without an error.
+  // Restart if the storage servers report different WAL histories. Replaying WAL of one history onto pages of another
+  // would give wrong rows without an error.
   if (const Status agreement = peers_.check_histories_agree(); !agreement) return request_restart(agreement.error());
   const auto now = LsnHistory::Clock::now();
   read_history_.record(now, read_lsn());

@@ -39,7 +39,8 @@ class ReplicaWal final : public WalRole {
   Lsn to_storage_lsn(Lsn local_lsn) const override;
   bool writes_are_stored() const override { return is_started_ && replayed_lsn() >= last_removal_lsn_; }
   std::vector<StorageWait> waits() const override;
-  // With hot_standby_feedback, the standby opens once the primary has its feedback or cannot be reached.
+  // With hot_standby_feedback on, the standby is ready for clients once the primary has received its feedback or has
+  // proved unreachable.
   bool is_ready() override { return has_tried_feedback_; }
   void on_ready() override { is_ready_ = true; }
   void stop() override {
@@ -85,11 +86,14 @@ class ReplicaWal final : public WalRole {
   RecoveryStart recovery_;
   uint64_t system_identifier_ = 0;
   Lsn replay_from_lsn_;
-  Lsn last_removal_lsn_;                     // End of the last record up to X that drops or truncates a relation.
-  Lsn synthetic_end_lsn_;                    // Invalid if replay begins at a real checkpoint.
-  pg::ServerLimits limits_{};                // The limits of this standby's PostgreSQL.
-  std::optional<OpenTransactionScan> scan_;  // until start()
-  Bytes first_record_;                       // the record at the redo position, until start()
+  // End of the last record up to the start LSN that drops or truncates a relation.
+  Lsn last_removal_lsn_;
+  // The end of the checkpoint record that the agent built for the start. Invalid if replay begins at a real checkpoint.
+  Lsn synthetic_end_lsn_;
+  pg::ServerLimits limits_{};  // The limits of this standby's PostgreSQL.
+  // Collects the open transactions from the WAL. It is used only until start().
+  std::optional<OpenTransactionScan> scan_;
+  Bytes first_record_;                                 // the record at the redo position, until start()
   std::optional<OpenTransactions> open_transactions_;  // The transactions that the prologue reported to PostgreSQL.
   const vfs::CacheServer* cache_ = nullptr;
   std::unique_ptr<WalRelay> relay_;

@@ -28,8 +28,9 @@ class WalRelay {
     Lsn consistent_lsn;                 // PostgreSQL may need all WAL up to here before it replays anything.
     RecordVisitor on_record;            // Called once for each record, before it is sent. An error ends run().
     std::function<bool(Lsn)> may_send;  // Returns whether WAL from this LSN on may be sent now. It is polled.
-    ReplayPrologue prologue;            // Replaces the WAL up to its end. It may be empty.
-    Bytes first_feedback;               // Used until PostgreSQL sends its own feedback.
+    // Generated WAL that is sent instead of the real WAL up to its end_lsn(). It may be empty.
+    ReplayPrologue prologue;
+    Bytes first_feedback;  // The hot standby feedback to use until PostgreSQL sends its own.
   };
   WalRelay(const EndpointSpec& spec, Peers& peers, Options options);
 

@@ -42,7 +42,8 @@ inline constexpr ByLag<LagLimit> kDefaultLagLimits{
 Status set_lag_limit(ByLag<LagLimit>& limits, std::string_view name, std::string_view text);
 
 struct Backpressure {
-  ByLag<Lsn> positions;  // The pageserver's positions. 0 means unknown and counts as no lag.
+  // The LSNs that the pageserver has received, flushed and uploaded. 0 means unknown and counts as no lag.
+  ByLag<Lsn> positions;
   ByLag<uint64_t> lag_bytes{};
   std::optional<LagKind> cause;  // Empty if WAL is not slowed.
   Seconds delay_per_mb{0};
@@ -58,7 +59,7 @@ class PendingDelay {
   static constexpr double kLargestMb = 16;
 
   void add(uint64_t bytes);
-  // Reduces the debt by the elapsed time. Returns the remaining delay at the given rate.
+  // Counts the elapsed time against the pending delay. Returns the remaining delay at the given rate.
   Seconds elapse(Seconds elapsed, Seconds delay_per_mb);
 
  private:

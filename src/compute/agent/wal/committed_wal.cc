@@ -8,7 +8,8 @@ namespace helium::agent {
 namespace {
 
 constexpr Timeout kSourceTimeout{2000};
-// Applies when the safekeeper has the WAL but may have to download it from the object store.
+// The longer timeout for a safekeeper that sends nothing although it has more WAL. It may have to download it from the
+// object store.
 constexpr Timeout kDownloadTimeout{30'000};
 constexpr Timeout kSourceRetry{200};
 

@@ -1,11 +1,11 @@
 // Ensures that only the newest primary of a timeline has a PostgreSQL on this machine.
 //
-// Terms stop an old primary from committing. But if its agent is stopped or cut off, its PostgreSQL is never notified
-// and would serve stale rows from memory indefinitely. So all primaries of a timeline open one empty file, and each one
-// locks the byte whose offset is its term (fcntl(2) record locks). The kernel then reports to a new primary which
-// agents hold other terms, even if they are stopped, and it drops the lock of an agent that dies. Each primary takes
-// its lock before it checks for others, so if two start at the same time, at least one sees the other. See
-// docs/decisions/0019-restored-state-and-old-primaries.md.
+// Once a new primary has won a higher term, the safekeepers keep the old one from committing. But if its agent is
+// stopped or cut off, its PostgreSQL is never notified and would serve stale rows from memory indefinitely. So all
+// primaries of a timeline open one empty file, and each one locks the byte whose offset is its term (fcntl(2) record
+// locks). The kernel then reports to a new primary which agents hold other terms, even if they are stopped, and it
+// drops the lock of an agent that dies. Each primary takes its lock before it checks for others, so if two start at the
+// same time, at least one sees the other. See docs/decisions/0019-restored-state-and-old-primaries.md.
 //
 // Ownership: the caller keeps the file open, and opens it only once, since closing it drops the process's locks.
 // Threads: one at a time.
@@ -29,7 +29,7 @@ class PrimaryLock {
   // Those agents keep running, and learn that they are fenced when they reach storage again.
   // Errors: kFenced if an agent on this machine holds a newer term. kTimeout if a process survives SIGKILL.
   Status kill_older_primaries() const;
-  // Call when this agent's PostgreSQL has ended.
+  // Releases the lock on this agent's term. Call it when this agent's PostgreSQL has exited.
   void release();
 
  private:

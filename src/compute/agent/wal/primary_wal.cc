@@ -17,7 +17,8 @@ namespace {
 using std::chrono::milliseconds;
 
 constexpr milliseconds kElectionTimeout{5000};  // Timeout of one attempt.
-// Longer than a safekeeper's restart or another compute's election takes.
+// How long the safekeepers may refuse this primary's term, although no other compute has won a later one, before the
+// primary restarts with a new election. This is longer than a safekeeper's restart or another compute's election takes.
 constexpr milliseconds kAbandonedTimeout{10000};
 constexpr milliseconds kWalWait{200};  // WAL that is written but not synced is shipped after this time.
 constexpr size_t kLargePieceBytes = 256 * 1024;
@@ -160,13 +161,13 @@ Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
 
 // The shipping thread's loop. This one thread handles a commit from PostgreSQL's WAL write until its sync returns.
 void PrimaryWal::ship() {
-  vfs::WalChannel& words = cache_->wal();
-  loop_.emplace(elected_proposer(), words.wakeup_fd());
+  vfs::WalChannel& channel = cache_->wal();
+  loop_.emplace(elected_proposer(), channel.wakeup_fd());
   for (uint64_t seen_seq = 0; !stop_shipping_;) {
-    if (!words.sleep(seen_seq, [this] { loop_->run_once(kWalWait); })) loop_->run_once(Timeout(0));
+    if (!channel.sleep(seen_seq, [this] { loop_->run_once(kWalWait); })) loop_->run_once(Timeout(0));
     throttle_->poll_pageserver();
     update_spin_time();
-    const vfs::WalChannel::WriteState written = words.write_state();
+    const vfs::WalChannel::WriteState written = channel.write_state();
     if (written.seq == std::exchange(seen_seq, written.seq)) continue;
     const Status shipped = shipper_->ship({written.seq, written.written_upto, written.insert_upto});
     if (shipped) continue;
@@ -271,7 +272,8 @@ void PrimaryWal::on_stopped() {
   if (last->wal.empty()) return;
   const milliseconds timeout = kShutdownWalTimeout + milliseconds(last->wal.size() / kShutdownWalBytesPerMs);
   elected_proposer().append(end_of_wal, last->wal);
-  // Set the seal even if the wait below times out. The next start checks whether this WAL was committed.
+  // Record which LSN the cache matches even if the wait below times out. The next start checks whether this WAL was
+  // committed before it reuses the cache.
   if (spec_.warm_start.saves_cache)
     seal_ = vfs::CacheSeal{spec_.timeline.timeline, last->end, state_saver_->cache_token()};
   if (const Status committed = elected_proposer().wait_commit(last->end, timeout); !committed) {

@@ -1,6 +1,6 @@
-// PrimaryWal is the WAL role of a compute that writes. It wins a term and starts at the agreed end of WAL (X). It ships
-// the synthetic checkpoint as the term's first WAL, and then the WAL that PostgreSQL writes. Pages are read at the
-// position that it has shipped.
+// PrimaryWal is the WAL role of a compute that writes. It wins an election at the safekeepers, and starts at the end of
+// WAL that they agree on. It first sends them a checkpoint record that the agent has built, and then the WAL that
+// PostgreSQL writes. Pages are read at the end of the WAL that it has sent.
 //
 // Ownership: it owns the proposer, the shipper, the throttle, OldWal and StateSaver.
 // Errors and threads: see WalRole. Any thread may call the getters.
@@ -58,7 +58,7 @@ class PrimaryWal final : public WalRole {
   // of sequences) to the WAL after the shutdown checkpoint. Waits a few seconds for the quorum. Failures are logged.
   void on_stopped() override;
   std::optional<vfs::CacheSeal> seal() const override { return seal_; }
-  // WAL that is not committed by this time may or may not become committed.
+  // Stops the role's threads. WAL that is not committed by this time may or may not become committed.
   void stop() override;
 
   Lsn shipped_lsn() const;
@@ -100,7 +100,8 @@ class PrimaryWal final : public WalRole {
 
   // Used only by the main thread.
   std::optional<vfs::CacheSeal> seal_;
-  Lsn abandoned_at_;  // The commit LSN when the term was found abandoned.
+  // The commit LSN at the time when the safekeepers were found to have stopped following this primary's term.
+  Lsn abandoned_at_;
   std::chrono::steady_clock::time_point abandoned_since_;
 
   mutable Mutex mutex_;

@@ -35,7 +35,8 @@ class WalRole {
   virtual ~WalRole() = default;
 
   // --- Called from the thread that prepares the run
-  // Acquires the right to run on the timeline.
+  // Acquires the right to run on the timeline. A primary wins an election, a static endpoint leases its LSN, and a
+  // standby only waits until a safekeeper responds.
   virtual Status claim() = 0;
   // Fetches the timeline's state at this run's start LSN.
   virtual Result<wire::BootstrapReply> bootstrap(PageClient& client) = 0;
@@ -51,11 +52,11 @@ class WalRole {
   virtual TermHistory term_history() const { return {}; }
   virtual Lsn start_lsn() const = 0;
   virtual Lsn read_lsn() const = 0;  // The LSN at which pages are read. It never decreases.
-  // Converts a PostgreSQL position to the matching position in storage. They differ if the local WAL has a synthetic
-  // checkpoint that was not shipped.
+  // Converts an LSN of the local PostgreSQL to the matching LSN in storage. They differ on a read-only compute whose
+  // local WAL has a checkpoint record that the agent built and never sent to storage.
   virtual Lsn to_storage_lsn(Lsn local_lsn) const { return local_lsn; }
-  // Returns false while PostgreSQL may write blocks that storage no longer has. No written block may be evicted during
-  // that time.
+  // Returns false while PostgreSQL may write blocks that storage no longer has, as when a standby replays WAL for a
+  // relation that was dropped before its start LSN. No written block may be evicted during that time.
   virtual bool writes_are_stored() const { return true; }
   // Returns the responses that the role is currently waiting for, other than pages.
   virtual std::vector<StorageWait> waits() const = 0;

@@ -15,8 +15,9 @@ namespace {
 constexpr size_t kReadSize = 1024 * 1024;
 constexpr uint32_t kRecordLengthMax = 1u << 30;  // Greater than XLogRecordMaxSize.
 
-// A record must also be unclear this many times before it counts as damaged. A damaged record reaches this count well
-// before the timeout, because its page is rewritten continually.
+// An invalid record at the end of the written WAL may still be incomplete. It counts as damaged only after the timeout,
+// and after it was found invalid this many times. A damaged record reaches this count well before the timeout, because
+// its page is rewritten continually.
 constexpr uint64_t kUnclearRoundsMin = 100;
 
 // PostgreSQL's flush target lies in the last page that it wrote, so only there may a record be incomplete.

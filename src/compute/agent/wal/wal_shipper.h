@@ -54,8 +54,11 @@ class WalShipper {
     std::function<void(Lsn start, ByteView)> append;    // Passes WAL to the proposer. May block.
     std::function<Lsn()> commit_lsn;                    // Returns the proposer's commit LSN.
     std::function<void(uint64_t seq)> publish_flushed;  // Must not block.
-    std::function<void(uint64_t seq)> publish_unclear;  // Must not block. This write is never published as flushed.
-    // How long one record may stay unclear. This is long because its writer may be suspended.
+    // Reports that write `seq` ends in an invalid record, which may be incomplete or damaged, so that the syncing
+    // process writes the page again. That write is never reported as flushed. Must not block.
+    std::function<void(uint64_t seq)> publish_unclear;
+    // How long one record may stay invalid before it counts as damaged. This is long because the process that is
+    // copying the record may be suspended.
     std::chrono::milliseconds timeout{30'000};
   };
 
@@ -98,7 +101,8 @@ class WalShipper {
   // Ships complete records that follow shipped_lsn().
   Result<ShipResult> ship_some(const Written& written);
   Result<std::optional<Error>> check_partial_record_header(const NextRecord& record, const Written& written);
-  // Publishes a write as unclear. Fails if the same record has been unclear for too long.
+  // Reports that a write ends in an invalid record, which may be incomplete or damaged. Fails if the same record has
+  // been invalid for too long.
   Status report_unclear(uint64_t seq, ShipResult stop);
   void add_waiting_sync(uint64_t seq, Lsn position);
   void release_syncs(Lsn commit_lsn);

@@ -10,7 +10,8 @@ namespace {
 constexpr std::chrono::milliseconds kPollWhileLagging{50};
 constexpr std::chrono::seconds kPollWhileIdle{1};
 constexpr std::chrono::seconds kIngestStallTimeout{3};
-constexpr std::chrono::seconds kQuietPeriod{5};  // Keeps a lag that hovers around its limit from flooding the log.
+// The end of throttling is logged only after this long, so that a lag that stays near its limit does not flood the log.
+constexpr std::chrono::seconds kQuietPeriod{5};
 constexpr Seconds kShortestPause{0.001}, kLongestPause{0.02};
 
 }  // namespace

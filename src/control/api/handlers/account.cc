@@ -58,7 +58,8 @@ json create_key(Call& call) {
     call.path["project"] = project.text();
     key.project = to_string(call.project().id);
   }
-  // Otherwise the holder of an expiring key could replace it with one that lasts.
+  // The new key must not expire later than the caller's key. Otherwise the holder of an expiring key could replace it
+  // with one that lasts.
   key.expires_at = call.body["expires_at"].time(call.key.expires_at);
   if (call.key.expires_at != 0 && key.expires_at > call.key.expires_at)
     reject_request(control::kPermissionDenied,

@@ -115,7 +115,7 @@ void update_branch(Call& call) {
 void make_default(Call& call) {
   call.submit([&](control::Operation& operation, state::Instant) {
     operation.shares = {operation.branch_id = call.branch().branch.id};
-    // Clients of the current default branch would be redirected.
+    // A protected default branch needs an owner key here, because its clients would be redirected to the new default.
     require_owner_if_protected(call, control::default_branch(call.project()));
     or_throw(control::set_default_branch(call.project(), call.branch()));
   });

@@ -27,7 +27,8 @@ std::string read_jwks_url(const Input& input) {
   return url;
 }
 
-// Includes the creation time, because an operation id can recur after the old operation has been removed.
+// Derives the id of a new JWKS from the operation that adds it. The id includes the creation time, because an operation
+// id can recur after the old operation has been removed.
 std::string jwks_id(const control::Operation& operation) {
   return control::uuid_from_seed(fmt::format("{} {}", operation.id, operation.created_at));
 }
@@ -40,7 +41,7 @@ json load_jwks(Call& call, const std::string& id) {
   return json::parse(found->body);
 }
 
-// A JWKS without a branch applies to all branches.
+// Requires an owner key if the JWKS applies to a protected branch. A JWKS without a branch applies to all branches.
 void check_jwks_permissions(Call& call, const json& view) {
   for (const state::TimelineConfig& each : call.project().timelines) {
     if (view.value("branch_id", each.branch.id) == each.branch.id) require_owner_if_protected(call, each);

@@ -31,7 +31,8 @@ LogWindow read_log_window(const Input& input, const char* default_length) {
   return window;
 }
 
-// Calls `visit` for each record in the requested window. Its key sorts by time and is stable across requests.
+// Calls `visit` for each record in the requested window. The `key` that it passes sorts by time and is stable across
+// requests.
 void visit_logs(Call& call, const Input& input, const char* default_length,
                 const std::function<void(const std::string& key, const control::Endpoint&,
                                          const control::PostgresRecord&)>& visit) {

@@ -17,10 +17,12 @@ inline constexpr const char* kCopySetting = "project_keys_copy_protected_branche
 // Rejects a project key if the timeline is a protected branch or a snapshot of one.
 void require_owner_if_protected(Call& call, const state::TimelineConfig& timeline);
 
-// Checks the branch, endpoint or snapshot in the request's path. An object that does not exist is left to the handler.
+// Rejects a project key's change or password request if the branch, endpoint or snapshot in the request's path is
+// protected. An object that does not exist is left to the handler.
 void check_protected_target(Call& call, const Route& route);
 
-// Checks that the key may copy `source` at `lsn`. An LSN before the start of a branch counts as a copy of its ancestor.
+// Checks that the key may copy the data of `source` at `lsn` into a new branch, snapshot or restore. An LSN before the
+// start of a branch counts as a copy of its ancestor.
 void check_may_copy(Call& call, const state::TimelineConfig& source, Lsn lsn);
 
 // Fails if the password is also valid on a protected branch. A branch shares passwords with a protected one if it was

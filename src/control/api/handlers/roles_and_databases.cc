@@ -214,7 +214,8 @@ std::string wake_for_schema(Call& call) {
   return name;
 }
 
-// A dump may hold secrets, for example in the bodies of functions.
+// Returns a database's schema as SQL. The route needs the permission to read passwords, because a dump may hold
+// secrets, for example in the bodies of functions.
 json dump_schema(Call& call) {
   const std::string database = call.query["db_name"].required().text();
   call.query["format"].one_of({"sql"});

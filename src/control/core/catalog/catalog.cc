@@ -67,15 +67,15 @@ Result<Catalog> fetch_catalog(const state::Cluster& cluster, const Endpoint& pri
   return merge_catalog(std::move(known), response, state::unix_millis());
 }
 
-// Merges into `known` the catalog copy that the primary saved when it suspended. Ignores a copy that is older than
-// `known`, which happens if another primary has run since.
+// Merges into `known` the list of roles and databases that the primary saved when it suspended. Ignores a list that is
+// older than `known`, which happens if another primary has run since.
 Catalog merge_saved_catalog(const state::Cluster& cluster, const Endpoint& primary, const Catalog& known) {
   const std::filesystem::path path = cluster.endpoint_files(primary.name).dir / wire::kCatalogCopy;
   const std::string copy = read_endpoint_file(path, wire::kCatalogCopyBytes);
   const std::string header = to_string(primary.timeline) + "\n";
   struct stat file{};
   if (!copy.starts_with(header) || ::lstat(path.c_str(), &file) != 0) return known;
-  // Date the changes by the copy's mtime. With the current time they would override later changes on other branches.
+  // Date the changes by the file's mtime. With the current time they would override later changes on other branches.
   const state::UnixMillis now = state::unix_millis();
   const bool is_plausible = file.st_mtim.tv_sec > 0 && file.st_mtim.tv_sec <= std::time(nullptr);
   const state::UnixMillis written_at =

@@ -19,7 +19,8 @@ struct Role {
   // The LSN at which `verifier` was first observed. 0 if not yet observed, or if the role never had one.
   uint64_t verifier_lsn = 0;
   bool is_set_by_sql = false;  // True if SQL has set or removed the password.
-  bool is_pending = false;     // True if the first start must set this verifier.
+  // True if this verifier must be set in PostgreSQL when the timeline's first primary starts.
+  bool is_pending = false;
   friend bool operator==(const Role&, const Role&) = default;
 };
 
@@ -33,7 +34,8 @@ struct Database {
 struct Catalog {
   std::map<std::string, Role> roles;
   std::map<std::string, Database> databases;
-  // What the first start must do: create all roles and databases, remove all passwords, or set the pending passwords.
+  // What must be done when the timeline's first primary starts: create all roles and databases, remove all passwords,
+  // or set the pending passwords.
   bool creates = false, clears_passwords = false, sets_passwords = false;
   uint64_t cleared_lsn = 0;    // Before this LSN, the timeline has the passwords of a protected branch.
   uint64_t seen_lsn = 0;       // The LSN at which this state was first observed.
@@ -69,7 +71,8 @@ Result<Catalog> merge_catalog(Catalog known, const std::string& response, state:
 // source's password. Does no I/O.
 bool keeps_password(const Role& in_use, const Role& source_role);
 
-// The caller of these functions must hold the cluster lock. Their changes are committed by the next Cluster::store().
+// Adds the timeline's catalog to the next commit, and sets or clears `awaits_catalog`. The caller of this function and
+// the next two must hold the cluster lock. Their changes are committed by the next Cluster::store().
 void stage_catalog(state::Cluster& cluster, const TenantId& tenant, state::TimelineConfig& timeline,
                    const Catalog& catalog);
 // Generates a password, sets the role's verifier and encrypted copy, and returns the password.

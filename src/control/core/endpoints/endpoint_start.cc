@@ -129,7 +129,7 @@ void report_takeover(const state::Cluster& cluster, const Endpoint& endpoint,
                  endpoint.branch_name, endpoint.name);
     }
   }
-  // One of them may have suspended and saved its roles in the meantime.
+  // A previous primary may have suspended in the meantime, and saved a role list for the proxy that is now out of date.
   if (!primaries.empty()) drop_stale_role_caches(cluster, endpoint);
 }
 
@@ -161,7 +161,8 @@ std::vector<std::string> agent_flags(CacheStartOptions cache_options) {
   return flags;
 }
 
-// Starts the endpoint. Sets `attempted` before any other primary can be ended for this start.
+// Starts the endpoint. Sets `attempted` before it does anything that could stop another primary, so that the caller
+// knows to restart that primary after a failure.
 Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use,
                        CacheStartOptions cache_options, std::optional<Endpoint>& attempted) {
   constexpr int kPortAttempts = 3;

@@ -18,8 +18,8 @@ enum class IfBranchInUse { kRefuse, kTakeOver, kSkip };
 // Fails if the endpoint is disabled, or if its branch is deleted or being restored. A point-in-time endpoint counts as
 // disabled when its branch's primary is.
 Status check_may_start(const state::Cluster& cluster, const Endpoint& endpoint);
-// Returns true if the pending catalog of the endpoint's branch has not been applied yet. Always false for a static
-// endpoint.
+// Returns true if the roles, databases or passwords that the API has set for the endpoint's branch have not been
+// applied in PostgreSQL yet. Always false for a static endpoint.
 bool awaits_catalog(const state::Cluster& cluster, const Endpoint& endpoint);
 
 // Starts the endpoint unless it is running, and waits until it accepts connections. `if_in_use` selects what happens

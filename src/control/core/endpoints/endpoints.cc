@@ -318,7 +318,8 @@ Result<std::string> build_registration(const state::Cluster& cluster, const Endp
   }
   HELIUM_ASSIGN(const fs::path pg_bin_dir, find_pg_bin_dir(cluster.config.pg_distrib_dir, endpoint.pg_version));
   state::TimelineConfig described = *timeline;
-  // A timeline gets its members at its first endpoint's start. They will be the safekeepers that are active then.
+  // A timeline is assigned its safekeepers when its first endpoint starts. Until then, list the active safekeepers,
+  // which it would be assigned.
   if (described.members.empty()) described.members = cluster.config.active_safekeepers();
   return encode_endpoint(
       endpoint, cluster.config, described, pg_bin_dir, storage,
@@ -427,8 +428,8 @@ std::string_view to_string(ComputeState state) {
 
 Result<http::Response> call_agent(const state::Cluster& cluster, const Endpoint& endpoint, std::string_view method,
                                   const std::string& path, const std::string& body, Timeout timeout) {
-  HELIUM_ASSIGN(const auth::ClientToken pass, agent_credentials(cluster, endpoint.name));
-  return http::request(pass, {cluster.config.host, endpoint.http_port}, method, path, body, timeout);
+  HELIUM_ASSIGN(const auth::ClientToken token, agent_credentials(cluster, endpoint.name));
+  return http::request(token, {cluster.config.host, endpoint.http_port}, method, path, body, timeout);
 }
 
 Result<std::string> fetch_agent_status(const state::Cluster& cluster, const Endpoint& endpoint) {

@@ -24,7 +24,7 @@ namespace helium::control {
 // The endpoint settings that the API adds.
 struct ApiSettings {
   std::string label;
-  state::UnixMillis created_at = 0, updated_at = 0;  // 0 if a command created the endpoint.
+  state::UnixMillis created_at = 0, updated_at = 0;  // 0 if the CLI created the endpoint.
   int64_t suspend_timeout_seconds = -1;              // -1 for never, 0 for the default.
   double min_units = 1, max_units = 1;  // Compute units. They weight the reported usage and enforce no limit.
   bool is_disabled = false;
@@ -47,7 +47,7 @@ struct Endpoint {
   bool autostart = false;       // Autostart flag: it was started and not stopped, so 'helium start' starts it.
   bool has_fixed_ports = true;  // True if the user chose the ports. Otherwise they may change if they are in use.
   std::map<std::string, std::string> backpressure;  // Non-default limits by kind of lag, as the user typed them.
-  uint64_t cache_bytes = 0;                         // The cache's budget. 0 derives it from the free disk space.
+  uint64_t cache_bytes = 0;                         // The cache's disk space. 0 derives it from the free disk space.
   EndpointMode mode = EndpointMode::kPrimary;
   Lsn lsn{};  // The LSN of a static endpoint, which stays on its timeline even if the branch moves to another.
 

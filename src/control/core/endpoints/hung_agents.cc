@@ -44,7 +44,8 @@ bool has_pending_stop(pid_t pid) {
   return (pending & kStopSignals) != 0;
 }
 
-// The directory belongs to PostgreSQL's user, so an existing name is never opened.
+// Records that the endpoint did not stop cleanly. The file is always newly created, because the directory belongs to
+// PostgreSQL's user, who could have put a symlink under its name.
 void write_unclean_stop_file(const process::DaemonFiles& files) {
   constexpr std::string_view kReason = "its agent did not respond and was killed";
   const std::filesystem::path path = files.dir / wire::kUncleanStopFile;
@@ -53,7 +54,7 @@ void write_unclean_stop_file(const process::DaemonFiles& files) {
     (void)pwrite_all(*file, as_bytes(kReason), 0);
 }
 
-// PostgreSQL's processes die with their agent.
+// Kills the agent and returns true if it has exited. PostgreSQL's processes die with their agent.
 bool kill_hung_agent(const Endpoint& endpoint, const process::DaemonFiles& files) {
   if (endpoint.is_primary()) write_unclean_stop_file(files);
   process::signal_daemon(files.pid_file, SIGKILL);
@@ -116,7 +117,8 @@ Timeout HeartbeatWatch::observe(Clock::time_point now, const std::optional<Heart
 bool wait_for_stop_or_kill(const state::Cluster& cluster, const Endpoint& endpoint, Timeout timeout) {
   using Clock = HeartbeatWatch::Clock;
   const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
-  // This is shorter than the control plane's timeout, so that it does not start an endpoint that is being stopped.
+  // Kill a hung agent sooner than HungAgentMonitor would, so that the monitor does not restart an endpoint that is
+  // being stopped.
   const Timeout limit = agent_timeout() * 2 / 5;
   const std::optional<pid_t> pid = process::running_pid(files.pid_file);
   const Clock::time_point start_time = Clock::now();

@@ -32,9 +32,9 @@ class HeartbeatWatch {
     friend bool operator==(const Heartbeat&, const Heartbeat&) = default;
   };
 
-  // Records an observation, and returns the time for which `heartbeat` has been the same. No beat means that no agent
-  // runs or that it has no heartbeat file. A gap between two observations counts as two seconds at most, because the
-  // agent may have been paused together with the observer.
+  // Records an observation, and returns the time for which `heartbeat` has been the same. An empty `heartbeat` means
+  // that no agent runs or that it has no heartbeat file. A gap between two observations counts as two seconds at most,
+  // because the agent may have been paused together with the observer.
   Timeout observe(Clock::time_point now, const std::optional<Heartbeat>& heartbeat);
 
  private:

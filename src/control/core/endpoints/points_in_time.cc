@@ -27,7 +27,8 @@ Status check_point_limit(const state::Cluster& cluster, const TenantId& tenant) 
 }
 
 // Leases the point in time and returns its endpoint. Rejects a point before the start of the branch, because access to
-// a branch does not grant access to its parent's history. The checks come before the lease, which costs an upload.
+// a branch does not grant access to its parent's history. The checks come before the lease, which makes the pageserver
+// upload to the object store.
 Result<Endpoint> describe_point(const state::Cluster& cluster, const TenantId& tenant,
                                 const state::TimelineConfig& branch, const clients::PointInTime& moment) {
   HELIUM_ASSIGN(const clients::BranchPoint requested,

@@ -1,6 +1,6 @@
 // Read-only computes for proxy clients that request a branch at a point in time. Each is a static endpoint named
-// "past-…". It has no route, is hidden from the API, and is removed once it has suspended. The functions block, and any
-// thread may call them.
+// "past-…". It has no route file for the proxy, is hidden from the API, and is removed once it has suspended. The
+// functions block, and any thread may call them.
 #pragma once
 
 #include "control/core/endpoints/endpoints.h"
@@ -8,7 +8,7 @@
 
 namespace helium::control {
 
-// Creates and starts the endpoint if necessary, and returns its name. Errors: those of lease_point_in_time() and
+// Creates and starts the endpoint if necessary, and returns its name. Errors: those of lease_point() and
 // wake_endpoint(), and kNotAllowed if the project has too many such endpoints.
 Result<std::string> wake_point_in_time(state::Cluster& cluster, const std::string& branch_id,
                                        const clients::PointInTime& moment);

@@ -101,7 +101,8 @@ Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
   return check_stopped_cleanly(cluster, running);
 }
 
-// Sessions at a point in time were admitted by the primary, so they end when the primary is disabled.
+// Stops the point-in-time endpoints of a disabled primary's branch. Their clients were authenticated against that
+// primary's roles, so their sessions must end too.
 Status stop_point_in_time_endpoints(const state::Cluster& cluster, const Endpoint& disabled) {
   std::vector<Endpoint> points = endpoints_on(cluster, {disabled.tenant, disabled.timeline});
   std::erase_if(points, [](const Endpoint& each) { return !each.is_point_in_time; });
@@ -115,8 +116,8 @@ Result<Lsn> reported_lsn(const state::Cluster& cluster, const Endpoint& endpoint
   return parse_lsn(status.is_object() && status["lsn"].is_string() ? status["lsn"].get<std::string>() : "");
 }
 
-// A running standby refuses a new password until it has replayed it. The wait is bounded, because a standby may be
-// paused or delayed on purpose.
+// Waits until the branch's running standbys have replayed what the primary has committed, because a standby refuses a
+// new password until then. The wait is bounded, because a standby may be paused or delayed on purpose.
 void wait_for_standbys(const state::Cluster& cluster, const Endpoint& primary) {
   constexpr Timeout kReplayTimeout = std::chrono::seconds(5), kReplayPoll{10};
   std::vector<Endpoint> standbys = endpoints_on(cluster, {primary.tenant, primary.timeline});

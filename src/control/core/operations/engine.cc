@@ -67,7 +67,8 @@ Result<Operation> Engine::submit(state::Cluster& cluster, Operation operation, c
     return {};
   };
   HELIUM_TRY(cluster.update(accept, [&](const Status& stored) {
-    // An error may have come after the commit.
+    // Start a new operation if it was stored. Check control.db after an error, because the commit may have succeeded
+    // anyway.
     if (!is_new || !(stored || load_operation(cluster, operation.id))) return;
     publish_operation(cluster, operation);
     schedule(operation);
@@ -142,7 +143,8 @@ void Engine::store_step_results(state::Cluster& cluster) {
     take_batch();
     HELIUM_ASSIGN(const state::Instant now, read_clocks(cluster));
     for (StepResult* each : batch) {
-      // A commit that was reported as failed may have happened, and a swap must not happen twice.
+      // Reload the operation, because an earlier commit that was reported as failed may have happened. Applying a step
+      // twice would, for example, swap two branches back.
       Operation& next = each->operation;
       const auto step = next.next_step;
       next = load_operation(cluster, next.id).value_or(next);

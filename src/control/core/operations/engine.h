@@ -13,7 +13,8 @@
 
 namespace helium::control {
 
-// read_clocks() returns the current wall-clock time and running time. advance_running_time() adds to the latter.
+// read_clocks() returns the wall-clock time, and the running time of the control plane, which is a stored counter that
+// a clock jump cannot change. advance_running_time() adds to that counter.
 Result<state::Instant> read_clocks(const state::Cluster& cluster);
 Status advance_running_time(const state::Cluster& cluster, Timeout elapsed);
 

@@ -30,7 +30,8 @@ Result<TimelineEnds> timeline_ends(const state::ClusterConfig& config, uint64_t 
   return ends;
 }
 
-// Step 1. Returns true if the tenant's pageserver responds. The target recovers from WAL whatever was not uploaded.
+// Makes the current pageserver upload the tenant's layers (step 1 in migration.h). Returns true if the tenant's
+// pageserver responds. The target recovers from WAL whatever was not uploaded.
 bool upload_at_source(const state::ClusterConfig& config, const state::TenantConfig& tenant) {
   if (!clients::check_pageserver(config, tenant.pageserver)) {
     print_progress("pageserver {} does not respond; continuing from the object store and the safekeepers' WAL ...",
@@ -74,8 +75,9 @@ bool is_being_created(const state::TenantConfig& tenant) {
                              [](const state::TimelineConfig& timeline) { return timeline.creation.has_value(); });
 }
 
-// Steps 2 and 3. If the source is not serving, failing to notify one compute does not delay the others, and computes
-// switch without waiting for step 4.
+// Records the migration, notifies the computes and attaches the tenant at the target (steps 2 and 3 in migration.h). If
+// the source is not serving, failing to notify one compute does not delay the others, and computes switch without
+// waiting for the target to catch up.
 Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t target, bool source_serves) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
@@ -98,7 +100,8 @@ Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t ta
   return source_serves ? Status() : notify_computes(cluster, id);
 }
 
-// Step 4. Fails if the target lacks a branch or cannot read it, and an earlier pageserver may have its only good copy.
+// Waits until the target has ingested as much WAL as the earlier pageservers (step 4 in migration.h). Fails if the
+// target lacks a branch or cannot read it, and an earlier pageserver may have its only good copy.
 Status catch_up_with_sources(const state::ClusterConfig& config, const state::TenantConfig& tenant) {
   if (is_being_created(tenant)) return {};
   TimelineEnds source_ends;
@@ -127,7 +130,7 @@ Status catch_up_with_sources(const state::ClusterConfig& config, const state::Te
   return {};
 }
 
-// Runs step 4, and retries after a failure if branches were deleted in the meantime.
+// Calls catch_up_with_sources(), and retries after a failure if branches were deleted in the meantime.
 Status catch_up_remaining_branches(state::Cluster& cluster, const TenantId& id) {
   while (true) {
     const state::TenantConfig before = *cluster.config.find_tenant(id);
@@ -148,7 +151,8 @@ Status drop_tenant_at(state::Cluster& cluster, state::TenantConfig& tenant, uint
     return clients::call_pageserver(cluster.config, pageserver, "POST", clients::tenant_path(tenant.id) + "/forget");
   };
   auto dropped = drop();
-  // If all its data is uploaded, the pageserver refused because it holds the newest claim. No compute uses it.
+  // If all its data is uploaded, the pageserver refused because it attached the tenant last, and so owns it in the
+  // object store. No compute uses that pageserver, so the tenant's own pageserver can take the ownership back.
   if (!dropped && dropped.error().code == ErrorCode::kExists &&
       check_fully_uploaded(cluster.config, pageserver, tenant.id)) {
     print_progress(
@@ -166,7 +170,8 @@ Status drop_tenant_at(state::Cluster& cluster, state::TenantConfig& tenant, uint
   return cluster.store();
 }
 
-// Steps 5 and 6.
+// Makes the computes use only the target, and removes the tenant from the earlier pageservers (steps 5 and 6 in
+// migration.h).
 Status switch_to_target(state::Cluster& cluster, const TenantId& id, uint64_t target) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());

@@ -21,8 +21,8 @@ Status migrate_tenant(state::Cluster& cluster, TenantId tenant, uint64_t target)
 // Resumes the interrupted migrations.
 Status finish_migrations(state::Cluster& cluster);
 
-// Performs step 6 at all pageservers that respond. If one refuses, prints the error and retries on the next call. The
-// caller must hold the cluster lock.
+// Removes moved tenants from the pageservers that they have left (step 6), as far as those respond. If one refuses,
+// prints the error and retries on the next call. The caller must hold the cluster lock.
 Status clean_up_moved_tenants(state::Cluster& cluster);
 
 }  // namespace helium::control

@@ -97,7 +97,7 @@ void apply_step_outcome(state::ClusterConfig& config, Operation& operation, cons
     return;
   }
   const bool creates = step.kind == StepKind::kCreateTimeline;
-  // A command may have finished a creation meanwhile.
+  // A failed creation step counts as successful if a CLI command has finished the creation in the meantime.
   if (!outcome && !is_unclean_stop && (!creates || timeline->creation)) {
     ++operation.failures;
     operation.has_failed = is_permanent_failure(operation, step.kind, outcome.error());
