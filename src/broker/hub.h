@@ -47,7 +47,8 @@ class Hub {
   // call to wake(). Returns kUnavailable if there are too many subscribers.
   Result<SubscriberId> subscribe(std::optional<TenantTimelineId> filter, std::weak_ptr<Wakeable> waker);
   void unsubscribe(SubscriberId id);
-  // Returns the subscriber's next value, or nullopt if there is none. In that case wake() signals the next value.
+  // Returns the subscriber's next value, or nullopt if there is none. After nullopt, the hub calls the subscriber's
+  // wake() as soon as a new value is available.
   std::optional<TimelineProgress> next_update(SubscriberId id);
 
   // `entries` and `subscribers` are current numbers. The other two count values since the hub was created.

@@ -47,7 +47,7 @@ class PublishReactor final : public grpc::ServerBidiReactor<v1::TimelineProgress
       Finish(peer_.auth_status);
       return;
     }
-    StartSendInitialMetadata();  // This shows the publisher that it is connected.
+    StartSendInitialMetadata();  // The metadata lets the publisher see that the broker has accepted the stream.
     StartRead(&message_);
   }
   void OnReadDone(bool ok) override {
@@ -143,7 +143,7 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   }
 
   // Starts the next write, or finishes a canceled stream. Only one operation runs at a time. The thread that sets
-  // writing_ or finished_ starts it, after releasing the lock.
+  // writing_ or finished_ starts that operation, after releasing the lock.
   void write_next() {
     bool should_write = false;
     {
@@ -172,7 +172,8 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   bool writing_ GUARDED_BY(mutex_) = false;
   bool canceled_ GUARDED_BY(mutex_) = false;
   bool finished_ GUARDED_BY(mutex_) = false;
-  // Not guarded by the mutex: it belongs to the thread that sets writing_, and then to the pending write.
+  // The message being sent. It is not guarded by the mutex, because it belongs to the thread that sets writing_, and
+  // then to the pending write.
   v1::TimelineProgress message_;
 };
 

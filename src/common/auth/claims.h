@@ -16,8 +16,8 @@ enum class Role : uint8_t {
   kPageserver = 2,
   kSafekeeper = 3,
   kBroker = 4,
-  kCompute = 5,  // One start of a primary endpoint.
-  kReader = 6,   // One start of a read-only endpoint.
+  kCompute = 5,  // A primary endpoint. It gets a new token each time it starts.
+  kReader = 6,   // A read-only endpoint. It gets a new token each time it starts.
   kReplica = 7,  // An external WAL consumer, such as a stock standby or pg_receivewal.
 };
 std::string_view role_name(Role role);
@@ -31,9 +31,9 @@ struct Claims {
 };
 
 enum class Action {
-  kManage,              // Make any HTTP call that the next two actions do not cover.
+  kManage,              // Make any HTTP call that kReadTimelineStatus and kLease do not cover.
   kReadTimelineStatus,  // Read a timeline's WAL positions and members from a safekeeper.
-  kLease,               // Take or renew a lease on an LSN.
+  kLease,               // Take or renew a lease, which protects the data at an LSN from garbage collection.
   kReadPages,
   kStreamWal,  // Stream committed WAL.
   kFeedWal,    // Stream committed WAL, and report which WAL is no longer needed.

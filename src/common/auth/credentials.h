@@ -35,7 +35,8 @@ std::optional<Claims> check_token(const Trust& trust, std::string_view token);
 struct Credentials {
   Trust trust;
   std::string token;
-  // Set only for a primary. The password verifier to give cloud_admin if that role has no password.
+  // The SCRAM verifier that a primary sets for the role cloud_admin if that role has no password. It is empty for all
+  // other processes.
   std::string admin_verifier;
   friend bool operator==(const Credentials&, const Credentials&) = default;
 };

@@ -1,7 +1,7 @@
 // The credentials of this process. A client uses them to present its token, and a server uses them to verify the tokens
 // of its callers.
 //
-// Authentication is off until the process adopts a credentials file. The file stays open and is read again on every
+// Authentication is off until the process calls load_credentials(). The file stays open and is read again on every
 // use. Changes that the keyring writes to it therefore take effect immediately, even in a process that has dropped root
 // and could no longer open the file. If the file is damaged, its last valid content stays in effect.
 //

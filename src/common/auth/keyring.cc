@@ -85,7 +85,8 @@ Result<fs::path> Keyring::issue(const std::string& process_name, const Claims& c
   if (claims.role != Role::kSafekeeper) credentials.trust.replicas.clear();
   fs::path path = credentials_path(dir_, process_name);
   HELIUM_ASSIGN(const Fd file, write_in_place(path, encode_credentials(credentials)));
-  // The control plane's credentials must be durable, because no launch rewrites them.
+  // Only the control plane's credentials must be synced. Those of other processes are rewritten each time the process
+  // is started.
   if (claims.role == Role::kControl) fdatasync_or_die(file, "credentials");
   after_write();
   return path;
@@ -118,8 +119,9 @@ Result<uint64_t> Keyring::next_start_number(uint64_t highest_known) const {
   return next;
 }
 
-// The next three functions store the keyring last. Everything that the keyring records is therefore in effect, and an
-// interrupted change is redone when the caller repeats it.
+// set_safekeepers(), add_replica() and remove_replica() rewrite the credentials files first and the keyring file last.
+// Everything that the keyring records is therefore in effect, and an interrupted change is redone when the caller
+// repeats it.
 
 Status Keyring::set_safekeepers(std::set<std::string> addresses) {
   if (state_.trust.safekeepers == addresses) return {};

@@ -35,9 +35,10 @@ class Keyring {
 
   // Writes the credentials file of the named process and returns its path.
   Result<std::filesystem::path> issue(const std::string& process_name, const Claims& claims) const;
-  // Issues a start number that is greater than all earlier ones of this cluster and greater than `highest_known`.
-  // `highest_known` is needed because storage may know of later starts than a keys directory that was restored from a
-  // backup.
+  // Issues a start number, which identifies one start of an endpoint and determines the terms that it may use
+  // (common/wire/term_range.h). The number is greater than all earlier ones of this cluster and greater than
+  // `highest_known`, which is needed because storage may know of later starts than a keys directory that was restored
+  // from a backup.
   Result<uint64_t> next_start_number(uint64_t highest_known) const;
 
   // Stores the safekeepers' addresses (see Trust), and rewrites all credentials files if they have changed.

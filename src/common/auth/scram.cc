@@ -107,7 +107,7 @@ Result<std::string> ScramServer::first(std::string_view mechanism, std::string_v
     return malformed_scram("unexpected channel binding");
   if (!take_until(client_first, ',').empty()) return malformed_scram("an authorization identity is not supported");
   const std::string_view bare = client_first;
-  // The user name is ignored, because the one in the startup packet is used.
+  // The user name in the SCRAM message is ignored. As in PostgreSQL, the name in the startup packet is used.
   if (!take_until(client_first, ',').starts_with("n=")) return malformed_scram("the user name is missing");
   const std::string_view nonce = take_until(client_first, ',');
   if (!is_nonce_attribute(nonce)) return malformed_scram("the nonce is missing or invalid");

@@ -43,8 +43,8 @@ inline constexpr const char* kCliFailpointVariable = "HELIUM_CLI_DIES_AT_STEP";
 
 namespace helium {
 
-// Counts one step for HELIUM_CLI_DIES_AT_STEP=N. Each request to a daemon, start of a daemon, and write to .helium
-// counts twice, once before and once after it.
+// Counts one step of a CLI command, and kills the process at step N if HELIUM_CLI_DIES_AT_STEP=N is set. Each request
+// to a daemon, start of a daemon, and write to .helium counts as two steps, one before and one after the operation.
 inline void hit_cli_failpoint() {
   static auto* const failpoint = new Failpoint(kCliFailpointVariable);  // Threads may use it after main() returns.
   failpoint->hit();

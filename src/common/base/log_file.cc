@@ -52,7 +52,7 @@ bool rotate_own_log(const std::string& path, uint64_t bytes_max) {
   // The path no longer refers to our stderr, so another program is rotating the log.
   if (::stat(path.c_str(), &path_stat) != 0 || !same_log_file(stderr_stat, path_stat)) return false;
   const std::string next = path + ".new";
-  ::unlink(next.c_str());  // In another user's directory, an existing file could be a link.
+  ::unlink(next.c_str());  // Never reuse an existing file, which another user may have replaced with a link.
   const int fd = ::open(next.c_str(), O_CREAT | O_EXCL | O_WRONLY | O_APPEND | O_CLOEXEC, stderr_stat.st_mode & 0777);
   if (fd < 0) return false;
   shift_rotated_logs(path);

@@ -28,7 +28,7 @@ enum class ErrorCode : uint16_t {
   kNoSpace = 9,       // The disk is full.
   kTimeout = 10,      // The operation timed out. A retry may succeed.
   kUnavailable = 11,  // The peer cannot be reached. A retry may succeed.
-  kFenced = 12,       // A later term exists, so the requester must stop.
+  kFenced = 12,       // Another compute has taken over the timeline in a later term, so the requester must stop.
   kLsnTooOld = 13,    // The LSN is older than the retained history.
   kLsnInFuture = 14,  // The LSN is beyond the end of the WAL, even after waiting.
   kRedo = 15,         // A WAL record cannot be applied to its page. Only that page is affected.

@@ -1,5 +1,6 @@
 // Sha256 uses the SHA256_* functions, which OpenSSL 3 deprecates in favor of EVP. The first EVP call of a process takes
-// about 2 ms to load the providers, and every command and every start of an endpoint hashes its token.
+// about 2 ms to load the providers, which would delay every command and every start of an endpoint, because each of
+// them hashes its token.
 #define OPENSSL_SUPPRESS_DEPRECATED
 
 #include "common/base/sha256.h"

@@ -30,9 +30,9 @@ struct TimelineProgress {
   uint64_t safekeeper_id = 0;
   std::string wal_address;   // "host:port" of the safekeeper's PostgreSQL protocol port.
   std::string http_address;  // "host:port" of its HTTP port.
-  uint32_t generation = 0;   // The generation of the membership.
+  uint32_t generation = 0;   // The version number of the timeline's safekeeper membership.
   uint64_t term = 0;         // The highest term that the safekeeper has voted for.
-  uint64_t log_term = 0;     // The term that owns flush_lsn and in which commit_lsn was computed.
+  uint64_t log_term = 0;     // The term of the WAL at flush_lsn. commit_lsn was computed in this term.
   Lsn flush_lsn;
   Lsn commit_lsn;
   Lsn timeline_start_lsn;

@@ -40,7 +40,8 @@ constexpr std::chrono::minutes kAcceptWarningInterval{1};
 // A client that takes longer than this may lose its connection when accept() fails or the server shuts down.
 constexpr std::chrono::seconds kSlowClientThreshold{1};
 
-// The state of one request on a connection. It belongs to a worker in the phase kHandling.
+// The state of one request on a connection. While the connection is in the phase kHandling, only a worker thread may
+// access it.
 struct Exchange {
   RequestParser parser;
   size_t received_bytes = 0;
@@ -161,7 +162,8 @@ class BasicServer::Impl {
       return fail_errno("accept", errno);
     }
     if (connections_.size() >= limits_.max_connections) close_slowest(Clock::now());
-    if (connections_.size() >= limits_.max_connections) return {};  // All are being handled, so drop the new one.
+    // Every connection has a request in a handler, so none could be closed. Drop the new connection.
+    if (connections_.size() >= limits_.max_connections) return {};
     const auto connection = std::make_shared<Connection>(io_);
     HELIUM_TRY(adopt(connection->socket, std::move(descriptor)));
     connection->peer = numeric_host(address, size);
@@ -194,7 +196,7 @@ class BasicServer::Impl {
     error_code ignored;
     listener_.close(ignored);
     close_all_in(Phase::kDraining);
-    // A client that has just connected still gets its response.
+    // Allow a grace period, so that a client that has just connected can still send its request and get a response.
     timer_.expires_after(kSlowClientThreshold);
     timer_.async_wait([this](error_code) {
       is_grace_period_over_ = true;
@@ -275,7 +277,8 @@ class BasicServer::Impl {
   // Returns an error response if the input so far cannot be parsed or exceeds a limit.
   std::optional<Response> check_framing(const Exchange& exchange, error_code error) const {
     using ParseError = beast::http::error;
-    // Beast limits only the headers that it holds unparsed, and does not count the framing of chunks.
+    // Check the number of received bytes too, because Beast's limits cover neither headers that it has already parsed
+    // nor the framing of chunks.
     if (error == ParseError::header_limit ||
         (!exchange.parser.is_header_done() && exchange.received_bytes > limits_.max_header_bytes)) {
       return options_.make_error(431, fmt::format("the request headers exceed {} bytes", limits_.max_header_bytes));
@@ -293,7 +296,8 @@ class BasicServer::Impl {
     return std::nullopt;
   }
 
-  // Returns an error response if the request must be rejected for its headers. Runs on a worker if there is a callback.
+  // Returns an error response if the request must be rejected for its headers. Runs on a worker thread if
+  // Options::check_headers is set, because that callback may block.
   std::optional<Response> check_headers(const Exchange& exchange) const {
     if (options_.check_headers) {
       if (auto rejection = options_.check_headers(*exchange.request)) return rejection;
@@ -307,7 +311,8 @@ class BasicServer::Impl {
     Exchange& exchange = *connection->exchange;
     exchange.is_admitted = true;
     if (!exchange.parser.is_done() && ::strcasecmp(exchange.request->header("expect").c_str(), "100-continue") == 0) {
-      // This fits into the socket's buffer, unless the client has stopped reading earlier responses.
+      // The interim response is sent without blocking. It fits into the socket's buffer, unless the client has stopped
+      // reading earlier responses.
       constexpr std::string_view kContinue = "HTTP/1.1 100 Continue\r\n\r\n";
       const int socket = connection->socket.native_handle();
       if (::send(socket, kContinue.data(), kContinue.size(), MSG_DONTWAIT | MSG_NOSIGNAL) != std::ssize(kContinue)) {
@@ -336,7 +341,8 @@ class BasicServer::Impl {
     });
   }
 
-  // Runs on a worker. Returns nullopt if the headers have passed the checks but the body is still incomplete.
+  // Checks the headers and calls the handler, on a worker thread. Returns nullopt if the headers have passed the checks
+  // but the body is still incomplete.
   std::optional<Response> handle(Exchange& exchange) const {
     exchange.is_last = true;
     try {

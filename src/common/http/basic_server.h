@@ -22,14 +22,15 @@
 
 namespace helium::http {
 
-// The defaults are those of the public API (docs/guides/api.md).
+// The size limits and timeouts of a BasicServer. The defaults are those of the public API (docs/guides/api.md).
 struct Limits {
   uint32_t max_header_bytes = 16 << 10;
   uint64_t max_body_bytes = 64 << 10;
   size_t max_connections = 1000;
   size_t max_workers = 64;
   size_t max_idle_workers = 64;  // Further idle workers exit. It must be at least 1.
-  size_t reserved_workers = 0;   // These start with the server, so it works when the system runs out of threads.
+  // The number of workers that start with the server, so that it still works when the system runs out of threads.
+  size_t reserved_workers = 0;
   // The time allowed for receiving a whole request, and separately for sending a whole response. Handlers have no
   // timeout.
   Timeout transfer_timeout = std::chrono::seconds(30);

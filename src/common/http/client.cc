@@ -17,13 +17,14 @@ constexpr Timeout kMaxConnectTimeout = std::chrono::seconds(5);
 constexpr size_t kReceiveBytes = 16 << 10;
 constexpr uint32_t kMaxResponseHeaderBytes = 64 << 10;
 constexpr uint64_t kMaxTrustedBodyBytes = 1 << 30;
-// PostgreSQL's user can impersonate an agent, and any user can listen on a free port.
+// The smaller response limit for servers that may be hostile. The operating system user of PostgreSQL can impersonate
+// an endpoint's agent (compute_ctl), and any user can listen on a free port.
 constexpr uint64_t kMaxUntrustedBodyBytes = 16 << 20;
 
 std::string format_headers(const auth::ClientToken& pass, std::string_view method, const std::string& path,
                            size_t body_bytes) {
-  // A server accepts only its own host names (see browser_guard.h), and may not know the name under which it is
-  // advertised.
+  // The Host header is always localhost, because a server accepts only its own host names (see browser_guard.h), and
+  // may not know the name under which it is advertised.
   std::string headers = fmt::format("{} {} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n", method,
                                     percent_encode(path, "-._~/?&=:%"));
   if (!pass.token.empty()) headers += fmt::format("Authorization: Bearer {}\r\n", pass.token);
@@ -57,7 +58,8 @@ Result<Response> receive_response(const Fd& socket, uint64_t max_body_bytes, Tim
     received_bytes += *size;
     boost::system::error_code error;
     while (!error && input.size() > 0 && !parser.is_done()) input.consume(parser.put(input.cdata(), error));
-    // Beast limits only the headers that it holds unparsed, and does not count the framing of chunks.
+    // Check the number of received bytes too, because Beast's limits cover neither headers that it has already parsed
+    // nor the framing of chunks.
     const uint64_t max_bytes = kMaxResponseHeaderBytes + (parser.is_header_done() ? 2 * max_body_bytes : 0);
     if (error == ParseError::body_limit || error == ParseError::header_limit || received_bytes > max_bytes) {
       return fail(ErrorCode::kCorrupt, "the response is too large");

@@ -77,7 +77,7 @@ std::optional<Response> check_browser(const Request& request, const std::string&
   return std::nullopt;
 }
 
-// The size of a compressed body would be known only after reading it.
+// Rejects a compressed body, because its real size could not be checked before reading it.
 std::optional<Response> check_encoding(const Request& request) {
   if (!request.headers.contains("content-encoding")) return std::nullopt;
   return json_error(411, "this server does not support Content-Encoding");
@@ -116,7 +116,8 @@ std::optional<TenantTimelineId> timeline_in_path(const Request& request) {
 std::optional<Response> check_permission(const Request& request, auth::Action action) {
   const Result<auth::Caller> caller = authenticate_request(request);
   if (!caller) return json_error(401, caller.error());
-  // Callers authenticate to an agent with the agent's own token, so that it never sees a more privileged one.
+  // An endpoint's agent (compute_ctl) allows every request that carries the agent's own token. Callers use that token
+  // so that the agent never receives a more privileged one.
   if (caller->claims && caller->claims->is_endpoint() && caller->claims == auth::own_claims()) return std::nullopt;
   const Status allowed = caller->authorize(action, timeline_in_path(request));
   return allowed ? std::nullopt : std::optional(json_error(403, allowed.error()));

@@ -49,11 +49,11 @@ class Disk {
  public:
   virtual ~Disk() = default;
 
-  // Truncates an existing file.
+  // Creates a file for writing. If the file exists, it is truncated.
   virtual Result<std::unique_ptr<WritableFile>> create_file(const std::filesystem::path& path) = 0;
   virtual Status rename(const std::filesystem::path& from, const std::filesystem::path& to) = 0;
   virtual Status remove_file(const std::filesystem::path& path) = 0;
-  // Succeeds if the directory exists. Does not sync.
+  // Creates a directory without syncing it. Succeeds if the directory already exists.
   virtual Status make_dir(const std::filesystem::path& path) = 0;
   virtual Status sync_dir(const std::filesystem::path& path) = 0;
 
@@ -81,7 +81,7 @@ class Disk {
   // Locks a file until the returned object is destroyed. Returns kExists if another process holds the lock.
   virtual Result<std::shared_ptr<void>> lock_file(const std::filesystem::path& path);
 
-  // Returns the largest value if the free space is unknown.
+  // Returns the free space of the file system that contains `dir`, or UINT64_MAX if it is unknown.
   virtual uint64_t free_bytes(const std::filesystem::path& dir);
   virtual bool exists(const std::filesystem::path& path);
   virtual Status read(const std::filesystem::path& path, uint64_t offset, MutableByteView to);

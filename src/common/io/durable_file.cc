@@ -79,7 +79,7 @@ Status write_durable(const std::filesystem::path& path, ByteView content) {
   std::filesystem::path temporary = path;
   temporary += ".tmp";
   {
-    ::unlink(temporary.c_str());  // In another user's directory, an existing file could be a link.
+    ::unlink(temporary.c_str());  // Never reuse an existing file, which another user may have replaced with a link.
     HELIUM_ASSIGN(const Fd file, open_file(temporary, O_CREAT | O_EXCL | O_WRONLY));
     if (Status written = pwrite_all(file, content, 0); !written) {
       ::unlink(temporary.c_str());

@@ -27,7 +27,9 @@ std::optional<RunAs> find_user(const char* name) {
   return RunAs{entry->pw_name, entry->pw_uid, entry->pw_gid};
 }
 
-// A hard link could lead to any of root's files. The name is checked too, because it may be gone since it was opened.
+// Returns true if the opened file has exactly one name. A file with several could be a hard link to any of root's
+// files. The link count is also read through `path`, because such a link may have been removed since the file was
+// opened.
 bool has_single_link(const fs::path& path, const struct stat& opened) {
   struct stat path_stat{};
   return opened.st_nlink == 1 && ::lstat(path.c_str(), &path_stat) == 0 && path_stat.st_nlink == 1 &&
@@ -55,7 +57,7 @@ Result<std::optional<RunAs>> choose_postgres_user() {
               "PostgreSQL cannot run as root, and neither user 'postgres' nor user 'nobody' exists", kUserHint);
 }
 
-// This works on file descriptors, because the user could replace entries with links while it runs.
+// The function uses file descriptors instead of paths, because `user` could replace entries with links while it runs.
 Status chown_tree(const std::string& dir, const RunAs& user, std::string_view excluded_name) {
   std::error_code error;
   for (fs::directory_iterator it(dir, error), end; !error && it != end; it.increment(error)) {

@@ -13,7 +13,8 @@
 namespace helium {
 namespace {
 
-// Returns 0 or an errno. EAGAIN means that the name now refers to another file.
+// Checks that the opened `file` is a regular file and, when running as root, that it has no other hard link. Returns 0
+// or an errno. EAGAIN means that `path` now refers to another file.
 int check_untrusted(int directory, const char* path, int file) {
   struct stat opened{}, path_stat{};
   if (::fstat(file, &opened) != 0) return errno;

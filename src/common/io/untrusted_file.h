@@ -2,8 +2,8 @@
 //
 // That user can replace any file with a symbolic link, a hard link, a FIFO or a sparse file of any size, at any moment.
 // These functions accept regular files only, never block in open(), and never follow a link in the last component of
-// the path. As root they also refuse a file with a second name. The caller must trust the directories in the path. The
-// functions are thread safe.
+// the path. As root they also refuse a file with more than one hard link. The caller must trust the directories in the
+// path. The functions are thread safe.
 
 #pragma once
 

@@ -50,7 +50,7 @@ bool is_upload_name(const std::string& name) {
 
 struct Upload {
   fs::path path;
-  Fd file;  // Holds the lock.
+  Fd file;  // Holds the flock() that shows that the upload is still in progress.
 };
 
 // Creates and locks a temporary file. A new file appears abandoned until it is locked, so a concurrent open() of the
@@ -190,7 +190,8 @@ Status DirectoryStore::make_names_durable(const fs::path& dir) {
 Status DirectoryStore::make_object_durable(const fs::path& path) {
   Status synced = make_names_durable(path.parent_path());
   if (synced) synced = sync_dir(path.parent_path());
-  // The object and its directory were removed concurrently.
+  // kNotFound means that the object and its directory were removed concurrently, which is fine if the store still
+  // exists.
   if (!synced && synced.error().code == ErrorCode::kNotFound) return check_store_exists();
   return synced;
 }

@@ -2,7 +2,7 @@
 // timeline's pageserver expires it.
 //
 //   wal/TENANT/TIMELINE/SEGMENT            A finished segment.
-//   wal/TENANT/TIMELINE/horizon/LSN_TERM   An empty object that records a horizon. Only the highest one is in effect.
+//   wal/TENANT/TIMELINE/horizon/LSN_TERM   An empty object that records a WalHorizon. Only the highest is in effect.
 //                                          Segments before the one that contains LSN were deleted on purpose.
 //
 // docs/formats/object_store.md describes the format, and docs/internals/wal-expiry.md explains why expiry loses no
@@ -20,7 +20,8 @@
 
 namespace helium {
 
-// A position at which a log can begin after its earlier WAL has expired.
+// The point up to which a timeline's old WAL has expired (was deleted on purpose). A safekeeper that lacks the expired
+// WAL can begin its log here.
 struct WalHorizon {
   Lsn lsn;            // The end of a record in the first retained segment. The record after it is also committed.
   uint64_t term = 0;  // A term whose log contains that record and that is part of the committed term history.

@@ -23,7 +23,8 @@ namespace fs = std::filesystem;
 
 constexpr std::array<std::string_view, 7> kHeliumPrograms{
     "helium_control", "helium_proxy", "storage_broker", "pageserver", "safekeeper", "compute_ctl", "postgres"};
-constexpr auto kOwnProgramTimeout = std::chrono::seconds(3);  // The program may be about to exit.
+// How long to wait for a port that one of Helium's programs holds. The program may be about to exit.
+constexpr auto kOwnProgramTimeout = std::chrono::seconds(3);
 constexpr auto kConnectionTimeout = std::chrono::seconds(10);
 constexpr auto kPortMessageDelay = std::chrono::seconds(1);
 

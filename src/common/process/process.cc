@@ -175,7 +175,7 @@ bool lock_pid_file(const char* path) {
   int error = EEXIST;
   for (int attempt = 0; attempt < kAttempts; ++attempt) {
     const int file = open_untrusted(AT_FDCWD, path, O_RDWR | O_CREAT, 0600);
-    if (file < 0 && errno == ENOENT) {  // a stale file was removed while it was being checked
+    if (file < 0 && errno == ENOENT) {  // A stale file was removed while it was being checked.
       error = ENOENT;
       continue;
     }
@@ -224,14 +224,16 @@ bool directory_owner_may_signal(const fs::path& pid_file, pid_t pid) {
   return status && status->contains(fmt::format("\nUid:\t{}\t", directory.st_uid));
 }
 
-// An agent runs as root for a moment after it has given its directory to PostgreSQL's user.
+// Returns true if `pid` holds the lock on the pid file and runs in that file's directory. This recognizes a starting
+// compute_ctl, which still runs as root for a moment after it has given its directory to PostgreSQL's user.
 bool holds_lock_in_directory(const fs::path& pid_file, pid_t pid) {
   std::error_code error;
   return lock_owner_pid(pid_file) == pid &&
          fs::equivalent(fmt::format("/proc/{}/cwd", pid), pid_file.parent_path(), error);
 }
 
-// Checks the identity file of a daemon that holds no lock, because it is from an earlier release or was adopted.
+// Returns true if FILE.identity shows that `pid` is still the daemon and not a reused pid. This is needed for a daemon
+// that holds no lock on its pid file, because it is from an earlier release or adopt_daemon() wrote the file.
 bool matches_identity_file(const fs::path& pid_file, pid_t pid, const ProcessStat& stat) {
   const Result<std::string> identity = read_untrusted_file(identity_file(pid_file), kPidFileBytesMax);
   return identity && *identity == describe_identity(pid, stat.start_ticks) && directory_owner_may_signal(pid_file, pid);
@@ -311,7 +313,7 @@ Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::str
   error_out.reset();
   ProgramResult result;
   char buffer[4096];
-  constexpr size_t kStderrBytesMax = 64 << 10;  // a tenant may choose what the program reports
+  constexpr size_t kStderrBytesMax = 64 << 10;  // A tenant may control how much the program writes.
   for (ssize_t n; (n = ::read(error_in.get(), buffer, sizeof(buffer))) > 0;) {
     if (result.error.size() < kStderrBytesMax) result.error.append(buffer, static_cast<size_t>(n));
   }
@@ -371,7 +373,8 @@ bool wait_until_stopped(const fs::path& pid_file, Timeout timeout, const std::st
   bool has_printed = name.empty();
   constexpr Backoff kBackoff{Timeout(1), Timeout(20)};
   Timeout delay = kBackoff.first;
-  // Wait only for the current process, not for a successor that a client may wake immediately.
+  // Wait only for the current process, not for a new one with the same pid file, which a connecting client may cause to
+  // start immediately.
   for (const std::optional<pid_t> pid = running_pid(pid_file); pid && running_pid(pid_file) == pid;) {
     if (has_exited(*pid)) break;  // This also reaps it if it is a child of this process.
     const auto now = std::chrono::steady_clock::now();
@@ -394,7 +397,7 @@ std::string log_tail(const fs::path& log_file, uintmax_t from, size_t lines) {
   if (!log || ::fstat(log->get(), &status) != 0) return "";
   if (static_cast<uintmax_t>(status.st_size) < from) from = 0;  // The log was rotated in the meantime.
   std::string text = read_file_tail(*log, kBytesMax, from);
-  // The text is printed on the operator's terminal.
+  // Replace control characters, because the text is printed on the operator's terminal.
   std::ranges::replace_if(text, [](unsigned char c) { return c < ' ' && c != '\t' && c != '\n'; }, '?');
   std::istringstream file(text);
   std::vector<std::string> all;

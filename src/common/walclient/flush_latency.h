@@ -35,7 +35,8 @@ class FlushLatency {
     average_ += (now - timed_since_ - average_) / 4;
   }
 
-  // Returns the moving average, or the age of the unacknowledged timed send if that is larger.
+  // Returns the moving average of the latency. If the send that is being measured has been unacknowledged for longer
+  // than that, returns its age instead, so that a stalled safekeeper counts as slow at once.
   Clock::duration latency(Clock::time_point now) const {
     return timed_lsn_.is_valid() ? std::max(average_, now - timed_since_) : average_;
   }

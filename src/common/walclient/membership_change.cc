@@ -12,9 +12,11 @@
 namespace helium::walclient {
 namespace {
 
-// After this many rounds, a removed member keeps its timeline. It may not know that it was removed.
+// The number of rounds in which to try deleting the timeline from a removed member. After that the change finishes
+// anyway, and that safekeeper keeps the timeline and may not know that it was removed.
 constexpr int kCleaningRoundsMax = 3;
-// After this many rounds without progress, assume that no proposer sends WAL and use a peer.
+// If a new member receives no WAL for this many rounds, assume that no compute is sending any, and make the member
+// fetch it from another safekeeper.
 constexpr int kStalledRoundsMax = 2;
 
 auto rank(const wire::MembershipReply& reply) { return std::tuple(reply.log_term, reply.flush_lsn); }
@@ -49,8 +51,7 @@ void MembershipChange::add_contacts(const wire::Membership& membership) {
   }
 }
 
-// -- responses
-// ---------------------------------------------------------------------------------------------------------
+// -- responses -------------------------------------------------------------------------------------------------------
 
 void MembershipChange::on_reply(uint64_t from, const wire::MembershipReply& reply) {
   if (reply.safekeeper_id != from || !wire::is_valid_membership(reply.membership)) return;
@@ -88,14 +89,13 @@ const wire::Membership* MembershipChange::newest() const {
   return highest;
 }
 
-// Returns true if a quorum has accepted exactly this membership. Any quorum of it, or of its predecessor, then reveals
-// it.
+// Returns true if a quorum has accepted exactly this membership. A later changer that queries any quorum of this
+// membership, or of its predecessor, is then certain to learn of it.
 bool MembershipChange::is_in_force(const wire::Membership& membership) const {
   return is_quorum(membership, replied([&](const auto& reply) { return reply.membership == membership; }));
 }
 
-// -- the target membership
-// ---------------------------------------------------------------------------------------------
+// -- the target membership -------------------------------------------------------------------------------------------
 
 MembershipChange::Members MembershipChange::target(const wire::Membership& stable) const {
   Members members = stable.members;
@@ -127,8 +127,9 @@ wire::Membership MembershipChange::next(const wire::Membership& current) const {
   wire::Membership after{.generation = ballot_, .members = current.members, .new_members = {}, .previous = {}};
   const bool is_waiting = !config_.abort && (current.is_joint() ? !is_filled(current) : is_goal(current));
   if (!is_in_force(current) || is_waiting) {
-    // Propose the same members again under the new generation. Either only a minority has them, and nothing may be
-    // built on that, or a member has promised a higher generation and needs a number that it can accept.
+    // Propose the same members again under the new generation. There are two reasons. Either only a minority has
+    // accepted the current membership, so the next step must not rely on it yet. Or a member has promised a higher
+    // generation, and can accept these members only under a generation above that promise.
     after.new_members = current.new_members;
     after.previous = current.previous;
   } else if (!current.is_joint()) {
@@ -142,8 +143,7 @@ wire::Membership MembershipChange::next(const wire::Membership& current) const {
   return after;
 }
 
-// -- a round
-// ------------------------------------------------------------------------------------------------------------
+// -- a round ---------------------------------------------------------------------------------------------------------
 
 void MembershipChange::advance() {
   if (is_finished()) return;
@@ -157,7 +157,8 @@ void MembershipChange::advance() {
   advance_from(wire::Membership(*current));
 }
 
-// Returns true, and clears the proposal, if it is in force or another changer was promised a higher generation.
+// Returns true, and clears the proposed membership, if a quorum has accepted it or another changer was promised a
+// higher generation.
 bool MembershipChange::check_proposal() {
   const bool outbid = !replied([&](const auto& reply) {
                          return reply.promised_generation > ballot_ || reply.membership.generation > ballot_;
@@ -243,13 +244,12 @@ void MembershipChange::check_added_members_exist(const wire::Membership& current
   }
 }
 
-// -- filling
-// ------------------------------------------------------------------------------------------------------------
+// -- filling ---------------------------------------------------------------------------------------------------------
 
-// Computes the term and WAL that new members must have before they count. That is the highest term and log reported by
-// a majority of the old members after they accepted the joint membership. Any such majority is valid at any later time,
-// so the least demanding one is chosen, once. The lowest term has priority, because the new members must promise that
-// term, which stops a compute of an earlier term.
+// Computes the term and WAL that new members must have before they count toward quorums. That is the highest term and
+// log reported by a majority of the old members after they accepted the joint membership. Any such majority is valid at
+// any later time, so the least demanding one is chosen, once. The lowest term has priority, because the new members
+// must promise that term, which stops a compute of an earlier term.
 std::optional<MembershipChange::Threshold> MembershipChange::threshold(const wire::Membership& joint) const {
   std::vector<const wire::MembershipReply*> old;
   for (const wire::Member& member : joint.members) {
@@ -311,8 +311,7 @@ MembershipChange::Progress MembershipChange::progress() const {
   return progress;
 }
 
-// -- a ballot
-// -----------------------------------------------------------------------------------------------------------
+// -- a ballot --------------------------------------------------------------------------------------------------------
 
 void MembershipChange::prepare(const wire::Membership& current) {
   uint32_t highest = current.generation;
@@ -334,9 +333,9 @@ void MembershipChange::prepare(const wire::Membership& current) {
   (void)check_proposal();
 }
 
-// Returns true if enough members have promised our ballot. A joint membership needs a majority of both lists. A stable
-// one that is not in force yet also needs a majority of `previous`, so that a changer that reaches only those members
-// cannot decide differently.
+// Returns true if enough members have promised this changer the generation ballot_. A joint membership needs a majority
+// of both lists. A stable one that no quorum has accepted yet also needs a majority of `previous`, so that a changer
+// that reaches only those members cannot decide differently.
 bool MembershipChange::is_prepared(const wire::Membership& current) const {
   if (planted(Bug::kChangerSkipsPrepare)) return true;
   const auto promised =
@@ -345,8 +344,7 @@ bool MembershipChange::is_prepared(const wire::Membership& current) const {
          (current.previous.empty() || is_in_force(current) || has_majority(current.previous, promised));
 }
 
-// -- what to send
-// -------------------------------------------------------------------------------------------------------
+// -- what to send ----------------------------------------------------------------------------------------------------
 
 void MembershipChange::request_from_all(std::vector<Request>& out, const Message& message) const {
   for (const auto& [id, member] : contacts_) {
@@ -440,8 +438,7 @@ std::vector<MembershipChange::Request> MembershipChange::requests() const {
   return out;
 }
 
-// -- text for users
-// ----------------------------------------------------------------------------------------------------
+// -- text for users --------------------------------------------------------------------------------------------------
 
 std::string MembershipChange::describe_status() const {
   std::string responding, not_responding, without_timeline;

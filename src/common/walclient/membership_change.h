@@ -1,4 +1,5 @@
-// MembershipChange makes the decisions of a changer, the process that replaces one member of a timeline with another.
+// MembershipChange makes the decisions of a changer, the process that replaces one of a timeline's safekeepers with
+// another.
 //
 // It does no I/O and uses no clock or threads. The caller repeats these steps until state() is kDone or kFailed:
 // - Send all of requests().
@@ -6,8 +7,8 @@
 // - Call advance() when all responses have arrived or some time has passed.
 // - Sleep for a short random time.
 //
-// All persistent state is at the acceptors. A changer may die at any point, and another one with its own id continues
-// from there. Two concurrent changers are safe.
+// All persistent state is at the acceptors (the safekeepers). A changer may die at any point, and another one with its
+// own id continues from there. Two concurrent changers are safe.
 //
 // The membership goes from stable to joint (old and new members) to stable. Each step is a ballot: a quorum promises
 // the generation number (prepare), and then a quorum accepts the next membership. The new member's timeline is created
@@ -43,12 +44,13 @@ class MembershipChange {
 
   // -- one round ------------------------------------------------------------------------------------------------------
   struct GetState {};  // Requests the acceptor's current state.
-  // Creates the timeline in the filling state with this joint membership. If the timeline exists, it acts as an accept.
+  // Creates the timeline on the new member with this joint membership. The member starts out filling, which means that
+  // it copies WAL and does not count toward quorums yet. If the timeline exists, the message acts as an AcceptRequest.
   struct Create {
     wire::AcceptRequest request;
   };
-  // Makes the receiver fetch WAL of `log_term` from the donor. It is unnecessary while a proposer runs, and may be
-  // refused.
+  // Makes a new member fetch WAL of `log_term` from another safekeeper, the donor. This is unnecessary while a compute
+  // sends it WAL, and the member may refuse.
   struct CatchUp {
     wire::Member donor;
     uint32_t generation = 0;
@@ -83,7 +85,7 @@ class MembershipChange {
 
   // Returns the membership with the highest generation seen, or null before the first response.
   const wire::Membership* newest() const;
-  // The new member's current and required position while it is filling.
+  // The LSN that the new member has reached while it copies WAL, and the LSN that it needs to count toward quorums.
   struct Progress {
     Lsn flush_lsn, target_lsn;
   };
@@ -139,7 +141,8 @@ class MembershipChange {
   bool creates_ = false;                      // proposal_ adds a member, whose timeline must be created first.
   std::set<uint64_t> deleted_;
   int cleaning_rounds_ = 0;
-  std::optional<Threshold> threshold_;  // For the joint membership of fill_generation_.
+  // The term and WAL that new members must have in the joint membership of generation fill_generation_.
+  std::optional<Threshold> threshold_;
   uint32_t fill_generation_ = 0;
   int stalled_rounds_ = 0;  // Consecutive filling rounds without progress.
   Lsn previous_fill_lsn_;

@@ -74,8 +74,9 @@ Status start_copy(PgSocket& socket, const std::string& command, Timeout timeout)
 // Converts an ErrorResponse to an Error.
 Error to_error(ByteView error_response_payload);
 
-// Fetches WAL [start, end) with READ_WAL and passes it to `consume` in order, in chunks. The server sends it only while
-// its term or log term is `term`. Errors are those of connect_wal_service(), start_copy() and `consume`.
+// Fetches WAL [start, end) with READ_WAL and passes it to `consume` in order, in chunks. The safekeeper sends it only
+// while `term` is its promised term or the term of its last WAL. Errors are those of connect_wal_service(),
+// start_copy() and `consume`.
 Status read_wal(const HostPort& address, const TenantTimelineId& timeline, uint64_t term, Lsn start, Lsn end,
                 Timeout timeout, const std::function<Status(Lsn start, ByteView bytes)>& consume);
 

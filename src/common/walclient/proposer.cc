@@ -17,8 +17,7 @@ bool counts_in(uint32_t sent_in, uint32_t generation) {
 
 }  // namespace
 
-// -- acceptor state
-// ----------------------------------------------------------------------------------------------------
+// -- acceptor state --------------------------------------------------------------------------------------------------
 
 bool Proposer::on_greeting(uint64_t safekeeper_id, const AcceptorState& state) {
   const bool is_new = on_membership(safekeeper_id, state.term, state.membership);
@@ -105,7 +104,8 @@ std::optional<wire::VoteRequest> Proposer::log_term_probe(uint64_t safekeeper_id
   if (!was_ever_elected() || found == acceptors_.end()) return std::nullopt;
   const Acceptor& acceptor = found->second;
   if (!acceptor.is_greeted || acceptor.filling || acceptor.probe_replied || acceptor.term <= won_) return std::nullopt;
-  if (election_ == Election::kWaiting && acceptor.term == term_) return std::nullopt;  // It gets a real vote request.
+  // No probe is needed, because this acceptor gets the vote request of the current election.
+  if (election_ == Election::kWaiting && acceptor.term == term_) return std::nullopt;
   const auto membership = memberships_.find(acceptor.generation);
   if (membership == memberships_.end() || !wire::is_member(membership->second, safekeeper_id)) return std::nullopt;
   return wire::VoteRequest{.generation = acceptor.generation, .term = wire::kProbeTerm, .proposer = id_};
@@ -116,8 +116,8 @@ EarlierTerms Proposer::terms() const {
   for (const auto& [id, acceptor] : acceptors_) {
     if (!follows_later_start(id)) highest = std::max(highest, acceptor.term);
   }
-  // A candidate that competed during our election has had its chance. One that appeared while we were committing may
-  // not have.
+  // A candidate that competed during our election has had time to win, so the next proposer need not wait for it. A
+  // candidate that appeared while we were committing may still win, so its term does not count as settled.
   const uint64_t settled = commit_lsn_.is_valid() ? term_ : highest;
   return {
       .highest = highest, .settled = settled, .won = won_, .was_elected = was_ever_elected(), .owned = earlier_.owned};
@@ -128,8 +128,7 @@ uint32_t Proposer::generation_of(uint64_t safekeeper_id) const {
   return found == acceptors_.end() ? 0 : found->second.generation;
 }
 
-// -- election
-// -----------------------------------------------------------------------------------------------------------
+// -- election --------------------------------------------------------------------------------------------------------
 
 std::set<uint64_t> Proposer::available_in(uint32_t generation) const {
   std::set<uint64_t> ids;
@@ -211,7 +210,8 @@ Proposer::Election Proposer::on_vote(uint64_t safekeeper_id, const wire::VoteRep
   return is_open ? election_ : Election::kWaiting;
 }
 
-// Re-evaluates the election. Until the start is committed, a term without a quorum of followers is a lost election.
+// Re-evaluates the election. Until the term's start LSN is committed, the election is lost if the members that can
+// still accept this term are no quorum.
 // Afterwards, promises of later terms are ignored, because their candidate may never have been elected.
 void Proposer::update_state() {
   check_later_starts();
@@ -255,7 +255,8 @@ void Proposer::update_election() {
              (!is_quorum(membership, possible) || !is_quorum(membership, following))) {
     election_ = Election::kLost;
   }
-  // The start can be committed only in this generation, because members of a later one may never have voted.
+  // The term's start LSN can be committed only in the generation of the votes, because members of a later one may never
+  // have voted.
   if (election_ == Election::kWon && !is_quorum(membership, following)) election_ = Election::kLost;
   if (election_ == Election::kLost) {
     for (auto& [id, acceptor] : acceptors_) acceptor.is_greeted = false;
@@ -287,8 +288,7 @@ wire::Elected Proposer::elected_message(uint64_t safekeeper_id) const {
   return {.generation = generation_of(safekeeper_id), .term = term_, .proposer = id_, .history = history_};
 }
 
-// -- commit
-// -------------------------------------------------------------------------------------------------------------
+// -- commit ----------------------------------------------------------------------------------------------------------
 
 bool Proposer::on_ack(uint64_t safekeeper_id, const wire::AppendReply& ack) {
   observe_term(safekeeper_id, ack.term);
@@ -323,7 +323,7 @@ std::vector<uint64_t> Proposer::members_with(Lsn upto) const {
   for (const auto& [id, acked] : acked_) {
     if (acked.lsn >= upto) members.push_back(id);
   }
-  // The donor's log matches this term's up to X even before it adopts the history.
+  // The donor's WAL equals this term's WAL up to start_lsn_, even before the donor has adopted the term's history.
   if (upto <= start_lsn_ && std::ranges::find(members, donor_) == members.end()) members.push_back(donor_);
   return members;
 }

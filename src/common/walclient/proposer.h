@@ -3,15 +3,17 @@
 // It does no I/O and uses no clock or threads. Its host sends, receives and waits. The host is WalProposer
 // (wal_proposer.h), or the simulation (src/safekeeper/sim), which loses, duplicates and reorders messages.
 //
-// A quorum of acceptors first responds to greetings. The host then calls request_votes(). A quorum of votes elects the
-// proposer and determines X, the LSN at which its term starts. Every acceptor that connects or reconnects gets
-// elected_message(), followed by WAL from the flush_lsn in its reply. Acknowledgements advance commit_lsn.
+// A quorum of acceptors (safekeepers) first responds to greetings. The host then calls request_votes(). A quorum of
+// votes elects the proposer and determines X, the LSN at which its term starts. Every acceptor that connects or
+// reconnects gets elected_message(), followed by WAL from the flush_lsn in its reply. Acknowledgements advance
+// commit_lsn.
 //
 // The acceptors own the membership. Each reports the one that it has, and the proposer remembers all of them and
 // addresses each acceptor in that acceptor's generation. Votes and acknowledgements count only in the generation in
 // which they were given, by that generation's quorum (a majority of both lists if it is joint). A membership change
-// therefore needs no new term, and an unfinished one blocks nothing. Until its start is committed, a term depends on
-// the generation of its votes. If that generation ends, the election is kLost and the host tries a later term.
+// therefore needs no new term, and an unfinished one blocks nothing. A term's start LSN can be committed only in the
+// generation in which the votes were given. If that generation ends first, the election is kLost and the host tries a
+// later term.
 // docs/protocols/wal_commit.md and membership.md have the protocol, invariants and proof sketch.
 
 #pragma once
@@ -34,10 +36,14 @@ namespace helium::walclient {
 // requested.
 struct EarlierTerms {
   uint64_t highest = 0;  // The highest term requested or seen. The next term is higher.
-  uint64_t settled = 0;  // Terms up to here are its own or were never won, so it does not wait for their candidates.
-  uint64_t won = 0;      // The last term that it won. WAL of a later term is another compute's.
-  bool was_elected = false;  // It was elected before, so it yields to any compute that has written since.
-  // The terms that its token allows. It requests no others, so it never outbids a later start.
+  // Terms up to this one were requested by this compute or were never won, so the compute does not wait for their
+  // candidates.
+  uint64_t settled = 0;
+  uint64_t won = 0;  // The last term that this compute won. WAL of a later term comes from another compute.
+  // If true, this compute was elected before, so it must stop if another compute has written WAL since.
+  bool was_elected = false;
+  // The terms that this compute's token allows. It requests no others, so it can never win against a compute that was
+  // started later, whose token allows only higher terms.
   wire::TermRange owned{};
   friend bool operator==(const EarlierTerms&, const EarlierTerms&) = default;
 };
@@ -46,8 +52,7 @@ class Proposer {
  public:
   explicit Proposer(ProposerId id, EarlierTerms earlier = {}) : id_(id), earlier_(earlier), won_(earlier.won) {}
 
-  // -- acceptor state, from a greeting reply, MembershipUpdateReply or a refusal
-  // ----------------------------------------------
+  // -- acceptor state, from a greeting reply, MembershipUpdateReply or a refusal -------------------------------------
   struct AcceptorState {
     uint64_t term = 0;
     bool filling = false;
@@ -61,10 +66,11 @@ class Proposer {
   // Records that the connection is lost, so that the acceptor no longer counts as available.
   void on_disconnected(uint64_t safekeeper_id);
 
-  // Returns a probe for an acceptor that has promised a later term, or nullopt if none is needed. A promise does not
-  // show that the term was won, but WAL of that term does. The probe is a vote request for term 1, which is over and so
-  // raises no promise. Pass the reply, which reveals the log term, to on_vote(). A compute that was elected before does
-  // not count such an acceptor until it has replied.
+  // Returns a request that finds out whether a later term, which this acceptor has promised, was actually won. Returns
+  // nullopt if no request is needed. A promise does not show that the term was won, but WAL of that term does. The
+  // request is a vote request for term 1, which is too old to change the acceptor's promise. Pass the reply, which
+  // reveals the term of the acceptor's last WAL, to on_vote(). A compute that was elected before does not count such an
+  // acceptor toward a quorum until it has replied.
   std::optional<wire::VoteRequest> log_term_probe(uint64_t safekeeper_id) const;
 
   // Returns the membership with the highest reported generation, or null if none was reported.
@@ -74,24 +80,23 @@ class Proposer {
   // Returns the generation that the acceptor last reported, or 0.
   uint32_t generation_of(uint64_t safekeeper_id) const;
   bool lags(uint64_t safekeeper_id) const { return newest() && generation_of(safekeeper_id) < newest()->generation; }
-  // Returns true if it is a member of a generation in which WAL can still be committed.
+  // Returns true if the safekeeper is a member of a generation in which WAL can still be committed.
   bool is_known(uint64_t safekeeper_id) const;
-  // Returns true if it has replied to a greeting since the last election attempt and is still connected.
+  // Returns true if the safekeeper has replied to a greeting since the last election attempt and is still connected.
   bool has_greeted(uint64_t safekeeper_id) const;
-  // Returns true if it is eligible to vote in the current attempt.
+  // Returns true if the safekeeper is eligible to vote in the current election attempt.
   bool may_vote(uint64_t safekeeper_id) const;
 
-  // -- election
-  // -------------------------------------------------------------------------------------------------------- Returns a
-  // term above all that were seen or requested. Returns nullopt until a quorum of one generation has replied to
-  // greetings since the last attempt, so a proposer that cannot win never raises any acceptor's term. Filling members
-  // and members with a competing_term() do not count.
+  // -- election ------------------------------------------------------------------------------------------------------
+  // Returns a term above all that were seen or requested. Returns nullopt until a quorum of one generation has replied
+  // to greetings since the last attempt, so a proposer that cannot win never raises any acceptor's term. New members
+  // that are still copying WAL and members with a competing_term() do not count.
   std::optional<uint64_t> next_term() const;
   // Returns the term that this member has promised to a competing compute, if this proposer must respect that promise.
   // There are two cases:
-  // - The term belongs to a later start.
-  // - This compute was elected before, and the term is above the settled ones. Its candidate may win it for as long as
-  //   this proposer exists. If this proposer is not elected, the compute's next proposer ignores the promise.
+  // - The term belongs to a compute that was started later (see common/wire/term_range.h).
+  // - This compute was elected before, and the term is above EarlierTerms::settled. Its candidate may win it for as
+  //   long as this proposer exists. If this proposer is not elected, the compute's next proposer ignores the promise.
   std::optional<uint64_t> competing_term(uint64_t safekeeper_id) const;
 
   // Starts an election for `term`, which comes from next_term(), and discards earlier votes. Send the request only to
@@ -103,30 +108,31 @@ class Proposer {
   // Records a vote. Returns kWon exactly once, when the quorum is complete. kLost means that this term can no longer be
   // won, so the host must greet again and try a later one. After the election, it only records the acceptor's state.
   Election on_vote(uint64_t safekeeper_id, const wire::VoteReply& reply);
-  Election election() const { return election_; }  // kWon can turn into kLost until the start is committed.
+  Election election() const { return election_; }  // kWon can turn into kLost until start_lsn() is committed.
 
-  // -- valid after kWon
-  // ------------------------------------------------------------------------------------------------
+  // -- valid after kWon ----------------------------------------------------------------------------------------------
   uint64_t term() const { return term_; }
-  Lsn start_lsn() const { return start_lsn_; }  // X, the start of this term.
-  uint64_t donor() const { return donor_; }     // A member that has WAL up to X.
+  Lsn start_lsn() const { return start_lsn_; }  // The LSN at which this term's WAL starts.
+  uint64_t donor() const { return donor_; }     // A member that has WAL up to start_lsn().
   const TermHistory& history() const { return history_; }
   wire::Elected elected_message(uint64_t safekeeper_id) const;
 
-  // Records an acknowledgement. Returns true if commit_lsn advanced, which it first does to X.
+  // Records an acknowledgement. Returns true if commit_lsn advanced, which it first does to start_lsn().
   bool on_ack(uint64_t safekeeper_id, const wire::AppendReply& ack);
   Lsn commit_lsn() const { return commit_lsn_; }
   // Returns the members known to hold this term's log durably up to `upto`.
   std::vector<uint64_t> members_with(Lsn upto) const;
 
   // Returns the term of another compute that has taken over the timeline. That is the case if this compute was elected
-  // and a member has WAL of a later term. Promises alone do not fence it, unless they are to a later start and the
-  // remaining members are no quorum, because such promises cannot be outbid.
+  // and a member has WAL of a later term. Promises of a later term are not enough, with one exception: they were made
+  // to a compute that was started later, and the remaining members are no quorum. This compute's token allows no term
+  // that could override those.
   std::optional<uint64_t> fenced_by() const { return fenced_by_; }
   // Returns true if the acceptor has promised a later term, and so accepts no more WAL of this one.
   bool promised_later_term(uint64_t safekeeper_id) const;
-  // Returns true if the `reached` acceptors that follow this term are no quorum, but would be one together with those
-  // that promised_later_term(). Unless another compute wins a later term, this compute must restart and win one.
+  // Returns true if commits are blocked only by promises of a later term. That is, the connected acceptors in `reached`
+  // that still accept this term are no quorum, but would be one together with those that promised_later_term(). Unless
+  // another compute wins a later term, this compute must restart and win one.
   bool is_abandoned(const std::set<uint64_t>& reached) const;
 
   // Returns the terms to pass to the same compute's next proposer.
@@ -140,7 +146,8 @@ class Proposer {
     bool is_greeted = false;     // Greeted since the last attempt, and still connected.
     bool probe_replied = false;  // Has replied to log_term_probe() since its greeting.
   };
-  struct AckedPosition {  // A member's durable position in this term's log, at least X, as reported in `generation`.
+  // The flush LSN that a member has acknowledged in this term and in `generation`. It is at least start_lsn_.
+  struct AckedPosition {
     uint32_t generation = 0;
     Lsn lsn;
   };
@@ -158,7 +165,8 @@ class Proposer {
 
   const ProposerId id_;
   const EarlierTerms earlier_;
-  std::map<uint32_t, wire::Membership> memberships_;  // By generation, starting at the one that last committed.
+  // The known memberships by generation, starting at the generation in which WAL was last committed.
+  std::map<uint32_t, wire::Membership> memberships_;
   std::map<uint64_t, Acceptor> acceptors_;
   uint64_t term_ = 0;
   uint64_t won_ = 0;                           // The last term won, possibly by an earlier proposer.

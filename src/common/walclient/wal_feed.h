@@ -4,8 +4,9 @@
 // Only committed WAL arrives, in order and without gaps. Chunks may split records, but a keepalive's commit_lsn is
 // always a record end. The term history arrives first, and again whenever it changes. A reader that already has WAL
 // must refuse the stream unless compare_histories(its history, its last LSN, announced history, commit_lsn) is kAgrees
-// (rule 6). The commit_lsn of a keepalive or WAL message always belongs to the history announced last. If the start is
-// after the safekeeper's commit_lsn, the feed waits. Keepalives arrive at least once per second.
+// (rule 6 in docs/internals/invariants.md). The commit_lsn of a keepalive or WAL message always belongs to the history
+// announced last. If the start is after the safekeeper's commit_lsn, the feed waits. Keepalives arrive at least once
+// per second.
 //
 // Errors:
 // - kUnavailable: the safekeeper is unreachable.

@@ -10,8 +10,7 @@
 
 namespace helium::walclient {
 
-// -- notifications
-// -----------------------------------------------------------------------------------------------------
+// -- notifications ---------------------------------------------------------------------------------------------------
 
 void WalProposer::Impl::check_fenced() {
   if (fenced || !core.fenced_by()) return;
@@ -24,8 +23,7 @@ void WalProposer::Impl::check_fenced() {
   }
 }
 
-// -- the interface
-// ------------------------------------------------------------------------------------------------------
+// -- the interface ---------------------------------------------------------------------------------------------------
 
 WalProposer::WalProposer(Options options) : impl_(std::make_unique<Impl>(std::move(options))) {}
 

@@ -49,9 +49,10 @@ class WalProposer {
   struct Options {
     TenantTimelineId timeline;
     int pg_version = 15;
-    uint64_t system_id = 0;               // If 0, it is learned from the safekeepers, which must agree.
-    std::vector<Safekeeper> safekeepers;  // Initial contacts. They report the current and future members.
-    EarlierTerms earlier;                 // From this compute's earlier proposers.
+    uint64_t system_id = 0;  // If 0, it is learned from the safekeepers, which must agree.
+    // The safekeepers to connect to first. The proposer learns the actual membership from them.
+    std::vector<Safekeeper> safekeepers;
+    EarlierTerms earlier;  // The result of terms() of this compute's previous proposer, if any.
     size_t buffer_bytes = 64 * 1024 * 1024;
     // Called when another compute holds a later term, so that this one must shut down. It is called at most once,
     // immediately, from a separate thread. Before elect() has won, it is called only if `earlier` shows that this
@@ -64,8 +65,8 @@ class WalProposer {
 
   struct Elected {
     uint64_t term = 0;
-    Lsn start_lsn;   // X, the committed end of WAL that the majority agreed on.
-    HostPort donor;  // A safekeeper that has committed WAL up to X.
+    Lsn start_lsn;   // The end of the committed WAL, where the new term starts.
+    HostPort donor;  // A safekeeper that has committed WAL up to start_lsn.
     uint64_t system_id = 0;
     Lsn timeline_start;  // The timeline's first LSN at the safekeepers.
   };
@@ -75,13 +76,15 @@ class WalProposer {
   WalProposer(const WalProposer&) = delete;
   WalProposer& operator=(const WalProposer&) = delete;
 
-  // Wins a term, makes a majority adopt its start X, and notifies the safekeepers that X is committed.
+  // Wins a term, makes a majority of safekeepers adopt the term's start LSN, and notifies them that this LSN is
+  // committed.
   Result<Elected> elect(Timeout timeout);
   // Returns the terms to pass to the same compute's next proposer, including those requested but not won. Thread safe.
   EarlierTerms terms() const;
 
-  // Copies whole records into a bounded buffer and returns. `start` must be the end of the previous append, or X for
-  // the first. Blocks while the buffer is full of uncommitted WAL. Does nothing after stop() or fencing.
+  // Copies whole records into a bounded buffer and returns. `start` must be the end of the previous append, or
+  // Elected::start_lsn for the first. Blocks while the buffer is full of uncommitted WAL. Does nothing after stop() or
+  // fencing.
   void append(Lsn start, ByteView whole_records);
 
   // While a Loop exists, the thread that created it runs the event loop, so that a commit needs no handoff to another

@@ -12,7 +12,8 @@ namespace helium::walclient {
 namespace {
 
 constexpr Backoff kReconnectBackoff{Timeout(20), Timeout(1000)};
-// For a member that promised a later term. It is only polled for a winner of that term.
+// The slower backoff for a member that has promised a later term. Such a member accepts no WAL, so the proposer
+// reconnects only to find out whether another compute has won that term.
 constexpr Backoff kLeftMemberBackoff{Timeout(20), Timeout(5000)};
 
 }  // namespace
@@ -35,7 +36,8 @@ void WalProposer::Impl::run_peer(Peer& peer) {
     peer.last_error = ended.error();
     changed.notify_all();
     if (fenced || peer.removed) return;
-    if (std::exchange(peer.retry_now, false)) continue;  // Happens once per generation, so no backoff is needed.
+    // The membership changed. That happens only once per generation, so reconnect without a backoff.
+    if (std::exchange(peer.retry_now, false)) continue;
     if (is_new_error || was_streaming) {
       log::info("connection to safekeeper failed; retrying", {{"safekeeper", peer.safekeeper.id},
                                                               {"address", to_string(peer.safekeeper.address)},

@@ -16,8 +16,8 @@ namespace helium::walclient {
 namespace {
 
 constexpr int kElectionAttempts = 20;
-// How long to wait for the remaining safekeepers' terms once a quorum has responded. They may hold votes for a killed
-// compute, and could not follow a lower term that was won without them.
+// How long to wait for the remaining safekeepers' terms once a quorum has responded. They may have promised a higher
+// term to a compute that was killed, and would then refuse all WAL of a lower term that was won without them.
 constexpr Timeout kRemainingGreetingsTimeout{100};
 
 }  // namespace
@@ -85,7 +85,8 @@ Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
     is_requesting_votes = false;
     wake_all();  // Every peer thread sends a new greeting.
     if (attempt++ == kElectionAttempts) {
-      // A compute that was elected before is fenced only by WAL of a later term.
+      // A compute that was elected before gets a retryable error, because it must stop only if another compute has
+      // written WAL in a later term.
       return fail(options.earlier.was_elected ? ErrorCode::kUnavailable : ErrorCode::kFenced,
                   fmt::format("could not win an election for timeline {}: another compute keeps competing",
                               to_string(options.timeline)));
@@ -167,8 +168,7 @@ std::string WalProposer::Impl::peer_error_text(const Peer& peer) const {
   return core.has_greeted(peer.safekeeper.id) ? "" : "no response yet";
 }
 
-// -- with one safekeeper
-// ------------------------------------------------------------------------------------------------
+// -- with one safekeeper ---------------------------------------------------------------------------------------------
 
 Result<wire::GreetingReply> WalProposer::Impl::greet(Peer& peer, PgSocket& socket) {
   uint64_t known_system_id;
@@ -209,7 +209,8 @@ Status WalProposer::Impl::probe_log_term(Peer& peer, PgSocket& socket) {
 // Raises a safekeeper's term in steps, with votes that are not counted. An acceptor refuses a term far above its own,
 // which happens after it was offline for very long.
 Status WalProposer::Impl::raise_term_in_steps(Peer& peer, PgSocket& socket, wire::VoteRequest step) {
-  if (!options.earlier.owned.is_all()) return {};  // With a token, any step is allowed.
+  // With authentication, acceptors allow any increase within the token's range of terms.
+  if (!options.earlier.owned.is_all()) return {};
   const uint64_t target = step.term;
   while (peer.promised < target && target - peer.promised > wire::kTermStep) {
     step.term = peer.promised + wire::kTermStep;
@@ -266,7 +267,8 @@ Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
     peer.promised = reply.term;
     const bool was_won = core.election() == Proposer::Election::kWon;
     core.on_vote(safekeeper, reply);
-    // Position the buffer together with the deciding vote, because senders may read it before elect() wakes up.
+    // Set the buffer to the term's start LSN as soon as the deciding vote arrives, because senders may read it before
+    // elect() wakes up.
     if (!was_won && core.election() == Proposer::Election::kWon) buffer.reset(core.start_lsn());
     peer.flush_lsn = reply.flush_lsn;
     check_fenced();

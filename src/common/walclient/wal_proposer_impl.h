@@ -55,7 +55,7 @@ struct WalProposer::Impl {
     bool in_loop = false;
     Error loop_exit_error;
     bool relaying = false;  // The peer's thread, not the event loop, is sending WAL from a donor.
-    bool counts = false;    // According to its last response, it counts toward commits.
+    bool counts = false;    // The safekeeper's last response showed that it counts toward commits.
     bool is_due = false;    // A message is due in this loop iteration.
     FlushLatency flush_latency;
     Lsn next;  // WAL up to here was sent.
@@ -64,10 +64,11 @@ struct WalProposer::Impl {
     Clock::time_point sent_at;
     std::optional<Clock::time_point> requested_at;  // Time of the oldest request since its last response.
     Clock::time_point heartbeat_due;
-    uint64_t term = 0;      // The term that was announced to it.
-    uint64_t promised = 0;  // The term that it last reported on this connection.
+    uint64_t term = 0;      // The term of the last Elected message sent to this safekeeper.
+    uint64_t promised = 0;  // The promised term that the safekeeper last reported on this connection.
     bool promised_later_term =
-        false;                 // It responded on the last connection, and has promised a later term than the one won.
+        // True if the safekeeper responded on the last connection, but has promised a later term than this proposer's.
+        false;
     uint64_t warned_term = 0;  // The promised term that a warning was last logged for.
   };
 
@@ -88,7 +89,8 @@ struct WalProposer::Impl {
   void start_vote() REQUIRES(mutex_);  // core.next_term() must have a value.
   // Returns true if each safekeeper has reported its term or is unreachable.
   bool all_greeted_or_failed() const REQUIRES(mutex_);
-  // Waits until the term's start is committed. Returns nullopt if the term was lost first, as when its generation ends.
+  // Waits until the term's start is committed. Returns nullopt if the election is lost first, for example because the
+  // membership changed.
   std::optional<Result<WalProposer::Elected>> finish_election(MutexLock& lock, Clock::time_point deadline)
       REQUIRES(mutex_);
   std::optional<Error> permanent_error() const REQUIRES(mutex_);
@@ -110,8 +112,7 @@ struct WalProposer::Impl {
   template <typename Reply>
   Result<Reply> decode_reply(Peer& peer, const PgSocket::Message& message) REQUIRES(mutex_);
 
-  // -- the event loop
-  // --------------------------------------------------------------------------------------------------
+  // -- the event loop ------------------------------------------------------------------------------------------------
   void start_loop() REQUIRES(mutex_);
   void wake_loop() REQUIRES(mutex_);
   void run_once(MutexLock& lock, Timeout max_wait) REQUIRES(mutex_);
@@ -122,15 +123,13 @@ struct WalProposer::Impl {
   void receive_acks(Peer& peer) REQUIRES(mutex_);
   Status on_ack(Peer& peer, const wire::AppendReply& ack) REQUIRES(mutex_);
 
-  // -- the membership, as the safekeepers report it
-  // --------------------------------------------------------------------
+  // -- the membership, as the safekeepers report it ------------------------------------------------------------------
   Status send_membership(Peer& peer, PgSocket& socket);
   void on_refusal(Peer& peer, const wire::Refusal& refusal) REQUIRES(mutex_);
   void follow_membership() REQUIRES(mutex_);  // Connects to new members and updates lagging ones.
   void drop_removed() REQUIRES(mutex_);
 
-  // -- sending
-  // ---------------------------------------------------------------------------------------------------------
+  // -- sending -------------------------------------------------------------------------------------------------------
   Clock::time_point send_due(Clock::time_point now) REQUIRES(mutex_);  // Returns when the next send is due.
   bool may_send(const Peer& peer) const REQUIRES(mutex_);
   bool is_prompt(const Peer& peer, Clock::time_point now) const REQUIRES(mutex_);
@@ -140,8 +139,7 @@ struct WalProposer::Impl {
   const Safekeeper* choose_donor(const Peer& peer, Lsn upto) REQUIRES(mutex_);
   Result<Lsn> relay(Peer& peer, PgSocket& socket, Lsn from, MutexLock& lock) REQUIRES(mutex_);
 
-  // -- notifications
-  // ---------------------------------------------------------------------------------------------------
+  // -- notifications -------------------------------------------------------------------------------------------------
   void check_fenced() REQUIRES(mutex_);
   void wake_all() REQUIRES(mutex_) {
     changed.notify_all();

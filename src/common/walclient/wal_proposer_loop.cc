@@ -23,8 +23,7 @@ void watch_wakeup_fd(const Fd& epoll, int wakeup_fd) {
 
 }  // namespace
 
-// -- the thread that runs the loop
-// -------------------------------------------------------------------------------------
+// -- the thread that runs the loop -----------------------------------------------------------------------------------
 
 void WalProposer::Impl::start_loop() {
   epoll = Fd(::epoll_create1(EPOLL_CLOEXEC));
@@ -76,8 +75,7 @@ void WalProposer::Impl::wait_for_commits(MutexLock& lock, Timeout max_wait) {
   --commit_waiters;
 }
 
-// -- one iteration
-// -----------------------------------------------------------------------------------------------------
+// -- one iteration ---------------------------------------------------------------------------------------------------
 
 // The analysis is off because it cannot follow `lock`, which this function releases during epoll_wait().
 void WalProposer::Impl::run_once(MutexLock& lock, Timeout max_wait) NO_THREAD_SAFETY_ANALYSIS {
@@ -96,7 +94,8 @@ void WalProposer::Impl::run_once(MutexLock& lock, Timeout max_wait) NO_THREAD_SA
     if (peer != nullptr && (events[i].events & EPOLLOUT) != 0) send_unsent(*peer);
   }
   for (const auto& peer : peers) {
-    // A full socket blocks heartbeats, so start the timeout.
+    // No heartbeat can be sent while the socket is full, so start the response timeout here. Otherwise a hung
+    // safekeeper would never time out.
     if (!peer->unsent.empty() && !peer->requested_at) peer->requested_at = now;
     if (peer->requested_at && now - *peer->requested_at > kResponseTimeout)
       leave_loop(*peer, {ErrorCode::kTimeout, "timed out waiting for the safekeeper's response"});
@@ -133,8 +132,7 @@ Status WalProposer::Impl::on_ack(Peer& peer, const wire::AppendReply& ack) {
   return {};
 }
 
-// -- adding and removing connections
-// -----------------------------------------------------------------------------------
+// -- adding and removing connections ---------------------------------------------------------------------------------
 
 void WalProposer::Impl::enter_loop(Peer& peer) {
   peer.in_loop = true;

@@ -31,7 +31,7 @@ bool WalProposer::Impl::may_send(const Peer& peer) const {
 }
 
 // Returns true if this peer gets WAL at once. It does unless a majority of other members is faster or has already been
-// sent everything. During a membership change all peers are prompt, because a quorum is then not a simple count.
+// sent everything. During a membership change all peers get WAL at once, because a quorum is then not a simple count.
 bool WalProposer::Impl::is_prompt(const Peer& peer, Clock::time_point now) const {
   const wire::Membership& membership = *core.newest();
   if (membership.is_joint() || membership.generation != core.oldest_generation() || !peer.counts) return true;
@@ -53,8 +53,8 @@ WalProposer::Impl::Clock::time_point WalProposer::Impl::due_at(const Peer& peer,
 
 WalProposer::Impl::Clock::time_point WalProposer::Impl::send_due(Clock::time_point now) {
   auto next = now + kHeartbeatInterval;
-  // Decide for all peers before sending. Otherwise a peer served because its interval elapsed would displace a prompt
-  // one.
+  // Decide for all peers before sending. Otherwise a slow peer whose batch was just sent would count toward the
+  // majority in is_prompt(), and a fast peer would not get the WAL at once.
   for (const auto& peer : peers) peer->is_due = may_send(*peer) && due_at(*peer, now) <= now;
   for (const auto& peer : peers) {
     for (int pieces = 0; peer->is_due && pieces < kBatchesPerIteration; ++pieces) {
@@ -88,7 +88,7 @@ void WalProposer::Impl::send_next(Peer& peer, Clock::time_point now) {
   if (append.reply_requested && !peer.requested_at) peer.requested_at = now;
   if (append.reply_requested) peer.heartbeat_due = now + kHeartbeatInterval;
   if (!wal.empty()) peer.flush_latency.on_sent(peer.next, now);
-  if (!unsent) return peer.socket->shutdown();  // The event loop then reads the reason.
+  if (!unsent) return peer.socket->shutdown();  // The event loop then reads from the socket and reports the error.
   peer.unsent = std::move(*unsent);
   if (!peer.unsent.empty()) update_epoll_events(peer);
 }
@@ -149,8 +149,8 @@ Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, Mut
         }
         return sent;
       });
-  // The WAL may have expired. An append with a gap makes the safekeeper check that, skip the expired WAL and end the
-  // connection.
+  // The donor no longer has the WAL, which may have expired. An empty append that starts after the gap makes the
+  // lagging safekeeper check whether it has expired, skip the expired WAL and end the connection.
   if (sent && !read_status && read_status.error().code == ErrorCode::kLsnTooOld) {
     sent = send_append(socket, {.generation = generation,
                                 .term = term,

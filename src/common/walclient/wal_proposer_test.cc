@@ -201,8 +201,8 @@ struct ThreeSafekeepers {
 };
 
 // The other threads may win the election, announce it and send commit_lsn before the thread in elect() wakes up. A
-// sender once found the buffer not yet positioned at X, and sent uninitialized memory. In this test, elect() requests
-// votes and never wakes up.
+// sender once found the buffer not yet set to the term's start LSN, and sent uninitialized memory. In this test,
+// elect() requests votes and never wakes up.
 TEST(WalProposer, SendersThatRunBeforeElectReturnsSendOnlyTheCommitLsn) {
   ThreeSafekeepers safekeepers;
   WalProposer proposer(safekeepers.options());

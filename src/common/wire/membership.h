@@ -1,8 +1,8 @@
 // A Membership lists the safekeepers that form a timeline's quorum, and is numbered by a generation.
 //
-// A generation is a ballot number of the change protocol (docs/protocols/membership.md) and identifies one membership
-// permanently. An acceptor (a safekeeper) replaces its membership when it receives one with a higher generation. There
-// are three forms:
+// A generation is a ballot number (as in Paxos) of the change protocol (docs/protocols/membership.md) and identifies
+// one membership permanently. An acceptor (a safekeeper) replaces its membership when it receives one with a higher
+// generation. There are three forms:
 // - Stable, with `members` only. A majority of them is a quorum.
 // - Joint, with `members` and `new_members`, during a change from the first set to the second. A quorum needs a
 //   majority of each.
@@ -85,7 +85,8 @@ struct AcceptRequest {
 };
 
 // Sent to a new member so that it starts to count toward quorums. It does so only if its log has reached (log_term,
-// flush_lsn), and then raises its term to at least `term`. Otherwise its reply shows that it is still filling.
+// flush_lsn), and then raises its term to at least `term`. Otherwise its reply has `filling` set, which means that it
+// is still copying WAL.
 struct FillRequest {
   uint32_t generation = 0;
   uint64_t term = 0;

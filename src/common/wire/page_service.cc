@@ -18,7 +18,7 @@ class FrameWriter : public ByteWriter {
   }
   Bytes finish() {
     const size_t length = size() - sizeof(uint32_t);
-    // frames_of_reply() handles a reply that is too long.
+    // The length may exceed the frame limit here. frames_of_reply() later splits or rejects such a reply.
     patch_u32(0, static_cast<uint32_t>(std::min<size_t>(length, UINT32_MAX)));
     return take();
   }

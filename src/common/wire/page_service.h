@@ -95,7 +95,7 @@ struct ClusterName {
 
 struct Hello {
   TenantTimelineId timeline;
-  uint64_t term = 0;     // The client's term. Tools send 0 and are never fenced.
+  uint64_t term = 0;     // The client's term. Tools send 0, and never get kFenced.
   bool primary = false;  // True for a compute that writes, false for tools and replicas.
   uint16_t version = kPageServiceVersion;
   // Since version 4: the last entries (at most kMaxHelloTerms) of the term history with which a primary was elected. If
@@ -187,6 +187,7 @@ struct ProgressRequest {
 
 // --- replies
 
+// How far the pageserver has received the timeline's WAL, flushed it to its disk, and uploaded it to the object store.
 // An LSN of 0 means unknown.
 struct ProgressReply {
   uint64_t request_id = 0;
@@ -264,7 +265,7 @@ struct BootstrapReply {
   Lsn lsn;                        // The LSN at which the compute starts.
   Lsn prev_record_start;          // Start of the record that ends at `lsn`.
   pg::Checkpoint checkpoint;      // Holds the counters as of `lsn`. The compute sets `redo` and `time`.
-  Bytes control_file;             // 8192 bytes, a template
+  Bytes control_file;             // A template for pg_control, 8192 bytes.
   std::vector<std::string> dirs;  // "base/1", …
   // PG_VERSION, relation maps and similar files. A version 1 client also gets the two-phase and auxiliary files here.
   std::vector<BootstrapFile> files;

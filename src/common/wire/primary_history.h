@@ -12,19 +12,20 @@
 namespace helium::wire {
 
 enum class PrimaryHistoryMatch {
-  kSame,       // the pageserver holds WAL of the primary's term, so this result is final
-  kNotYet,     // nothing conflicts, but the pageserver may still ingest WAL that does
-  kConflicts,  // the pageserver holds WAL that is not part of the primary's log
+  kSame,       // The pageserver holds WAL of the primary's term, so this result is final.
+  kNotYet,     // Nothing conflicts so far, but the pageserver may still ingest WAL that does.
+  kConflicts,  // The pageserver holds WAL that is not part of the primary's log.
 };
 
-// The pageserver holds WAL up to `pageserver_lsn`, with the history `pageserver_history`. `elected` is the end of the
-// history with which the primary was elected, and is not empty: its last entry is the primary's term and the position
-// where that term starts. A primary that was merely replaced does not conflict, because every later term contains its
-// entry.
+// Compares the pageserver's term history with the primary's. The pageserver holds WAL up to `pageserver_lsn`, with the
+// history `pageserver_history`. `elected` is the end of the history with which the primary was elected, and is not
+// empty: its last entry is the primary's term and the position where that term starts. A primary that was merely
+// replaced does not conflict, because the history of every later term contains the entry of the primary's term.
 inline PrimaryHistoryMatch compare_primary_history(std::span<const TermSwitch> pageserver_history, Lsn pageserver_lsn,
                                                    std::span<const TermSwitch> elected) {
   const TermSwitch& start = elected.back();
-  // The primary is too old to compare, and is fenced anyway.
+  // The pageserver's history begins after the primary's term, so the two cannot be compared. The primary is stopped
+  // anyway, because a later term exists.
   if (!pageserver_history.empty() && pageserver_history.front().term > start.term) return PrimaryHistoryMatch::kNotYet;
   if (pageserver_lsn > start.lsn)
     return std::ranges::count(pageserver_history, start) > 0 ? PrimaryHistoryMatch::kSame

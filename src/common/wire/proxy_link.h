@@ -24,7 +24,7 @@ inline constexpr const char* kRolesCopy = "roles";
 // This file holds a line with the timeline id, then the response of GET /v1/catalog when the primary was suspended.
 inline constexpr const char* kCatalogCopy = "catalog";
 inline constexpr size_t kCatalogCopyBytes = 9 << 20;
-// At most this many roles and this many databases are listed, the oldest ones.
+// The catalog lists at most this many roles and this many databases. If there are more, it lists the oldest.
 inline constexpr size_t kCatalogEntries = 5000;
 inline std::string postgres_socket(uint16_t port) { return ".s.PGSQL." + std::to_string(port); }
 
@@ -38,7 +38,7 @@ inline bool is_reserved_role(std::string_view name) { return name == "cloud_admi
 std::string hex_name(std::string_view name);
 
 // Messages from the agent.
-struct LinkOpen {  // PostgreSQL accepts clients. Any quiesce in progress is canceled.
+struct LinkOpen {  // PostgreSQL accepts clients. This cancels any attempt to suspend it (see quiesce.h).
   uint16_t port = 0;
   std::string timeline;
 };

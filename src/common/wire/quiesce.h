@@ -3,7 +3,8 @@
 //
 // A proxy agrees once everything that it forwarded has received a response. It then forwards nothing until the agent
 // sends LinkOpen again. Neither a timeout nor the loss of the connection ends that promise. The agent stops PostgreSQL
-// only if every proxy that received its LinkOpen agrees in the current epoch.
+// only if every proxy that received its LinkOpen agrees in the current epoch (each attempt to stop has a new epoch
+// number).
 // The classes do no I/O and are not thread safe. See docs/protocols/proxy.md, and the model in quiesce_test.cc.
 
 #pragma once
@@ -45,7 +46,7 @@ class Quiesce {
   std::set<int> undecided_;
 };
 
-// A proxy's side of the protocol.
+// A proxy's side of the quiesce protocol. It tracks whether the proxy may forward client traffic to PostgreSQL.
 class Gate {
  public:
   bool is_open() const { return is_open_; }  // The proxy may forward to PostgreSQL only while this is true.
@@ -63,8 +64,9 @@ class Gate {
     }
     return {quiesce.epoch, !is_busy};
   }
-  // Called when a client waits at the closed gate. The first call returns a vote that withdraws the agreement. That
-  // vote may reach the agent too late, so the gate stays closed.
+  // Called when a client has something to send while is_open() is false. The first call returns a vote that withdraws
+  // the proxy's agreement to stop PostgreSQL. That vote may reach the agent too late, so the proxy still must not
+  // forward anything.
   std::optional<LinkVote> on_client_waiting() {
     if (!agreed_) return std::nullopt;
     return LinkVote{*std::exchange(agreed_, std::nullopt), false};

@@ -39,7 +39,8 @@ inline bool is_quorum(const wire::Membership& membership, const std::set<uint64_
   return has_majority(membership.members, ids) && (!needs_both_lists || has_majority(membership.new_members, ids));
 }
 
-// Returns whether a member's reported log counts when the members compute the commit LSN without a proposer (rule 7).
+// Returns whether a member's reported log counts when the members compute the commit LSN without a proposer (rule 7 in
+// docs/internals/invariants.md).
 // As with a proposer, it counts only if the member has promised no term later than its log term. A log can still grow
 // after a promise, because a later winner's log contains WAL of the older term. An election in between may have been
 // decided on the shorter log.

@@ -32,12 +32,14 @@ struct Route {
   std::string roles_from;  // The endpoint that supplies the roles while this one is suspended: itself or its primary.
   std::vector<std::string> allowed_ips;  // An empty list allows all addresses.
   bool disabled = false;
-  // The control plane is working on the branch, so the proxy must request a wake even if the endpoint is running.
+  // The control plane is working on the branch, so the proxy must send it a wake request, and wait for the response,
+  // even if the endpoint is running.
   bool gated = false;
 
   // Routes written by earlier releases lack the following fields.
   int pg_version = 0;  // The major version (0 if unknown), which determines the protocol version offered to clients.
-  // Hex-encoded names that an unfinished operation creates or changes. Clients that use one of them must wait.
+  // The hex-encoded names of the roles and databases that an unfinished operation creates or changes. Clients that use
+  // one of them must wait.
   std::vector<std::string> pending_roles{}, pending_databases{};
   bool past_for_all_roles = false;  // All roles, not only a database's owner, may connect to a past point in time.
 

@@ -37,7 +37,7 @@ uint64_t witness_term(std::span<const TermSwitch> committed, Lsn lsn) {
 
 bool passes_through(std::span<const TermSwitch> history, Lsn lsn, uint64_t witness) {
   if (history.empty()) return false;
-  if (lsn < history.front().lsn) return true;  // WAL before the first entry is final.
+  if (lsn < history.front().lsn) return true;  // WAL before the first entry is common to all logs.
   // The log equals that of the witness term until a later term begins.
   return std::ranges::count(history, witness, &TermSwitch::term) > 0 && log_term_at(history, lsn) <= witness;
 }
@@ -87,7 +87,8 @@ HistoryMatch compare_histories(std::span<const TermSwitch> reader_history, Lsn r
   if (fork_lsn) return remote_commit_lsn <= *fork_lsn ? HistoryMatch::kLags : HistoryMatch::kDisagrees;
   if (remote.empty()) return HistoryMatch::kLags;
   if (!reader_history.empty() && remote.back().term < reader_history.front().term) {
-    // All of their terms are older than our first one, so their committed WAL must end where that one begins.
+    // All of the safekeeper's terms are older than the reader's first term, so the safekeeper's committed WAL must end
+    // where that term begins.
     return std::min(reader_lsn, remote_commit_lsn) <= reader_history.front().lsn ? HistoryMatch::kLags
                                                                                  : HistoryMatch::kDisagrees;
   }

@@ -42,11 +42,11 @@ uint64_t witness_term(std::span<const TermSwitch> committed, Lsn lsn);
 // witness_term(). The result is true for the history of every term that can still commit.
 bool passes_through(std::span<const TermSwitch> history, Lsn lsn, uint64_t witness);
 
-// Returns the entries that start at or before `flush_lsn`. The first entry is always kept, because it marks the end of
-// the WAL that all logs share.
+// Returns the entries of `history` that start at or before `flush_lsn`. The first entry is always kept, because it
+// marks the end of the WAL that all logs share.
 TermHistory cut_history(std::span<const TermSwitch> history, Lsn flush_lsn);
 
-// Returns the LSN, at most `local_flush_lsn`, up to which my log is a prefix of the log that `remote` describes.
+// Returns the LSN, at most `local_flush_lsn`, up to which the local log is a prefix of the log that `remote` describes.
 // Returns nullopt if that cannot be proven, because one history has pruned the entries with which the other ends.
 std::optional<Lsn> fork_point(std::span<const TermSwitch> local, Lsn local_flush_lsn,
                               std::span<const TermSwitch> remote);

@@ -18,7 +18,7 @@ inline constexpr uint64_t kTermsPerStart = uint64_t{1} << 24;
 inline constexpr uint64_t kProbeTerm = 1;
 
 struct TermRange {
-  uint64_t begin = 0;  // The default range has all terms, because terms have no owner without authentication.
+  uint64_t begin = 0;  // The default range has all terms, because without authentication any compute may use any term.
   uint64_t end = UINT64_MAX;
 
   static TermRange of_start(uint64_t start) { return {start * kTermsPerStart, (start + 1) * kTermsPerStart}; }

@@ -216,7 +216,7 @@ Append decode_append(ByteReader& in, bool& valid) {
   m.start_lsn = in.lsn();
   m.commit_lsn = in.lsn();
   m.wal = in.raw(in.remaining());
-  // Positions near the end of the number range would wrap.
+  // Reject a start LSN so high that adding the size of the WAL could overflow.
   valid = valid && m.wal.size() <= kMaxAppendBytes && m.start_lsn.bytes() <= UINT64_MAX - kMaxAppendBytes;
   return m;
 }

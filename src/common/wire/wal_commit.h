@@ -77,7 +77,8 @@ struct VoteRequest {
   friend bool operator==(const VoteRequest&, const VoteRequest&) = default;
 };
 
-// `history` is truncated at flush_lsn (rule 1).
+// The response to a VoteRequest. `history` omits the terms that start after flush_lsn, so that the proposer ranks
+// acceptors by the WAL that they really hold (rule 1 in docs/internals/invariants.md).
 struct VoteReply {
   uint32_t generation = 0;
   uint64_t term = 0;  // the acceptor's term after the request
@@ -110,7 +111,8 @@ struct Append {
 
 struct AppendReply {
   uint32_t generation = 0;
-  // The acceptor's current term. A term above the proposer's means that this acceptor has fenced the proposer.
+  // The acceptor's current term. A term above the proposer's means that this acceptor accepts no more of the proposer's
+  // WAL.
   uint64_t term = 0;
   uint64_t log_term = 0;  // The term of the last history entry at or before flush_lsn.
   Lsn flush_lsn;
@@ -136,7 +138,7 @@ struct MembershipUpdate {
 };
 
 // The response to MembershipUpdate, with the acceptor's resulting membership. The acceptor keeps its old one if it has
-// promised a later change.
+// promised a higher generation to a later membership change.
 struct MembershipUpdateReply {
   uint64_t term = 0;
   bool filling = false;

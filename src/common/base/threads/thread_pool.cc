@@ -76,7 +76,7 @@ void ThreadPool::submit(std::function<void()> task) {
   state_->queue.push_back(std::move(task));
   const size_t needed_threads = std::min(state_->busy_threads + state_->queue.size(), state_->max_threads);
   while (state_->threads < needed_threads) {
-    if (!state_->add_thread()) break;  // The task waits for a thread that exists.
+    if (!state_->add_thread()) break;  // The task stays queued until an existing thread is free.
   }
   state_->task_queued.notify_one();
 }

@@ -139,7 +139,7 @@ Status S3Store::put_multipart(std::string_view key, const s3::Body& body, const 
     return {};
   }));
   const Status sent = send_parts(key, body, put_id, upload_id);
-  // If the abort also fails, the bucket's lifecycle rule has to remove the parts.
+  // Abort a failed upload. If the abort also fails, the bucket's lifecycle rule has to remove the parts.
   if (!sent) (void)client_.send(request("DELETE", key, {{"uploadId", upload_id}}), nullptr, kAbortTimeout);
   return sent;
 }
@@ -161,7 +161,8 @@ Status S3Store::send_parts(std::string_view key, const s3::Body& body, const std
   complete.body = s3::Body::of(as_bytes(xml));
   const auto completed = client_.send_checked(
       std::move(complete), [](const s3::Response& response) { return s3::parse_completion(as_text(response.body)); });
-  // If the response to a successful completion was lost, the retry fails because the upload no longer exists.
+  // If the response to a successful completion was lost, the retry fails because the upload no longer exists. The put
+  // id of the object then shows that this upload did complete.
   if (completed || was_put_by(key, put_id).value_or(false)) return {};
   return fail(completed.error());
 }
@@ -221,7 +222,7 @@ Result<Bytes> S3Store::get(std::string_view key) {
 Status S3Store::get_range(std::string_view key, uint64_t offset, MutableByteView to) {
   HELIUM_TRY(check_object_key(key));
   const auto past_end = [] { return fail(ErrorCode::kTruncated, "the range extends past the end of the object"); };
-  if (to.empty() || offset > INT64_MAX - to.size()) {  // An HTTP range cannot express these cases.
+  if (to.empty() || offset > INT64_MAX - to.size()) {  // An HTTP range cannot be empty or end this far out.
     HELIUM_ASSIGN(const uint64_t object_size, size(key));
     return offset <= object_size ? Status() : past_end();
   }
