@@ -1,5 +1,5 @@
-// The protocol by which a proxy passes its listening socket to its successor, so that no connection is refused or
-// dropped:
+// The protocol by which a running proxy (the predecessor) passes its listening socket to the new proxy process that
+// replaces it (the successor), so that no connection is refused or dropped:
 //
 //   1. The successor connects to the handover socket.
 //   2. The predecessor frees its HTTP port and sends the listening socket.
@@ -8,7 +8,7 @@
 //   5. The successor forwards cancel keys that it does not know, and sends "stop" when it stops.
 //
 // If the successor fails before it sends "taken", the predecessor continues as before. Each message
-// from the successor, has eight bytes. "taken" and "stop" begin with 0xff, and no cancel key does.
+// from the successor has eight bytes. "taken" and "stop" begin with 0xff, and no cancel key does.
 // Errors: kUnavailable. send_handover_message() is safe from any thread. The other functions are for one thread.
 
 #pragma once
@@ -28,9 +28,11 @@ inline constexpr std::string_view kTakenMessage = "\xfftaken  ", kStopMessage = 
 Status send_listener(const Fd& successor, const Fd& listener);
 Result<Fd> receive_listener(const Fd& predecessor);  // waits for up to 20 seconds
 
-// Does nothing if there is no predecessor or its socket buffer is full.
+// Sends "taken", "stop" or a cancel key to the old proxy. Does nothing if there is no predecessor or its socket buffer
+// is full.
 void send_handover_message(const Fd& predecessor, std::string_view message);
-// Call this when the socket is readable. Returns nullopt if the successor has disconnected.
+// Reads one message from the new proxy. Call this when the socket is readable. Returns nullopt if the successor has
+// disconnected.
 std::optional<std::string> receive_handover_message(const Fd& successor);
 
 }  // namespace helium::proxy

@@ -112,7 +112,8 @@ void PasswordThrottle::record_failure(Time now, const Attempt& attempt) {
 void PasswordThrottle::record_success(Time now, const Attempt& attempt) {
   const MutexLock lock(mutex_);
   const Attempt key = key_of(attempt);
-  if (Count* const count = throttling_count(key)) count->next_check = now;  // a correct password causes no delay
+  // A correct password does not delay the address's next check.
+  if (Count* const count = throttling_count(key)) count->next_check = now;
   if (authenticated_.size() >= kEntriesMax) authenticated_.clear();
   authenticated_.insert(key);
 }

@@ -57,7 +57,7 @@ class PendingAuthLimiter {
 };
 
 // Limits the unauthenticated clients that wait for a role lookup, per endpoint. This separate limit is needed because
-// they keep their descriptors while they wait, even if the PendingAuthLimiter has evicted them.
+// these clients keep their file descriptors open while they wait, even if the PendingAuthLimiter has evicted them.
 class RoleLookupLimiter {
  public:
   explicit RoleLookupLimiter(size_t per_endpoint) : per_endpoint_(per_endpoint) {}
@@ -84,8 +84,9 @@ class RoleLookupLimiter {
 // Counts wrong passwords, and decides when the next password may be checked. All counts are reset once a minute.
 //
 // A role is refused at an address that has sent `per_minute` wrong passwords for it. This never locks out other roles.
-// An address that tries many roles or endpoints is throttled instead. Its checks must then be kCheckInterval apart,
-// except for roles that it has authenticated as before. Memory is bounded by kEntriesMax.
+// An address that tries many roles or endpoints is throttled instead. The proxy then checks at most one of its
+// passwords per kCheckInterval, except for roles that the address has authenticated as before. Memory is bounded by
+// kEntriesMax.
 class PasswordThrottle {
  public:
   using Time = std::chrono::steady_clock::time_point;
@@ -105,8 +106,9 @@ class PasswordThrottle {
   // Returns true if this address has reached the limit of wrong passwords for this role.
   bool is_locked_out(Time now, const Attempt& attempt);
   // Returns `now` if the password may be checked. Otherwise the caller must retry at the returned time. `since` is the
-  // time of the caller's first attempt. Each check is reserved for half of kCheckInterval for the caller that has
-  // waited longest.
+  // time of the caller's first attempt. When the next check becomes due, only the caller that has waited longest may
+  // take it during the first half of kCheckInterval, so that an attacker who retries quickly cannot starve other
+  // clients.
   Time reserve_check(Time now, const Attempt& attempt, Time since);
   void record_failure(Time now, const Attempt& attempt);
   void record_success(Time now, const Attempt& attempt);

@@ -41,7 +41,7 @@ TEST(PasswordThrottle, CountByAddressEndpointAndRoleForAMinute) {
   EXPECT_FALSE(throttle.is_locked_out(now + std::chrono::seconds(60), {ip("1::1"), "ep-a", "ann"}));
 }
 
-// Returns how many different role names one address gets checked in 59 seconds if it tries every 10 ms.
+// Returns how many passwords the throttle checks in 59 seconds for an address that tries a new role name every 10 ms.
 uint64_t guesses_checked_in_a_minute(PasswordThrottle& throttle, bool varies_endpoint) {
   uint64_t checked = 0;
   for (PasswordThrottle::Time now; now < PasswordThrottle::Time() + std::chrono::seconds(59);

@@ -186,8 +186,8 @@ class Proxy {
   std::deque<Worker> workers_;
   uint64_t accepted_ = 0;
   AcceptBackoff backoff_;
-  // Cancel keys reach the predecessor only through this proxy, so this proxy keeps running as long as the predecessor
-  // does.
+  // True while the proxy that this one replaced is still running. Cancel requests for that proxy's sessions reach it
+  // only through this proxy, so this proxy does not exit after draining until the predecessor has exited.
   bool has_predecessor_ = static_cast<bool>(listeners_.predecessor);
   Fd successor_;
   Clock::time_point drain_deadline_ = kNever, swept_at_ = Clock::now();
@@ -211,13 +211,15 @@ Status run_proxy(const ProxyOptions& options) {
 
   Shared shared{options.limits, std::move(tls), std::move(secret), std::move(directory),
                 [&listeners](const std::string& key) {
-                  // An unauthenticated client chose the key, so it must not pass as a "stop" or "taken" message.
+                  // Forward an unknown cancel key to the previous proxy. An unauthenticated client chose the key, so
+                  // drop any key that could be mistaken for the "stop" or "taken" message.
                   if (key[0] != kStopMessage[0]) send_handover_message(listeners.predecessor, key);
                 }};
   Proxy proxy(options, shared, listeners);
   HELIUM_TRY(proxy.serve_http());
   if (user) HELIUM_TRY(drop_privileges(*user));
-  // This prevents ptrace and core dumps. The process holds clients' keys, and PostgreSQL runs as the same user.
+  // This prevents ptrace and core dumps. The process holds clients' SCRAM keys, and a tenant's PostgreSQL, which runs
+  // as the same user, could otherwise read them.
   ::prctl(PR_SET_DUMPABLE, 0);
   proxy.run(dir);
 }

@@ -22,8 +22,8 @@ struct ProxyOptions {
   Limits limits;
 };
 
-// Runs the proxy, and returns only if it cannot start. Otherwise it exits the process on SIGTERM or when it has
-// drained. Call it before any other thread exists.
+// Runs the proxy, and returns only if it cannot start. Otherwise it exits the process on SIGTERM, or when a new proxy
+// has taken over and the remaining sessions have ended. Call it before any other thread exists.
 Status run_proxy(const ProxyOptions& options);
 
 }  // namespace helium::proxy

@@ -1,11 +1,13 @@
-// The auxiliary files (see auxiliary_file.h) in which an agent records the state of its cache for the next agent. See
-// docs/formats/cache_manifest.md.
+// The auxiliary files (see auxiliary_file.h) in which a compute's agent (compute_ctl) records the state of its local
+// page cache, so that the next start can reuse or prewarm the cache. See docs/formats/cache_manifest.md.
 
 #pragma once
 
 namespace helium::pg {
 
-inline constexpr const char* kCacheTokenFile = "helium/cache_token";  // Contains a u64.
-inline constexpr const char* kHotBlocksFile = "helium/hot_blocks";    // Branches inherit this file.
+// Contains a u64 that is also stored in the cache's manifest. The cache is reused only if both values match.
+inline constexpr const char* kCacheTokenFile = "helium/cache_token";
+// Lists the blocks to prefetch at the next start. Branches inherit this file.
+inline constexpr const char* kHotBlocksFile = "helium/hot_blocks";
 
 }  // namespace helium::pg

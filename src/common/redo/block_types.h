@@ -1,6 +1,6 @@
 // Lists every kind of block that redo changes for the built-in resource managers, so that a test can report which kinds
-// a run did not cover. The names match the oracle's counters: "BTREE/SPLIT_L" for block 0, and "BTREE/SPLIT_L blk 1"
-// for other blocks.
+// a run did not cover. A kind is a record type plus a block id. The names match the counters of the redo oracle
+// (oracle/oracle.h): "BTREE/SPLIT_L" for block 0, and "BTREE/SPLIT_L blk 1" for other blocks.
 //
 // The list omits XLOG's images and blocks that are always logged as images (HASH/SPLIT_PAGE, GIN/SPLIT except for the
 // child, GIN/VACUUM_PAGE).

@@ -84,7 +84,8 @@ void CopiedMaps::track_image(const MapPage& page, const pg::BlockImage& image) {
   }
 }
 
-// A database created by file copy inherits the unknown bits of its source. Entries of a dropped database are removed.
+// A database created by file copy gets copies of its source's shadow pages, because the same bits are unknown in both
+// databases. The shadow pages of a dropped database are removed.
 void CopiedMaps::track_database_record(const pg::DecodedRecord& record, int pg_version) {
   const auto dbase = parse_dbase(record, pg_version);
   if (!dbase) return;
@@ -107,7 +108,8 @@ void CopiedMaps::track_database_record(const pg::DecodedRecord& record, int pg_v
   }
 }
 
-// Truncated map pages are empty when they are created again, so they are fully known.
+// Clears the shadow pages of truncated visibility map pages. Those pages are empty when they are created again, so
+// their whole content can be derived from WAL.
 void CopiedMaps::track_truncation(const pg::DecodedRecord& record) {
   const auto truncate = parse_smgr_truncate(record);
   if (!truncate || !truncate->vm) return;

@@ -6,8 +6,8 @@
 // the content of the source database. A bit or entry becomes known again when a later record changes it, and a
 // full-page image makes the whole page known.
 //
-// To track this, the class keeps a second copy of the page that starts as all ones instead of zeros and receives the
-// same redo. A bit is known if it is equal in both copies.
+// To track this, the class keeps a shadow page for each such map page. The shadow page starts as all ones instead of
+// zeros and receives the same redo. A bit is known if it is equal in the shadow page and in the normally replayed page.
 //
 // Memory use is 8 kB for each such page, and a few bytes for each other map page of a user-created database. Not thread
 // safe.
@@ -41,8 +41,8 @@ class CopiedMaps {
   void track_record(const pg::DecodedRecord& record, int pg_version, Lsn record_end_lsn,
                     const PredatesWal& predates_wal);
 
-  // Copies the unknown bits from `redo_page` (the result of redo) to `postgres_page` (PostgreSQL's page). Both pages
-  // must be as of the last record passed to track_record().
+  // Makes a comparison ignore the bits that cannot be derived from WAL, by copying them from `redo_page` (the result of
+  // redo) to `postgres_page` (PostgreSQL's page). Both pages must be as of the last record passed to track_record().
   void copy_unknown_bits(const MapPage& page, ByteView redo_page, MutableByteView postgres_page) const;
 
  private:
@@ -52,7 +52,9 @@ class CopiedMaps {
   void track_image(const MapPage& page, const pg::BlockImage& image);
 
   std::map<MapPage, Bytes>
-      shadow_pages_;  // The second copy of each page. An empty value means that the page is fully known.
+      // For each map page, a version that started as all ones and has received the same redo. An empty value means that
+      // the page's whole content can be derived from WAL.
+      shadow_pages_;
 };
 
 }  // namespace helium::redo

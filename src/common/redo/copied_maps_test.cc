@@ -26,7 +26,7 @@ bool always(const MapPage&) { return true; }
 
 class CopiedMapsTest : public ::testing::Test {
  protected:
-  // Passes the record to CopiedMaps and also applies it to our page.
+  // Passes the record to CopiedMaps and also replays it on the test's own map page.
   void note(TestRecord& test, const CopiedMaps::PredatesWal& predates_wal = never, uint32_t dbnode = kDatabase,
             int pg_version = 15) {
     const Lsn end(lsn_ += 8);

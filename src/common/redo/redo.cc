@@ -12,7 +12,8 @@ using pg::Rmgr;
 
 namespace {
 
-// Returns whether earlier Helium versions had no redo for this resource manager and used its check images instead.
+// Returns whether earlier Helium versions had no redo for this resource manager and instead took its pages from the
+// images that wal_consistency_checking logs.
 bool formerly_used_check_images(uint8_t rmgr) {
   switch (static_cast<Rmgr>(rmgr)) {
     case Rmgr::kGin:

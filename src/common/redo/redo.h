@@ -1,8 +1,8 @@
 // Applies one WAL record to one page, in C++ and without a PostgreSQL process.
 //
-// To reconstruct a page at an LSN, start from its newest base and apply all later records of its key in order. A base
-// is an image, a zero page, or a record for which redo_initializes_page() is true. Each call takes one page and the
-// whole record, because the absence of other block references can affect the result.
+// To reconstruct a page at an LSN, start from its newest base at or before that LSN, and apply all later records for
+// that page in order. A base is an image, a zero page, or a record for which redo_initializes_page() is true. Each call
+// takes one page and the whole record, because the absence of other block references can affect the result.
 //
 // Units: pages are 8192 bytes. An LSN is the end of the record (EndRecPtr), which is the value stored in pd_lsn.
 // Errors: kRedo if the record does not fit the page, is malformed, or lacks a check image that its resource manager
@@ -40,8 +40,9 @@ enum class RedoBase : uint8_t {
 };
 // Returns whether redo of this block needs the previous version of the page.
 RedoBase redo_base(const pg::DecodedRecord& record, const pg::BlockRef& ref);
-// Returns whether redo_base() is kFromZero. That holds for WILL_INIT, an applied image, and a check image that replaces
-// redo. The caller must still run redo_block(), because an image is not always the final page (GiST, hash).
+// Returns whether redo_base() is kFromZero. That holds for WILL_INIT, a full-page image with BKPIMAGE_APPLY, and the
+// check image of a custom resource manager. The caller must still run redo_block(), because some GiST and hash records
+// change the page after its image is restored.
 bool redo_initializes_page(const pg::DecodedRecord& record, const pg::BlockRef& ref);
 
 // Returns whether the reference leaves its page unchanged, so that no page version needs to be stored. That is the case
@@ -63,9 +64,10 @@ Status redo_block_in_place(const pg::DecodedRecord& record, const pg::BlockRef& 
 // custom resource manager, the endpoint must log check images (wal_consistency_checking).
 bool redo_is_native(uint8_t rmgr);
 
-// Returns whether the check image is used as the page instead of running redo. That is always so for custom resource
-// managers. It is also so if the page does not exist yet and belongs to an index type for which earlier Helium versions
-// had no redo. Data stored by those versions can begin a page's history at such a record.
+// Returns whether the check image (the copy of the page that wal_consistency_checking logs) is used as the page instead
+// of running redo. That is always so for custom resource managers. It is also so if the page does not exist yet and
+// belongs to an index type for which earlier Helium versions had no redo. Data stored by those versions can begin a
+// page's history at such a record.
 bool redo_takes_check_image(const pg::DecodedRecord& record, const pg::BlockRef& ref, ByteView page);
 
 // ---- Visibility map pages that a record changes without a block reference ----
@@ -111,9 +113,9 @@ struct SlruEffect {
   bool will_init = false;        // The record zeroes the page, so its old content is not needed.
 };
 // Calls `callback` once for each SLRU page that the record writes. The record's size bounds the number of calls. A page
-// past the end of its segment is created from zeros by the first effect on it. ZERO_OFF_PAGE is not a base, because it
-// preserves what an earlier CREATE_ID wrote to the page. Commit timestamp pages are always reported, so the caller must
-// ignore kCommitTs while track_commit_timestamp is off.
+// past the end of its segment is created from zeros by the first effect on it. ZERO_OFF_PAGE is reported without
+// `will_init`, because it preserves what an earlier CREATE_ID wrote to the page. Commit timestamp pages are always
+// reported, so the caller must ignore kCommitTs while track_commit_timestamp is off.
 // See common/redo/side_effects.h for the segments that TRUNCATE records remove. Returns kRedo if the record is
 // malformed.
 Status for_each_slru_effect(const pg::DecodedRecord& record, int pg_version,

@@ -38,7 +38,7 @@ uint64_t read_slru_page_number(ByteReader& reader, int pg_version) {
 bool precedes(uint32_t a, uint32_t b) { return static_cast<int32_t>(a - b) < 0; }
 
 // Returns whether all entries of page `a` precede those of page `b` in the order that wraps around at 2^32. `first` is
-// added to avoid the special ids.
+// added to each page's first id, so that the special ids at the start of page 0 are never compared.
 bool page_precedes(uint32_t a, uint32_t b, uint32_t per_page, uint32_t first) {
   const uint32_t entry_a = a * per_page + first;
   const uint32_t entry_b = b * per_page + first;

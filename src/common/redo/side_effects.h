@@ -128,7 +128,8 @@ Result<SlruTruncate> parse_slru_truncate(const pg::DecodedRecord& record, int pg
 // The comparison uses the wraparound order of the segment's SLRU.
 bool slru_segment_is_before(pg::SlruSegment segment, uint64_t cutoff_page, int pg_version);
 
-// MULTIXACT/CREATE_ID. nextMulti becomes > mid, nextMultiOffset ≥ offset + members.size().
+// The content of a MULTIXACT/CREATE_ID record. After it, nextMulti must be greater than `mid`, and nextMultiOffset at
+// least offset + members.size().
 struct MultixactMember {
   uint32_t xid = 0;
   uint32_t status = 0;
@@ -137,8 +138,8 @@ struct MultixactCreate {
   uint32_t mid = 0;
   uint32_t offset = 0;
   std::vector<MultixactMember> members;
-  uint32_t next_mid() const;     // skips 0
-  uint32_t next_offset() const;  // offset + members, 0 becomes 1
+  uint32_t next_mid() const;     // Returns mid + 1, skipping 0 at wraparound.
+  uint32_t next_offset() const;  // Returns offset + members.size(), skipping 0 at wraparound.
 };
 Result<MultixactCreate> parse_multixact_create(const pg::DecodedRecord& record);
 
@@ -189,8 +190,9 @@ constexpr bool changes_only_blocks(const pg::DecodedRecord& record) {
   return (rmgr >= pg::Rmgr::kHeap2 && rmgr <= pg::Rmgr::kBrin) || rmgr == pg::Rmgr::kGeneric;
 }
 
-// Calls `callback` for each transaction id that the record shows to be assigned (rule 12). nextXid must advance past
-// each of them. This covers xl_xid, subtransactions, multixact members, prepared and assigned xids, and RUNNING_XACTS.
+// Calls `callback` for each transaction id that the record shows to be assigned (rule 12 in
+// docs/internals/invariants.md). nextXid must advance past each of them. This covers xl_xid, subtransactions, multixact
+// members, prepared and assigned xids, and RUNNING_XACTS.
 // Special xids (below 3) are omitted. For a malformed record, reports the xids that can be read.
 void for_each_assigned_xid(const pg::DecodedRecord& record, int pg_version,
                            const std::function<void(uint32_t xid)>& callback);

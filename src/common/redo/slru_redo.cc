@@ -1,5 +1,5 @@
-// Redo for the pages of clog, multixact offsets and members, and commit timestamps. These pages contain no LSN. Only
-// the stored version of the key has one.
+// Redo for the pages of clog, multixact offsets and members, and commit timestamps. These pages contain no LSN. The
+// pageserver stores the LSN of each page version separately.
 //
 //   clog                2 bits per transaction, 4 in a byte: 1 committed, 2 aborted
 //   multixact offsets   u32 per multixact: where its members start

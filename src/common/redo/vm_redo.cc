@@ -128,7 +128,9 @@ VmTruncation vm_truncation(uint32_t heap_nblocks) {
 }
 
 void for_each_vm_effect(const pg::DecodedRecord& record, int pg_version, const std::function<void(VmPage)>& callback) {
-  (void)pg_version;  // Minor versions differ, so the block references decide instead of the version.
+  // Whether a record references its map page depends on the minor version, so the code checks the record's block
+  // references and not the major version.
+  (void)pg_version;
   if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kSmgr)) {
     if (record.op() != kSmgrTruncate) return;
     const Result<SmgrTruncate> truncate = parse_smgr_truncate(record);

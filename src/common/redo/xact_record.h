@@ -38,13 +38,13 @@ struct DroppedStats {
 struct XactEnd {
   bool commit = false;
   bool prepared = false;  // A two-phase transaction ends, so its state file is removed.
-  uint32_t xid = 0;       // of the transaction that ends; 0 if it had none
+  uint32_t xid = 0;       // The id of the transaction that ends, or 0 if it had none.
   std::vector<uint32_t> subxids;
   std::vector<pg::RelTag> dropped_rels;  // forknum is kMain, but all forks are dropped.
   std::vector<DroppedStats> dropped_stats;
   int64_t time = 0;  // TimestampTz: microseconds since 2000-01-01
   uint32_t xinfo = 0;
-  std::string_view gid;     // of a prepared transaction, when logged
+  std::string_view gid;     // The name of a prepared transaction, if the record contains it.
   bool has_origin = false;  // The transaction was replayed from a replication origin.
   uint16_t origin_id = 0;   // Taken from the record header.
   Lsn origin_lsn;           // The origin's replication progress.
@@ -54,8 +54,8 @@ struct XactEnd {
 };
 Result<XactEnd> parse_xact_end(const pg::DecodedRecord& record, int pg_version);
 bool is_xact_end(const pg::DecodedRecord& record);
-// Returns the time of a commit or abort without parsing the rest, or nullopt for other records. Ingest stores it with
-// the WAL position.
+// Returns the time of a commit or abort without parsing the rest, or nullopt for other records. The pageserver stores
+// this time with the record's LSN, so that it can find the LSN for a timestamp.
 std::optional<int64_t> xact_end_time(const pg::DecodedRecord& record);
 
 // PREPARE. The two-phase file is `state` followed by its CRC-32C (little-endian).

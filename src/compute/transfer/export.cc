@@ -28,7 +28,8 @@ Status write_at(const fs::path& path, ByteView bytes, uint64_t offset) {
   return {};
 }
 
-// Maps a fork in storage to the fork whose files it is written to.
+// One fork to export. `from` is read from the pageserver and written to the files of `to`. The two differ only when an
+// unlogged relation's init fork is written as its main fork.
 struct ForkCopy {
   wire::RelSize from;
   pg::RelTag to;
@@ -223,8 +224,8 @@ Status export_here(const ExportSource& source, const std::string& owner, const s
   return done;
 }
 
-// When run as root, writes with the owner's privileges, because the owner could put symlinks into the directory
-// meanwhile.
+// When run as root, writes with the owner's privileges, because the directory's owner could otherwise add symlinks
+// during the export and make root overwrite any file.
 Result<std::string> export_as_owner(const ExportSource& source, const std::atomic<bool>& interrupted) {
   struct stat before{};
   if (::stat(".", &before) != 0) return fail_errno("stat the export directory", errno);
@@ -240,8 +241,8 @@ Result<std::string> export_as_owner(const ExportSource& source, const std::atomi
   return fail(done.error());
 }
 
-// Changes into the directory, which must be empty. Root does not follow a symlink here. It later changes the
-// directory's owner, and a symlink would let another user choose which directory that is.
+// Changes into the directory, which must be empty. When run as root, this function does not follow a symlink. The
+// export later changes the directory's owner, and a symlink would let another user choose which directory that is.
 Status enter_empty_dir(const fs::path& dir) {
   const int nofollow_flag = ::geteuid() == 0 ? O_NOFOLLOW : 0;
   const Result<Fd> opened = open_file(dir, O_RDONLY | O_DIRECTORY | nofollow_flag);

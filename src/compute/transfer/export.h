@@ -14,7 +14,7 @@
 namespace helium::transfer {
 
 // Writes the export and returns the name of the user that owns it, which is the directory's owner. If root owns the
-// directory, the export goes to the user that runs PostgreSQL. Changes the process's working directory to it.
+// directory, its ownership passes to the user that runs PostgreSQL. Changes the process's working directory to `dir`.
 Result<std::string> export_timeline(const ExportSource& source, const std::filesystem::path& dir,
                                     const std::atomic<bool>& interrupted);
 

@@ -1,7 +1,8 @@
-// ExportReader reads a timeline at one leased LSN over the page service.
+// ExportReader reads a timeline at one LSN from the pageserver's page service. The caller must have obtained a lease on
+// that LSN, which keeps garbage collection from removing the data.
 //
-// It renews the lease while it is in use, and survives a restart of the pageserver. If the lease is lost, reads fail
-// and never return data from another LSN. It buffers a few responses of one megabyte each.
+// The reader renews the lease while it is in use, and survives a restart of the pageserver. If the lease is lost, reads
+// fail and never return data from another LSN. It buffers a few responses of one megabyte each.
 // Errors: those of the pageserver, kTimeout after two minutes without a response, and kCanceled if `interrupted` is
 // set. Not thread safe.
 
@@ -35,8 +36,9 @@ class ExportReader {
   Result<wire::BootstrapFilesReply> files(const Bytes& cursor);
   Result<wire::ListRelsReply> list_rels(uint32_t spcnode, uint32_t dbnode);
 
-  // Requests all pages of a fork or SLRU segment, in runs that never cross the end of a segment file. `consume`
-  // receives each run on the calling thread, during this call, a later one, or at the latest finish_pages().
+  // Requests all pages of a fork or SLRU segment, in runs of consecutive blocks that never cross the end of a segment
+  // file. `consume` receives each run on the calling thread, during this call, a later one, or at the latest
+  // finish_pages().
   Status read_pages(const wire::BlockOwner& owner, uint32_t nblocks, const PageConsumer& consume);
   Status finish_pages();
 

@@ -72,7 +72,8 @@ std::string from_hex(std::string_view digits) {
   return bytes;
 }
 
-// Names are written as hex digits, because they may hold any byte.
+// Runs `query` in `database` and adds its (kind, name) rows to `findings`. The names pass through a file as hex digits,
+// because they may hold any byte.
 Status add_findings(const std::filesystem::path& postgres, const std::string& database, const std::string& query,
                     Findings& findings) {
   HELIUM_TRY(run_single_user(postgres, database,

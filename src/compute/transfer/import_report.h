@@ -1,9 +1,9 @@
 // Inspects an imported cluster. Lists its roles and databases, and reports what will stop working or become dangerous
 // under Helium.
 //
-// The working directory must be the copy that settle() prepared. Queries run in single-user mode, which applies no
-// settings of roles or databases and fires no event triggers. Errors are those of run_single_user(). The process must
-// be single-threaded and must not run as root.
+// The working directory must be the copy of the source cluster that prepare_cluster() has recovered. Queries run in
+// single-user mode, which applies no settings of roles or databases and fires no event triggers. Errors are those of
+// run_single_user(). The process must be single-threaded and must not run as root.
 
 #pragma once
 

@@ -45,8 +45,8 @@ Status enter_as_postgres_user(const fs::path& pgdata) {
   if (!user) return {};
   HELIUM_TRY(chown_tree(".", *user));
   HELIUM_TRY(drop_privileges(*user));
-  ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // Changing the user clears this setting.
-  ::prctl(PR_SET_DUMPABLE, 0);         // The environment contains root's passwords and keys.
+  ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // Set this again, because changing the user has cleared it.
+  ::prctl(PR_SET_DUMPABLE, 0);         // Hide the environment, with root's secrets, from the new user.
   return {};
 }
 

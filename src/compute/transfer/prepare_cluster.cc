@@ -24,7 +24,8 @@ namespace {
 namespace fs = std::filesystem;
 using CatalogFacts = std::multimap<std::string, std::string>;
 
-// The script uses only shared catalogs, so it can run in any database.
+// Prepares the imported cluster for Helium. The script writes facts about the cluster to a file, disables subscriptions
+// and creates cloud_admin. It uses only shared catalogs, so it can run in any database.
 constexpr const char* kAdoptionScript = R"(
 COPY (SELECT 'locale', unnest(ARRAY[datcollate::text, datctype::text]) FROM pg_database
       UNION SELECT 'tablespace', oid::text FROM pg_tablespace WHERE oid NOT IN (1663, 1664)
@@ -121,8 +122,9 @@ Result<WalEnd> scan_wal(Lsn from, const LastSegments& pg_timelines, int pg_versi
 }
 
 // Scans the WAL of every PostgreSQL timeline that recovery might follow, and returns the number of bytes to replay.
-// After a crash, PostgreSQL treats any corruption as the end of WAL. It syncs each segment before starting the next, so
-// a later written segment proves that WAL is missing or corrupt, and the source is rejected.
+// After a crash, PostgreSQL treats any corruption as the end of WAL. PostgreSQL syncs each segment before starting the
+// next, so a written segment beyond the point where the scan ended proves that WAL is missing or corrupt, and the
+// source is rejected.
 Result<uint64_t> check_wal(const pg::ControlFile& control, LastSegments pg_timelines, bool has_crashed,
                            int pg_version) {
   Lsn from = control.checkpoint().redo;
@@ -244,7 +246,7 @@ std::vector<std::string> notes_on(const pg::ControlFile& control, const CatalogF
 Result<std::vector<std::string>> prepare_cluster(const fs::path& postgres, int pg_version, const Locations& locations) {
   HELIUM_ASSIGN(const pg::ControlFile control, read_control_file(pg_version));
   HELIUM_TRY(agent::make_data_dirs(".", pg_version));
-  // Also true for a standby. In both cases, the end of the WAL is not recorded anywhere.
+  // A standby also counts as crashed, because in both cases nothing records where the WAL must end.
   const bool has_crashed = !control.is_shut_down() && !path_exists("backup_label");
   HELIUM_ASSIGN(const LastSegments segments, find_last_segments());
   HELIUM_ASSIGN(const uint64_t wal_bytes, check_wal(control, segments, has_crashed, pg_version));

@@ -1,4 +1,5 @@
-// Turns the scratch copy in the working directory into a cleanly stopped cluster that an endpoint can serve.
+// Turns the copy of an import's source (see scratch_copy.h), which must be the working directory, into a cleanly
+// stopped cluster that an endpoint can serve.
 //
 // Stock PostgreSQL replays the copy's WAL with a configuration that Helium writes. Afterwards the cluster has the
 // superuser cloud_admin and a database named postgres, and its subscriptions are disabled. Error messages are meant for

@@ -15,7 +15,7 @@ namespace helium::transfer {
 
 class Progress {
  public:
-  // total_bytes may be an estimate.
+  // `total_bytes` may be an estimate.
   Progress(std::string what, uint64_t total_bytes) : what_(std::move(what)), total_bytes_(total_bytes) {
     fmt::print(stderr, "{}: {} ...\n", what_, format_size(total_bytes_));
   }
@@ -36,8 +36,8 @@ class Progress {
   Clock::time_point printed_at_ = Clock::now();
 };
 
-// Returns kNoSpace unless 128 MB would remain free after writing `bytes`. Safekeepers and endpoints may use the same
-// disk.
+// Returns kNoSpace unless 128 MB would remain free after writing `bytes`. The reserve is for safekeepers and endpoints,
+// which may use the same disk.
 inline Status check_free_space_for(const std::filesystem::path& dir, uint64_t bytes) {
   const uint64_t needed = bytes + (uint64_t{128} << 20);
   HELIUM_ASSIGN(const uint64_t free, agent::free_disk_bytes(dir));

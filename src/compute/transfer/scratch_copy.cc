@@ -118,7 +118,8 @@ Result<Locations> ScratchCopy::finish() {
                 "'tar -C DATADIR -cf FILE .'.");
   }
   const fs::path map = pgdata_ / "tablespace_map";
-  // Without a label, any tablespace map or manifest is left over from an earlier restore.
+  // Without a backup_label file, the source is not a backup, and any tablespace map or manifest is left over from an
+  // earlier restore.
   const bool is_backup = path_exists(pgdata_ / "backup_label");
   if (is_backup && path_exists(map)) {
     HELIUM_ASSIGN(const std::string text, read_text_file(map));

@@ -35,7 +35,8 @@ class ScratchCopy {
   Status add_dir(const std::string& path);
   Status add_file(const std::string& path, const ChunkReader& next);
   void add_location(uint32_t tablespace, std::string location) { locations_[tablespace] = std::move(location); }
-  // Reads one of kConfigFiles into config(). The file does not become a part of the copy.
+  // Reads one of kConfigFiles into config(), where it is used only for the report to the user. The file does not become
+  // a part of the copy.
   Status add_config_file(const std::string& name, const ChunkReader& next);
   SourceConfig& config() { return config_; }
 

@@ -29,7 +29,7 @@ struct DirListing {
   Locations locations = {};
 
   Status add_all_in(const std::string& dir) {
-    // A tablespace's location may serve clusters of other versions, too.
+    // In a tablespace, list only this version's directory, because clusters of other versions may share the location.
     const std::string prefix = tablespace_of(dir) ? fmt::format("PG_{}_", pg_version) : "";
     std::error_code error;
     for (fs::directory_iterator it(top / dir, error), end; !error && it != end; it.increment(error)) {
@@ -59,7 +59,8 @@ struct DirListing {
       return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a regular file or directory", full_path.string()),
                   "Replace it with the file or directory that it refers to.");
     }
-    // A tablespace gets no entry of its own, so an empty location (such as an unmounted disk) counts as missing.
+    // A tablespace's top directory is not listed, so the copy gets it only together with its content. An empty location
+    // (such as an unmounted disk) is therefore reported as missing.
     if (!tablespace_of(path)) entries[path].is_dir = true;
     return add_all_in(path);
   }

@@ -1,5 +1,6 @@
-// The sources of an import. Each function writes the needed files (see backup_files.h) into the copy and never modifies
-// its source. Progress is printed to stderr, and error messages are meant for the user. Not thread safe.
+// The sources of an import. Each function writes the needed files (see backup_files.h) into the temporary data
+// directory `copy` and never modifies its source. Progress is printed to stderr, and error messages are meant for the
+// user. Not thread safe.
 
 #pragma once
 

@@ -7,7 +7,8 @@
 namespace helium::proxy {
 namespace {
 
-// The most requests in flight. It is small enough that they and their responses always fit into the socket buffer.
+// The maximum number of role requests that await the agent's response. It is small enough that the requests and their
+// responses always fit into the socket buffer.
 constexpr size_t kMaxRequestsInFlight = 32;
 constexpr size_t kMaxRequestsQueued = 4096;
 

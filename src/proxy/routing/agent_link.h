@@ -1,5 +1,6 @@
 // AgentLink is a worker's connection to the agent of a running endpoint (common/wire/proxy_link.h). It also holds the
-// gate, which determines whether the worker may send to that endpoint's PostgreSQL.
+// gate (wire::Gate), which determines whether the worker may send to that endpoint's PostgreSQL. The gate closes when
+// the worker agrees to a suspend of the endpoint, so that no query reaches a server that is about to stop.
 //
 // The sessions that were opened through the link share its ownership. The link ends when the agent exits. Use it only
 // on its worker's thread.
@@ -22,11 +23,12 @@ class AgentLink {
   Task<> run();  // processes the agent's messages until the link ends
   bool has_ended() const { return has_ended_; }
 
-  // A caller may send to PostgreSQL only if the gate is open, and only if it has held a BusyGuard since it checked
-  // that.
+  // Returns whether clients' messages may be sent to PostgreSQL. After checking this, the caller must hold a BusyGuard
+  // for as long as it sends, because the guard makes the worker refuse a suspend of the endpoint.
   bool is_open() const { return gate_.is_open(); }
-  // wait_until_open() returns false at the deadline, or if the link has ended. Only for an authenticated client
-  // (kAuthenticated) does it ask the agent to cancel a pending suspend.
+  // wait_until_open() waits until is_open() is true. It returns false at the deadline, or if the link has ended. For an
+  // authenticated client, it also asks the agent to cancel a pending suspend. An unauthenticated client cannot keep the
+  // endpoint awake in this way.
   enum class Requester { kAuthenticated, kUnauthenticated };
   Task<bool> wait_until_open(Clock::time_point deadline, Requester requester = Requester::kAuthenticated);
   class BusyGuard {
@@ -39,7 +41,7 @@ class AgentLink {
     AgentLink& link_;
   };
 
-  // Valid once the gate has been open.
+  // Returns PostgreSQL's port and timeline as the agent reported them. Valid once is_open() has been true.
   const wire::LinkOpen& postgres() const { return postgres_; }
   const std::string& dir() const { return dir_; }
   Result<Fd> connect_to_postgres() const;
@@ -47,8 +49,8 @@ class AgentLink {
   // too many requests are waiting.
   Task<std::optional<wire::LinkRole>> fetch_role(const std::string& hex_name, Clock::time_point deadline);
 
-  // Waits for a login slot. Only a few clients log in at a time, in arrival order, because a thousand concurrent forks
-  // would slow all of them down.
+  // Waits until this client may start its login to PostgreSQL. Only a few clients log in at a time, in arrival order,
+  // because PostgreSQL forks a backend for each, and a thousand concurrent forks would slow all of them down.
   Task<> acquire_login_slot();
   void release_login_slot();
   void record_login() { last_login_ = Clock::now(); }

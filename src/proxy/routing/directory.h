@@ -1,5 +1,6 @@
-// Directory gives the proxy access to the files in the cluster directory: routes, the sockets of endpoints, and their
-// saved copies of roles.
+// Directory gives the proxy access to the files in the cluster directory: routes (the files in which the control plane
+// describes each endpoint and branch to the proxy), the sockets of endpoints, and the lists of roles that endpoints
+// save when they suspend.
 //
 // Nothing is cached, so no result is stale. It keeps two directories open and needs no permissions on their parents. A
 // tenant controls the content of an endpoint's directory, so Directory follows no symbolic link there and never blocks
@@ -22,7 +23,8 @@ class Directory {
 
   Result<wire::Route> route(const std::string& id) const;  // fails with kNotFound for an unknown id
   Result<Fd> socket_dir(const std::string& endpoint_dir) const;
-  // Looks up a role in the copy that the agent saved when it suspended. Returns nullopt without a usable copy.
+  // Looks up a role in the file of roles that the endpoint's agent saved when it suspended, so that a password can be
+  // checked without waking the endpoint. Returns nullopt if that file is missing or unusable.
   std::optional<wire::LinkRole> saved_role(const wire::Route& route, const std::string& hex_name) const;
   Result<Fd> connect_to_control() const;
 

@@ -13,7 +13,8 @@ namespace {
 constexpr std::chrono::milliseconds kFailedWakeDelay{500};
 constexpr std::chrono::milliseconds kAgentRetryDelay{20};
 constexpr std::chrono::milliseconds kPendingPollInterval{100};
-// The most points in time of one branch that may start at once. Each occupies a thread of the control plane.
+// The maximum number of point-in-time computes (read-only computes at a past LSN or time) that may be starting at once
+// for one branch. Each start occupies a thread of the control plane.
 constexpr ptrdiff_t kMaxPointsInTimeStarting = 8;
 
 std::string wake_request(const Target& target) {

@@ -15,7 +15,8 @@
 
 namespace helium::proxy {
 
-// Returns the error message for a disabled route. A branch's route is disabled when its primary is.
+// Returns the error message for a disabled route. A branch's route, which serves point-in-time connections, is disabled
+// when the branch's primary endpoint is, so the message then names that endpoint.
 std::string disabled_message(const Target& target, const wire::Route& route);
 
 class Endpoints {
@@ -23,7 +24,8 @@ class Endpoints {
   using Link = std::shared_ptr<AgentLink>;
   Endpoints(asio::io_context& io, Shared& shared) : io_(io), shared_(shared) {}
 
-  // Returns an open link to a compute of the timeline that the route currently names. Wakes the endpoint if necessary.
+  // Returns an open link to the agent of the target's compute. The compute must run the timeline that the target's
+  // route currently names. Wakes the endpoint if necessary.
   Task<ClientResult<Link>> connect(const Target& target, Clock::time_point deadline);
   // Looks up a role at the running agent, or else in the copy of the roles that the agent saved. The endpoint is woken
   // only if neither is available.
@@ -40,7 +42,7 @@ class Endpoints {
     std::string id;
     Signal done;
     size_t waiters = 0;
-    // the result; kInvalid means that a retry is pointless
+    // The directory of the endpoint that was woken, or the error. kInvalid means that a retry is pointless.
     Result<std::string> dir = fail(ErrorCode::kTimeout, "timed out waiting for it to start");
   };
 

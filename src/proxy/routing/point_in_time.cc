@@ -25,7 +25,8 @@ constexpr const char* kReadAccess = R"(
          EXISTS (SELECT FROM pg_stat_get_wal_senders() WHERE pid = pg_backend_pid())
   FROM pg_database WHERE datname = current_database())";
 
-// These settings override those of the role and the database, which could otherwise change the result of the query.
+// Returns the startup parameters for the session that runs kReadAccess. They override the settings of the role and the
+// database, which could otherwise change the result of that query.
 // The client's own settings are left out for the same reason.
 StartupParameters parameters_for_check(const Greeting& greeting) {
   StartupParameters parameters{{"user", greeting.role},
@@ -40,8 +41,8 @@ StartupParameters parameters_for_check(const Greeting& greeting) {
   return parameters;
 }
 
-// Logs in to `target` as the client, runs one query, and waits until that backend has exited. It then no longer counts
-// against a CONNECTION LIMIT.
+// Logs in to `target` as the client, runs one query, and waits until that backend has exited, so that it does not count
+// against a CONNECTION LIMIT during the client's real login.
 Task<ClientResult<Access>> read_access(Worker& worker, const Client& original, const Target& target) {
   Client client = original;
   client.greeting.target = target;

@@ -113,7 +113,8 @@ class Authentication {
   Task<ClientResult<void>> find_verifier() {
     HELIUM_CO_TRY(check_not_locked_out());
     Result<wire::Route> route = shared_.directory.route(target_.id);
-    // A real role has the same salt at the endpoints and branches that share it, so an unknown role must have one too.
+    // A real role has the same salt at the endpoints and branches that share it, so the mock salt of an unknown role is
+    // derived per project. Otherwise a client could compare salts to learn which roles exist.
     const std::string scope = route ? route->project : target_.id;
     client_.verifier = auth::mock_verifier(shared_.secret, scope + " " + client_.greeting.role);
     if (!route && route.error().code == ErrorCode::kNotFound) co_return ClientResult<void>();
@@ -143,7 +144,8 @@ class Authentication {
     HELIUM_CO_ASSIGN(const wire::LinkRole role,
                      co_await worker_.endpoints.fetch_role(target_, client_.greeting.role, deadline));
     restart_login_timeout();
-    // A superuser gets the exchange of a wrong password, so that its password cannot be tested from the network.
+    // For a superuser, keep the mock verifier, so that every password fails and the real one cannot be guessed from the
+    // network.
     if (role.is_superuser && !shared_.limits.allows_superusers) co_return ClientResult<void>();
     client_.role_is_from_copy = role.is_from_copy;
     const std::optional<auth::ScramVerifier> verifier = auth::parse_verifier(role.verifier);
@@ -163,7 +165,8 @@ class Authentication {
     const std::string_view mechanism = first.c_str();
     const size_t start = mechanism.size() + 1 + 4;
     std::string client_first = first.substr(std::min(start, first.size()));
-    // the client sends its first message after an empty challenge
+    // A length of -1 means that there is no initial response. The client sends its first message after an empty
+    // challenge.
     if (start == first.size() && read_u32_at(first, start - 4) == UINT32_MAX) {
       HELIUM_CO_ASSIGN(client_first, co_await request_auth_response(kAuthSaslContinue, ""));
     } else if (start + read_u32_at(first, start - 4) != first.size()) {

@@ -20,8 +20,9 @@ enum AuthenticationCode : uint32_t {
   kAuthSaslFinal = 12
 };
 
-// What the proxy knows about a client. `verifier` is the role's SCRAM verifier, and `key` the ClientKey that the client
-// has proved.
+// What the proxy knows about a client. `verifier` is the role's SCRAM verifier, and `key` is the SCRAM ClientKey
+// recovered from the client's proof, with which the proxy logs in to PostgreSQL. `role_is_from_copy` means that the
+// role was read from the file that the endpoint saved when it suspended.
 struct Client {
   wire::IpAddress address{};
   Greeting greeting;

@@ -18,7 +18,7 @@ constexpr std::chrono::seconds kSlowLogin{1};
 // the walsenders, because the waiting client would delay clients that this limit does not affect.
 bool is_retryable(const Refusal& refusal) {
   constexpr const char* kShuttingDown = "57P01";
-  // The name of the routine identifies these limits regardless of lc_messages.
+  // The error's routine field identifies the role and database limits, even if lc_messages translates the message.
   const bool is_specific_limit = refusal.routine == "InitializeSessionUserId" || refusal.routine == "CheckMyDatabase" ||
                                  refusal.message.contains("max_wal_senders");
   return refusal.sqlstate == kCannotConnectNow || refusal.sqlstate == kShuttingDown ||
@@ -110,8 +110,9 @@ class Login {
   Stream& stream_;
 };
 
-// Holds a login slot. A slow login releases its slot early and continues, because it is waiting for a lock rather than
-// for CPU time.
+// Holds one of the slots that limit concurrent logins to an endpoint (AgentLink::acquire_login_slot()). A login that
+// takes longer than kSlowLogin releases its slot early and continues, because it is probably waiting for a lock rather
+// than for CPU time and should not hold up other clients.
 class LoginSlot : public std::enable_shared_from_this<LoginSlot> {
  public:
   LoginSlot(asio::io_context& io, Endpoints::Link link) : link_(std::move(link)), slow_login_timer_(io) {}
@@ -174,8 +175,8 @@ Task<ClientResult<void>> check_same_role(AgentLink& link, const Client& client, 
                    fmt::format("role \"{}\" could not log in at that time", printable(client.greeting.role)));
 }
 
-// Checks again for a superuser, on the server that the client will use. The first check used the saved copy of the
-// roles, or the roles of another point in time.
+// Refuses the client if its role is a superuser on the server that the client will use. The check during authentication
+// is not enough if it used the roles saved at the last suspend, or if the client connects to a past point in time.
 Task<ClientResult<void>> check_no_superuser(AgentLink& link, const Client& client, Clock::time_point deadline) {
   const std::string name = wire::hex_name(client.greeting.role);
   const std::optional<wire::LinkRole> role = co_await link.fetch_role(name, deadline);

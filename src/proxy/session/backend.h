@@ -1,8 +1,9 @@
 // Logs an authenticated client in to its endpoint's PostgreSQL, waking the endpoint if necessary.
 //
-// The proxy authenticates by SCRAM with the client's key, and PostgreSQL must prove that it has the verifier. This
-// checks the password as it is at that moment, and no other server can impersonate PostgreSQL. The exception is a
-// point-in-time compute, which has outdated passwords. It trusts the proxy, and the role must have the same oid there.
+// The proxy authenticates by SCRAM with the ClientKey that it recovered from the client's proof, and PostgreSQL must
+// prove that it has the verifier. PostgreSQL therefore checks the role's current password, and no other server can
+// impersonate PostgreSQL. The exception is a point-in-time compute, which has outdated passwords. It trusts the proxy,
+// and the role must have the same oid there.
 // point_in_time.h has the checks that must come first.
 // A client waits while PostgreSQL is starting. If PostgreSQL has no free connections, the client waits as long as
 // earlier clients keep getting in.

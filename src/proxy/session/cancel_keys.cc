@@ -13,7 +13,7 @@ std::string short_cancel_key(const std::string& key) {
   if (key.size() <= kCancelKeyBytes) return key;
   const Sha256::Digest digest = Sha256().add(as_bytes(key)).finish();
   std::string hashed(reinterpret_cast<const char*>(digest.data()), kCancelKeyBytes);
-  hashed[0] &= 0x7f;  // handover.h reserves 0xff
+  hashed[0] &= 0x7f;  // A first byte of 0xff is reserved for the messages in handover.h.
   return hashed;
 }
 

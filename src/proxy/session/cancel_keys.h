@@ -17,8 +17,8 @@ namespace helium::proxy {
 inline constexpr size_t kCancelKeyBytes = 8;            // protocol 3.0: the process id and four bytes
 inline constexpr size_t kLongCancelKeyBytes = 4 + 256;  // the maximum in protocol 3.2
 
-// Returns the form in which a key is looked up and passed to the previous proxy. A key longer than kCancelKeyBytes is
-// hashed.
+// Returns the form in which a key is looked up and passed to the proxy that this one replaced (see handover.h). A key
+// longer than kCancelKeyBytes is hashed.
 std::string short_cancel_key(const std::string& key);
 
 class CancelKeys {

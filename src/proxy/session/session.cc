@@ -37,7 +37,7 @@ void tune_client_socket(int socket) {
 
 class Session {
  public:
-  using Self = std::shared_ptr<Session>;  // each task of the session holds one
+  using Self = std::shared_ptr<Session>;  // Each task of the session holds one, which keeps the session alive.
 
   Session(Worker& worker, Fd socket) : worker_(worker), shared_(worker.shared), client_(worker.io, std::move(socket)) {
     shared_.metrics.connections.Increment();
@@ -48,8 +48,8 @@ class Session {
     shared_.metrics.connections.Decrement();
   }
 
-  // Authenticates the client, logs it in and starts the relay tasks. This coroutine then ends, so the client's key is
-  // not kept for the rest of the session.
+  // Authenticates the client, logs it in and starts the relay tasks. This coroutine then ends, so the client's SCRAM
+  // key is not kept in memory for the rest of the session.
   Task<> begin(Self self) {
     const std::optional<wire::IpAddress> address = address_of_peer(client_.descriptor());
     if (!address) co_return;
@@ -62,7 +62,8 @@ class Session {
     co_await client_.write(as_text(response));
     if (!admitted) co_return;
     client_.set_deadline(kNever);
-    // Without this timeout, a client that reads nothing would outlive its backend and keep the endpoint awake.
+    // When the backend disconnects, give the client a limited time to read the remaining output. Otherwise a client
+    // that reads nothing would keep the session open, and the endpoint awake, forever.
     backend_.stream->on_disconnect([self] { self->client_.set_deadline(Clock::now() + self->shared_.wait_timeout()); });
     spawn(worker_.io, relay_requests(self));
     spawn(worker_.io, relay_responses(self));

@@ -127,8 +127,8 @@ std::string Stream::server_name() const {
   return name ? name : "";
 }
 
-// This waits before it reads. That avoids a read that finds no data, and lets other tasks run even if this stream
-// always has data.
+// read_some() waits for the socket to be readable before it reads. That avoids a read that finds no data, and lets
+// other tasks run even if this stream always has data.
 Task<std::string_view> Stream::read_some() {
   static thread_local char buffer[64 << 10];
   Progress progress{0, Readiness::wait_read};

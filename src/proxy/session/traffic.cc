@@ -26,7 +26,8 @@ std::optional<char> Traffic::Scanner::next(ByteView& bytes) {
 }
 
 bool Traffic::is_busy() const {
-  // A Close changes nothing that outlives the session, and PostgreSQL holds its response back until the next Sync.
+  // A pending Close message does not make the session busy. It changes nothing that outlives the session, and
+  // PostgreSQL holds its response back until the next Sync, which an idle client may never send.
   const bool has_request = queue().find_first_not_of('C') != std::string_view::npos;
   return has_request || current_ != 0 || is_discarding_ || in_transaction_ || client_.header_size > 0;
 }
@@ -39,8 +40,8 @@ void Traffic::pop(size_t count) {
 }
 
 void Traffic::from_client(ByteView bytes) {
-  // This is more requests than fit into the socket buffers to PostgreSQL, so PostgreSQL must have discarded or ignored
-  // any older ones.
+  // Bounds the queue. The socket buffers to PostgreSQL cannot hold this many requests, so PostgreSQL must already have
+  // discarded or ignored any older ones, and they can be dropped.
   constexpr size_t kQueuedRequestsMax = 1 << 17;
   while (const std::optional<char> type = client_.next(bytes)) {
     if (*type == 'd' || *type == 'H' || *type == 'X') continue;  // CopyData, Flush and Terminate get no response
@@ -66,24 +67,27 @@ void Traffic::drop_stray_copy_ends() {
 void Traffic::on_response(char type) {
   may_repeat_ready_ = false;
   if (current_ == 0) {
-    // Sync has no response other than an error or ReadyForQuery, so PostgreSQL has already passed these.
+    // Sync has no response other than an error or ReadyForQuery, so any other response means that PostgreSQL has
+    // already consumed the Syncs at the front of the queue.
     while (type != 'E' && front() == 'S') pop();
     current_ = front();
     pop();
   }
   if (type == 'G') in_copy_ = true;
   if (in_copy_ && (type == 'C' || type == 'E')) end_copy(type == 'E');
-  if (current_ == 0 || current_ == 'Q' || current_ == 'F' || current_ == 'S') return;  // these end with ReadyForQuery
+  // Query, FunctionCall and Sync end only with ReadyForQuery, which on_ready() handles.
+  if (current_ == 0 || current_ == 'Q' || current_ == 'F' || current_ == 'S') return;
 
   if (current_ != 'C') in_transaction_ = true;  // at least an implicit transaction, until the next ReadyForQuery
   if (type == 'E') is_discarding_ = true;
-  // These end a request: ErrorResponse, and the last response to Parse, Bind, Close, Describe (two kinds) and Execute
-  // (three kinds).
+  // These message types end the current request: ErrorResponse, and the last response to Parse, Bind, Close, Describe
+  // (two kinds) and Execute (three kinds).
   if (std::string_view("E123TnCIs").contains(type)) current_ = 0;
 }
 
-// PostgreSQL has ignored every Sync up to the CopyDone, unless the COPY failed before it read them. The responses do
-// not show how far it has read, so a ReadyForQuery may still come for each of them.
+// Removes the Syncs and the CopyDone of a finished COPY FROM STDIN from the queue. PostgreSQL has ignored every Sync up
+// to the CopyDone, unless the COPY failed before it read them. The responses do not show how far it has read, so a
+// ReadyForQuery may still come for each of them.
 void Traffic::end_copy(bool has_failed) {
   in_copy_ = false;
   may_repeat_ready_ = has_failed && front() == 'S';

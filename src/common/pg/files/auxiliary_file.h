@@ -45,18 +45,19 @@ enum class AuxiliaryKind : uint8_t {
   kMapping,     // pg_logical/mappings/map-…
   kStatistics,  // pg_stat/NAME.stat
   kSummary,     // pg_wal/summaries/HEX.summary
-  kAgentState,  // State that an agent leaves for the next agent, such as the files below. PostgreSQL never sees it.
+  kAgentState,  // helium/NAME: state that compute_ctl saves for its next start. PostgreSQL never sees it.
 };
 // Contains a u64, the LSN from which WAL has not been archived yet.
 inline constexpr const char* kArchivePositionFile = "helium/archive_position";
-// An empty marker file. It records that inherited subscriptions have been detached.
+// An empty marker file. It records that the logical replication subscriptions that a branch inherited from its parent
+// have been detached, so all current subscriptions are the branch's own.
 inline constexpr const char* kOwnSubscriptionsFile = "helium/own_subscriptions";
-// An empty marker file. It records that cloud_admin was found to have a password.
+// An empty marker file. It records that cloud_admin, Helium's own superuser role, was found to have a password.
 inline constexpr const char* kAdminPasswordFile = "helium/admin_has_password";
 // Classifies a path relative to the data directory. Returns kNone if it is not an auxiliary file.
 AuxiliaryKind auxiliary_kind(std::string_view path);
-// Returns the maximum size in bytes of a file of this kind. Slot files are limited to 4 kB, notes to 1 MB, and the
-// other kinds are unlimited.
+// Returns the maximum size in bytes of a file of this kind. Slot files are limited to 4 kB, kAgentState files to 1 MB,
+// and the other kinds are unlimited.
 uint64_t auxiliary_size_max(AuxiliaryKind kind);
 
 inline constexpr std::string_view kAuxiliaryPrefix = "helium/aux";
@@ -108,8 +109,9 @@ std::string_view to_string(AuxiliaryDecodeStatus verdict);
 // Decodes and authenticates a payload. `message` points into `payload` and is valid only if the result is kValid.
 AuxiliaryDecodeStatus decode_auxiliary_message(ByteView payload, const AuxiliaryKey& key, AuxiliaryMessage& message);
 
-// A file whose current content is already in the WAL is marked with a special modification time, which also encodes the
-// file's size. Any write to the file removes the mark.
+// Once a file's current content is in the WAL, the file gets a special modification time (the "mark"), so that it is
+// not logged again. The seconds are this constant, and the nanoseconds encode the file's size. Any write to the file
+// changes the modification time and so removes the mark.
 inline constexpr int64_t kAuxiliaryMarkSeconds = 86'400;
 inline timespec auxiliary_mark(int64_t size) {
   return {kAuxiliaryMarkSeconds, static_cast<long>(size % 1'000'000'000)};

@@ -1,5 +1,5 @@
 // Determines, from a page's content alone, which kind of relation it belongs to and whether the WAL fully describes it.
-// Code at the file level needs this because it cannot consult the catalog.
+// The code that intercepts PostgreSQL's file I/O needs this because it cannot consult the catalog.
 //
 // Pages have 8192 bytes, and `blkno` is the block number within the fork. The functions are pure, inline and do not
 // allocate, because they run inside PostgreSQL.
@@ -41,7 +41,7 @@ inline PageKind page_kind(ByteView page, uint32_t blkno) {
 // LSN 1 until then.
 inline bool page_was_never_logged(ByteView page) { return page_lsn(page).bytes() <= 1; }
 
-// Whether storage can rebuild a page from the WAL. It can for kLogged.
+// Classifies a page by whether the pageserver can rebuild it by replaying the WAL, which is the case for kLogged.
 enum class PageClass : uint8_t {
   kLogged,
   kZeros,

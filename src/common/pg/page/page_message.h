@@ -35,7 +35,9 @@ inline constexpr size_t kPageMessagePayloadAt = kLogicalMessageHeaderSize + kPag
 struct PageMessage {
   RelTag rel;
   uint32_t blkno = 0;
-  Lsn copied_lsn;  // Every truncation logged up to this LSN had been applied to the files before the page was copied.
+  // Every relation truncation logged up to this LSN had been applied to the files before the page was copied into this
+  // message. The page may predate truncations that were logged later.
+  Lsn copied_lsn;
   std::array<std::byte, kBlockSize> page{};
   friend bool operator==(const PageMessage&, const PageMessage&) = default;
 };

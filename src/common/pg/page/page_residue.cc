@@ -19,7 +19,7 @@ bool is_tuple(ByteView page, ItemId id) {
 }
 
 // Recognizes pgvector's index pages. Outside of an index build, pgvector 0.8 changes them only through generic WAL, so
-// redo loses nothing.
+// redo reproduces them completely and their residue is empty.
 bool is_pgvector_page(ByteView page) {
   constexpr uint16_t kIvfflatId = 0xFF84, kHnswId = 0xFF90;
   return page_special(page) == kBlockSize - 8 && (page_id(page) == kIvfflatId || page_id(page) == kHnswId);
@@ -60,7 +60,8 @@ std::optional<PageResidue> heap_residue(ByteView page, uint32_t oldest_xid) {
 }  // namespace
 
 std::optional<PageResidue> extract_residue(ByteView page, uint32_t blkno, uint32_t oldest_xid) {
-  if (page_was_never_logged(page)) return PageResidue();  // Such a page is only ever stored as a full image.
+  // Such a page is only stored as a full image, so redo cannot lose anything.
+  if (page_was_never_logged(page)) return PageResidue();
   if (!page_header_valid(page)) return {};
   const auto flags = load<uint16_t>(page.data() + kIndexFlagsAt);
   switch (page_kind(page, blkno)) {

@@ -3,9 +3,10 @@
 //   heap    the command id and combo flag of tuples that a running transaction inserted, deleted or locked
 //   btree   VACUUM's cycle id, and the flag on the last page of a split
 //
-// Applying a residue to the redo result for the same page restores bytes that the page had before and changes no
-// others. An extension's page that is mistaken for a heap or btree page is therefore not harmed. Pages written by one
-// statement usually have equal residues. A residue is never persisted.
+// When a compute evicts a page and later gets it back from the pageserver, that state is missing. Applying the saved
+// residue to the returned page restores bytes that the page had before and changes no others. An extension's page that
+// is mistaken for a heap or btree page is therefore not harmed. Pages written by one statement usually have equal
+// residues. A residue is never persisted.
 //
 // Pages have 8192 bytes and belong to a main fork. The functions are pure.
 // Source: PostgreSQL 14 to 18 htup_details.h, nbtree.h, heap_mask(), btree_mask().

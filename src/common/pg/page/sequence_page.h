@@ -11,7 +11,7 @@
 
 namespace helium::pg {
 
-// Offsets count bytes from the start of the page.
+// The location and the values of a sequence's tuple. Offsets count bytes from the start of the page.
 struct SequenceTuple {
   uint32_t offset = 0;  // The offset of the tuple's header.
   uint32_t length = 0;  // Includes the header.

@@ -154,7 +154,8 @@ SyntheticCheckpoint build_shutdown_checkpoint(Lsn x, Lsn prev_record_start, Chec
 std::vector<WalPiece> build_sparse_pieces(Lsn x, ByteView wal, uint64_t system_identifier, int pg_version) {
   std::vector<WalPiece> pieces;
   const Lsn segment_start = wal_segment_start(wal_segment_number(x));
-  // A reader that starts at x's page will skip to x, as if a record from an earlier page ended there.
+  // The header of x's page declares the bytes before x to be the rest of a record from an earlier page. A reader that
+  // starts at that page therefore skips to x.
   const Lsn page_start(x.bytes() - wal_page_offset(x));
   if (segment_start != page_start) {
     pieces.push_back({segment_start, encode_wal_page_header({segment_start, system_identifier, 0, pg_version})});

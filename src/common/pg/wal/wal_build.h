@@ -25,8 +25,9 @@ struct WalPageHeader {
 // Returns the page header, which has 40 bytes at the start of a segment and 24 bytes elsewhere.
 Bytes encode_wal_page_header(const WalPageHeader& header);
 
-// A shutdown checkpoint appended at `x`, the end of the last record. It includes all WAL bytes in [x, end_lsn), with
-// any page headers in that range, and may cross a page or segment boundary.
+// A shutdown checkpoint record that Helium creates itself, so that PostgreSQL can start at LSN `x` without replaying
+// any WAL. The record is appended at `x`, which is the end of the last existing record. It includes all WAL bytes in
+// [x, end_lsn), with any page headers in that range, and may cross a page or segment boundary.
 struct SyntheticCheckpoint {
   Lsn record_start;       // x, or the position after the page header if x is the start of a page.
   Lsn end_lsn;            // The record's aligned EndRecPtr.
@@ -36,10 +37,11 @@ struct SyntheticCheckpoint {
 SyntheticCheckpoint build_shutdown_checkpoint(Lsn x, Lsn prev_record_start, Checkpoint checkpoint,
                                               uint64_t system_identifier, int pg_version);
 
-// build_sparse_pieces() returns the nonzero parts of a compute's local segment files, or of a branch's first segment on
-// a safekeeper. These are the header of x's segment, the header of x's page (with an xlp_rem_len that makes readers
-// skip to x), and `wal` starting at x. `wal` may extend into later segments. The pieces are in ascending order, and
-// none crosses a segment boundary.
+// A byte range to write into a WAL segment file. A compute's local segment files, and a branch's first segment on a
+// safekeeper, have no WAL before their start LSN `x` and are mostly zeros. build_sparse_pieces() returns their nonzero
+// parts. These are the header of x's segment, the header of x's page (with an xlp_rem_len that makes readers skip to
+// x), and `wal` starting at x. `wal` may extend into later segments. The pieces are in ascending order, and none
+// crosses a segment boundary.
 struct WalPiece {
   Lsn lsn;
   Bytes bytes;

@@ -204,7 +204,7 @@ void peek_block_refs(ByteView wal, Lsn at, size_t records,
       visit(rel, load<uint32_t>(block + 16));
     }
     const auto length = load<uint32_t>(&wal[offset]);
-    // A long record leaves enough time without prefetching.
+    // Stop at an invalid length, and at a long record, which takes so long to process that prefetching gains little.
     if (length < kWalRecordHeader || length > kWalPageSize / 2) return;
     end = record_end_of(start, length);
   }

@@ -34,8 +34,9 @@ bool has_valid_checksum(ByteView record) {
 
 }  // namespace
 
-// A cursor moves over the fed bytes. Between records it is at an aligned record end. Within a record, `record` holds
-// the bytes collected so far. A record that is on a single page and was fed in one piece is returned without copying.
+// The decoder's state. `cursor` moves over the bytes passed to feed(). Between records it is at an aligned record end.
+// Within a record, `record` holds the bytes collected so far. A record that is on a single page and was fed in one
+// piece is returned without copying.
 struct WalStreamDecoder::Impl {
   Impl(Lsn start, int pg_version)
       : cursor(start), record_end(start), magic(pg_version == 0 ? 0 : wal_page_magic(pg_version)) {}
@@ -229,7 +230,7 @@ Status WalStreamDecoder::Impl::check_record_header(ByteView bytes) {
 }
 
 // Verifies the checksum of a fully consumed record, then advances to its aligned end, or to the end of the segment for
-// a switch.
+// an XLOG_SWITCH record.
 Result<std::optional<WalRecordView>> WalStreamDecoder::Impl::finish(ByteView bytes) {
   if (!has_valid_checksum(bytes)) {
     return corrupt(fmt::format("WAL record at {} has an incorrect checksum", to_string(record_start)));
@@ -257,8 +258,9 @@ Result<std::optional<WalRecordView>> WalStreamDecoder::Impl::next() {
       return corrupt(fmt::format("{} is not a valid start position for a WAL record", to_string(cursor)));
     }
   }
-  // Skip the loop for a complete record that is waiting for its padding or for the end of its segment. It must not
-  // interpret a page boundary in that range as its own continuation.
+  // Collect the record's bytes, page by page. The loop is skipped if the record is already complete and only its
+  // padding (or, for XLOG_SWITCH, the rest of its segment) has not been fed yet. A page boundary in those bytes must
+  // not be read as a continuation of the record.
   while (!(in_record && total_len != 0 && record.size() == total_len)) {
     HELIUM_ASSIGN(const bool on_page, read_page_header());
     if (!on_page) return std::nullopt;

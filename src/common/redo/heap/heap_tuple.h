@@ -80,7 +80,7 @@ class HeapTuple {
   void set_hot_updated(bool on) {
     set_infomask2(on ? infomask2() | kHeapHotUpdated : infomask2() & static_cast<uint16_t>(~kHeapHotUpdated));
   }
-  // HeapTupleHeaderSetCmin/Cmax(FirstCommandId).
+  // Resets the command id, like HeapTupleHeaderSetCmin/Cmax(FirstCommandId).
   void set_first_command() {
     set_cid(0);
     clear_infomask(kHeapComboCid);
@@ -90,7 +90,7 @@ class HeapTuple {
     return (infomask() & kHeapXmaxLockOnly) != 0 ||
            (infomask() & (kHeapXmaxIsMulti | kHeapLockMask)) == kHeapXmaxExclLock;
   }
-  // fix_infomask_from_infobits
+  // Sets the infomask bits from a record's infobits_set field, like fix_infomask_from_infobits.
   void set_infobits(uint8_t infobits) {
     uint16_t mask = infomask() & static_cast<uint16_t>(~(kHeapXmaxIsMulti | kHeapXmaxLockOnly | kHeapLockMask));
     if (infobits & kXlhlXmaxIsMulti) mask |= kHeapXmaxIsMulti;

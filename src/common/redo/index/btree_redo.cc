@@ -176,7 +176,8 @@ Status redo_split_right(const BlockRedo& redo, const SplitRecord& split) {
 }
 
 // Rebuilds the left half of a split from the high key and the old page's items before first_right. The new item is
-// included if it belongs on the left. If a posting list was split, the one before the new item is replaced. Block data:
+// included if it belongs on the left. If a posting list was split, the posting list tuple before the new item is
+// replaced with its updated version. Block data:
 // [new item] left high key.
 Status redo_split_left(const BlockRedo& redo, const SplitRecord& split) {
   const pg::BlockRef* right = redo.record.block(1);

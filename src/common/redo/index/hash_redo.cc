@@ -202,7 +202,7 @@ Status redo_insert(const BlockRedo& redo) {
   return set_lsn_and_succeed(redo);
 }
 
-// Sets or clears the bit of a bitmap page whose number is in the block data. The bitmap consists of 32-bit words.
+// Sets or clears one bit of a bitmap page. The block data holds the bit's number. The bitmap consists of 32-bit words.
 Status set_bitmap_bit(const BlockRedo& redo, bool value) {
   HELIUM_ASSIGN(const uint32_t number, block_u32(redo, 0));
   HELIUM_TRY(opaque_of(redo));
@@ -306,7 +306,8 @@ Status redo_split_complete(const BlockRedo& redo) {
   return set_lsn_and_succeed(redo);
 }
 
-// Block data: an offset number u16 for each of `count` tuples, then the tuples, aligned.
+// Adds the tuples that were moved to this page. Block data: an offset number u16 for each of `count` tuples, then the
+// tuples, aligned.
 Status add_moved_tuples(const BlockRedo& redo, uint32_t count) {
   HELIUM_TRY(opaque_of(redo));
   if (count == 0) return {};
@@ -324,7 +325,7 @@ Status add_moved_tuples(const BlockRedo& redo, uint32_t count) {
   return {};
 }
 
-// Block data: offset numbers u16.
+// Deletes the items whose offset numbers (u16 each) are in the block data.
 Status delete_logged_offsets(const BlockRedo& redo) {
   HELIUM_TRY(opaque_of(redo));
   return delete_index_items(redo.page, redo.ref.data.first(redo.ref.data.size() / 2 * 2));

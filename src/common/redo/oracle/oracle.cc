@@ -65,7 +65,8 @@ Status Oracle::replay(const pg::WalRecordView& view) {
   HELIUM_ASSIGN(const pg::DecodedRecord record, pg::decode_record(view.bytes, options_.pg_version));
   if (record.blocks.empty() && options_.on_record_without_block)
     options_.on_record_without_block(pg::record_type_name(record.rmgr, record.info, options_.pg_version), view.bytes);
-  // Older pages are fully known, because pages from the base directory and pages adopted from an image are complete.
+  // No page counts as predating the WAL, because the oracle gets the full content of such pages from the base directory
+  // or from a check image.
   copied_maps_.track_record(record, options_.pg_version, view.end_lsn, [](const MapPage&) { return false; });
   replay_side_effects(record, view.end_lsn);
   for (const pg::BlockRef& ref : record.blocks) replay_block(view, record, ref);

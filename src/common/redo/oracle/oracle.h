@@ -1,13 +1,13 @@
-// The oracle replays the WAL of a stock cluster with Helium's redo, and compares each page with PostgreSQL's check
-// image.
+// The oracle is a test tool. It replays the WAL of a stock cluster with Helium's redo, and compares each page with its
+// check image, which is the copy of the page that wal_consistency_checking adds to a record.
 //
 // The WAL must have been written with wal_consistency_checking = 'all', so that each record carries an image of the
 // page after the change. Redo runs on the oracle's own copy of the page and the image is used only for comparison, so
-// errors accumulate and become visible. A comparison is counted only if redo actually ran. That excludes applied
-// images, and resource managers whose page is taken from the check image.
+// errors accumulate and become visible. A comparison is counted only if redo actually ran. That excludes blocks that
+// are restored from a full-page image, and custom resource managers, whose pages are taken from the check image.
 //
-// Pages that the WAL did not create are read from an earlier copy of the data directory (`base`). Without one, they are
-// adopted from their first check image, which does not count as a comparison.
+// Pages that the WAL did not create are read from an earlier copy of the data directory (`base`). Without `base`, the
+// oracle takes a page's first check image as the page. That is counted as "adopted" and not as a comparison.
 // The oracle keeps each page that the WAL touches in memory (8 kB) until its relation is dropped. Not thread safe.
 
 #pragma once
@@ -109,8 +109,10 @@ class Oracle {
   std::optional<DataDirectory> base_;
   std::map<BlockKey, std::unique_ptr<PageBytes>> pages_;
   std::map<SlruKey, PageBytes> slru_pages_;
-  std::set<pg::RelTag> created_;               // Relations created in this WAL. Their unknown pages are zeros.
-  std::map<pg::RelTag, uint32_t> base_limit_;  // Blocks from this number on are no longer read from `base`.
+  std::set<pg::RelTag> created_;  // Relations created in this WAL. Their unknown pages are zeros.
+  // For each fork, the first block that must not be read from the base directory, because the WAL has created,
+  // truncated or dropped the fork since.
+  std::map<pg::RelTag, uint32_t> base_limit_;
   // Maps the (tablespace, database) of each copied database to that of its source.
   std::map<std::pair<uint32_t, uint32_t>, std::pair<uint32_t, uint32_t>> copied_from_;
   CopiedMaps copied_maps_;

@@ -59,8 +59,8 @@ bool is_empty_spgist(Rmgr kind, const PageBytes& redo_page, const PageBytes& pos
 
 // Returns whether PostgreSQL changes the page without logging it. Such pages differ on its own standbys too.
 bool is_never_logged(Rmgr kind, uint32_t blkno) {
-  // These are a sequence's position within the 32 values that it logs ahead, and SP-GiST's cache of pages with free
-  // space.
+  // A sequence logs 32 values ahead and then advances without WAL. SP-GiST's metapage holds an unlogged cache of pages
+  // with free space.
   return kind == Rmgr::kSeq || (kind == Rmgr::kSpgist && blkno == 0);
 }
 
