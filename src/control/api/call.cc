@@ -34,7 +34,12 @@ control::Endpoint Call::endpoint(const std::string& id) {
 control::Endpoint Call::primary_of(const state::TimelineConfig& timeline) {
   const std::vector<control::Endpoint> endpoints = endpoints_of(timeline);
   if (const control::Endpoint* primary = control::primary_among(endpoints, timeline.id)) return *primary;
-  or_throw(control::check_not_busy(cluster, project().id, &timeline));  // An open operation may be about to create one.
+  // An open operation may be about to create the endpoint. The error's own hint is for the operator.
+  if (const Status idle = control::check_not_busy(cluster, project().id, &timeline); !idle) {
+    Error error = idle.error();
+    error.hint = "Try again when it has finished.";
+    or_throw(Status(fail(std::move(error))));
+  }
   reject_request(control::kNotAllowed, fmt::format("branch '{}' has no read_write endpoint", timeline.branch_name),
                  "Create one first.");
 }

@@ -73,7 +73,7 @@ struct BootstrapBuilder {
           const auto value = decode_repl_origin(version.bytes.view());
           if (!value)
             status = fail(value.error());
-          else if (value->local_lsn > timeline.birth_lsn())
+          else if (value->local_lsn > timeline.branch_point_lsn())
             origins.push_back({static_cast<uint16_t>(key.number()), value->remote_lsn});
           return status.has_value();
         }));
@@ -116,7 +116,7 @@ Result<std::optional<wire::BootstrapPiece>> auxiliary_piece(const Timeline& time
   const pg::AuxiliaryKind kind = pg::auxiliary_kind(value.path);
   const bool is_inherited = kind == pg::AuxiliaryKind::kStatistics || value.path == pg::kHotBlocksFile ||
                             value.path == pg::kAdminPasswordFile;
-  const Lsn valid_from = is_inherited ? Lsn() : timeline.birth_lsn();
+  const Lsn valid_from = is_inherited ? Lsn() : timeline.branch_point_lsn();
   if (kind == pg::AuxiliaryKind::kNone || value.local_lsn <= valid_from) return std::nullopt;
   const uint64_t file_size = value.file_size != 0 ? value.file_size : value.content.size();
   return wire::BootstrapPiece{std::move(value.path), 0600, value.offset, file_size, std::move(value.content)};
@@ -176,7 +176,7 @@ Result<wire::BootstrapReply> build_bootstrap(const Timeline& timeline, Lsn lsn, 
   reply.prev_record_start = start.record_start;
   reply.checkpoint = start.checkpoint;
   reply.control_file = control.encode();
-  reply.is_branch = timeline.birth_lsn().is_valid();
+  reply.is_branch = timeline.branch_point_lsn().is_valid();
   BootstrapBuilder builder{timeline, lsn, control.catalog_version(), reply};
   HELIUM_TRY(builder.add_databases());
   HELIUM_TRY(builder.add_relation_maps());

@@ -10,17 +10,17 @@ namespace helium::pageserver {
 
 class PageInterpreter final : public layer::Interpreter {
  public:
-  PageInterpreter(const PageReader& reader, std::function<bool()> inherits_all)
-      : reader_(reader), inherits_all_(std::move(inherits_all)) {}
+  PageInterpreter(const PageReader& reader, std::function<bool()> is_ancestor_ready)
+      : reader_(reader), is_ancestor_ready_(std::move(is_ancestor_ready)) {}
 
-  bool is_ready() const override { return inherits_all_(); }
+  bool is_ready() const override { return is_ancestor_ready_(); }
   Result<Bytes> page(const layer::Key& key, Lsn at) const override { return reader_.reconstruct_page(key, at); }
   Result<layer::LiveBlocks> live_blocks(Lsn at) const override;
   Result<std::vector<layer::RetainedPoint>> copy_source_points(const layer::RetainedPoint& point) const override;
 
  private:
   const PageReader& reader_;
-  const std::function<bool()> inherits_all_;
+  const std::function<bool()> is_ancestor_ready_;
 };
 
 }  // namespace helium::pageserver

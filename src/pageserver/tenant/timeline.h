@@ -70,7 +70,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Lsn start_lsn() const { return store_->start_lsn(); }
   // Returns the LSN at which the timeline was branched, even after a promotion, or 0 if it never was a branch. Slots,
   // origins and subscriptions from before that LSN belong to another timeline.
-  Lsn birth_lsn() const { return store_->branch_point_lsn(); }
+  Lsn branch_point_lsn() const { return store_->branch_point_lsn(); }
   bool is_archived() const;  // True from archiving until the timeline ingests WAL again.
   const std::shared_ptr<layer::TimelineStore>& store() const { return store_; }
   const PageReader& reader() const { return reader_; }

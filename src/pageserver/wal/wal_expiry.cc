@@ -16,7 +16,7 @@ namespace {
 Status apply_slot_requirement(const Timeline& timeline, Lsn compute_start_lsn, ByteView stored,
                               WalRequirement& requirement) {
   HELIUM_ASSIGN(const AuxFileValue file, decode_aux_file(stored));
-  if (file.local_lsn <= timeline.birth_lsn()) return {};
+  if (file.local_lsn <= timeline.branch_point_lsn()) return {};
   if (file.path == pg::kArchivePositionFile)
     if (const Lsn lsn = ByteReader(file.content).lsn(); lsn < requirement.from_lsn) requirement = {lsn, "archiver"};
   if (pg::auxiliary_kind(file.path) != pg::AuxiliaryKind::kSlot) return {};

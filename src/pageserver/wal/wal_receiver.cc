@@ -114,7 +114,7 @@ std::optional<HostPort> WalReceiver::next_source() {
   const auto until = Clock::now() + kLinger;
   while (true) {
     // This walks the ancestor chain, so call it without the lock that broker updates need.
-    const bool inherits_all = timeline_->has_inherited_data();
+    const bool is_ancestor_ready = timeline_->has_inherited_data();
     MutexLock lock(mutex_);
     if (stopping_) return std::nullopt;
     const auto now = Clock::now();
@@ -124,7 +124,7 @@ std::optional<HostPort> WalReceiver::next_source() {
       return std::nullopt;
     };
     const bool may_wait = within_thread_limit_locked(kUnattendedMax / 2);
-    if (!inherits_all) {  // Ingest no WAL before the ancestor reaches the branch point (rule 22).
+    if (!is_ancestor_ready) {  // Ingest no WAL before the ancestor reaches the branch point (rule 22).
       if (!may_wait) return exit_thread();
       changed_.wait_for(lock, kAncestorPollInterval);
       continue;
