@@ -11,7 +11,8 @@
 
 namespace helium::cli {
 
-// The function that a leaf command stores for main() to run after all arguments have been checked.
+// The work of the selected command. Parsing only stores it in CommandLine::action, and it runs after all arguments have
+// been checked.
 using Action = std::function<Status()>;
 
 struct CommandLine {

@@ -1,4 +1,5 @@
-// Checks whether the running storage daemons and agents reject a request without a token. Blocking.
+// Checks whether the running storage daemons and compute agents (the processes that supervise PostgreSQL) reject a
+// request without a token. Blocking.
 
 #pragma once
 

@@ -1,4 +1,5 @@
-// LogReader reads new lines from one log file, and follows both kinds of rotation (common/base/log_file.h).
+// LogReader reads new lines from one log file, and follows log rotation, whether that replaces the file or moves its
+// older content to a ".1" file (common/base/log_file.h).
 //
 // It reports no errors, and treats a missing file as empty. Not thread safe.
 

@@ -15,9 +15,10 @@ namespace {
 
 constexpr size_t kOtherDatabasesChecked = 20;  // Each one needs its own connection.
 
-// pg_catalog is searched first, which decides between functions with the same argument types. Among overloads
-// PostgreSQL takes the best match from any schema on the path, so the query looks for a tenant's overloads of a name of
-// pg_catalog, or of a superuser's object in public. Its columns are the fields of TenantFindings.
+// Looks for ways in which non-superuser roles ("tenants") could affect a superuser's session. Its columns are the
+// fields of TenantFindings. One way is overloading: pg_catalog wins only among functions with identical argument types,
+// and otherwise PostgreSQL takes the best match from any schema on the path. So the query finds a tenant's overloads of
+// functions and operators in pg_catalog, or of those that a superuser owns in public.
 constexpr const char* kFindingsQuery = R"(
   WITH callables (kind, name, schema, owner, arguments) AS (
     SELECT 'f', proname, pronamespace, proowner, proargtypes::text FROM pg_proc
@@ -52,7 +53,8 @@ struct TenantFindings {
 // Runs kFindingsQuery in one database. Returns nullopt if psql fails.
 std::optional<TenantFindings> examine_database(const std::vector<std::string>& arguments, const std::string& database,
                                                int pg_version) {
-  // run_program passes no descriptors on, so the socket's directory is named through this process.
+  // The socket directory is given as /proc/self/fd/N, but the child of run_program() does not inherit that descriptor.
+  // So refer to it as /proc/PID/fd/N of this process.
   std::string host = arguments.at(2);
   if (host.starts_with("/proc/self/")) host.replace(6, 4, std::to_string(::getpid()));
   std::vector<std::string> probe{"/usr/bin/env",
@@ -133,8 +135,9 @@ std::string psql_session_options(const std::vector<std::string>& arguments, int 
   for (auto [name, value] : pg::admin_session_settings(pg_version)) {
     const bool is_limit =
         name.ends_with("_timeout") || name == "default_transaction_read_only" || name == "exit_on_error";
-    if (is_limit && !found->has_database_limits) continue;  // the endpoint's own values apply
-    // Only a superuser may set this one, so \connect as another role fails with it.
+    // No database overrides these settings, so keep the endpoint's values.
+    if (is_limit && !found->has_database_limits) continue;
+    // Set event_triggers only if necessary. Only a superuser may set it, so it makes \connect as another role fail.
     if (name == "event_triggers" && !found->has_event_triggers) continue;
     if (name == "search_path" && !found->has_overloads) value = "public";
     options += fmt::format(" -c {}={}", name, value);

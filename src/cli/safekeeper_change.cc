@@ -177,8 +177,8 @@ ReplacementOutcome replace_on_all_timelines(state::Cluster& cluster, const Safek
   return outcome;
 }
 
-// Makes the new safekeeper active and the old one spare. New timelines then use the new one, so the replacement misses
-// none. restore_roles() undoes this if the request is rejected.
+// Makes the new safekeeper active and the old one spare. Timelines that are created during the replacement then use the
+// new one, so none is left on the old one. restore_roles() undoes this if the request is rejected.
 Status switch_roles(state::Cluster& cluster, const SafekeeperReplaceOptions& options, state::ClusterConfig& before) {
   return cluster.update([&](state::ClusterConfig& config) -> Status {
     before = config;
@@ -204,7 +204,8 @@ Status finish_abort(state::Cluster& cluster, const SafekeeperReplaceOptions& opt
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
     state::SafekeeperConfig* old = config.find_safekeeper(options.old_id);
     if (is_used(config, options.old_id)) old->role = state::SafekeeperRole::kActive;
-    // The new safekeeper's partial copies are useless, so retire it. A later attempt must use a different one.
+    // The new safekeeper's partial copies of the WAL are useless, so retire it. A later attempt must use a different
+    // one.
     state::SafekeeperConfig* added = config.find_safekeeper(options.new_id);
     if (added != nullptr && !is_used(config, options.new_id)) added->role = state::SafekeeperRole::kRetired;
     return {};

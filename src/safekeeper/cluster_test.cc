@@ -82,7 +82,8 @@ TEST(Cluster, KilledSafekeepersComeBackAndCatchUp) {
   Cluster cluster(3);
   cluster.create_timeline();
   auto options = cluster.proposer_options();
-  options.buffer_bytes = 1024 * 1024;  // Small, so that a restarted safekeeper needs a donor.
+  // Small, so that a restarted safekeeper must get its missed WAL from a peer.
+  options.buffer_bytes = 1024 * 1024;
   WalProposer proposer(options);
   ASSERT_TRUE(proposer.elect(kElection).has_value());
   WalGenerator maker(kStart);

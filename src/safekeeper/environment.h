@@ -41,7 +41,9 @@ struct Environment {
   std::function<Result<TermHistory>(const HostPort& peer, const TenantTimelineId& id, Lsn at)> read_peer_history =
       read_history_over_network;
 
-  uint64_t term_step = wire::kTermStep;  // Set to wire::kTermMax when tokens authorize terms.
+  // Limits how far one message may raise the promised term. With authentication, each compute's token already limits
+  // its terms, so this is set to wire::kTermMax.
+  uint64_t term_step = wire::kTermStep;
 
   static Result<TermHistory> read_history_over_network(const HostPort& peer, const TenantTimelineId& id, Lsn at);
   static Status read_wal_over_network(const PeerWalRequest& request, const WalConsumer& consume);

@@ -15,7 +15,9 @@ namespace {
 
 constexpr auto kPublishInterval = std::chrono::milliseconds(50);  // Minimum time between publishing rounds.
 constexpr auto kPublishAllInterval = std::chrono::seconds(1);     // Every open timeline is published this often.
-constexpr size_t kClosedTimelineBatches = 60;  // Each such round also publishes one in this many closed timelines.
+// Timelines whose WAL files are closed are split into this many batches, and one batch is published per
+// kPublishAllInterval.
+constexpr size_t kClosedTimelineBatches = 60;
 constexpr auto kHousekeepingInterval = std::chrono::seconds(1);
 constexpr auto kOffloadInterval = std::chrono::seconds(1);
 constexpr auto kCatchUpInterval = std::chrono::seconds(1);
@@ -49,7 +51,8 @@ Result<std::unique_ptr<Safekeeper>> Safekeeper::open(Options options) {
 
 Safekeeper::~Safekeeper() {
   stop();
-  // Destroy the timelines before our other members, because they save their positions and call our hooks.
+  // Destroy the timelines before our other members, because their destructors save the WAL positions and call hooks
+  // that use those members.
   timelines_.clear();
 }
 
@@ -118,7 +121,8 @@ Status Safekeeper::recover_tenant(const std::filesystem::path& dir, TenantId ten
       continue;
     }
     Error error = std::move(opened).error();
-    // The control file was lost. Never recreate it (rule 8), and leave the other files untouched.
+    // The control file was lost. Never recreate it, because this safekeeper would forget its votes and acknowledgements
+    // (rule 8). Leave the other files as they are.
     if (error.code == ErrorCode::kNotFound) {
       error = {.code = ErrorCode::kCorrupt,
                .message = fmt::format("control file '{}' is missing", (dir / name / kControlFileName).string()),
@@ -149,7 +153,8 @@ Status Safekeeper::clean_up_creations(const std::filesystem::path& dir, TenantId
   return {};
 }
 
-// The marker is durable before any other file is created, and is removed once they are all durable.
+// Creates a timeline's files. The ".creating" marker file is durable before any other file is created, and is removed
+// once they are all durable, so that the next start can recognize an interrupted creation.
 Status Safekeeper::create_files(const ControlFile& initial) {
   Disk& disk = *options_.environment.disk;
   HELIUM_TRY(disk.make_dirs(timeline_dir(initial.id).parent_path()));
@@ -222,7 +227,8 @@ Status Safekeeper::create_timeline(const ControlFile& initial) {
     if (const auto found = timelines_.find(id); found != timelines_.end()) {
       if (!found->second.timeline) return fail(found->second.load_error);
       if (has_same_parameters(found->second.timeline->constants(), initial)) {
-        // A killed process may have created it without a sync.
+        // A process that was killed may have created the timeline without syncing its directory, so sync it before
+        // reporting success.
         return options_.environment.disk->sync_dir(timeline_dir(id));
       }
       return fail(
@@ -242,7 +248,7 @@ Status Safekeeper::create_timeline(const ControlFile& initial) {
   const MutexLock lock(mutex_);
   being_created_.erase(id);
   if (!created) {
-    (void)undo_creation(id);  // If this fails, the marker remains.
+    (void)undo_creation(id);  // If this fails, the creation marker remains and the next start cleans up.
     return fail(Error(created.error()).context(fmt::format("create timeline {}", to_string(id))));
   }
   if (!opened) return fail(opened.error());

@@ -1,5 +1,5 @@
-// Safekeeper owns all timelines of one safekeeper and the background threads for the broker, maintenance and
-// offloading.
+// Safekeeper owns all timelines of one safekeeper and the background threads that exchange WAL positions through the
+// storage broker, do maintenance, and upload WAL to the object store.
 //
 // The data directory contains:
 // - <tenant>/<timeline>/, the files of a timeline.
@@ -10,7 +10,8 @@
 // Startup removes only the files of unfinished creations and deletions. A timeline with damaged or missing files fails
 // its requests with the reason, and the other timelines keep working.
 // Opening reads only the control files. A timeline that was open during a crash is recovered on first use, or in the
-// background, one at a time. It is not published and serves no requests until then.
+// background, one at a time. Until it is recovered, it serves no requests and its WAL positions are not published to
+// the broker.
 // Calls return kNotFound if the timeline does not exist here, and kExists if it was deleted or exists with other
 // parameters. All calls are thread safe.
 
@@ -40,8 +41,9 @@ class Safekeeper {
   struct Options {
     uint64_t id = 0;
     std::filesystem::path datadir;
-    std::optional<HostPort> broker;                   // Without a broker, commit_lsn comes only from proposers.
-    Environment environment = {};                     // If it has an object store, WAL is offloaded and trimmed.
+    std::optional<HostPort> broker;  // Without a broker, commit_lsn comes only from proposers.
+    // With an object store, finished WAL is uploaded and then removed from the local disk.
+    Environment environment = {};
     uint64_t keep_wal_bytes = 1024ull * 1024 * 1024;  // Maximum uploaded WAL that stays local for lagging readers.
     Age evict_idle_after{15 * 60 * 1000};
   };
@@ -56,7 +58,8 @@ class Safekeeper {
 
   // Creates a timeline. Succeeds if it already exists with the same parameters.
   Status create_timeline(const ControlFile& initial);
-  // Writes a tombstone and removes the files. Succeeds if the timeline was already deleted.
+  // Deletes a timeline. Writes a tombstone file, which prevents the reuse of its id, and then removes its files.
+  // Succeeds if the timeline was already deleted.
   Status delete_timeline(const TenantTimelineId& id);
   // Deletes the timeline because this safekeeper is not a member in `generation`. Returns kFenced if it has accepted a
   // later generation.
@@ -65,8 +68,9 @@ class Safekeeper {
   Result<std::shared_ptr<Timeline>> timeline(const TenantTimelineId& id);
   struct TimelineListing {
     TenantTimelineId id;
-    std::shared_ptr<Timeline> timeline;  // Null if the timeline is broken. It may not be recovered yet.
-    std::string error_text;              // The reason if it is broken.
+    // Null if the timeline could not be loaded. A loaded timeline may still need recovery.
+    std::shared_ptr<Timeline> timeline;
+    std::string error_text;  // Why the timeline could not be loaded.
   };
   std::vector<TimelineListing> timelines() const;
 
@@ -116,7 +120,8 @@ class Safekeeper {
   CondVar publish_cv_;  // Wakes the idle publisher thread.
   bool stopping_ GUARDED_BY(work_mutex_) = false;
   bool housekeeping_requested_ GUARDED_BY(work_mutex_) = false;
-  std::set<TenantTimelineId> unpublished_ GUARDED_BY(work_mutex_);  // Timelines waiting to be published.
+  // Timelines whose changes the broker has not been sent.
+  std::set<TenantTimelineId> unpublished_ GUARDED_BY(work_mutex_);
 
   std::unique_ptr<broker::BrokerClient> broker_;
   std::thread publish_thread_, housekeeping_thread_, recovery_thread_, offload_thread_, catch_up_thread_;

@@ -93,7 +93,8 @@ void warn_of_taken_ports(const state::Cluster& cluster) {
 
 // Moves the broker to free ports if its default ports are in use. They lie in the ephemeral range, where an outgoing
 // connection can hold one for hours. A port is moved only if it has the default value and no storage daemon is running.
-// The ports of the other daemons lie outside that range, and are recorded in memberships.
+// The ports of the other daemons lie outside that range, and the safekeepers' ports are also stored in each timeline's
+// list of members, so they are never moved.
 Status move_taken_broker_ports(state::Cluster& cluster) {
   state::ClusterConfig& config = cluster.config;
   const state::ClusterConfig defaults;
@@ -105,7 +106,7 @@ Status move_taken_broker_ports(state::Cluster& cluster) {
     const Status port_status =
         process::wait_for_port({config.host, port}, what, node::broker_daemon(cluster).port_conflict_hint);
     if (port_status) return {};
-    // Another cluster uses the port.
+    // If another Helium cluster uses the port, report the conflict instead of choosing a new port.
     if (const std::optional<process::PortUser> user = process::find_port_user(port); user && !user->dir.empty())
       return port_status;
     uint16_t candidate = port;

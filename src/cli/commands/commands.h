@@ -61,8 +61,8 @@ struct BranchOptions {
   clients::PointInTime moment;
 };
 Status branch_timeline(state::Cluster& cluster, const BranchOptions& options);
-// Records a branch with its ancestor's roles in control.db, then creates it in storage. The caller must hold the
-// cluster lock.
+// Records a new branch in control.db, with a copy of its ancestor's PostgreSQL roles, and then creates it in storage.
+// For a restore, `replaced` is the timeline that the new one will replace. The caller must hold the cluster lock.
 Status add_branch(state::Cluster& cluster, const TenantTimelineId& id, const std::string& name,
                   const clients::BranchPoint& point, std::optional<TimelineId> replaced = std::nullopt);
 Status list_timelines(const std::string& tenant_id, bool as_json);
@@ -87,7 +87,8 @@ Status restore_timeline(const RestoreOptions& options);
 
 struct TenantConfigOptions {
   std::string tenant_id;
-  std::optional<std::string> pitr_interval, pitr_max_size;  // As typed. If both are unset, the values are printed.
+  // The new retention limits, as the user typed them. If both are unset, the command only prints the current limits.
+  std::optional<std::string> pitr_interval, pitr_max_size;
   bool as_json = false;
 };
 Status configure_tenant(const TenantConfigOptions& options);
@@ -104,14 +105,14 @@ struct EndpointCreateOptions {
   std::string name;
   std::string tenant_id;
   std::string branch_name = "main";
-  clients::PointInTime moment;  // The point in history that a static endpoint reads.
+  clients::PointInTime moment;  // If set, the endpoint is read-only and shows the branch as of this time or LSN.
   bool hot_standby = false;
   std::optional<int> pg_version;  // If unset, the version of the branch.
   std::optional<uint16_t> pg_port;
   std::optional<uint16_t> http_port;
   std::vector<std::string> settings;      // "name=value"
-  std::vector<std::string> backpressure;  // "received=64MB:512MB"
-  std::string cache_size;                 // "1GB", "auto"
+  std::vector<std::string> backpressure;  // Lag limits such as "received=64MB:512MB".
+  std::string cache_size;                 // A size such as "1GB", or "auto".
   std::string temp_limit{};               // Same format as cache_size.
 };
 Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& options);
@@ -127,7 +128,8 @@ struct EndpointSetOptions {
 };
 // Changes the endpoint's stored configuration. The changes take effect at its next start.
 Status set_endpoint(const EndpointSetOptions& options);
-// Starts an endpoint. With `take_over`, it starts even if another endpoint serves the branch, and ends that one.
+// Starts an endpoint. With `take_over`, it starts even if another read-write endpoint is running on the branch, and
+// stops that endpoint.
 Status start_endpoint(const std::string& name, bool take_over, control::CacheStartOptions cache_options);
 // Like start_endpoint(), but also prints when each step of the start finished.
 Status start_endpoint_with_timing(const std::string& name, bool take_over, control::CacheStartOptions cache_options);

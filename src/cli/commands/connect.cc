@@ -95,7 +95,8 @@ Status exec_psql(ConnectTarget target, std::vector<std::string> arguments) {
                                        std::to_string(listening_port(cluster, endpoint)), "-U", "cloud_admin"});
   ::setenv("PGDATABASE", "postgres", 0);
   for (const char* variable : {"PGHOSTADDR", "PGSERVICE"}) ::unsetenv(variable);
-  const char* user_options = std::getenv("PGOPTIONS");  // the operator's come last, and so take precedence
+  // The user's own options are appended last, so they take precedence.
+  const char* user_options = std::getenv("PGOPTIONS");
   const std::string options =
       psql_session_options(arguments, endpoint.pg_version) + " " + (user_options ? user_options : "");
   ::setenv("PGOPTIONS", options.c_str(), 1);

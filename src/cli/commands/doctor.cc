@@ -135,7 +135,8 @@ void diagnose_storage(const state::Cluster& cluster, Findings& findings) {
   }
 }
 
-// A cluster that is stopped as a whole gets no findings here, because diagnose_daemon() reports each daemon.
+// Reports the storage problems of each branch. It reports nothing if the whole cluster is stopped, because
+// diagnose_daemon() already lists each stopped daemon.
 void diagnose_branches(const state::Cluster& cluster, Findings& findings) {
   const state::ClusterConfig& config = cluster.config;
   const clients::StorageHealth storage = clients::check_storage_health(config);
@@ -155,10 +156,12 @@ void diagnose_branches(const state::Cluster& cluster, Findings& findings) {
   if (is_healthy && !storage.branches.empty()) findings.ok("all copies of the WAL are available, and ingest keeps up");
 }
 
-// Checks for state that was restored from an older copy (docs/concepts/restored-state.md).
+// Looks for signs that part of the cluster's state, such as control.db, was restored from an old backup and no longer
+// matches the rest (docs/concepts/restored-state.md).
 void diagnose_histories(const state::Cluster& cluster, Findings& findings) {
   std::vector<std::string> unmatched = clients::find_unmatched_timelines(cluster.config);
-  if (!unmatched.empty()) {  // a branch may have been created or deleted since control.db was read
+  // Check again, because a branch may have been created or deleted since control.db was read.
+  if (!unmatched.empty()) {
     if (const Result<state::Cluster> reloaded = state::Cluster::open())
       unmatched = clients::find_unmatched_timelines(reloaded->config);
   }

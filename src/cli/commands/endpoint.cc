@@ -47,7 +47,8 @@ Status add_settings(control::Endpoint& endpoint, const std::vector<std::string>&
   return {};
 }
 
-// An empty text changes nothing, and "auto" is stored as 0.
+// Parses the value `text` of a size option into `stored_bytes`. An empty text changes nothing, and "auto" is stored as
+// 0.
 Status set_disk_size(std::string_view option, const std::string& text, uint64_t& stored_bytes) {
   constexpr uint64_t kMinBytes = 4 << 20;
   if (text.empty()) return {};
@@ -236,7 +237,8 @@ Status start_all_endpoints() {
 
 Status stop_endpoint(const std::string& name, node::StopMode mode, bool destroy) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  // Save the roles now, because a restore of the stopped branch needs passwords that were changed in SQL.
+  // Save the PostgreSQL roles in control.db while the server can still be queried. A later restore of the branch keeps
+  // the current passwords, including those that were changed in SQL.
   if (const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name);
       endpoint && (mode == node::StopMode::kFast || destroy))
     (void)control::save_observed_catalog(cluster, *endpoint);
@@ -244,7 +246,8 @@ Status stop_endpoint(const std::string& name, node::StopMode mode, bool destroy)
   if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  // An unclean stop does not matter here, because this removes the unlogged tables anyway.
+  // An unclean stop only loses the contents of unlogged tables. Destroying the endpoint removes those anyway, so the
+  // error is ignored.
   if (destroy) return control::destroy_endpoint(cluster, name);
   HELIUM_TRY(control::clear_autostart(cluster, name));
   return stopped;

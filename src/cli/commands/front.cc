@@ -19,7 +19,8 @@
 namespace helium::cli {
 namespace {
 
-// Appends the audit line to the control plane's log, where the API writes its own. Log lines go to stderr.
+// Records the creation or revocation of an API key in the control plane's log, next to the API's own audit lines. The
+// logger writes to stderr, so stderr is redirected to that file during the call.
 void log_key_command(const state::Cluster& cluster, std::string_view event, const control::ApiKey& key) {
   const std::vector<node::Daemon> daemons = node::front_daemons(cluster);
   const Result<Fd> log = open_file(std::ranges::find(daemons, "control", &node::Daemon::name)->files.log_file,
@@ -34,7 +35,7 @@ void log_key_command(const state::Cluster& cluster, std::string_view event, cons
 }
 
 struct KeyExpiry {
-  std::string duration, time;  // at most one is given
+  std::string duration, time;  // At most one of the two is set.
 };
 
 Result<state::UnixMillis> parse_key_expiry(const KeyExpiry& expiry) {
@@ -221,7 +222,8 @@ Status start_front(state::Cluster& cluster, std::string_view only) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_TRY(cluster.ensure_id());
-  // Rewrite the routes before the proxy reads them, because a power loss may have left stale ones.
+  // Rewrite the routing files, which map endpoints to addresses, before the proxy reads them, because a power loss may
+  // have left stale ones.
   HELIUM_TRY(control::publish_all_routes(cluster));
   Status started;
   do {  // Retry if another cluster took the same ports at the same moment.

@@ -133,7 +133,8 @@ Status promote_timeline(const BranchSelector& selector) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_TRY(clients::finish_all_creations(
       cluster));  // Unfinished creations refer to ancestors that the promotion will change.
-  // The first request may be slow, so it is sent without the lock. The second one is fast.
+  // The promotion is requested twice. The first request does the slow work without the cluster lock. The second one,
+  // under the lock, returns quickly with the current list of child branches.
   HELIUM_TRY(request_promotion(cluster, selector));
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
@@ -204,7 +205,8 @@ Status delete_tenant_command(const std::string& tenant_id) {
 
 Status set_tenant_attached(const std::string& tenant_id, bool attached) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  // After the detach, unfinished creations would be rejected and dropped.
+  // Finish interrupted branch creations first. After the detach, the pageserver would reject them and the branches
+  // would be dropped.
   if (!attached) HELIUM_TRY(clients::finish_all_creations(cluster));
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
@@ -223,7 +225,8 @@ Status set_tenant_attached(const std::string& tenant_id, bool attached) {
   return {};
 }
 
-// Creates a branch NAME_new_N, then gives it the original name in one commit. The endpoints follow the name.
+// Restores a branch by creating a new branch NAME_new_N at the requested point. One transaction in control.db then
+// renames the original to NAME_old_N and the new one to NAME, which also moves the endpoints to the new one.
 Status restore_timeline(const RestoreOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
@@ -244,7 +247,7 @@ Status restore_timeline(const RestoreOptions& options) {
   }
   const std::string from_name = options.to_parent ? parent : options.from.empty() ? name : options.from;
   HELIUM_ASSIGN(const state::TimelineConfig* from, clients::find_branch(*tenant, from_name));
-  // Static endpoints stay on the old timeline and may keep running.
+  // Static endpoints, which read the branch at a fixed LSN, stay on the old timeline and may keep running.
   HELIUM_ASSIGN(const std::vector<control::Endpoint> endpoints,
                 stopped_endpoints(cluster, tenant->id, branch, /*include_static=*/false));
   const TimelineId old_id = branch->id, new_id = random_id<TimelineId>();

@@ -50,7 +50,8 @@ json endpoint_overview(const state::Cluster& cluster, const control::Endpoint& e
           {"status", control::describe_state(cluster, endpoint, state)}};
 }
 
-// Returns one entry for each finding on a branch. A cluster that is stopped as a whole has none.
+// Returns one entry for each storage problem or warning of each branch. The list is empty if the whole cluster is
+// stopped.
 json branch_findings(const state::Cluster& cluster) {
   const state::ClusterConfig& config = cluster.config;
   json findings = json::array();
@@ -71,7 +72,8 @@ json branch_findings(const state::Cluster& cluster) {
     };
     for (const clients::HealthFinding& each : branch.health.findings)
       add(each.is_problem, clients::to_string(each.kind), each.text);
-    // The comparison needs more requests, which would each wait for a daemon that does not respond.
+    // The check for a history conflict queries the safekeepers and the pageserver. Skip it if they are down, because
+    // each request would wait for its timeout.
     const bool can_compare = !branch.health.has(clients::HealthFinding::Kind::kNoQuorum) &&
                              !branch.health.has(clients::HealthFinding::Kind::kPageserverDown);
     if (!can_compare || !has_endpoints.contains(branch.id.timeline)) continue;

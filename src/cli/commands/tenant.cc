@@ -24,7 +24,8 @@ namespace {
 
 using nlohmann::json;
 
-// Returns the record of a root timeline that is yet to be created in storage. The caller must hold the cluster lock.
+// Returns the control.db entry for a timeline without an ancestor that is yet to be created in storage. The caller must
+// hold the cluster lock.
 state::TimelineConfig new_root_timeline(const TimelineId& id, const std::string& branch_name,
                                         const state::InitdbOptions& requested) {
   state::TimelineConfig timeline;
@@ -210,7 +211,8 @@ Status add_branch(state::Cluster& cluster, const TenantTimelineId& id, const std
   const state::TimelineConfig& ancestor = *tenant.find_timeline(point.ancestor_id);
   if (replaced != ancestor.id) HELIUM_TRY(control::check_may_have_children(ancestor));
   HELIUM_ASSIGN(control::Catalog catalog, control::load_catalog(cluster, ancestor.id));
-  if (!catalog.roles.empty()) {  // If the API knows no roles, the branch keeps the roles that PostgreSQL has.
+  // If control.db lists no roles for the ancestor, the API does not manage them, so there is nothing to refresh.
+  if (!catalog.roles.empty()) {
     HELIUM_ASSIGN(catalog, control::observe_catalog(cluster, {tenant.id, ancestor.id}));
   }
   state::TimelineConfig& timeline =

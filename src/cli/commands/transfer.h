@@ -15,8 +15,8 @@ struct ImportOptions {
 };
 Status import_timeline(const ImportOptions& options);
 
-// Removes what killed imports left: their staged copies, and timelines that never got a branch name. Prints errors
-// instead of returning them. Takes the cluster lock.
+// Removes what killed imports left: their temporary copies of the source cluster, and timelines that never got a branch
+// name. Prints errors instead of returning them. Takes the cluster lock.
 void clean_up_abandoned_imports(state::Cluster& cluster);
 
 struct ExportOptions {

@@ -44,8 +44,7 @@ wire::AppendReply Acceptor::make_append_reply() const {
           .filling = state_.filling};
 }
 
-// -- membership
-// -----------------------------------------------------------------------------------------------------------
+// -- membership -------------------------------------------------------------------------------------------------------
 
 wire::MembershipReply Acceptor::membership_reply(const AcceptorState& state) const {
   return {.safekeeper_id = safekeeper_id_,
@@ -87,7 +86,8 @@ Acceptor::MembershipDecision Acceptor::on_accept(const wire::AcceptRequest& requ
   new_state.membership = next;
   if (next.generation > new_state.promised_generation) new_state.changer = request.changer;
   new_state.promised_generation = next.generation;
-  // Votes are counted within one generation and a term has one winner, so the earlier vote for `term` becomes void.
+  // The earlier vote for `term` becomes void. The term may already have a winner in the old generation, so granting it
+  // again in the new generation could give it a second one.
   new_state.voted_for = {};
   // A new member may have missed generations in which WAL was committed without it.
   if (next.is_joint() && !wire::is_in(next.members, safekeeper_id_)) {
@@ -107,7 +107,8 @@ Acceptor::MembershipDecision Acceptor::on_fill(const wire::FillRequest& request)
   MembershipDecision decision{.persist = state_, .reply = {}};
   decision.persist->filling = false;
   if (request.term > state_.term) {
-    decision.persist->term = request.term;  // Promised to no proposer, which ends all elections up to this term.
+    // No proposer gets this term, so this member votes in no election up to and including it.
+    decision.persist->term = request.term;
     decision.persist->voted_for = {};
   }
   decision.reply = membership_reply(*decision.persist);
@@ -127,8 +128,7 @@ Status Acceptor::check_member() const {
                                                safekeeper_id_, wire::to_string(state_.membership)));
 }
 
-// -- election
-// -------------------------------------------------------------------------------------------------------------
+// -- election ---------------------------------------------------------------------------------------------------------
 
 Result<Acceptor::VoteDecision> Acceptor::on_vote_request(const wire::VoteRequest& request) const {
   HELIUM_TRY(check_generation(request.generation));
@@ -190,7 +190,8 @@ Result<Acceptor::ElectedDecision> Acceptor::decide_adoption(const wire::Elected&
             message.term, to_string(message.history), to_string(state_.history), to_string(flush_lsn_)));
   }
   ElectedDecision decision;
-  // No quorum relies on a filling member. Without a fork point, it keeps the committed WAL and fetches the rest again.
+  // Only a filling member gets here without a fork point, the LSN at which the two logs diverge. It keeps its committed
+  // WAL and fetches the rest again, which is safe because no quorum relies on it.
   decision.truncate_to = fork.value_or(state_.commit_lsn);
   if (decision.truncate_to < state_.commit_lsn) {
     return fail(
@@ -254,7 +255,8 @@ std::optional<AcceptorState> Acceptor::trim_history(std::span<const MemberProgre
     if (peer == peers.end() || peer->generation != state_.membership.generation || peer->filling) return std::nullopt;
     if (peer->log_term != own_log_term || peer->term != own_log_term) return std::nullopt;
   }
-  // The pageserver has WAL of the last term that starts before remote_consistent_lsn.
+  // Keep the history from the last term that starts before remote_consistent_lsn. The pageserver has WAL of that term,
+  // so it can still match the trimmed history against its own.
   auto first = state_.history.begin();
   while (first + 1 != state_.history.end() &&
          ((first + 1)->lsn < remote_consistent_lsn || planted(Bug::kTrimsHistoryBeforeReaders)))

@@ -26,16 +26,19 @@ namespace helium::safekeeper {
 struct AcceptorState {
   wire::Membership membership;       // The membership with the highest generation accepted here.
   uint32_t promised_generation = 0;  // Membership changes with a lower generation are refused.
-  ChangerId changer;                 // The changer that promised_generation was promised to.
+  ChangerId changer;  // The run of a membership change (a "changer") that promised_generation was promised to.
   // True for a new member that still lacks required WAL. It neither votes nor counts toward a quorum.
   bool filling = false;
   uint64_t term = 0;  // The highest promised term. Lower terms are refused.
-  // The proposer that `term` was promised to in this generation. It is unset if WAL of that term arrived without a
-  // vote, or if the vote was given in a lower generation. In that case no proposer gets a vote for this term here.
+  // The proposer (a compute's WAL sender) that `term` was promised to in the current membership generation. It is unset
+  // if WAL of that term arrived without a vote, or if the vote was given in a lower generation. While it is unset, this
+  // safekeeper grants `term` to no proposer.
   ProposerId voted_for;
-  TermHistory history;  // The adopted history. Only appends of its last term are accepted.
-  Lsn start_lsn;        // The timeline's first LSN.
-  Lsn commit_lsn;       // Known to be committed. The value on disk may lag the one in memory.
+  // The term history, which lists the LSN at which each term starts, as adopted from the last elected proposer or from
+  // a peer. Only appends of its last term are accepted.
+  TermHistory history;
+  Lsn start_lsn;   // The timeline's first LSN.
+  Lsn commit_lsn;  // WAL up to here is known to be committed. The value on disk may lag the one in memory.
   friend bool operator==(const AcceptorState&, const AcceptorState&) = default;
 };
 
@@ -61,64 +64,68 @@ class Acceptor {
   Lsn written_lsn() const { return written_lsn_; }  // End of the last complete written record.
   Lsn commit_lsn() const { return state_.commit_lsn; }
   uint64_t log_term() const { return log_term_at(state_.history, flush_lsn_); }
-  wire::AppendReply make_append_reply() const;  // The acknowledgement of all synced WAL.
+  wire::AppendReply make_append_reply() const;  // Builds the reply that acknowledges all synced WAL.
   // Returns the history entries that start at or before commit_lsn. A WAL feed sends these to its reader.
   TermHistory committed_history() const { return cut_history(state_.history, state_.commit_lsn); }
 
-  // -- membership (rules 8, 9; docs/protocols/membership.md)
-  // ----------------------------------------------------------- If `persist` is set, the host makes it durable before
-  // sending `reply`, and calls install(persist). These calls never fail. The changer sees from the reply whether its
-  // request took effect.
+  // -- membership (rules 8, 9; docs/protocols/membership.md) ----------------------------------------------------------
+
+  // The decision about one request of a membership change. If `persist` is set, the caller makes it durable and calls
+  // install(persist) before it sends `reply`. A refusal is not an error: the sender of the request sees from the state
+  // in the reply whether the request took effect.
   struct MembershipDecision {
     std::optional<AcceptorState> persist;
     wire::MembershipReply reply;
   };
   MembershipDecision on_prepare(const wire::PrepareRequest& request) const;
   // Adopts the requested membership. Afterwards, messages of lower generations are refused and votes given in them are
-  // void. If the membership is joint and this safekeeper is a new member, it enters the filling state, even if it was
-  // filled before.
+  // void. If the membership is joint (it lists the old and the new members during a change) and this safekeeper is only
+  // among the new ones, it enters the filling state, in which it neither votes nor counts toward a quorum. That applies
+  // even if it was a member earlier, because it may have missed WAL since.
   MembershipDecision on_accept(const wire::AcceptRequest& request) const;
   // Ends the filling state of a new member if it holds the requested WAL, and raises its term to the requested one.
   MembershipDecision on_fill(const wire::FillRequest& request) const;
   wire::MembershipReply membership_reply() const { return membership_reply(state_); }
 
-  // Returns kUnavailable if `generation` is not the current one (rule 9). The two sides must then exchange their
-  // memberships.
+  // Returns kUnavailable if `generation` is not the current one (rule 9). The sender and this safekeeper must then
+  // exchange their memberships, so that the outdated one learns the newer generation.
   Status check_generation(uint32_t generation) const;
   // Returns kInvalid if this safekeeper is not a member.
   Status check_member() const;
 
-  // -- election
-  // -------------------------------------------------------------------------------------------------------- A vote
-  // request is refused, without raising the term, if this safekeeper is filling, is not a member, or has another
-  // generation. All written WAL must be synced before the call (rule 5, enforced by a CHECK). The host makes `persist`
-  // durable before sending `reply`, and calls install(persist).
+  // -- election -------------------------------------------------------------------------------------------------------
+
+  // on_vote_request() decides whether to promise the requested term to a proposer. The request is refused, without
+  // raising the term, if this safekeeper is filling, is not a member, or has another generation. All written WAL must
+  // be synced before the call (rule 5, enforced by a CHECK). The host makes `persist` durable before sending `reply`,
+  // and calls install(persist).
   struct VoteDecision {
     std::optional<AcceptorState> persist;
     wire::VoteReply reply;
   };
   Result<VoteDecision> on_vote_request(const wire::VoteRequest& request) const;
 
-  // The host must take these steps in this order (rule 4): truncate the WAL to truncate_to by zeroing and syncing
-  // everything ever written after it, make `persist` durable, call install(persist, truncate_to), and reply with
-  // make_append_reply().
+  // The decision to follow a newly elected proposer. The caller must take these steps in this order (rule 4): truncate
+  // the WAL to truncate_to by zeroing and syncing everything ever written after it, make `persist` durable, call
+  // install(persist, truncate_to), and reply with make_append_reply().
   struct ElectedDecision {
     Lsn truncate_to;
     AcceptorState persist;
   };
-  // Returns kFenced if a later term was promised, kCorrupt if committed WAL would be truncated, and kInvalid for an
-  // invalid message.
+  // Handles a proposer's announcement that it won its term. Returns kFenced if a later term was promised, kCorrupt if
+  // committed WAL would be truncated, and kInvalid for an invalid message.
   Result<ElectedDecision> on_elected(const wire::Elected& message) const;
 
   // Prepares to receive WAL of `log_term` from a peer while no proposer is running, as if that term's proposer had sent
   // Elected (rule 7). Returns kFenced if a later term was promised, because the proposer of that term relies on the WAL
-  // that this member had when it voted. A filling member is exempt: no quorum relies on it, and the later term may have
-  // ended before any other member had WAL of it.
+  // that this member had when it voted. A filling member (a new one that is still fetching WAL) is exempt: no quorum
+  // relies on it, and the later term may have ended before any member had WAL of it, so that only older WAL exists to
+  // fetch.
   Result<ElectedDecision> on_catch_up(uint32_t generation, uint64_t log_term, const TermHistory& history) const;
 
   // Returns the most advanced peer that has more WAL than this member (rule 7), or nullopt if there is no peer whose
-  // WAL this member may take. `peers` is as in on_peer_progress(). A filling member gets nullopt, because the changer
-  // chooses its donor.
+  // WAL this member may take. `peers` is as in on_peer_progress(). A filling member gets nullopt, because the command
+  // that changes the membership tells it which peer to fetch from.
   std::optional<MemberProgress> choose_donor(std::span<const MemberProgress> peers) const;
 
   // Returns the state with the obsolete start of the term history removed, or nullopt if nothing can be removed. The
@@ -135,19 +142,21 @@ class Acceptor {
   void install(AcceptorState persisted);
   void install(AcceptorState persisted, Lsn truncated_to);
 
-  // -- appending
-  // ------------------------------------------------------------------------------------------------------- on_append()
-  // decides which part of an append to write. The first `bytes_to_skip` bytes are already stored. `end_of_bytes` is the
-  // position of the host's next byte, which is after flush_lsn if an incomplete record is stored. It returns kFenced if
-  // a later term was promised, and kInvalid if the term's history was not adopted or the append leaves a gap. A filling
-  // member accepts appends of the history that it adopted last, regardless of its promise.
+  // -- appending ------------------------------------------------------------------------------------------------------
+
+  // on_append() decides which part of an append to write. The first `bytes_to_skip` bytes are already stored.
+  // `end_of_bytes` is the LSN at which the caller would write its next byte, which is after flush_lsn if an incomplete
+  // record is stored. It returns kFenced if a later term was promised, and kInvalid if the term's history was not
+  // adopted or the append leaves a gap. A filling member accepts appends of the history that it adopted last,
+  // even if it has promised a later term.
   struct AppendDecision {
     size_t bytes_to_skip = 0;
   };
   Result<AppendDecision> on_append(const wire::Append& append, Lsn end_of_bytes) const;
 
-  // Returns true if this member may skip to `lsn`, where the WAL up to `lsn` is committed and has expired
-  // (common/object_store/wal_dir.h). That requires the log whose appends are accepted to contain that WAL. The member
+  // Returns true if this member may continue at `lsn` without receiving the WAL before it, which is committed but has
+  // expired from the object store (common/object_store/wal_dir.h). That is safe only if the adopted term history proves
+  // that its log contains that WAL. `witness_term` is the term that was stored with `lsn` for this proof. The member
   // then continues as if the WAL had been appended, with flush_lsn and commit_lsn at `lsn`.
   bool may_skip_to(Lsn lsn, uint64_t witness_term) const;
 
@@ -156,8 +165,9 @@ class Acceptor {
   // Records that WAL up to record_end is synced. on_written() must have reported it before the sync began.
   void on_flushed(Lsn record_end);
 
-  // -- commit (rules 6, 7); both calls return true if commit_lsn advanced
-  // ---------------------------------------------- Applies a commit_lsn received from the proposer of `term`.
+  // -- commit (rules 6, 7); both calls return true if commit_lsn advanced ---------------------------------------------
+
+  // Applies a commit_lsn received from the proposer of `term`.
   bool on_commit(uint64_t term, Lsn commit_lsn);
   // Computes commit_lsn from the progress that members report. `peers` holds at most one entry for each other member. A
   // member does not count toward the quorum if it has another generation, is filling, or has promised a later term than

@@ -212,8 +212,7 @@ TEST(AcceptorRule9, OtherGenerationsAreRefused) {
   EXPECT_EQ(acceptor.on_elected(elected(1, {{1, kBase}})).error().code, ErrorCode::kUnavailable);
 }
 
-// -- changes of the membership
-// --------------------------------------------------------------------------------------------
+// -- changes of the membership ----------------------------------------------------------------------------------------
 
 const ChangerId kChanger{{1}}, kOtherChanger{{2}};
 const wire::Membership kJoint{4, list({1, 2, 3}), list({1, 2, 4}), {}};

@@ -39,7 +39,7 @@ struct ControlFile {
   uint64_t system_id = 0;
   AcceptorState acceptor;
 
-  // Recovery uses these two positions. WAL up to flushed_lsn was complete and synced when the file was written.
+  // Crash recovery uses these two LSNs. WAL up to flushed_lsn was complete and synced when the file was written.
   // verify_lsn is the record end, near the start of the last segment, at which recovery starts reading.
   Lsn flushed_lsn;
   Lsn verify_lsn;

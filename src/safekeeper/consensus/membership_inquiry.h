@@ -1,6 +1,7 @@
-// MembershipInquiry verifies a compute's claim that a newer membership exists. The claim is not trusted. Instead, this
-// member queries other safekeepers and accepts a newer membership that one of them has. It retries every second until
-// it has reached the claimed generation or the object is destroyed.
+// MembershipInquiry handles a compute's report that the timeline has a newer membership (set of safekeepers). A compute
+// is not trusted to change the membership, so this safekeeper queries other safekeepers and accepts a newer membership
+// that one of them has. It retries every second until it has reached the reported generation or the object is
+// destroyed.
 //
 // The constructor waits up to a second for the first round of responses. The destructor waits for a request in
 // progress. The timeline must outlive this object.

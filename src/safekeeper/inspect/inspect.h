@@ -56,10 +56,11 @@ TimelineReport inspect_timeline(const std::filesystem::path& datadir, const Tena
                                 const InspectOptions& options);
 
 // These functions format reports. Each result ends with a newline.
-std::string to_text(const TimelineReport& report);                      // The full report, with each field explained.
-std::string to_json(const TimelineReport& report);                      // The full report as JSON.
-std::string to_verdict(const TimelineReport& report);                   // One line: "good", or the first bad record.
-std::string verdicts_json(const std::vector<TimelineReport>& reports);  // The verdicts as a JSON array.
+std::string to_text(const TimelineReport& report);     // The full report, with each field explained.
+std::string to_json(const TimelineReport& report);     // The full report as JSON.
+std::string to_verdict(const TimelineReport& report);  // One line: "good", or the first bad record.
+// One summary per timeline, as a JSON array.
+std::string verdicts_json(const std::vector<TimelineReport>& reports);
 
 // Runs `safekeeper dump …` or `safekeeper verify …`. Returns nullopt if the arguments name neither command. Otherwise
 // returns the exit status: 0 if good, 1 if damaged or not found, 2 for wrong usage.

@@ -41,7 +41,7 @@ class FeedSession {
   }
   ~FeedSession() { timeline_.listeners().remove(listener_id_); }
 
-  // Returns true when the client has ended the copy and may send another command.
+  // Returns true when the client has ended the stream with CopyDone and may send another command.
   Result<bool> run() {
     while (true) {
       HELIUM_ASSIGN(const bool done, read_client_messages());
@@ -74,8 +74,9 @@ class FeedSession {
       if (kind_ == FeedKind::kFeed) timeline_.advance_remote_consistent_lsn(status->flushed);
       if (!status->reply_requested) continue;
       batch_until_ = {};
-      // A pageserver compares this position with the last history that it received, so the position must not be newer
-      // than that history.
+      // A pageserver checks the commit_lsn in a keepalive against the last term history that it received. So send it
+      // the commit_lsn that belongs to that history, because the current one may lie in a term that it does not know
+      // yet.
       HELIUM_TRY(send_keepalive(kind_ == FeedKind::kFeed ? commit_lsn_ : timeline_.view().commit_lsn));
     }
   }
@@ -135,7 +136,8 @@ class FeedSession {
   ReplyTimer reply_timer_;
   const Fd wakeup_fd_;
   std::atomic<bool> wakeup_requested_ = false;
-  Clock::time_point batch_until_;  // Until then, new WAL is collected so that it is sent in one message.
+  // New WAL is held back until this time, so that several small commits are sent in one message.
+  Clock::time_point batch_until_;
   uint64_t listener_id_ = 0;
   FeedCursor cursor_;
   ReaderStatus status_;

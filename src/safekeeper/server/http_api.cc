@@ -108,8 +108,8 @@ Result<ControlFile> parse_create(const std::string& body, uint64_t safekeeper_id
   control.pg_version = fields.get<uint32_t>("pg_version");
   control.system_id = fields.parsed("system_id", parse_u64);
   control.acceptor.start_lsn = fields.parsed("start_lsn", parse_lsn);
-  // A new member's timeline is created during a membership change, with the joint membership and in the filling state
-  // (rule 8).
+  // A "membership" field means that a membership change is adding this safekeeper. The timeline then starts in the
+  // filling state, in which it neither votes nor counts toward a quorum until it has fetched the WAL (rule 8).
   if (object.contains("membership")) {
     HELIUM_ASSIGN(const wire::AcceptRequest change, wire::decode_accept_json(body));
     if (!change.membership.is_joint() || wire::is_in(change.membership.members, safekeeper_id)) {
@@ -221,8 +221,7 @@ Result<json> catch_up(Safekeeper& safekeeper, const http::Request& request) {
   return to_json(*timeline);
 }
 
-// -- membership
-// -----------------------------------------------------------------------------------------------------------
+// -- membership -------------------------------------------------------------------------------------------------------
 
 json to_json(const wire::MembershipReply& reply) { return json::parse(wire::encode_json(reply)); }
 

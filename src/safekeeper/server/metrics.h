@@ -32,8 +32,8 @@ class Metrics {
   void add_connection(int delta);
   void set_timelines(size_t count);
   void count_catch_up();
-  void count_recovery();  // WAL was read to find its end.
-  void count_restore();   // An evicted timeline was restored.
+  void count_recovery();  // Counts a scan of a timeline's WAL to find its end.
+  void count_restore();   // Counts an evicted timeline's return to the local disk.
   void count_eviction();  // A timeline was evicted from the local disk.
   void count_trimmed(size_t segments);
   void observe_offload(Duration duration, size_t bytes);  // Time to upload one segment.
@@ -45,9 +45,9 @@ class Metrics {
   };
   void set_residency_stats(const ResidencyStats& stats);
 
-  // The positions of one timeline, fetched from the source at each scrape. At most kMaxExportedTimelines timelines are
-  // exported, preferring those that advanced most recently. Once set_positions_source() returns, the previous source is
-  // not called again.
+  // The term and WAL positions of one timeline. Each Prometheus scrape fetches them from the function that was passed
+  // to set_positions_source(). At most kMaxExportedTimelines timelines are exported, preferring those that advanced
+  // most recently. Once set_positions_source() returns, the previous source is not called again.
   struct TimelinePositions {
     TenantTimelineId id;
     uint64_t term = 0;

@@ -35,7 +35,7 @@ class Connection {
       switch (message->type) {
         case 'Q': HELIUM_TRY(on_query(message->payload)); break;
         case 'X': return {};
-        case 'd':  // Leftover data of a finished copy.
+        case 'd':  // CopyData or CopyDone that arrives after a stream has ended is ignored.
         case 'c': break;
         default: return send_error("FATAL", "08P01", "the WAL service supports only the simple query protocol");
       }
@@ -93,8 +93,9 @@ class Connection {
     return allowed ? Status() : send_error("FATAL", "42501", allowed.error().message, allowed.error().hint);
   }
 
-  // Runs `read`, and closes the connection once a term of a later compute start is promised. That revokes this
-  // compute's token, so it cannot read its successor's WAL.
+  // Runs `read`, and closes the connection as soon as this safekeeper promises a term to a compute that started later
+  // than the client. That promise revokes the client's token, so that a replaced compute cannot read its successor's
+  // WAL.
   Status run_until_token_revoked(Timeline& timeline, const std::function<Status()>& read) {
     if (owned_terms_.is_all()) return read();
     const auto is_revoked = [&] { return timeline.current_term() >= owned_terms_.end; };
@@ -211,7 +212,8 @@ class Connection {
     return socket_->send(out.row_description({{show.name, 25}}).data_row({value}).command_complete("SHOW").view());
   }
 
-  // A stock server has no history file for timeline 1 either, and clients do not request it.
+  // TIMELINE_HISTORY always fails, because a branch has only PostgreSQL timeline 1. PostgreSQL has no history file for
+  // that timeline either, so clients do not request it.
   Status execute(const wire::TimelineHistoryCommand& command) {
     return send_error(
         "ERROR", "58P01",
@@ -286,8 +288,8 @@ class Connection {
   Status stream_wal(Lsn start, FeedKind kind) {
     const auto found = timeline();
     if (!found) return send_error("ERROR", found.error());
-    // Stock tools begin at the start of the timeline's first segment, which holds only headers and zeros before the
-    // first LSN.
+    // Tools such as pg_receivewal always start at a segment boundary, so let them read the timeline's first segment
+    // from its start. Before the timeline's first LSN, it holds only page headers and zeros.
     const Lsn first = (*found)->view().start_lsn;
     const Lsn lowest = kind == FeedKind::kFeed ? first : pg::wal_segment_start(pg::wal_segment_number(first));
     if (start < lowest) {

@@ -38,7 +38,8 @@ class PushSession {
       sync_cv_.notify_all();
     }
     if (sync_thread_.joinable()) sync_thread_.join();
-    // The compute's last appends must count too, so sync them and publish the new position.
+    // Sync the last appends and publish the new flush_lsn, so that the safekeepers can commit that WAL among themselves
+    // after the compute is gone.
     timeline_.acceptor().flush();
   }
 
@@ -133,7 +134,7 @@ class PushSession {
     const MutexLock lock(mutex_);
     return ack_due_ && !ack_in_progress_ && unacknowledged_bytes_ < kBackgroundSyncBytes;
   }
-  // Syncs and responds, unless the other thread is already doing so.
+  // Syncs the WAL and acknowledges it to the proposer, unless the sync thread is already doing so.
   Status acknowledge() {
     const MutexLock lock(mutex_);
     if (!ack_due_ || ack_in_progress_) return {};
@@ -150,7 +151,8 @@ class PushSession {
     ack_in_progress_ = false;
     return sent;
   }
-  // Runs in the sync thread. It also responds to appends that arrived while it was busy.
+  // The sync thread's loop, which syncs and acknowledges large batches of WAL. It also acknowledges small appends that
+  // arrived during a sync, because the receiving thread skipped those.
   void sync_thread_loop() {
     MutexLock lock(mutex_);
     bool busy = false;
@@ -203,7 +205,9 @@ class PushSession {
   uint64_t listener_id_ = 0;
   bool greeted_ = false;
   bool elected_ = false;
-  std::atomic<uint64_t> term_ = 0;        // The proposer's term. The listener also reads this and generation_.
+  // The proposer's term. This and generation_ are atomic because the timeline's listener callback reads them from other
+  // threads.
+  std::atomic<uint64_t> term_ = 0;
   std::atomic<uint32_t> generation_ = 0;  // The membership generation that the proposer uses.
 
   Mutex mutex_;

@@ -1,5 +1,6 @@
-// The streaming sessions of a connection: push, feed and read. Each runs in the connection's thread and returns when
-// the stream ends. If the Status is OK, the connection can accept another command.
+// The streaming sessions of a connection: push (a compute sends WAL), feed (a pageserver or standby receives committed
+// WAL) and read (a compute or peer fetches a range of WAL). Each runs in the connection's thread and returns when the
+// stream ends. If the Status is OK, the connection can accept another command.
 
 #pragma once
 
@@ -20,17 +21,18 @@ namespace helium::safekeeper {
 // Maps an ErrorCode to the SQLSTATE sent to clients. to_error() in common/walclient/pg_socket.h maps it back.
 const char* sqlstate(ErrorCode code);
 
-// Serves START_WAL_PUSH. Handles a proposer's messages until it disconnects, is refused or is fenced.
+// Serves START_WAL_PUSH. Handles a proposer's messages until it disconnects, is refused, or is fenced by a later term.
 Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline,
                 const wire::TermRange& owned_terms);
 
 struct FeedOptions {
   Lsn start;
   FeedKind kind = FeedKind::kReplication;
-  std::string reader_name;                                                // The client's application_name.
-  ReplyTimer::Milliseconds sender_timeout = ReplyTimer::kDefaultTimeout;  // Disconnects a silent kReplication client.
+  std::string reader_name;  // The client's application_name.
+  // A kReplication client that sends nothing for this long is disconnected.
+  ReplyTimer::Milliseconds sender_timeout = ReplyTimer::kDefaultTimeout;
 };
-// Serves START_REPLICATION and START_WAL_FEED. Streams committed WAL from `start` until the client ends the copy.
+// Serves START_REPLICATION and START_WAL_FEED. Streams committed WAL from `start` until the client ends the stream.
 Status run_feed(walclient::PgSocket& socket, Timeline& timeline, const FeedOptions& options);
 
 // Serves READ_WAL. Sends WAL that may be uncommitted to a proposer or peer of the given term.

@@ -87,7 +87,8 @@ void Compute::send_wal(Node& node, Lsn from) {
   Bytes wal;
   if (!is_caught_up && from >= proposer_->start_lsn() && from < world_.oracle.horizon().retained_from_lsn() &&
       world_.random.chance(50)) {
-    append.start_lsn = writer_.end();  // Simulates WAL that is neither in the buffer nor at a donor.
+    // Leave a gap, as a proposer does if neither it nor any safekeeper still has the missing WAL.
+    append.start_lsn = writer_.end();
   } else if (!is_caught_up && from < proposer_->start_lsn()) {
     // This WAL precedes our term, so fetch it from a member that has it.
     std::vector<uint64_t> donors = proposer_->members_with(proposer_->start_lsn());
@@ -145,7 +146,7 @@ void Compute::receive(Node& from, const Bytes& message) {
 void Compute::check_fenced_by_winner() {
   const uint64_t term = *proposer_->fenced_by();
   world_.trace("compute {} is fenced by term {}", address_, term);
-  // A later start fences it even without being elected.
+  // With tokens, a compute that started later fences this one even without winning an election.
   if (term >= world_.terms_of(address_).end && world_.is_term_issued(term)) return;
   if (term > last_won_term_ && world_.oracle.has_term(term)) return;
   world_.oracle.report_violation(

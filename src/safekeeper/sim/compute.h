@@ -1,5 +1,5 @@
-// Compute simulates a proposer and the WAL that its PostgreSQL writes. Each term starts with a checkpoint of equal
-// length.
+// Compute simulates a proposer and the WAL that its PostgreSQL writes. Every term starts with a checkpoint record of
+// the same length, so that diverging logs often end at the same LSN.
 //
 // It sends each safekeeper in turn the message that it needs next, assuming that any message may be lost. Not thread
 // safe.
@@ -26,11 +26,13 @@ class Compute {
   Address address() const { return address_; }
   const walclient::Proposer& proposer() const { return *proposer_; }
   bool is_elected() const { return proposer_->election() == walclient::Proposer::Election::kWon; }
-  // Returns true if it is fenced, or its term was lost before the start was committed.
+  // Returns true if this compute can make no more progress: another compute has fenced it, or it won a term and lost it
+  // again before the start of that term was committed.
   bool is_finished() const { return proposer_->fenced_by().has_value() || (term_registered_ && !is_elected()); }
   // Returns true once the start of its term is committed, so that PostgreSQL is running.
   bool is_running() const { return is_elected() && proposer_->commit_lsn().is_valid(); }
-  // Returns true if it runs, but too few running safekeepers follow its term while a later term would have a quorum.
+  // Returns true if PostgreSQL is running but cannot commit, because too few running safekeepers still accept its term,
+  // while an election for a later term would find a quorum.
   bool is_abandoned() const;
   // Restarts this compute with a new proposer, as after a PostgreSQL crash, a long failing election, or an abandoned
   // term.
@@ -41,7 +43,7 @@ class Compute {
   void receive(Node& from, const Bytes& message);
   // Writes one record. A size of 0 picks a random length.
   void write(size_t size = 0);
-  // Sends a forged message in a term that it does not own.
+  // Sends a forged message in a term that this compute's token does not allow. The node must refuse it.
   void forge(Node& node, const Compute& successor);
 
  private:
@@ -67,7 +69,8 @@ class Compute {
   Lsn reported_commit_lsn_;
   WalWriter writer_;
   bool wrote_checkpoint_ = false;
-  std::map<uint64_t, Lsn> send_positions_;  // Send position of each safekeeper that adopted our history.
+  // The next LSN to send to each safekeeper that has adopted our term history.
+  std::map<uint64_t, Lsn> send_positions_;
 };
 
 }  // namespace helium::sim

@@ -46,7 +46,7 @@ class Network {
   bool connected(Address from, Address to) const { return !cut_.contains({from, to}) && !held_.contains({from, to}); }
   void cut(Address from, Address to) { cut_.insert({from, to}); }
   void heal() { cut_.clear(); }                                      // Restores the links that cut() broke.
-  void hold(Address from, Address to) { held_.insert({from, to}); }  // A cut that survives heal().
+  void hold(Address from, Address to) { held_.insert({from, to}); }  // Like cut(), but heal() does not undo it.
   void release() { held_.clear(); }                                  // Restores the links that hold() broke.
   void drop_all_messages() { messages_.clear(); }
   void stop_faults() { faults_stopped_ = true; }  // Stops all faults.

@@ -159,8 +159,7 @@ void Node::lose_disk() {
   deleted_ = false;  // The tombstone is lost too, so it may join as a new member.
 }
 
-// -- the checkers
-// -------------------------------------------------------------------------------------------------------
+// -- the checkers -----------------------------------------------------------------------------------------------------
 
 void Node::check_recovered(const Status& opened) {
   if (!opened) {
@@ -179,8 +178,8 @@ void Node::check_recovered(const Status& opened) {
   if (planted(Bug::kRejoinsAfterDiskLoss) && lost_) lost_ = false;
   if (!created_ || planted(Bug::kRejoinsAfterDiskLoss)) return;
   if (has_blank_disk_) {
-    // The power failed while it was being created as a new member. Its reports from the lost disk no longer bind it, so
-    // it must still be filling.
+    // The power failed while it was being created as a new member. It lost what it had reported before, so the checks
+    // below do not apply. Instead it must still be filling, which keeps it out of every quorum.
     if (!view.filling)
       world_.oracle.report_violation(
           fmt::format("node {} lost its disk, but counts toward the quorum without fetching the WAL", id_));
@@ -265,8 +264,7 @@ void Node::expect_truncation(const TermHistory& next) {
   world_.inject_fault_into_truncation(disk_);
 }
 
-// -- damage
-// -------------------------------------------------------------------------------------------------------------
+// -- damage -----------------------------------------------------------------------------------------------------------
 
 bool Node::damage() {
   if (safekeeper_ || lost_ || !created_ || deleted_) return false;
@@ -298,8 +296,7 @@ bool Node::damage() {
   return flip(safekeeper::segment_path(dir(), pg::wal_segment_number(place)).string(), pg::wal_segment_offset(place));
 }
 
-// -- messages
-// -----------------------------------------------------------------------------------------------------------
+// -- messages ---------------------------------------------------------------------------------------------------------
 
 void Node::reply(int to, const wire::AcceptorMessage& message) {
   world_.network.send(static_cast<int>(id_), to, [this, to, bytes = wire::encode(message)] {
@@ -505,8 +502,7 @@ Status Node::read_from_peer(const Environment::PeerWalRequest& request, const En
                                       });
 }
 
-// -- membership
-// ---------------------------------------------------------------------------------------------------------
+// -- membership -------------------------------------------------------------------------------------------------------
 
 Result<wire::MembershipReply> Node::apply_change(Timeline& timeline,
                                                  const walclient::MembershipChange::Message& message) {

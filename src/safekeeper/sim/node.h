@@ -33,18 +33,19 @@ class Node {
   uint64_t run_number() const { return run_number_; }  // Incremented at each start.
   // Returns null if the node is down, does not have the timeline, or refuses to open it.
   std::shared_ptr<safekeeper::Timeline> timeline();
-  // Like timeline(), for callers that read its WAL. A read would restore a timeline that has just skipped expired WAL,
-  // so this restores it first and handles a power failure during that as this node's.
+  // Like timeline(), for callers that read its WAL. A timeline that has just skipped expired WAL has no segment file,
+  // and a read would recreate one. This call does that first, so that a simulated power failure during those writes
+  // crashes this node and not the caller.
   std::shared_ptr<safekeeper::Timeline> restored_timeline();
-  // Returns true if its state is damaged or gone, so that it must never count toward a quorum again.
+  // Returns true if the node's stored state is damaged or gone, so that it must never count toward a quorum again.
   bool is_lost() const { return lost_; }
   // Returns true if the timeline was or may have been deleted here, so that it cannot be created again.
   bool may_have_tombstone() const { return may_be_deleted_; }
-  // Returns the state that it last reported, even while it is down.
+  // Returns the timeline state that the node last reported, even while the node is down.
   const safekeeper::TimelineView& last_reported() const { return last_reported_; }
-  // Returns true if it has all the state required to count toward a quorum.
+  // Returns true if the node has all the state required to count toward a quorum.
   bool is_healthy() const { return !lost_ && created_ && !may_be_deleted_ && !last_reported_.filling; }
-  bool is_busy();  // True if its slow disk delays a message.
+  bool is_busy();  // Randomly true for the node with the slow disk, which delays its next message.
 
   // -- events ---------------------------------------------------------------------------------------------------------
   void start();
@@ -58,7 +59,7 @@ class Node {
 
   // -- messages -------------------------------------------------------------------------------------------------------
   void on_push(int from, const Bytes& message);
-  void flush();  // Ends a batch with one sync, and then sends all replies.
+  void flush();  // Syncs the appended WAL, and then sends all pending acknowledgements.
   bool has_pending_acks() const { return !pending_acks_.empty(); }
   void on_peer(const safekeeper::MemberProgress& progress, Lsn remote_consistent_lsn);
   std::optional<safekeeper::MemberProgress> progress();
@@ -99,7 +100,7 @@ class Node {
   bool created_ = false;
   bool may_be_deleted_ = false, deleted_ = false;
   bool lost_ = false;
-  bool has_blank_disk_ = false;  // It has reported nothing since it lost its disk.
+  bool has_blank_disk_ = false;  // The node lost its disk and has reported no state since.
   bool damaged_ = false;
   safekeeper::TimelineView last_reported_;
   std::optional<Lsn> pending_truncation_;  // Target of a truncation in progress.

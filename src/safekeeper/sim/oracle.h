@@ -22,10 +22,11 @@ class Oracle {
  public:
   explicit Oracle(Lsn start) : start_(start) { logs_[0].ends.insert(start); }
 
-  // -- WAL written by each term
-  // ---------------------------------------------------------------------------------------- Records that `term` was
-  // won. `log` is the WAL up to the term's start, taken from the voter that the proposer chose, and `parent` is its log
-  // term. Checks that the term has no other winner and that `log` contains all WAL committed in earlier terms.
+  // -- WAL written by each term ---------------------------------------------------------------------------------------
+
+  // Records that `term` was won. `log` is the WAL up to the term's start, taken from the voter that the proposer chose,
+  // and `parent` is its log term. Checks that the term has no other winner and that `log` contains all WAL committed in
+  // earlier terms.
   void on_term_won(uint64_t term, uint64_t parent, Bytes log);
   void on_record_written(uint64_t term, ByteView record);
   const Bytes& log(uint64_t term) const { return logs_.at(term).bytes; }
@@ -33,10 +34,10 @@ class Oracle {
   uint64_t newest_term() const { return logs_.rbegin()->first; }  // The highest term that was won.
   Lsn end_of(uint64_t term) const { return start_ + logs_.at(term).bytes.size(); }
 
-  // -- reports by nodes, computes and readers
-  // -------------------------------------------------------------------------- Records that `reporter` reports the log
-  // of `term` as committed up to `end`. Checks that this WAL was written, matches what was committed before, ends at a
-  // record end, and is part of all later terms.
+  // -- reports by nodes, computes and readers -------------------------------------------------------------------------
+
+  // Records that `reporter` reports the log of `term` as committed up to `end`. Checks that this WAL was written,
+  // matches what was committed before, ends at a record end, and is part of all later terms.
   void on_committed(const std::string& reporter, uint64_t term, Lsn end);
   // Checks byte by byte that `held`, the WAL that `reporter` has up to its flush_lsn, is a prefix of the log of `term`.
   void check_log(const std::string& reporter, uint64_t term, ByteView held);
@@ -45,8 +46,7 @@ class Oracle {
   // Checks that the WAL that a reader received was already committed.
   void check_read(const std::string& reporter, Lsn at, ByteView wal);
 
-  // -- WAL expiry
-  // ------------------------------------------------------------------------------------------------------
+  // -- WAL expiry -----------------------------------------------------------------------------------------------------
   ByteView committed_wal() const { return committed_; }  // Begins at the timeline's start.
   void set_horizon(const WalHorizon& horizon) { horizon_ = horizon; }
   const WalHorizon& horizon() const { return horizon_; }

@@ -12,7 +12,7 @@ struct PlantedBug {
   Bug bug;
   const char* name;
   Profile profile;  // The kind of schedule that targets the bug.
-  uint64_t seed;    // The first such schedule that found it in the last search.
+  uint64_t seed;    // The seed that last found the bug. The test tries it first.
 };
 inline constexpr PlantedBug kPlantedBugs[] = {
     {Bug::kVotesWithAdoptedTerm, "VotesWithAdoptedTerm", Profile::kGeneral, 59},

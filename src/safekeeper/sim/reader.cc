@@ -52,7 +52,8 @@ bool Reader::consume(const safekeeper::FeedCursor::Item& item) {
   }
   last_commit_lsn_ = item.commit_lsn;
   if (item.history) announced_ = *item.history;
-  // Like the pageserver, this checks a history that does not agree yet again with every commit_lsn.
+  // Compare the term histories when a new one arrives. Like the pageserver, repeat the comparison with each commit_lsn
+  // until they agree.
   if (item.history || !history_fits_) {
     const HistoryMatch fit = compare_histories(history_, position(), announced_, item.commit_lsn);
     if (fit == HistoryMatch::kDisagrees || fit == HistoryMatch::kPruned) {

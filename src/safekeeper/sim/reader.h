@@ -19,9 +19,10 @@ class Reader {
  public:
   Reader(World& world, Address address);
 
-  void poll();                                        // Reads available WAL from the current safekeeper or a new one.
-  void crash();                                       // Simulates a crash.
-  void copy_durable_state_from(const Reader& owner);  // Replaces its stale durable state with the owner's.
+  void poll();   // Reads available WAL from the current safekeeper or a new one.
+  void crash();  // Restarts from the durable position.
+  // Restarts from the durable state of `owner`, like a pageserver that loads another one's uploads.
+  void copy_durable_state_from(const Reader& owner);
   Lsn position() const { return decoder_.record_end_lsn(); }
   Lsn durable() const { return durable_; }
   const TermHistory& durable_history() const { return durable_history_; }
@@ -38,8 +39,8 @@ class Reader {
   Lsn durable_;
   TermHistory durable_history_;
   Node* node_ = nullptr;
-  uint64_t node_run_number_ = 0;                    // The node's run_number() when the connection was made.
-  const safekeeper::Timeline* timeline_ = nullptr;  // The timeline of that run.
+  uint64_t node_run_number_ = 0;                    // node_->run_number() when the connection was made.
+  const safekeeper::Timeline* timeline_ = nullptr;  // The node's timeline object at connection time.
   std::unique_ptr<safekeeper::FeedCursor> cursor_;
   TermHistory announced_;      // The last history announced on this connection.
   bool history_fits_ = false;  // True if announced_ agrees with our history.

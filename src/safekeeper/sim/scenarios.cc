@@ -14,9 +14,10 @@ void World::hold_links_between(Address one, Address other) {
   network.hold(other, one);
 }
 
-// Starts a scenario that partitions a joint membership. While the change proceeds, the running computes reach only
-// members that cannot decide alone. Then a new compute reaches only the other members. This catches code that ignores
-// one of the two member lists, or counts a member too early.
+// Starts a scenario that partitions the network during a membership change, when a quorum needs a majority of both the
+// old and the new members. While the change proceeds, the running computes reach only members that cannot decide alone.
+// Then a new compute reaches only the other members. This catches code that ignores one of the two member lists, or
+// counts a member too early.
 void World::begin_scenario() {
   const wire::Membership* newest = newest_membership();
   if (scenario_stage_ != 0 || newest == nullptr || !newest->is_joint()) return;

@@ -216,8 +216,7 @@ void SimDisk::flip_bit(const std::string& path, uint64_t offset, int bit) {
   ++stats_.flipped_bits;
 }
 
-// -- what a process sees
-// ------------------------------------------------------------------------------------------------
+// -- what a process sees ----------------------------------------------------------------------------------------------
 
 namespace {
 

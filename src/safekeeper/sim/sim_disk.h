@@ -10,8 +10,8 @@
 // - Bits of durable data flip.
 //
 // A SimDisk stands for the hardware, and mount() returns the Disk that one run of a process sees. After a power failure
-// the old mount is dead: it returns errors without throwing, so that destructors can run. The class is single-threaded.
-// Pages of zeros use no memory.
+// the Disk from the previous mount() is "dead": it returns errors without throwing, so that destructors can run. The
+// class is single-threaded. Pages of zeros use no memory.
 
 #pragma once
 
@@ -38,14 +38,15 @@ class SimDisk {
   explicit SimDisk(Random& random);
   ~SimDisk();
 
-  // Returns the Disk for a new process run. The previous mount becomes dead.
+  // Returns the Disk for a new process run. All later calls on the previously returned Disk fail.
   std::shared_ptr<Disk> mount();
-  // Cuts the power: decides which unsynced state survives and makes the mount dead. Also call it after catching
-  // PowerCut.
+  // Cuts the power: decides which unsynced state survives, and makes all later calls on the mounted Disk fail. Also
+  // call it after catching PowerCut.
   void cut_power();
   // Simulates the death of the process. The page cache survives, so nothing is lost.
   void kill_process() { ++run_number_; }
-  // From now on a power failure only makes the mount dead and does not throw. Call it before running destructors.
+  // From now on a power failure only makes the mounted Disk return errors, and does not throw PowerCut. Call it before
+  // running destructors.
   void stop_throwing() { suppress_throw_ = true; }
   void lose_everything();  // Replaces the disk with an empty one.
 
@@ -55,7 +56,8 @@ class SimDisk {
   }
   // Like cut_power_at(), but kills only the process.
   void kill_at(uint64_t operation) { kill_at_ = operations_ + operation; }
-  void set_cut_chance(uint64_t one_in) { cut_one_in_ = one_in; }  // Odds per operation. 0 means never.
+  // Cuts the power at one in `one_in` operations, at random. 0 means never.
+  void set_cut_chance(uint64_t one_in) { cut_one_in_ = one_in; }
   void set_full(bool full) {
     full_ = full;
     full_at_.reset();
@@ -102,7 +104,8 @@ class SimDisk {
   using Names = std::map<std::string, InodePtr>;
 
   bool alive(uint64_t run_number) const { return run_number == run_number_; }
-  bool step(uint64_t run_number);  // Counts an operation and injects faults. False if the mount is dead.
+  // Counts an operation and injects faults. False if that process run has ended.
+  bool step(uint64_t run_number);
   bool skip(Operation operation, const std::string& path) const { return should_skip && should_skip(operation, path); }
   InodePtr find(const std::string& path) const;
   void change_names(NameChange change);

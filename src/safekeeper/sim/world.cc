@@ -32,8 +32,7 @@ Profile profile_of(uint64_t seed) {
   }
 }
 
-// -- setup
-// -------------------------------------------------------------------------------------------------------------
+// -- setup ------------------------------------------------------------------------------------------------------------
 
 Lsn World::choose_start() {
   constexpr uint64_t kSegment = pg::kWalSegmentSize, kPage = pg::kWalPageSize;
@@ -172,8 +171,7 @@ Lsn World::min_reader_durable_lsn() const {
   return (*std::ranges::min_element(readers_, {}, [](const auto& reader) { return reader->durable(); }))->durable();
 }
 
-// -- events
-// -------------------------------------------------------------------------------------------------------------
+// -- events -----------------------------------------------------------------------------------------------------------
 
 void World::deliver_one() {
   if (network.empty()) return;
@@ -415,8 +413,7 @@ void World::inject_fault() {
   }
 }
 
-// -- after the faults
-// --------------------------------------------------------------------------------------------------
+// -- after the faults -------------------------------------------------------------------------------------------------
 
 void World::stop_faults() {
   trace("the faults stop");
@@ -551,7 +548,9 @@ void World::check_peer_catch_up() {
   }
   if (members.size() <= majority(newest->members.size())) return;  // The quorum needs all of them.
   Node& lagging = *members[random.below(members.size())];
-  if (lagging.last_reported().membership != *newest) return;  // Only a proposer or changer could send it the newer one.
+  // A member with an outdated membership cannot catch up by itself, because only a proposer or changer can update its
+  // membership.
+  if (lagging.last_reported().membership != *newest) return;
   random.chance(50) ? lagging.power_off() : lagging.kill();
   if (random.chance(50)) new_compute();
   Lsn target;
@@ -613,8 +612,8 @@ void World::check_abandoned_vote() {
   const wire::VoteRequest request{.generation = membership.generation,
                                   .term = members.front()->last_reported().term + random.between(1, 3),
                                   .proposer = ProposerId{{1, 2, 3}}};
-  // With tokens, the request must come from an earlier run of the same compute, because a member that has promised a
-  // later start cannot be regained.
+  // With tokens, the request must come from an earlier run of the same compute. A member that has promised a term to a
+  // compute that started later refuses all terms that this compute's token allows.
   members.front()->on_push(has_tokens_ ? compute.address() : kDeadCompute,
                            wire::encode(wire::ProposerMessage(request)));
   for (; members.size() > majority(membership.members.size()); members.pop_back()) members.back()->power_off();

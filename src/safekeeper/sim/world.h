@@ -85,8 +85,7 @@ class World {
   ~World();
   Outcome run(int steps);
 
-  // -- for the simulated participants
-  // ----------------------------------------------------------------------------------
+  // -- for the simulated participants ---------------------------------------------------------------------------------
   Node* node(uint64_t id);  // Null if there is no such node.
   Node& any_node();
   Compute* compute(Address address);  // Null if that compute is gone.
@@ -102,7 +101,9 @@ class World {
   // May schedule a crash among the next operations of a disk that is about to truncate WAL.
   void inject_fault_into_truncation(SimDisk& disk);
   void record_vote(uint64_t node, const wire::VoteRequest& request, uint64_t log_term, Bytes log);
-  Lsn min_reader_durable_lsn() const;  // The lowest durable position, as if they were one pageserver.
+  // Returns the lowest durable LSN of all readers, which the safekeepers receive as the pageserver's
+  // remote_consistent_lsn.
+  Lsn min_reader_durable_lsn() const;
   const Vote* vote_of(uint64_t node, uint64_t term, const ProposerId& proposer) const;  // Null if there is none.
 
   template <typename... Args>
@@ -116,7 +117,7 @@ class World {
   const wire::Membership* newest_membership() const;  // Null if no node has reported one yet.
   uint64_t send_size() {
     return faults_stopped_ ? wire::kMaxAppendBytes : random.between(1, max_send_bytes);
-  }                               // Per append.
+  }  // The number of WAL bytes to send in one append.
   uint64_t max_record_bytes = 0;  // Maximum size of a long record.
 
  private:
@@ -170,11 +171,12 @@ class World {
   size_t member_count_ = 3;
   uint64_t power_cut_one_in_ = 0;
   bool has_damage_ = false, has_full_disks_ = false, has_changes_ = false, has_kills_ = false;
-  bool has_few_faults_ = false;  // Few faults apart from the scenarios.
+  bool has_few_faults_ = false;  // Random faults are rare, and most come from scenarios.cc.
   uint64_t max_send_bytes = 0;
   uint64_t slow_node_ = 0;
-  int scenario_stage_ = 0, scenario_end_step_ = 0;  // Stage 0: no scenario. 1: during a change. 2: after it.
-  Address scenario_compute_ = 0;                    // The compute that ran when the scenario began.
+  // scenario_stage_ is 0 if no partition scenario runs, 1 during its membership change, and 2 after that change.
+  int scenario_stage_ = 0, scenario_end_step_ = 0;
+  Address scenario_compute_ = 0;  // The compute that ran when the scenario began.
   std::set<uint64_t> new_compute_side_,
       old_compute_side_;  // The members that only the new compute, or only the old ones, reach.
   std::map<uint64_t, std::unique_ptr<Node>> nodes_;

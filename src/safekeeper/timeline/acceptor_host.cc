@@ -86,7 +86,8 @@ Result<wire::AppendReply> AcceptorHost::truncate_and_adopt(const Acceptor::Elect
   const Lsn verify_lsn = std::min(storage.verify_lsn(), to);
   if (planted(Bug::kHistoryBeforeTruncation)) HELIUM_TRY(control_file_.save(decision.persist, to, verify_lsn));
   if (to < control_file_.saved().flushed_lsn && !planted(Bug::kFlushLsnNotLowered)) {
-    // Lower flushed_lsn first, or recovery would mistake the truncation for damage.
+    // Lower flushed_lsn in the control file first. Otherwise, after a crash, recovery would find less WAL than the file
+    // records, and report damage.
     HELIUM_TRY(control_file_.save(before.acceptor, to, verify_lsn));
   }
   Status status = storage.truncate(to);
@@ -213,7 +214,8 @@ Status AcceptorHost::catch_up_with(const MemberProgress& donor, const HostPort& 
   TermHistory history = view.history;
   // A term has only one history, so the peer's is needed only if the log terms differ.
   if (donor.log_term != view.log_term) {
-    // WAL at our LSN may have expired.
+    // The history arrives at the start of a WAL feed. Open that feed at the donor's flush_lsn, because the WAL at ours
+    // may have expired.
     HELIUM_ASSIGN(history, context_.environment.read_peer_history(peer, context_.id(), donor.flush_lsn));
     if (log_term_at(history, donor.flush_lsn) != donor.log_term) {
       return fail(ErrorCode::kUnavailable,

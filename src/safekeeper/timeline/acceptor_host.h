@@ -36,7 +36,8 @@ class AcceptorHost {
   // Truncates the WAL where it diverges from the winner's log, and durably adopts the winner's term history.
   Result<wire::AppendReply> on_elected(const wire::Elected& message);
   // Writes WAL without syncing it. Returns kUnavailable if the append leaves a gap that reaches into a later segment.
-  // Any expired WAL in the gap has then been skipped, and the proposer must query the end of the log again.
+  // If the WAL in the gap has expired, this call has then moved the end of the log past it, so the proposer must query
+  // that end again before it continues.
   Status append(const wire::Append& append);
   // Syncs the appended WAL and returns its acknowledgement, whose flush_lsn is the end of the durable WAL.
   wire::AppendReply flush();
@@ -45,8 +46,9 @@ class AcceptorHost {
   // Fetches WAL of log_term up to upto_lsn, skipping expired WAL. `peer` is a PostgreSQL protocol address.
   Status catch_up(const HostPort& peer, uint32_t generation, uint64_t log_term, const TermHistory& history,
                   Lsn upto_lsn);
-  // Catches up with the position that `donor` reported. Errors are those of catch_up(). Returns kUnavailable if the
-  // peer is unreachable or does not know yet that the start of its log term is committed.
+  // Fetches WAL from the member `donor`, at address `peer`, up to the flush_lsn that it reported. Errors are those of
+  // catch_up(). Returns kUnavailable if the peer is unreachable or does not know yet that the start of its log term is
+  // committed.
   Status catch_up_with(const MemberProgress& donor, const HostPort& peer);
   // Checks that a peer or proposer may read uncommitted WAL up to `end` from this member. Returns kFenced unless
   // `term` is the acceptor's term or log term, and kLsnInFuture if `end` is after flush_lsn.
@@ -65,7 +67,7 @@ class AcceptorHost {
   Status write(const wire::Append& append);
   Result<wire::AppendReply> truncate_and_adopt(const Acceptor::ElectedDecision& decision) REQUIRES(wal_.write_mutex);
   Result<bool> skip_expired();
-  // `decide` maps the Acceptor to a MembershipDecision.
+  // Handles one request of a membership change: calls decide(acceptor), saves the decided state, and returns the reply.
   template <typename Decide>
   Result<wire::MembershipReply> change_membership(Decide decide);
 

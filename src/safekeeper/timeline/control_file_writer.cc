@@ -35,8 +35,8 @@ void ControlFileWriter::save_positions_if_due(const WalStorage* storage) {
                        current.location.backup_lsn != saved_.backup_lsn ||
                        current.location.remote_consistent_lsn != saved_.remote_consistent_lsn;
   if (!changed) return;
-  // Cap verify_lsn at flush_lsn, which was read earlier, so that the two are consistent. They do not change for a
-  // closed timeline.
+  // The file requires verify_lsn <= flush_lsn, but more WAL may have been written since flush_lsn was read above, so
+  // cap verify_lsn. A closed timeline keeps its saved value.
   const Lsn verify_lsn =
       saved_.clean_close || !storage ? saved_.verify_lsn : std::min(storage->verify_lsn(), current.flush_lsn);
   if (Status written = save(current.acceptor, current.flush_lsn, verify_lsn); !written) {

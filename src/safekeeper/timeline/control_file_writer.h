@@ -20,7 +20,7 @@ class ControlFileWriter {
   ControlFileWriter(const TimelineContext& context, TimelineState& state, ControlFile saved)
       : context_(context), state_(state), saved_(std::move(saved)), saved_at_(context.now()) {}
 
-  // The second mutex in the timeline's lock order.
+  // Serializes writes of the control file. Lock it after TimelineWal::write_mutex, if both are needed.
   Mutex mutex;
 
   // Returns the content of the file on disk.
@@ -31,7 +31,7 @@ class ControlFileWriter {
   Status save(const AcceptorState& acceptor, Lsn flushed_lsn, Lsn verify_lsn,
               const std::function<void(ControlFile& next)>& modify = {}) REQUIRES(mutex);
 
-  // Saves the current positions and trims the term history, if anything changed and the last write is a few seconds
+  // Saves the current WAL positions and trims the term history, if anything changed and the last write is a few seconds
   // old. `storage` is null for a closed timeline. Errors are logged.
   void save_positions_if_due(const WalStorage* storage) REQUIRES(mutex);
 

@@ -21,7 +21,8 @@ namespace helium::safekeeper {
 
 class PeerFollower {
  public:
-  // Wait before fetching. A proposer that is just leaving or starting acts sooner.
+  // How long a member must lag without progress before it fetches WAL from a peer. The delay gives a compute that is
+  // starting or stopping time to send the missing WAL itself.
   static constexpr Age kCatchUpDelay{3000};
 
   // Returns a member's address, or nullopt if it is unknown.
@@ -43,7 +44,7 @@ class PeerFollower {
   };
   struct State {
     Lsn flush_lsn;
-    TimePoint lagging_since;               // Since when the member has lagged a peer at this flush_lsn.
+    TimePoint lagging_since;               // When the current period of lag without progress began.
     std::map<uint64_t, Failure> failures;  // By safekeeper id.
   };
 

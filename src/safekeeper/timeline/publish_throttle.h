@@ -34,7 +34,8 @@ class PublishThrottle {
     return due;
   }
 
-  // If this returns false, another round is due even if nothing changes.
+  // Returns false if a timeline changed in the last round. The caller must then run another round even if nothing
+  // changes, so that a held-back update gets published.
   bool is_idle() const { return consecutive_changes_.empty(); }
 
  private:

@@ -240,7 +240,8 @@ TEST(TimelineResidency, FinishedSegmentsAreOffloadedAndTrimmedAndReadBackFromThe
   fixture.check_nothing_is_lost();
 }
 
-// Otherwise every member would upload every segment during a bulk load.
+// A peer's lag must be measured at the time of its last report. Otherwise, during a bulk load, each member would
+// consider the others lagging and upload every segment itself.
 TEST(TimelineResidency, PeerLagIsTakenFromItsLastReport) {
   ManualTime time;
   TestTimeline fixture(false, true);

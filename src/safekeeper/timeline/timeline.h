@@ -37,7 +37,8 @@ class Timeline {
   static Status create(const Environment& environment, const std::filesystem::path& dir, const ControlFile& initial);
   // Loads a timeline by reading only its control file. Returns kNotFound if the file is missing, kCorrupt if it is
   // damaged, and kInvalid if it belongs to another safekeeper. Unless recovered() is true, call ensure_recovered()
-  // before anything else. `metrics` must outlive the timeline. The destructor saves the current positions.
+  // before anything else. `metrics` must outlive the timeline. The destructor saves the current WAL positions in the
+  // control file.
   static Result<std::shared_ptr<Timeline>> load(const Environment& environment, const std::filesystem::path& dir,
                                                 uint64_t safekeeper_id, Metrics& metrics);
   // Calls load() and then ensure_recovered().
@@ -77,7 +78,8 @@ class Timeline {
     return state_.choose_donor(excluded);
   }
   // These calls record how much WAL is in the object store or durable at a pageserver. The values only increase, are
-  // capped at the local commit_lsn, and are saved soon. advance_backup_lsn() returns true if the value increased.
+  // capped at the local commit_lsn, and are written to the control file within a few seconds. advance_backup_lsn()
+  // returns true if the value increased.
   bool advance_backup_lsn(Lsn backup_lsn);
   void advance_remote_consistent_lsn(Lsn lsn);
 

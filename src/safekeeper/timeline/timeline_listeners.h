@@ -37,7 +37,7 @@ class TimelineListeners {
   // Removes a listener and its reader status.
   void remove(uint64_t listener_id);
 
-  // Records that the listener is a reader with the given positions.
+  // Records how far the session with this listener id has streamed WAL, for the status API and for WAL retention.
   void set_reader_status(uint64_t listener_id, ReaderStatus status);
   std::vector<ReaderStatus> readers() const;
 

@@ -32,7 +32,9 @@ class TimelineReader {
 
   Timeline& timeline_;
   WalReader local_reader_;
-  uint64_t epoch_;  // The timeline's files_epoch() that local_reader_ belongs to.
+  // The last seen value of TimelineWal::files_epoch(). When it changes, segment files may have been replaced, so
+  // local_reader_ must reopen its file.
+  uint64_t epoch_;
   // Read-ahead buffer for a segment in the store.
   Lsn read_ahead_start_;
   Bytes read_ahead_;

@@ -30,7 +30,7 @@ TimelineState::TimelineState(const TimelineContext& context, const ControlFile& 
     : context_(context),
       current_term_(control.acceptor.term),
       current_generation_(control.acceptor.membership.generation),
-      // This is a lower bound for flush_lsn until recovery has run.
+      // Until recovery finds the true end of WAL, use the highest LSN that the control file proves to be synced.
       acceptor_(make_acceptor(control.acceptor, std::max(control.flushed_lsn, control.acceptor.commit_lsn))),
       location_{.residency = initial_residency(control),
                 .local_start_lsn = control.local_start_lsn,

@@ -38,7 +38,7 @@ struct TimelineView {
   uint64_t term = 0;
   uint64_t log_term = 0;
   Lsn start_lsn, flush_lsn, commit_lsn;
-  TermHistory history;            // The whole adopted history.
+  TermHistory history;            // The start LSN of each term, including uncommitted terms.
   TermHistory committed_history;  // The entries that start at or before commit_lsn.
   Residency residency = Residency::kOpen;
   Lsn local_start_lsn;        // Earlier WAL is not on the local disk.
@@ -108,7 +108,8 @@ class TimelineState {
   // Calls Acceptor::on_append(). If the append is accepted, also remembers the commit_lsn that it carries.
   Result<Acceptor::AppendDecision> on_append(const wire::Append& append, Lsn end_of_bytes);
   void on_written(Lsn record_end);
-  // Applies the remembered commit_lsn as far as WAL is flushed. Returns true if commit_lsn advanced.
+  // Advances commit_lsn to the value that the proposer last sent, but not past flush_lsn. Returns true if commit_lsn
+  // advanced.
   bool apply_proposer_commit();
 
   struct FlushResult {
@@ -116,11 +117,13 @@ class TimelineState {
     bool flush_advanced = false;
     bool commit_advanced = false;
   };
-  // Records that WAL up to `record_end` is synced, if it is set, and applies the remembered commit_lsn.
+  // Records that WAL up to `record_end` is synced, if it is set, and then advances commit_lsn like
+  // apply_proposer_commit().
   FlushResult on_flushed(std::optional<Lsn> record_end);
 
   // -- changes that are already durable; the caller holds ControlFileWriter::mutex ------------------------------------
-  // These calls are those of Acceptor::install(). The second one returns the progress after the truncation.
+  // Adopts an acceptor state that was just saved in the control file. The second form also moves the end of WAL back to
+  // `truncated_to`, and returns the acknowledgement for the proposer.
   void install(AcceptorState persisted);
   wire::AppendReply install(AcceptorState persisted, Lsn truncated_to);
   void on_control_file_saved(const ControlFile& control);
@@ -128,7 +131,8 @@ class TimelineState {
   AcceptorState on_recovered(const AcceptorState& persisted, Lsn flush_lsn);
   // Raises flush_lsn if opening the files found more complete records than were known.
   void on_opened(Lsn flush_lsn);
-  // Replaces the acceptor after expired WAL was skipped, which leaves the timeline evicted.
+  // Replaces the acceptor after WalEvictor::skip_expired() has moved the end of the log past expired WAL. No segment
+  // file exists for the new end yet, so the residency becomes kEvicted.
   void on_skipped(const Acceptor& acceptor, Lsn backup_lsn);
 
   // -- residency; the caller holds TimelineWal::write_mutex -----------------------------------------------------------
@@ -176,7 +180,7 @@ class TimelineState {
   struct PeerReport {
     MemberProgress progress;
     TimePoint received_at;
-    Lsn own_commit_lsn;  // Our commit_lsn at that time.
+    Lsn own_commit_lsn;  // Our commit_lsn when the report arrived.
   };
   std::map<uint64_t, PeerReport> peers_ GUARDED_BY(mutex_);  // By safekeeper id.
 
@@ -184,7 +188,8 @@ class TimelineState {
     Lsn end_lsn;
     TimePoint synced_at;
   };
-  std::deque<SyncedBatch> uncommitted_batches_ GUARDED_BY(mutex_);  // For the commit latency metric. Bounded.
+  // Batches of WAL that are synced but not committed yet, for the commit latency metric. The queue's length is limited.
+  std::deque<SyncedBatch> uncommitted_batches_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::safekeeper

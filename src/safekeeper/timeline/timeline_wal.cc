@@ -47,7 +47,8 @@ TimelineState::FlushResult TimelineWal::flush() {
   if (storage) run_sync(*storage, pending);
   const MutexLock write_lock(write_mutex);
   std::optional<Lsn> durable;
-  if (storage && storage == storage_) durable = storage->finish_sync(pending);  // A close does its own sync.
+  // If the files were closed meanwhile, the close has already synced them and recorded the result.
+  if (storage && storage == storage_) durable = storage->finish_sync(pending);
   return state_.on_flushed(durable);
 }
 
@@ -75,7 +76,8 @@ void TimelineWal::run_housekeeping() {
   }
   if (storage) {
     if (Status prepared = storage->prepare_next_segment(); !prepared) {
-      // The writer retries when it reaches that segment, and reports a failure to the proposer.
+      // A warning is enough. The segment is created when WAL reaches it, and a failure at that point is reported to the
+      // proposer.
       log::warn("could not prepare the next WAL segment",
                 {{"timeline", to_string(context_.id())}, {"error", prepared.error()}});
     }
@@ -129,8 +131,8 @@ Status TimelineWal::open_locked() {
                 fmt::format("damaged WAL in '{}': it ends at {}, but WAL up to {} is committed", context_.dir.string(),
                             to_string(storage->record_end()), to_string(control.acceptor.commit_lsn)));
   }
-  // Step 2: mark the timeline as open in the control file. Writing WAL before that would invalidate the recorded exact
-  // end.
+  // Step 2: mark the timeline as open in the control file. This must precede any WAL write, because the file still
+  // states that the WAL ends exactly at flushed_lsn, so a restart would miss later WAL.
   const MutexLock control_lock(control_file_.mutex);
   const AcceptorState acceptor =
       recovered_ ? state_.acceptor_state() : state_.on_recovered(control_file_.saved().acceptor, storage->record_end());
@@ -189,7 +191,8 @@ Status TimelineWal::restore(const ControlFile& control) {
   return {};
 }
 
-// Reads the partial segment from the object store or, after a skip, from the timeline's directory.
+// Reads the partial segment from the object store or from the timeline's directory, where WalEvictor::skip_expired()
+// puts it.
 Result<Bytes> TimelineWal::read_partial_segment(const ControlFile& control) const {
   HELIUM_ASSIGN(const PartialSegmentName name, parse_partial_name(control.partial_object));
   if (name.flush_lsn != control.flushed_lsn || name.safekeeper_id != control.safekeeper_id) {

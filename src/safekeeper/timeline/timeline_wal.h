@@ -69,7 +69,7 @@ class TimelineWal {
   Age idle_time() const { return std::chrono::duration_cast<Age>(context_.now() - last_used_.load()); }
 
   // -- for AcceptorHost and WalEvictor --------------------------------------------------------------------------------
-  // The first mutex in the timeline's lock order. Only its holder changes the WAL, flush_lsn or the promised term.
+  // Must be held to change the WAL, flush_lsn or the promised term. Lock it before any other mutex of the timeline.
   Mutex write_mutex;
 
   // Returns kCanceled if the timeline is stopping. Otherwise opens the files like ensure_open(), but does not reset

@@ -20,7 +20,8 @@ Status check_partial_segment(ByteView content, Lsn timeline_start, Lsn end) {
   Lsn first = timeline_start;
   if (timeline_start < start) {
     const auto found = pg::find_first_record(content, start);
-    // It holds only the end of an earlier record.
+    // No record starts in `content`. It holds only the end of a record from an earlier segment, which cannot be checked
+    // here.
     if (!found && found.error().code == ErrorCode::kTruncated) return {};
     HELIUM_ASSIGN(first, found);
   }
@@ -87,7 +88,8 @@ Status WalEvictor::evict() {
   {
     const MutexLock write_lock(wal_.write_mutex);
     HELIUM_TRY(state_.check_running());
-    // A closed timeline does not change. If its position is the same, the uploaded object matches its WAL.
+    // The timeline may have been written during the upload. If it is closed and still has the same flush_lsn and log
+    // term, the uploaded object matches its WAL.
     const TimelineView current = state_.view();
     if (!wal_.storage() && current.flush_lsn == flush_lsn && current.log_term == closed.log_term) {
       HELIUM_TRY(finish_eviction(object));
@@ -140,7 +142,8 @@ Status WalEvictor::trim(Lsn to) {
     CHECK(to <= current.acceptor.commit_lsn);
     const Lsn verify_lsn = control_file_.saved().verify_lsn;
     if (verify_lsn < to) return {};  // WAL was truncated meanwhile. The next round decides again.
-    if (control_file_.saved().local_start_lsn >= to) return {};  // The timeline skipped ahead meanwhile.
+    // skip_expired() has already moved it past `to`.
+    if (control_file_.saved().local_start_lsn >= to) return {};
     HELIUM_TRY(control_file_.save(current.acceptor, current.flush_lsn, verify_lsn,
                                   [&](ControlFile& next) { next.local_start_lsn = to; }));
   }
@@ -168,7 +171,8 @@ Result<bool> WalEvictor::skip_expired() {
     return acceptor.flush_lsn() < horizon.retained_from_lsn() && acceptor.may_skip_to(horizon.lsn, horizon.term);
   });
   if (!may_skip) return false;
-  // This also cancels the preparation of the next segment, which could overwrite the horizon's segment.
+  // Truncating at the current end removes no record, but it cancels the background creation of the next segment. That
+  // empty segment could otherwise replace the one that is restored for the horizon.
   HELIUM_TRY(wal_.storage()->truncate(wal_.storage()->record_end()));
   HELIUM_TRY(wal_.close_locked());
   HELIUM_TRY(mark_evicted_at(horizon, partial_segment));

@@ -26,9 +26,10 @@ class WalEvictor {
   // it. Requires an object store.
   Status trim(Lsn to);
 
-  // Lets a member that lacks expired WAL continue at the horizon, a record end in the first unexpired segment. One
-  // durable step turns it into a timeline that was evicted at that position, and it is then restored like any evicted
-  // timeline. docs/internals/wal-expiry.md explains why this is safe.
+  // Lets a lagging member continue although the WAL that it lacks has expired and no longer exists anywhere. The end of
+  // its log jumps to the expiry horizon, a record end in the first unexpired segment. One write of the control file
+  // marks the timeline as evicted at that LSN, and it is then restored like any evicted timeline.
+  // docs/internals/wal-expiry.md explains why this is safe.
   // Returns true if the log skipped to the horizon. The caller must then notify the listeners.
   Result<bool> skip_expired();
 

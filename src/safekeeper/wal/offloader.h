@@ -31,7 +31,8 @@ class Offloader {
 
   // Time since the last message from each other safekeeper. A safekeeper that never sent one has no entry.
   using PeerSilence = std::map<uint64_t, Age>;
-  // Runs one round for one timeline. Returns true if more work is ready.
+  // Does the uploading, trimming and unloading that is due for one timeline. Returns true if more segments are ready
+  // for upload.
   bool run_round(Timeline& timeline, const PeerSilence& silence);
   // Drops the state of a deleted timeline.
   void remove_timeline(const TenantTimelineId& id) { states_.erase(id); }
@@ -39,12 +40,14 @@ class Offloader {
  private:
   using TimePoint = TimeSource::TimePoint;
   struct State {
-    TimePoint waiting_since{};  // Since when an upload has been due without backup_lsn advancing. Zero if none is due.
-    Lsn backup_lsn;             // The value at waiting_since.
+    // When a segment became ready for upload, or backup_lsn last advanced, whichever is later. Zero if no segment is
+    // ready.
+    TimePoint waiting_since{};
+    Lsn backup_lsn;  // The value at waiting_since.
     TimePoint retry_at{};
     Age backoff{0};
     std::string last_error;                   // The error that was last logged.
-    std::optional<SegmentVerifier> verifier;  // Carried over between rounds.
+    std::optional<SegmentVerifier> verifier;  // Kept between calls to check records that span segments.
     TimePoint verifier_used_at{};
   };
   bool offload(Timeline& timeline, const RetentionInputs& inputs, const PeerSilence& silence, State& state);

@@ -58,7 +58,7 @@ bool should_offload(uint64_t self, std::span<const UploaderCandidate> members, c
 }
 
 Lsn trim_to(const TrimInputs& wal) {
-  // WAL from here on must stay.
+  // WAL from safe_limit on must stay, because it is not uploaded, not committed, or needed for recovery.
   const Lsn safe_limit = segment_floor(std::min({wal.backup_lsn, wal.commit_lsn, wal.verify_lsn}));
   // WAL that readers may need also stays, up to keep_bytes.
   Lsn oldest_needed = safe_limit;

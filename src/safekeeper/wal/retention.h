@@ -35,28 +35,32 @@ std::optional<uint64_t> segment_to_offload(Lsn start_lsn, Lsn backup_lsn, Lsn co
 // Returns the position where uploads begin, which is the start of the segment that contains start_lsn.
 Lsn backup_start(Lsn start_lsn);
 
-// estimate_peer_commit_lsn() estimates a peer's current commit_lsn. The peer reported `reported` `report_age` ago, when
-// ours was `own_at_report`, and is assumed to have advanced as much as we did. Reports come only once per second, so
-// without this every member would consider the others lagging during a bulk load. A report older than
-// kMaxFreshReportAge is not extrapolated, because that peer has left the timeline or cannot open it.
+// estimate_peer_commit_lsn() estimates a peer's current commit_lsn. `reported` is the value in the peer's last report,
+// which arrived `report_age` ago, when our commit_lsn was `own_at_report`. The peer is assumed to have advanced as much
+// as we did since then. Reports come only once per second, so without this every member would consider the others
+// lagging during a bulk load. A report older than kMaxFreshReportAge is not extrapolated, because that peer has left
+// the timeline or cannot open it.
 inline constexpr Age kMaxFreshReportAge{3000};
 Lsn estimate_peer_commit_lsn(Lsn reported, Age report_age, Lsn own_at_report, Lsn own_now);
 
-// What this member knows about one member, which may be itself.
+// What this safekeeper knows about one member, possibly itself, when it decides who uploads the timeline's WAL.
 struct UploaderCandidate {
   uint64_t safekeeper_id = 0;
   Lsn commit_lsn;
   Age silent_for{0};  // Time since its last message.
 };
 
-inline constexpr Age kPeerSilenceTimeout{10'000};    // Members that are silent for longer do not offload.
-inline constexpr Age kUploaderStallTimeout{20'000};  // After this long without progress, the next member also uploads.
-inline constexpr uint64_t kUploaderMaxLag = 64ull * 1024 * 1024;  // Members that lag by more bytes do not offload.
+// A member that has sent no message for longer than this is not chosen as the uploader.
+inline constexpr Age kPeerSilenceTimeout{10'000};
+// If the uploader makes no progress for this long, the next member in the ranking also uploads.
+inline constexpr Age kUploaderStallTimeout{20'000};
+// A member whose commit_lsn lags by more bytes than this is not chosen as the uploader.
+inline constexpr uint64_t kUploaderMaxLag = 64ull * 1024 * 1024;
 
-// Returns true if `self` should offload now. Members with the same information choose the same uploader, and the choice
-// varies by timeline. If the uploader is silent, lags the others, or makes no progress, the next member in the ranking
-// also uploads. Duplicate uploads are harmless. `stuck_for` is the time since backup_lsn last advanced or there was
-// last nothing to upload.
+// Returns true if the safekeeper `self` should upload the timeline's finished WAL segments now. Members with the same
+// information choose the same uploader, and the choice varies by timeline. If the uploader is silent, lags the others,
+// or makes no progress, the next member in the ranking also uploads. Duplicate uploads are harmless. `stuck_for` is the
+// time since backup_lsn last advanced or there was last nothing to upload.
 bool should_offload(uint64_t self, std::span<const UploaderCandidate> members, const TimelineId& timeline,
                     Age stuck_for);
 
@@ -67,8 +71,8 @@ struct TrimInputs {
   Lsn backup_lsn;
   Lsn commit_lsn;
   Lsn verify_lsn;  // Where recovery begins, according to the control file on disk.
-  // Positions that may be read soon: those of connected feeds and replicas, of lagging members, and of the pageserver's
-  // durable state.
+  // LSNs from which WAL may be read soon: those of connected pageservers and replicas, of lagging members, and the LSN
+  // from which the pageserver would resume after a crash.
   std::vector<Lsn> needed_lsns;
   uint64_t keep_bytes = 0;  // At most this much WAL is kept for needed_lsns.
 };

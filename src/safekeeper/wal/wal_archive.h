@@ -49,7 +49,8 @@ class WalArchive {
   Status read(Lsn start, MutableByteView bytes) const;
   // Returns the end of the contiguous run of stored segments that begins at the segment start `from`.
   Result<Lsn> end_of_segments(Lsn from) const;
-  // Returns the expiry horizon. Segments before it have expired.
+  // Returns the expiry horizon, the point where the retained WAL begins. Earlier segments are older than the retention
+  // period and may have been deleted.
   Result<WalHorizon> horizon() const { return wal_dir_.horizon(); }
 
   // Uploads a partial segment, verifies it by reading it back, and returns its name. `content` is the segment up to

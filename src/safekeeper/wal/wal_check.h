@@ -2,8 +2,9 @@
 //
 // It checks each segment's long header (version, system identifier, position), every page header, and every record's
 // length, CRC and link to the previous record. It also checks that the WAL reaches the position known to be synced, and
-// that no WAL follows its end. Up to kMaxUnsyncedBytes after the end are an unreported tail (wal_storage.h) and may
-// hold anything. All I/O goes through `read`. Memory use is the longest record plus one chunk.
+// that no WAL follows its end. Up to kMaxUnsyncedBytes after the end may hold anything, because a crash can tear writes
+// that were never synced or acknowledged (wal_storage.h). All I/O goes through `read`. Memory use is the longest record
+// plus one chunk.
 
 #pragma once
 

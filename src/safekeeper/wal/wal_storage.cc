@@ -19,8 +19,8 @@ constexpr size_t kChunk = 1024 * 1024;
 constexpr uint64_t kMinPreallocateBytes = 64 * 1024;  // Minimum allocation step.
 // At this much WAL per sync, zero-filling ahead costs more than it saves, because each byte is written twice.
 constexpr uint64_t kBulkBytesPerSync = 128 * 1024;
-// Segments of a bulk load that stay in the page cache for the feed and the offloader. More would evict data that is
-// read again.
+// During a bulk load, only this many of the newest segments stay in the page cache, for streaming and uploading.
+// Keeping more would evict other data that is still needed.
 constexpr uint64_t kSegmentsInMemory = 4;
 // WAL writes leave this much disk space free, because voting and removing old WAL must first write a new control file.
 constexpr uint64_t kReservedFreeBytes = pg::kWalSegmentSize;
@@ -201,7 +201,7 @@ Status WalStorage::write(ByteView bytes) {
     }
     if (Status written = segment_->write_at(offset, part); !written) {
       const std::string location = format_wal_location(end_of_bytes_);
-      // Part of it may have been written.
+      // The failed write may have stored some of the bytes, so a later truncation must clear them.
       if (dirty_end_) dirty_end_ = std::max(*dirty_end_, end_of_bytes_ + part.size());
       drop_tail();
       return fail(std::move(written).error().context(fmt::format("write WAL at {}", location)));
@@ -216,9 +216,9 @@ Status WalStorage::write(ByteView bytes) {
   return {};
 }
 
-// Allocates disk space ahead of the WAL by writing zeros after `end`, which can only overwrite a dropped tail. A sync
-// of newly allocated blocks must also write the file's block map, so blocks are allocated in steps. The steps grow with
-// the amount of WAL written.
+// Allocates disk space ahead of the WAL by writing zeros after `end`, where there is no complete record to overwrite. A
+// sync of newly allocated blocks must also write the file's block map, so blocks are allocated in steps. The steps grow
+// with the amount of WAL written.
 void WalStorage::preallocate(uint64_t end) {
   if (end <= allocated_end_) return;
   const uint64_t step = is_bulk() ? 0 : std::clamp<uint64_t>(written_bytes_, kMinPreallocateBytes, kChunk);

@@ -81,7 +81,8 @@ class WalStorage {
   void run_sync(const PendingSync& pending);
   std::optional<Lsn> finish_sync(const PendingSync& pending);
 
-  // Discards the tail in memory only. The disk can stay as it is, because the same bytes will be sent again.
+  // Discards the bytes after the last complete record, in memory only. The disk can stay as it is, because the same
+  // bytes will be sent again.
   void drop_tail();
   // Durably zeroes everything after record_end(). Call it before promising a later term. Otherwise zeros on disk could
   // complete a partial record that ends in zeros, and the log would grow past the position reported in the vote.
@@ -93,8 +94,8 @@ class WalStorage {
   // Creates the segment after the current one, if it is missing, with all of its disk space allocated. Writes then
   // cross into it without a delay.
   Status prepare_next_segment();
-  // Returns true once during the second half of a segment, if the next segment is missing and many small commits would
-  // have to wait for it.
+  // Returns true if the caller should have prepare_next_segment() run in the background, so that small commits need not
+  // wait for the new file. That happens once per segment, in its second half, and not during bulk loads.
   bool should_prepare_next_segment();
 
   const std::filesystem::path& dir() const { return dir_; }
@@ -120,9 +121,11 @@ class WalStorage {
   std::atomic<Lsn> verify_lsn_;
   uint64_t written_bytes_ = 0;   // Bytes written since opening.
   uint64_t synced_bytes_ = 0;    // How many of those bytes are synced.
-  uint64_t bytes_per_sync_ = 0;  // Moving average.
+  uint64_t bytes_per_sync_ = 0;  // A moving average, which is used to detect bulk loads.
   uint64_t truncations_ = 0;
-  std::optional<Lsn> dirty_end_;  // All bytes from here on are zero. Unknown after recovery.
+  // The segment files hold only zeros from this LSN on, so a truncation need not clear more. It is unknown (nullopt)
+  // after recovery.
+  std::optional<Lsn> dirty_end_;
   std::shared_ptr<OpenFile> segment_;
   std::optional<uint64_t> segment_number_;
   uint64_t allocated_end_ = 0;  // Offset in segment_ up to which disk space is known to be allocated.

@@ -341,7 +341,8 @@ class SmallDisk : public Disk {
   const std::shared_ptr<Disk> real_ = real_disk();
 };
 
-// Sparse files would let WAL fill the disk completely. Then no control file could be written, and no old WAL removed.
+// Without a reserve of free space, WAL could fill the disk completely. Then no control file could be written, and no
+// old WAL removed.
 TEST(WalStorage, WalLeavesFreeSpaceForControlFiles) {
   test::TempDir dir;
   create(dir);
