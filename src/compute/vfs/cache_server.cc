@@ -170,7 +170,7 @@ class CacheServerImpl final : public CacheServer {
 
   void fence() override {
     arena_.header().fence.store(1);
-    // Waiting processes check the fence when they wake up.
+    // Wake all waiting processes, so that they see the fence flag and kill themselves.
     const uint32_t used = arena_.header().slots_used.load();
     for (uint32_t i = 0; i < used; ++i) futex_wake(arena_.slot(i).mail, 1);
     futex_wake(low_half(arena_.header().flushed_seq), INT_MAX);
@@ -270,7 +270,7 @@ Result<std::unique_ptr<CacheServer>> CacheServer::create(CacheOptions options) {
     return fail_errno("access data directory " + options.pgdata_dir, errno);
   Fd cache_dir(open(options.cache_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!cache_dir) return fail_errno("open cache directory " + options.cache_dir, errno);
-  // There is one slot for each cell that the arena can hold.
+  // The blocks file may have one slot for each block whose state fits in the arena.
   const auto block_slots =
       static_cast<uint32_t>(std::min(options.arena_bytes / kUnitSize * kChunkBlocks, uint64_t{1} << 31));
   HELIUM_ASSIGN(ArenaMapping mapping, ArenaMapping::make(options.arena_bytes, block_slots, options.wal_segment_bytes));

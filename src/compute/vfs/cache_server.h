@@ -56,7 +56,7 @@ struct CacheOptions {
   // Other spellings of the data directory that PostgreSQL may be given with -D. They must not contain a colon. The real
   // path and /proc/{self,PID}/fd/N are always recognized.
   std::vector<std::string> pgdata_aliases;
-  uint64_t arena_bytes = uint64_t{8} << 30;  // Address space. Memory is used only as blocks are touched.
+  uint64_t arena_bytes = uint64_t{8} << 30;  // Address space. Memory is used only as blocks are first accessed.
   uint32_t wal_segment_bytes = 16u << 20;
   uint64_t wal_reserve_bytes = kWalReserveBytes;  // Disk space that is reserved for WAL.
   uint64_t budget_bytes = 0;                      // Disk space for blocks. 0 means a quarter of the free space.
@@ -115,14 +115,14 @@ class CacheServer {
   // stop() has returned.
   virtual void set_wal_handler(const WalRequestHandler* handler) = 0;
   virtual const CacheInspector& inspector() const = 0;
-  // Returns the replay position of a server in recovery as of the last sample, which is taken every second. It is
-  // invalid before the first sample.
+  // Returns the replay position of a server in recovery as the eviction thread last read it from PostgreSQL, which it
+  // does every second. It is invalid before the first reading.
   virtual Lsn replayed_lsn() const = 0;
 
   // --- Saving the cache for the next run (docs/operations/warm-start.md) ---
   //
-  // Takes over a saved cache. Call it before start(), after checking the seal. After an error, the cache is empty but
-  // usable.
+  // Takes over a saved cache. Call it before start(), after checking that its CacheSeal matches the timeline's current
+  // state. After an error, the cache is empty but usable.
   virtual Status adopt(SavedCacheDir saved) = 0;
   // Saves the cache in `dir`, which must be on the cache's file system. Call it after a clean shutdown of PostgreSQL
   // and after stop().

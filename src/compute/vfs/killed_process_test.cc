@@ -27,7 +27,8 @@ class ArenaView {
   ~ArenaView() { munmap(base_, bytes_); }
   Arena arena() const { return Arena(base_); }
 
-  // The words that hooks change. Of each chunk only the first cell is included, because the others repeat its steps.
+  // Returns the values in shared memory that the file layer's calls change. Of each chunk only the first cell is
+  // included, because the others repeat its steps.
   std::vector<uint64_t> state() const {
     const ArenaHeader& all = arena().header();
     const auto& lock = *reinterpret_cast<const std::atomic<uint32_t>*>(&all.lock);

@@ -76,8 +76,8 @@ class PageSource {
   void get_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, PageDone done,
                  Priority priority = Priority::kAwaited);
 
-  // Returns whether WAL is committed up to `lsn`, the end of a record, and a read that requires this LSN would not have
-  // to wait. It must not block, because the cache polls it.
+  // Returns whether WAL is committed up to `lsn` and storage could serve a read at that LSN without waiting. `lsn` is
+  // the end of a record. It must not block, because the cache polls it.
   virtual bool can_serve(Lsn lsn) = 0;
 };
 

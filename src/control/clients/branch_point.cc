@@ -15,8 +15,8 @@ namespace helium::clients {
 namespace {
 
 constexpr auto kIngestTimeout = std::chrono::seconds(30);
-constexpr auto kIngestStallTimeout =
-    std::chrono::seconds(60);  // Ingest counts as stalled after this long without progress.
+// Ingest counts as stalled after this long without progress.
+constexpr auto kIngestStallTimeout = std::chrono::seconds(60);
 
 // Waits until `lsn` is readable on the pageserver, which can round a branch point down only within ingested WAL.
 Status wait_for_ingest(const state::ClusterConfig& config, const TenantTimelineId& id, Lsn lsn) {
@@ -82,8 +82,8 @@ Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const T
 Status wait_until_current(const state::ClusterConfig& config, const TenantId& tenant,
                           const state::TimelineConfig& timeline) {
   HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, timeline));
-  // Safekeepers that were restored to an earlier state do not matter here, as long as the pageserver has all committed
-  // WAL.
+  // If neither the safekeepers nor the pageserver have all WAL that is known to be committed, the safekeepers may have
+  // been restored from an old backup. Such a restore is harmless here while the pageserver has all committed WAL.
   HELIUM_ASSIGN(const PageserverHistory seen, pageserver_history(config, {tenant, timeline.id}));
   if (seen.known_commit_lsn > std::max(now, seen.last_record_lsn))
     HELIUM_TRY(check_one_history(config, tenant, timeline));
@@ -130,7 +130,8 @@ Result<LeasedPoint> lease_point_in_time(const state::ClusterConfig& config, cons
 
 Result<LeasedPoint> lease_point(const state::ClusterConfig& config, const TenantId& tenant,
                                 const state::TimelineConfig& branch, const BranchPoint& point) {
-  if (point.exact) HELIUM_TRY(wait_until_current(config, tenant, branch));  // An exact point may not be ingested yet.
+  // An exact point came from the safekeepers, so the pageserver may not have it yet.
+  if (point.exact) HELIUM_TRY(wait_until_current(config, tenant, branch));
   HELIUM_ASSIGN(const auto lease, call_pageserver(config, "POST", timeline_path({tenant, branch.id}) + "/lsn_lease",
                                                   nlohmann::json{{"lsn", to_string(point.lsn)}}));
   HELIUM_ASSIGN(const Lsn lsn, lsn_field(lease, "lsn"));

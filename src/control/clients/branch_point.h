@@ -17,7 +17,7 @@ struct PointInTime {
 Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, const TenantId& tenant,
                                         const state::TimelineConfig& ancestor, const PointInTime& point_in_time);
 
-// A resolved point that a lease retains for ten minutes.
+// An LSN in a branch's history that a lease protects from garbage collection for ten minutes.
 struct LeasedPoint {
   Lsn lsn;  // The LSN to read at.
   // The LSN for renewing the lease. It differs from `lsn` if the branch began inside a transaction and `lsn` belongs to

@@ -10,7 +10,7 @@
 namespace helium::clients {
 namespace {
 
-// Something that lacks committed WAL counts as stalled if it does not move for this long.
+// A safekeeper or pageserver that lacks committed WAL counts as stalled if it makes no progress for this long.
 constexpr auto kStallTimeout = std::chrono::seconds(5);
 constexpr Timeout kHealthRequestTimeout = std::chrono::seconds(3);
 
@@ -115,7 +115,8 @@ struct SampledBranch {
   bool is_undecided() const { return awaits_progress(first, latest); }
 };
 
-// Samples the undecided branches again until all have moved or kStallTimeout has passed.
+// Samples the branches that have a lagging daemon again, until all those daemons have made progress or kStallTimeout
+// has passed.
 void wait_for_progress(const state::ClusterConfig& config, std::vector<SampledBranch>& branches) {
   const auto deadline = std::chrono::steady_clock::now() + kStallTimeout;
   constexpr Backoff kBackoff{std::chrono::milliseconds(20), std::chrono::milliseconds(1000)};

@@ -31,7 +31,7 @@ struct StorageHealth {
 };
 
 // Never fails: a daemon that does not respond is part of the result. The call blocks for a few seconds if a daemon
-// hangs, and for up to five more while something that lacks committed WAL has not moved. Safe from any thread.
+// hangs, and for up to five more while a daemon that lacks committed WAL makes no progress. Safe from any thread.
 StorageHealth check_storage_health(const state::ClusterConfig& config);
 
 }  // namespace helium::clients

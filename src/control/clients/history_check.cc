@@ -178,8 +178,8 @@ HistoryVerdict compare_histories(const PageserverHistory& pageserver, std::span<
   verdict.donor_id = now.donor_id;
   const SafekeeperTimeline& donor = *std::ranges::find(responses, now.donor_id, &SafekeeperTimeline::safekeeper_id);
 
-  // A member that is being filled, or is of another generation, may have responded later than the others and be ahead
-  // of them.
+  // Ignore a new member that is still copying WAL, and a member with another membership generation. It may have
+  // responded later than the others and be ahead of them without any conflict.
   const auto counts = [&](const SafekeeperTimeline& each) {
     return !each.filling && generation_of(each) == membership.generation;
   };
@@ -211,8 +211,8 @@ Status check_one_history(const state::ClusterConfig& config, const TenantId& ten
   if (verdict.kind == HistoryVerdict::Kind::kConflict)
     return fail(ErrorCode::kExists, conflict_text(config, tenant, timeline, pageserver, verdict));
 
-  // A busy primary can cause this verdict too, because the responses are not simultaneous. The first round then ends
-  // the loop.
+  // A majority seems to lack committed WAL, so make it catch up. With a busy primary it may only seem so, because the
+  // responses are not simultaneous. The loop then ends in its first round.
   const state::WaitNotice notice(fmt::format("the safekeepers of branch '{}' to catch up", timeline.branch_name));
   const SafekeeperTimeline donor = *std::ranges::find(responses, verdict.donor_id, &SafekeeperTimeline::safekeeper_id);
   const auto deadline = std::chrono::steady_clock::now() + kStaleMajorityTimeout;

@@ -39,8 +39,8 @@ struct Response {
   bool is_delete = false;
 };
 
-// Collects responses. A response that arrives after its round is used by a later round. The request threads share
-// ownership of the mailbox.
+// Collects the safekeepers' responses. A response that arrives after its round is used by a later round. The request
+// threads share ownership of the mailbox.
 struct Mailbox {
   Mutex mutex;
   CondVar arrived;

@@ -7,8 +7,8 @@
 // reached on a busy timeline.
 //
 // The responses also determine the membership. The highest reported generation applies, and a joint membership needs a
-// majority of both halves. WAL positions from members of another generation, and from new members that are still being
-// filled, are ignored.
+// majority of both halves. WAL positions from members of another generation, and from new members that are still
+// copying the existing WAL, are ignored.
 //
 // A member counts as holding the target only if it has promised no term later than its log term. That matters once a
 // member was replaced. After an election that did not complete, only the next election may determine the end.

@@ -96,7 +96,7 @@ std::vector<SafekeeperTimeline> query_first_majority(const state::ClusterConfig&
 // Sends a GET request and returns the JSON response body.
 Result<std::string> get_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id,
                                         const std::string& path);
-// Makes a member fetch WAL of the donor's log term up to `upto`.
+// Makes a safekeeper fetch the WAL that it lacks, up to `upto`, from the safekeeper `donor`.
 Status catch_up_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id,
                            const SafekeeperTimeline& donor, Lsn upto);
 

@@ -214,7 +214,8 @@ Status finish_deletions(state::Cluster& cluster) {
     all_notified = false;
   }
   if (!all_notified) return {};
-  // Repeat the deletion on the pageserver, to remove WAL that was offloaded meanwhile.
+  // Repeat the deletion on the pageserver, which also removes the WAL that safekeepers have uploaded to the object
+  // store since the first deletion.
   std::erase_if(config.deletions, [&](const TenantTimelineId& id) {
     const auto deleted =
         call_pageserver(config, "DELETE", config.find_tenant(id.tenant) ? timeline_path(id) : tenant_path(id.tenant));

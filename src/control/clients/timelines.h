@@ -48,8 +48,8 @@ Result<PageserverTimeline> create_at_pageserver(const state::ClusterConfig& conf
 // Finishes all interrupted creations and prints its progress. Takes the cluster lock.
 Status finish_all_creations(state::Cluster& cluster);
 
-// Deletes the pending deleted timelines on the safekeepers. The deletions stay pending while a safekeeper does not
-// respond. The caller must hold the cluster lock.
+// Deletes the timelines listed in ClusterConfig::deletions on all safekeepers. They stay in that list while a
+// safekeeper does not respond. The caller must hold the cluster lock.
 Status finish_deletions(state::Cluster& cluster);
 
 // Sends a safekeeper that has just started the timeline creations and deletions that it missed. Continues after a

@@ -46,8 +46,8 @@ std::optional<pid_t> find_daemon(const Daemon& daemon);
 bool has_crashed(const Daemon& daemon);
 
 // Starts the daemons that are not running yet, and returns when they respond. An error names the daemon and includes
-// the last lines of its log. The other daemons keep running. If `optional_daemon_error` is given, the error of a
-// dispensable daemon is stored there and does not fail the call.
+// the last lines of its log. The other daemons keep running. If `optional_daemon_error` is given, the error of a daemon
+// with `is_optional` is stored there and does not fail the call.
 Status start_daemons(const std::vector<Daemon>& daemons, Status* optional_daemon_error = nullptr);
 
 // Starts a new process that takes over the ports of the running daemon. The caller must hold the cluster lock.

@@ -119,7 +119,7 @@ Status Cluster::refresh() {
 }
 
 Status Cluster::read(bool was_unmodified) {
-  // With the earlier format, `config` also holds tenants that state_ does not have.
+  // If config.json has the old format, `config` also holds its tenants, which control.db does not have yet.
   const bool is_as_stored = was_unmodified && !has_legacy_format();
   is_unmodified_ = false;
   HELIUM_ASSIGN(const std::string text, read_text_file(config_file()));
@@ -131,8 +131,8 @@ Status Cluster::read(bool was_unmodified) {
   }
   HELIUM_TRY(open_state(has_legacy_format()));
   staged_.clear();
-  std::vector<TenantConfig> tenants_buffer =
-      std::move(config.tenants);  // Reuse the vector, so that reloading rarely allocates.
+  // Reuse the vector, so that reloading rarely allocates.
+  std::vector<TenantConfig> tenants_buffer = std::move(config.tenants);
   config = file_config_;
   config.tenants = std::move(tenants_buffer);
   HELIUM_TRY(state_->load(config, is_as_stored));

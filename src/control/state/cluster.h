@@ -45,8 +45,8 @@ class Cluster {
                 const std::function<void(const Status&)>& after_store = {});
   // Takes the cluster lock until the result is destroyed. Returns kTimeout if another command holds it for too long.
   Result<ClusterLock> take_lock() const;
-  // Writes the changes made to `config` since load(), and the staged documents. Does not take the lock. Assigns ids and
-  // creation times to new tenants and branches.
+  // Writes the changes made to `config` since load(), and the documents queued by stage(). Does not take the lock.
+  // Assigns ids and creation times to new tenants and branches.
   Status store();
   // Rereads config.json and control.db into `config`, discarding changes that were not stored.
   Status load();
@@ -59,7 +59,7 @@ class Cluster {
   StateStore& state() const { return *state_; }
   // Queues a document, which the next store() writes in the same commit as the other changes.
   void stage(Document document) { staged_.push_back(std::move(document)); }
-  // Called after each commit of this process. Set it at the start of main().
+  // Called after each commit to control.db by this process. Set it at the start of main().
   static inline void (*on_change)(const Cluster&, const StateChanges&) = nullptr;
 
   // These functions return the directory, pid file and log file of a process. They do no I/O.

@@ -89,12 +89,12 @@ struct TimelineConfig {
   // Members that have created the timeline. They are never sent a create request again.
   std::vector<uint64_t> confirmed_by;
   std::optional<PendingCreation> creation;  // Set while creation is unfinished and start_lsn and system_id are unknown.
-  // The parent branch, if a reset or restore made it differ from the ancestor. The branch's own name means that it has
-  // no parent.
+  // The name of the parent branch that users see, if a reset or restore made it differ from the branch of
+  // `ancestor_id`. If it equals the branch's own name, the branch has no parent.
   std::string parent_name;
   Branch branch{};
-  bool awaits_catalog =
-      false;  // True while PostgreSQL's roles do not yet match those of the API (control/core/catalog/catalog.h).
+  // True while PostgreSQL's roles do not yet match those of the API (control/core/catalog/catalog.h).
+  bool awaits_catalog = false;
   friend bool operator==(const TimelineConfig&, const TimelineConfig&) = default;
 
   // Returns true if a majority of the members has created the timeline. This happens when the branch's first endpoint
@@ -160,7 +160,8 @@ struct ClusterConfig {
   std::optional<HostPort> advertised_broker;
   // Never empty. Includes every pageserver that a tenant refers to.
   std::vector<PageserverConfig> pageservers{PageserverConfig()};
-  // The highest id assigned so far. Ids are never reused, because tenant claims identify their owner by id.
+  // The highest id assigned so far. Ids are never reused, because the object store records which pageserver owns a
+  // tenant by this id.
   uint64_t last_pageserver_id = 1;
   std::vector<SafekeeperConfig> safekeepers;
   uint16_t endpoint_port = 55432;  // The port of the first endpoint. Its HTTP port is the next one.

@@ -9,7 +9,7 @@
 namespace helium::state {
 
 inline std::filesystem::path keys_dir(const Cluster& cluster) { return cluster.dir() / "keys"; }
-// Returns the path of the holder's credentials, or an empty path if authentication is off.
+// Returns the path of the credentials file of `principal`, such as "broker", or an empty path if authentication is off.
 std::filesystem::path credentials_file(const Cluster& cluster, const std::string& principal);
 
 // Creates the cluster's keys and prints how to find cloud_admin's password. The password is $HELIUM_ADMIN_PASSWORD, or

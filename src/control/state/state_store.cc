@@ -42,7 +42,7 @@ std::vector<SqlValue> row_of(int64_t revision, const TenantId& tenant, const T& 
   return std::move(writer.values);
 }
 
-// Calls act(before, after) for each element of either list, with null for a missing side. New elements come last.
+// Calls action(before, after) for each element of either list, with null for a missing side. New elements come last.
 template <typename T, typename Act>
 Status for_each_pair(const std::vector<T>& before, const std::vector<T>& after, Act action) {
   size_t next = 0;

@@ -26,7 +26,8 @@ constexpr std::chrono::milliseconds kPrefetchPause{100};
 
 // --- Limits ---
 
-// Returns whether slots are so scarce that a prefetch would find none, or would take one that is needed.
+// Returns whether the cache has so few free slots that a prefetched block would get none, or would take one that a
+// waiting read or write needs.
 bool BlockFetcher::is_short_of_slots() const {
   return arena_.header().disk_full.load() != 0 || Clock::now() < prefetch_paused_until_;
 }
@@ -48,7 +49,8 @@ uint32_t BlockFetcher::prefetch_allowance() {
   return std::min(limit - std::min(limit, used()), kMaxPrefetchInFlight - prefetch_in_flight_);
 }
 
-// A window gets half of the remaining prefetch allowance, so that some is always left for another stream.
+// Returns the largest allowed readahead window, in blocks. It is half of what may still be prefetched, so that one
+// sequential scan always leaves some for another.
 uint32_t BlockFetcher::max_window_size() { return std::min(prefetch_allowance() / 2, kWindowBlocksMax); }
 
 // --- Requests ---
@@ -65,7 +67,8 @@ bool BlockFetcher::add_block(Requests& requests, const Arena::KeyedEntry& file, 
     if (priority == Priority::kPrefetch || !other->second->is_overdue()) return false;
   const BlockSnapshot snapshot = arena_.touch_state(arena_.entry(file.ref.index), blkno);
   if (snapshot.cell == nullptr || snapshot.plan() != ReadPlan::kFetch) return false;
-  if (!arena_.is_alive(file.ref)) return false;  // Checked after reading the word, to be sure that it was this file's.
+  // A removed file's cells are reused, so the snapshot is this file's only if the file still exists after it was taken.
+  if (!arena_.is_alive(file.ref)) return false;
   if (requests.empty() || requests.back()->priority != priority || requests.back()->tickets.size() == kBlocksPerRequest)
     requests.emplace_back(std::make_shared<Request>())->priority = priority;
   requests.back()->tickets.push_back({file, blkno, snapshot});
@@ -194,7 +197,7 @@ void BlockFetcher::finish_block(const Request& request, const Fill& fill, Replie
   const bool is_prefetch = request.priority == Priority::kPrefetch;
   const bool is_unchanged = ticket.snapshot.cell->word.load() == ticket.snapshot.word.raw;
   // A failure for a block that has been removed or changed is not an error. Its waiters check the block again, because
-  // they may be waiting for a newer block in the same position.
+  // they may be waiting for a block of a newer file that has the same entry index and block number.
   const bool has_failed = !fill.outcome && arena_.is_alive(ticket.file.ref) && (is_unchanged || !fill.page.empty());
   if (is_prefetch) --prefetch_in_flight_;
   if (!fill.outcome) {

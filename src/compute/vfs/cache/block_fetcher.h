@@ -2,12 +2,13 @@
 // blocks that are likely to be read soon.
 //
 // Concurrent reads of one block share one request. Prefetching is best effort: its volume is bounded, and its errors do
-// not fail a read. If a prefetch is overdue, a process that waits for one of its blocks gets a separate request. See
-// docs/operations/cache.md, "Cold reads".
+// not fail a read. If a prefetch has taken longer than kOverdue, a process that waits for one of its blocks gets a
+// separate request. See docs/operations/cache.md, "Cold reads".
 //
 // Ownership: The objects passed in must outlive the fetcher. It must be idle when it is destroyed.
 // Errors: An error is logged and becomes the waiter's errno.
-// Threads: Thread-safe. No method waits for storage. Fills run on the PageSource's threads.
+// Threads: Thread-safe. No method waits for storage. Fetched pages are written to the cache on the PageSource's
+// threads.
 
 #pragma once
 
@@ -36,9 +37,11 @@ class BlockFetcher {
 
   // Fetches the blocks of `read`. Replies to the waiter when it should check the first block again.
   void fetch(const Waiter& waiter, const Arena::KeyedEntry& file, BlockRange read);
-  // Prefetches the hinted ranges, as far as the limits allow. An empty range advances a readahead stream.
+  // Prefetches the hinted ranges, as far as the limits allow. An empty range reports that a sequential scan has reached
+  // that block, and requests the scan's next readahead window.
   void handle_hints(const Arena::KeyedEntry& file, std::vector<BlockRange> hints);
-  // Makes the waiters of overdue prefetches retry. Call it every kOverdue while the fetcher is not idle.
+  // Wakes the processes that wait for a prefetch older than kOverdue, so that they request their blocks separately.
+  // Call it every kOverdue while the fetcher is not idle.
   void release_overdue();
 
   void add_metrics(CacheMetrics& metrics) const;
@@ -53,7 +56,8 @@ class BlockFetcher {
     Priority priority{};
     Clock::time_point started = Clock::now();
     std::vector<FillTicket> tickets;
-    std::vector<uint32_t> readahead_triggers;  // Middle blocks of readahead windows.
+    // The middle block of each readahead window. Reading it requests the next window.
+    std::vector<uint32_t> readahead_triggers;
 
     bool is_overdue() const { return priority == Priority::kPrefetch && Clock::now() - started >= kOverdue; }
   };
@@ -70,7 +74,8 @@ class BlockFetcher {
   uint32_t prefetch_allowance() REQUIRES(mutex_);
   uint32_t max_window_size() REQUIRES(mutex_);
   ReadStreams& streams_of(const Arena::KeyedEntry& file) REQUIRES(mutex_);
-  // Adds a block to `requests`. Returns false if the block need not be fetched or has no cell.
+  // Adds a block to `requests`. Returns false if the block need not be fetched or if the arena has no space for its
+  // state.
   bool add_block(Requests& requests, const Arena::KeyedEntry& file, uint32_t blkno, Priority priority) REQUIRES(mutex_);
   void add_window(Requests& requests, const Arena::KeyedEntry& file, BlockRange window) REQUIRES(mutex_);
   void finish_block(const Request& request, const Fill& fill, Replies& replies) REQUIRES(mutex_);

@@ -1,6 +1,6 @@
-// BlocksFile manages cache/blocks, the file whose slots hold the contents of all present blocks. Disk space for a slot
-// is allocated before the slot first becomes free, so writing a slot never fails on a full disk. To release disk space,
-// free slots are turned into holes.
+// BlocksFile manages cache/blocks, the file that holds the contents of all cached blocks, each in one 8 kB slot. Disk
+// space for a slot is allocated before the slot first becomes free, so writing a slot never fails on a full disk. To
+// release disk space, free slots are turned into holes.
 //
 // Unit: Slots of 8 kB.
 // Errors: kIo.

@@ -155,7 +155,8 @@ Lsn CacheFiles::not_modified_since(const FillTicket& ticket) const {
   return ticket.snapshot.word.state() == BlockState::kUntouched ? Lsn() : evictor_.horizon_lsn();
 }
 
-// Once the block is claimed, a truncation or removal waits until the fill has ended.
+// Takes exclusive ownership of the ticket's block by setting its state to kFilling. A truncation or removal of the file
+// then waits until the page has been written.
 bool CacheFiles::claim(const FillTicket& ticket) {
   const BlockWord filling = begin_fill(ticket.snapshot.word);
   if (!ticket.snapshot.compare_and_swap(filling)) return false;
@@ -193,12 +194,13 @@ void CacheFiles::write_claimed(std::span<Fill> run) {
 }
 
 void CacheFiles::fill_all(std::span<Fill> fills) {
-  // Take all slots first, so that no block is held while space is being freed.
+  // Allocate all slots before any block is set to kFilling. An allocation may have to evict other blocks, and readers
+  // of a kFilling block would wait for all that time.
   bool has_space = true;
   for (Fill& item : fills) {
     if (item.page.empty() || (!has_space && item.need != SlotPriority::kUrgent)) continue;
     if (item.ticket->snapshot.cell->word.load() != item.ticket->snapshot.word.raw)
-      continue;  // The ticket is already stale.
+      continue;  // The block has changed since it was requested.
     CHECK(item.page.size() == kBlockSize);
     const auto heat = static_cast<Heat>(evictor_.heat_on_refetch(item.ticket->snapshot) | item.marks);
     item.slot = allocate_slot(item.need, {item.ticket->file.ref.index, item.ticket->blkno}, heat);

@@ -23,8 +23,8 @@ namespace helium::vfs {
 
 enum class FillOutcome : uint8_t { kFilled, kDiscarded };
 
-// The state of a block at the time when it was requested from storage. The fill succeeds only if the same cell still
-// has the same word.
+// The state of a block at the time when it was requested from storage. The fetched page is stored only if the block's
+// state word is still the one in `snapshot`, so that it never overwrites a newer write.
 struct FillTicket {
   Arena::KeyedEntry file;
   uint32_t blkno = 0;
@@ -36,7 +36,7 @@ struct Fill {
   const FillTicket* ticket = nullptr;
   ByteView page;  // If it is empty, the fill is skipped.
   SlotPriority need = SlotPriority::kEvictable;
-  uint8_t marks = 0;  // Marks to set in the slot's heat byte.
+  uint8_t marks = 0;  // kFetchedMark and kReadaheadMark, to be set for the slot (block_slots.h).
 
   Result<FillOutcome> outcome = FillOutcome::kDiscarded;
   std::optional<uint32_t> slot;
@@ -58,15 +58,15 @@ class CacheFiles {
   Status make_tablespace(uint32_t oid, const std::string& location, const std::string& link_path);
   Status make_database_dir(uint32_t spcnode, uint32_t dbnode);
 
-  // Creates the files of all forks of a relation with their sizes and limits, and finally sets kFlagResolved, which
-  // publishes them to the PostgreSQL processes. A second call changes nothing. An unlogged relation (one with an init
-  // fork) gets a copy of `init_pages` as its main fork.
+  // Creates the files of all forks of a relation with the sizes that storage reported, and finally sets kFlagResolved,
+  // which publishes them to the PostgreSQL processes. A second call changes nothing. An unlogged relation (one with an
+  // init fork) gets a copy of `init_pages` as its main fork.
   Status make_relation_known(const Arena::KeyedEntry& relation, const ForkSizes& sizes, ByteView init_pages);
   // Creates the entry and the empty file for a segment of which storage provides `nblocks` blocks.
   Status make_file(const EntryKey& key, uint32_t nblocks);
 
-  // Records that all relations that storage has in the database are known. From then on, a file without an entry does
-  // not exist, so the relation entries are freed.
+  // Records that all relations that storage has in the database have their files in the arena. From then on, a file
+  // without an entry does not exist, so the relation entries are freed.
   void mark_database_known(const EntryKey& database);
 
   // Returns the not_modified_since LSN with which to request the ticket's block.
@@ -98,7 +98,7 @@ class CacheFiles {
   const Evictor& evictor_;
   DiskSpaceManager& disk_space_;
   SavedCache& saved_cache_;
-  Mutex relations_mutex_;  // Serializes making relations known and forgetting them.
+  Mutex relations_mutex_;  // Serializes make_relation_known() and mark_database_known().
 };
 
 }  // namespace helium::vfs

@@ -35,18 +35,20 @@ class CacheInspector {
  public:
   CacheInspector(Arena arena, const BlocksFile& file) : arena_(arena), file_(file) {}
 
-  // visit_files() visits the known files that currently exist. `file` is valid only during the callback. visit_blocks()
-  // visits the blocks whose state is not kUntouched.
+  // visit_files() visits the existing files that have an entry in the arena. `file` is valid only during the callback.
+  // visit_blocks() visits the blocks that were fetched or written in this run, which are those whose state is not
+  // kUntouched.
   void visit_files(const std::function<void(const CachedFile& file)>& visit) const;
   void visit_blocks(const BlockFile& target, const std::function<void(const CachedBlock&)>& visit) const;
   // Returns whether the cache has looked up this relation or segment in storage, so that its local files are
   // authoritative.
   bool is_known(const BlockFile& target) const;
   // Returns the fork's size over all segments, as PostgreSQL currently sees it. Returns nothing if the fork does not
-  // exist locally or is not known.
+  // exist locally or has not been looked up in storage yet.
   std::optional<uint32_t> nblocks(const BlockFile& target) const;
-  // Returns the contents of a present or zero block. The read is atomic with respect to fills and evictions, but not to
-  // a concurrent write by PostgreSQL. Returns kNotFound if the block is not in the cache.
+  // Returns the contents of a block that is cached or is known to be all zeros. The read is atomic with respect to
+  // fills and evictions, but not to a concurrent write by PostgreSQL. Returns kNotFound if the block is not in the
+  // cache.
   Result<Bytes> read_block(const BlockFile& target, uint32_t blkno) const;
 
  private:

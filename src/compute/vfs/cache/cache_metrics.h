@@ -36,14 +36,15 @@ struct ProcessWait {
 // Counters are totals since the start of the compute.
 struct CacheMetrics {
   uint64_t requests = 0;  // Mailbox requests that were completed.
-  uint64_t worker_iterations =
-      0;                   // Iterations of the workers' loops. It increases twice a second unless they all hang.
+  // Iterations of the workers' loops. It increases twice a second unless they all hang.
+  uint64_t worker_iterations = 0;
   uint64_t rel_infos = 0;  // Relations looked up in storage.
   uint64_t list_rels = 0;
   uint64_t blocks_awaited = 0;    // Blocks that a process waited for.
   uint64_t blocks_readahead = 0;  // Blocks prefetched because of sequential reads or hints.
   uint64_t blocks_filled = 0;
-  uint64_t fills_discarded = 0;  // Fills dropped because the block was written, truncated or removed meanwhile.
+  // Fetched pages that were dropped because the block was written, truncated or removed meanwhile.
+  uint64_t fills_discarded = 0;
   uint64_t fetch_errors = 0;
   uint64_t hits = 0;               // Blocks that PostgreSQL read and that were already cached.
   uint64_t misses = 0;             // Blocks that PostgreSQL read and that were fetched or prefetched for it.
@@ -57,16 +58,18 @@ struct CacheMetrics {
   uint64_t present_bytes = 0;  // The part of size_bytes that holds blocks.
   // Bytes that cannot be evicted, indexed like kUnevictableReasons (eviction.h), as of the last eviction sweep.
   std::array<uint64_t, 4> unevictable_bytes{};
-  uint64_t unstored_bytes = 0;     // Written bytes that storage is not yet known to have, as of the last sweep.
-  bool is_stalled = false;         // Written blocks have waited too long for a sample or for storage.
-  std::string oldest_virtual_xid;  // The oldest transaction that was running at the last sample.
+  uint64_t unstored_bytes = 0;  // Written bytes that storage is not yet known to have, as of the last sweep.
+  // True if the agent has been unable for too long to confirm that storage has the written blocks.
+  bool is_stalled = false;
+  std::string oldest_virtual_xid;  // The oldest running transaction, as of the last sample (write_clock.h).
   uint64_t blocks_evicted = 0;
-  uint64_t blocks_evicted_unsettled = 0;  // Evicted blocks that were not settled yet.
-  uint64_t blocks_sent = 0;               // Evicted blocks that reached storage in a page message.
+  // Blocks evicted while a transaction that wrote them may still have been running.
+  uint64_t blocks_evicted_unsettled = 0;
+  uint64_t blocks_sent = 0;  // Index build pages that were evicted after IndexPageSender sent them to storage.
   uint64_t residue_bytes = 0;
   uint64_t space_waits = 0;  // Pauses to wait for space, of up to 20 ms each.
   uint64_t samples = 0;
-  uint64_t horizons = 0;  // How often storage caught up with a sample.
+  uint64_t horizons = 0;  // How often storage caught up with WAL, so that more written blocks became evictable.
   uint64_t chunks_folded = 0;
   uint64_t stress_compared = 0;
   uint64_t stress_differences = 0;

@@ -28,10 +28,13 @@ void CacheStress::evict_and_compare(PageSource& source, const std::vector<Reside
   const auto stored = wait_for_pages(source, block_file(key), blknos, evictor_.horizon_lsn());
   for (size_t i = 0; i < blocks.size(); ++i) {
     std::byte local[kBlockSize];
-    // A block that evict() accepts has not been written since is_evictable(), because the horizon has not moved.
+    // If evict() succeeds, `local` is the evicted page. A block that was written after is_evictable() cannot be evicted
+    // until the horizon advances, and only this thread advances it.
     if (!file_.read(blocks[i].snapshot.slot, local) || !evictor_.evict(blocks[i])) continue;
     const Result<Bytes>& page = stored.at(blknos[i]);
-    if (!page) continue;  // Storage may learn of a drop first. If the file was not dropped, the next read fails.
+    // Storage may have dropped the relation before PostgreSQL removes the file. If the page is really lost,
+    // PostgreSQL's next read of it fails.
+    if (!page) continue;
     const std::optional<std::string> difference = compare_(block_file(key), blknos[i], local, *page);
     if (!difference) continue;
     ++compared_;

@@ -2,8 +2,9 @@
 // these pages only at the end of the build, so the thread sends them to storage through WAL as page messages
 // (common/pg/page/page_message.h).
 //
-// The thread holds no block meanwhile, and does not assume that storage has accepted a message. It fetches each page
-// back, and evicts the block only if the block has the same bytes at that moment. Each block is tried once per write.
+// The thread locks no block while it waits, and does not assume that storage has accepted a message. It fetches each
+// page back, and evicts the block only if the block has the same bytes at that moment. Each block is tried once per
+// write.
 //
 // Ownership: The objects passed in must outlive it.
 // Errors: After an error, these blocks stay in the cache for a while, and the cache grows.

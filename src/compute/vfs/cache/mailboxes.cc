@@ -90,8 +90,8 @@ void Mailboxes::reply(const Waiter& waiter, int error) {
 
 int Mailboxes::errno_of(const Error& error) { return error.code == ErrorCode::kNoSpace ? ENOSPC : EIO; }
 
-// The cheap kill() check is enough here, because no process waits for a slot. One that finds no free slot uses
-// has_ended().
+// kill() is cheap but also succeeds for a zombie or a reused pid, whose slot then stays taken. That is harmless,
+// because a process that finds no free slot checks all owners itself with has_exited().
 void Mailboxes::reap_dead_processes() {
   const uint32_t used = arena_.header().slots_used.load();
   for (uint32_t i = 0; i < used; ++i) {

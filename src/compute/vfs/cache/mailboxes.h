@@ -1,5 +1,5 @@
-// Mailboxes is the agent's side of the process slots. It takes requests and prefetch hints, sends responses, and tracks
-// what each process is waiting for and since when.
+// Mailboxes is the agent's side of the per-process mailboxes in shared memory, through which PostgreSQL sends requests.
+// It takes requests and prefetch hints, sends responses, and tracks what each process is waiting for and since when.
 //
 // A response of EAGAIN makes the process retry, and the retry counts as the same wait. A response is dropped if the
 // process has exited or no longer waits for it.

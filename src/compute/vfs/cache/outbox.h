@@ -29,7 +29,8 @@ class Outbox {
   Result<Lsn> insert_messages(std::span<const Bytes> messages, const std::stop_token& stop) {
     return run(OutboxTask::kDeliver, messages, stop);
   }
-  // Returns a committed LSN to use as copied_lsn (common/pg/page/page_message.h) for pages that are copied from now on.
+  // Returns the current end of WAL, after it has been committed. Page messages for pages that are read from the cache
+  // after this call carry it as their copied_lsn (common/pg/page/page_message.h).
   Result<Lsn> copy_position(const std::stop_token& stop);
   // Makes PostgreSQL write its statistics to files (preload/postgres/statistics.h).
   Result<Lsn> write_statistics(const std::stop_token& stop) { return run(OutboxTask::kWriteStatistics, {}, stop); }

@@ -1,8 +1,9 @@
 // ReadStreams detects sequential reads of one file, and decides which blocks to prefetch for them. It does no I/O.
 //
-// A stream is identified by its position instead of its process, so the workers of a parallel scan and PostgreSQL 18's
-// I/O workers share one. A stream begins when a miss directly follows another miss. Each readahead window is twice as
-// large as the previous one, and is requested when the middle of the previous one is read.
+// A stream is one sequential scan. It is identified by the block that it has reached instead of by its process, so the
+// workers of a parallel scan and PostgreSQL 18's I/O workers share one. A stream begins when a miss directly follows
+// another miss. Each readahead window is twice as large as the previous one, and is requested when the middle of the
+// previous one is read.
 //
 // Unit: Blocks. The parameter `max_blocks` limits the size of a window. An empty window means that nothing is to be
 // prefetched.

@@ -54,7 +54,8 @@ void RelationResolver::reply_to_waiters(const Arena::KeyedEntry& target, const S
 
 // --- Relations ---
 
-// The order of the checks matters, because relation entries are freed once their whole database is known.
+// Returns whether the relation has been looked up in storage. The database is checked second, because the relation's
+// entry is freed when the whole database has been listed, which may happen between the two checks.
 bool RelationResolver::is_known(const EntryKey& relation) const {
   return (arena_.flags_of(relation) & kFlagResolved) != 0 || arena_.is_database_known(relation);
 }
@@ -94,7 +95,8 @@ void RelationResolver::make_relation_known(const Arena::KeyedEntry& relation, co
       if (page) {
         fork.insert(fork.end(), page->begin(), page->end());
       } else if (!is_known(relation.key)) {
-        // If it became known meanwhile, it may also have been dropped, so ignore the error.
+        // The error counts only if no other lookup of the relation has finished meanwhile. After such a lookup,
+        // PostgreSQL may have dropped the relation.
         return accept_if_dropped(relation, std::move(page).error().context("init fork " + pg::to_string(init)), done);
       }
     }

@@ -1,5 +1,5 @@
-// RelationResolver looks up relations and databases in storage, and makes their files and file sizes known in the
-// arena.
+// RelationResolver looks up relations and databases in storage, and records their files and file sizes in the arena. A
+// relation or database is called *known* once that is done.
 //
 // Concurrent requests for the same relation or database are merged. No method waits for storage. Instead, each response
 // from storage is posted as a job for a worker.
@@ -71,7 +71,8 @@ class RelationResolver {
   // startup.
   struct DatabaseState {
     size_t lookups = 0;
-    // The number of lookups at which to take the next step: first fetch the list, later make all of it known.
+    // The number of lookups at which to take the next step: first fetch the list, later create the files of all listed
+    // relations.
     size_t next_step_at = 8;
     Listing listing;
   };

@@ -41,9 +41,9 @@ class WalChannel {
   // Completes every fdatasync that started when the sequence number was at most `seq`. The published value never
   // decreases. Costs one store, plus one wakeup if a process is waiting.
   void publish_flushed(uint64_t seq);
-  // Reports that write `seq` left a record incomplete which the flush may need. The following fdatasync then rewrites
-  // its last page, with a new sequence number, until the record is complete. `seq` must not have been published as
-  // flushed.
+  // Reports that write `seq` left a record incomplete which the flush may need. The process that waits in fdatasync
+  // then writes the last WAL page again, with a new sequence number, until the record is complete. `seq` must not have
+  // been published as flushed.
   void publish_incomplete(uint64_t seq);
   // Returns the highest sequence number that a process has waited for in fdatasync, or 0 if none has. It is a hint for
   // batching.

@@ -145,15 +145,17 @@ SpaceStatus DiskSpaceManager::free_slot_for(SlotPriority need) {
   const auto is_available = [&] {
     return slots_.free() > slots_.reserved_above(need) || evictor_.evicted() > evicted || file_.size() > size;
   };
-  // Some blocks are always waiting to reach storage. A block that cannot be evicted does not wait for those slots.
+  // Under a write load, a few blocks are always about to become evictable. A request for an unevictable block ignores
+  // one margin of them, so that it grows the cache instead of waiting.
   const uint32_t enough = slots_.reserved_above(need) + (need == SlotPriority::kUnevictable ? margin_for(budget_) : 0);
   const auto is_available_soon = [&] {
     return need != SlotPriority::kUrgent && slots_.free() + evictor_.sweep_stats().evictable_soon > enough;
   };
   if (!is_available()) refill_free_slots();
   if (is_available()) return SpaceStatus::kAvailable;
-  // During a stall, the part of the cache for evictable blocks may hold only hot blocks. Those cool down only when
-  // there are too many of them, so they are evicted regardless of heat.
+  // Wait for storage to receive the written blocks, unless that has already taken too long. Otherwise evict frequently
+  // read blocks too, because they may be the only evictable ones, and a normal sweep spares them unless they are too
+  // many.
   if (is_available_soon() && !is_stalled()) return record_wait();
   evictor_.evict(margin_for(budget_), Evictor::Mode::kAny);
   if (is_available()) return SpaceStatus::kAvailable;
@@ -165,7 +167,8 @@ SpaceStatus DiskSpaceManager::free_slot_for(SlotPriority need) {
   if (!is_available() && need == SlotPriority::kUrgent &&
       wal_reserve_size(cache_dir_fd_) > protected_wal_reserve(reserve_bytes_)) {
     release_wal_reserve(cache_dir_fd_, kSlotsFromReserve * kBlockSize);
-    arena_.header().disk_full.store(1);  // Set after taking from the reserve, as everywhere else.
+    // Set after the release, so that a concurrent refill cannot clear it unnoticed.
+    arena_.header().disk_full.store(1);
     file_.grow(kSlotsFromReserve);
   }
   return is_available() ? SpaceStatus::kAvailable : mark_disk_full();
@@ -193,7 +196,7 @@ SpaceStatus DiskSpaceManager::free_space_for_file(uint64_t bytes) {
 void DiskSpaceManager::run_maintenance() {
   const MutexLock lock(mutex_, std::try_to_lock);
   if (!lock.owns_lock()) return;
-  // Other programs may have filled the disk since the credit was granted.
+  // Other programs may have filled the disk since temporary files were last allowed to grow (temporary_files.h).
   std::atomic<int64_t>& credit = arena_.header().temporary_credit;
   if (credit.load() > static_cast<int64_t>(unreserved_bytes() / 8)) credit.store(0);
   // WAL is always written. On a disk that counts as full, frequent checkpoints keep it from using up the disk reserve.

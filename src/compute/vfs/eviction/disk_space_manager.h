@@ -2,8 +2,8 @@
 //
 // - WAL is always written, and takes any missing space from the WAL reserve (wal_reserve.h). So do other files that
 //   PostgreSQL writes in a critical section, and the checkpointer's files, because a checkpoint is what frees space.
-// - Urgent blocks take a free slot, the slot of any evictable block, or a new slot. As a last resort they use the WAL
-//   reserve, except for one segment.
+// - Urgent blocks, which a read waits for or whose write must not fail, take a free slot, the slot of any evictable
+//   block, or a new slot. As a last resort they use the WAL reserve, except for one segment.
 // - Temporary and other plain files may grow while the WAL reserve is complete. The cache gives up all evictable blocks
 //   for them.
 // - Blocks that cannot be evicted get space while the WAL reserve is complete, even beyond the cache's budget.
@@ -15,8 +15,9 @@
 // reserve free (control/node/disk_reserve.h). Only the first blocks of a cache may use it, so that an endpoint can
 // still start.
 //
-// A start needs space for the WAL reserve, one WAL segment and some blocks. Without it, the start is refused before it
-// requests a term. Files left by earlier runs are removed first if they occupy that space.
+// A start needs space for the WAL reserve, one WAL segment and some blocks. Without it, the start is refused before the
+// compute contacts the safekeepers to become their primary. Files left by earlier runs are removed first if they occupy
+// that space.
 //
 // The rules are pure functions, and one DiskSpaceManager object in the agent applies them.
 // Unit: Bytes, or slots where noted.
@@ -102,7 +103,8 @@ class DiskSpaceManager {
   void run_maintenance();
   // Grows the cache or evicts cold blocks if few slots are free.
   void keep_slots_free();
-  // The make functions try to free space, and never wait for storage or PostgreSQL. An urgent request never gets kSoon.
+  // free_slot_for() and free_space_for_file() try to free space, and never wait for storage or PostgreSQL. An urgent
+  // request never gets kSoon.
   SpaceStatus free_slot_for(SlotPriority need);
   SpaceStatus free_space_for_file(uint64_t bytes);  // Frees space for a plain file.
   // Like free_space_for_file(), but leaves the disk reserve free.
@@ -111,7 +113,8 @@ class DiskSpaceManager {
   // Returns the disk space of the blocks file.
   uint64_t cache_bytes();
 
-  // Sets the deadline for the next horizon. After it, blocks that wait for the write clock count as not evictable.
+  // Sets the time by which the write clock (write_clock.h) should confirm that storage has more of the written blocks.
+  // After that time, is_stalled() is true, and the cache grows instead of making writers wait for those blocks.
   void set_horizon_deadline(std::chrono::steady_clock::time_point deadline) {
     horizon_deadline_.store(deadline.time_since_epoch().count());
   }

@@ -19,7 +19,7 @@ enum class Verdict : uint8_t {
   // With these verdicts, the block cannot be evicted.
   kUnlogged,
   kMap,                // A free space map, a visibility map or an SLRU.
-  kUnreplayable,       // The block has the unreplayable bit (block_state.h). Metrics report it as "kept".
+  kUnreplayable,       // WAL replay would not reproduce the page (block_state.h). Metrics report it as "kept".
   kHeldByTransaction,  // It must stay until transactions have ended.
   // With these verdicts, the block can be evicted now or soon.
   kAfterPageMessage,  // After it was sent to storage in a page message (index_page_sender.h).
@@ -29,8 +29,9 @@ enum class Verdict : uint8_t {
 };
 inline constexpr std::array<const char*, 4> kUnevictableReasons = {"unlogged", "maps", "kept", "held"};
 
-// Decides whether a present block may be evicted. A locally created file may be a copy that is not logged yet, or may
-// still get an init fork. So unless the verdict is kNow, the caller must also confirm that storage has such a file.
+// Decides whether a present block may be evicted. A locally created file may be a copy that PostgreSQL has not written
+// to WAL yet, or may turn out to be unlogged when its init fork is created. So unless the verdict is kNow, the caller
+// must also confirm that storage has such a file.
 inline Verdict eviction_verdict(const EntryKey& file, bool is_unlogged, BlockWord word, uint32_t stamp,
                                 const Horizon& horizon) {
   if (!word.written()) return Verdict::kNow;
@@ -54,15 +55,17 @@ struct SweepStats {
   uint32_t unevictable() const {
     return std::accumulate(unevictable_by_reason.begin(), unevictable_by_reason.end(), 0u);
   }
-  // Returns whether hot blocks should cool down. That happens only when they take more than three quarters of the
-  // evictable space, so a scan of any length uses only the last quarter.
+  // Returns whether the sweep should lower the read counts of frequently read (hot) blocks, so that they can be
+  // evicted. That happens only when they take more than three quarters of the evictable space, so a scan of any length
+  // uses only the last quarter.
   bool is_too_hot(uint32_t size) const { return hot > (size - std::min(size, unevictable())) / 4 * 3; }
 };
 
 // Returns the size that the cache needs: the blocks that cannot be evicted, plus a quarter of the budget for other
 // blocks.
 constexpr uint64_t size_needed(uint32_t budget, uint32_t unevictable) { return uint64_t{unevictable} + budget / 4; }
-// Returns the number of slots in one margin (block_slots.h).
+// Returns the size of one margin, in slots. A margin is the unit in which free slots are held back for requests of
+// higher priority (block_slots.h).
 constexpr uint32_t margin_for(uint32_t budget) { return std::clamp(budget / 256, 4u, 256u); }
 
 }  // namespace helium::vfs

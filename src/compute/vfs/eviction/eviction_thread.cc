@@ -13,7 +13,8 @@ using std::chrono::milliseconds;
 constexpr milliseconds kUrgentInterval{10}, kStressInterval{20}, kBusyInterval{100}, kIdleInterval{1000};
 constexpr milliseconds kNeverInterval = std::chrono::hours(24);
 constexpr size_t kMaxPendingSamples = 4096;
-constexpr int kPausePerCount = 100;  // The pause between two counts, as a multiple of the time that a count took.
+// The pause between two calls of Evictor::recount(), as a multiple of the time that the last one took.
+constexpr int kPausePerCount = 100;
 constexpr int kPausePerFold = 10;
 
 // Formats a virtual transaction id as pg_locks does.
@@ -85,7 +86,8 @@ void EvictionThread::collect_sample() {
   if (!is_sample_pending_ || sample.epoch.load() != epoch_) return;
   is_sample_pending_ = false;
   const std::vector<uint64_t> running(sample.running, sample.running + std::min(sample.count.load(), kProcessSlots));
-  // If replay is stuck inside a record, it may be waiting for the very query that waits for cache space.
+  // If replay is stuck inside a record, it may be waiting for the very query that waits for cache space. Expire the
+  // deadline now, so that the cache grows instead of deadlocking.
   const bool is_replay_stuck = in_recovery_ && !running.empty() && sample.lsn.load() == replayed_lsn_.load();
   if (is_replay_stuck && clock_.pending_samples() == 0) disk_space_.set_horizon_deadline(Clock::now());
   clock_.add_sample(epoch_, running, Lsn(sample.lsn.load()), sample.oldest_xid.load());
@@ -105,9 +107,9 @@ void EvictionThread::advance_horizon(Clock::time_point now) {
   ++horizons_;
 }
 
-// Checks whether storage has locally created files. Storage may respond from a later LSN than the horizon, while a
-// fetch only requires the horizon. So a positive response takes effect only once the horizon includes a sample taken
-// after it.
+// Checks whether storage has the files that this compute created, so that their blocks can be evicted. An evicted block
+// is fetched again at the horizon's LSN, but storage may have responded from a later LSN. So a file counts as stored
+// only once the horizon has advanced to a sample that was taken after the response.
 void EvictionThread::check_files_in_storage() {
   if (storage_check_.valid()) {
     if (storage_check_.wait_for(milliseconds(0)) != std::future_status::ready) return;
@@ -149,7 +151,8 @@ void EvictionThread::run_maintenance(Clock::time_point now) {
     evictor_.recount();
     next_count_ = start_time + kPausePerCount * (Clock::now() - start_time);
   }
-  // A full arena admits no blocks, so none are evicted and fold_if_due() would never trigger.
+  // Free the arena memory of evicted blocks (chunk_folding.h). fold_if_due() does that only after many evictions, which
+  // never come if the arena is too full to cache any new block.
   if (now >= next_fold_ && arena_.percent_used() >= 90) {
     const Clock::time_point start_time = Clock::now();
     evictor_.fold();
@@ -179,7 +182,8 @@ void EvictionThread::log_warnings() {
   if (!is_over_budget && was_over_budget_)
     log::info("the cache is within its budget again", {{"budget_bytes", metrics.budget_bytes}});
   was_over_budget_ = is_over_budget;
-  // With a full arena, reads of untouched blocks fail. A restart empties the arena.
+  // The first access to a block may allocate its state in the arena, so it fails when the arena is full. A restart
+  // empties the arena.
   if (const uint32_t percent = arena_.percent_used(); percent >= arena_warning_percent_) {
     arena_warning_percent_ = percent + 5;
     log::warn("the cache's shared memory is filling up; restart the endpoint before it is full",

@@ -1,5 +1,7 @@
-// EvictionThread is the eviction thread, which frees cache space before it is needed. It collects samples for the write
-// clock, tracks how much WAL storage has, keeps slots free, folds chunks, and logs when the cache exceeds its budget.
+// EvictionThread frees cache space in the background, before it is needed. It samples PostgreSQL's running transactions
+// and end of WAL, and compares them with the WAL that storage has, to find the written blocks that can be evicted
+// (write_clock.h). It also keeps some slots free, frees the arena memory of evicted blocks (chunk_folding.h), and logs
+// when the cache exceeds its budget.
 //
 // Except in stress mode, the thread never waits for PostgreSQL or storage. Requests for space that can be freed
 // immediately do not wait for the thread, but use DiskSpaceManager directly.

@@ -9,7 +9,8 @@ namespace helium::vfs {
 namespace {
 
 constexpr int kMaxSweeps = 6;  // Sweeps per call. They suffice to evict the hottest block, unless it is read meanwhile.
-// Keeps fast sweeps from evicting a block that is about to be read.
+// Blocks that were fetched but not read yet become candidates for eviction at most this often. Otherwise fast sweeps
+// would evict a block just before its read.
 constexpr std::chrono::milliseconds kUnreadGrace{500};
 constexpr int kBackoffFactor = 4;  // After sweeps that freed too little, back off for this multiple of their duration.
 
@@ -58,7 +59,8 @@ Verdict Evictor::try_to_evict(const ResidentBlock& block) {
   const std::optional<BlockWord> evicting = begin_evict(block.snapshot.word);
   if (!evicting || !block.snapshot.compare_and_swap(*evicting)) return Verdict::kSoon;
   BlockCell& cell = *block.snapshot.cell;
-  // Only this verdict counts, because an earlier write in place may have left the word unchanged.
+  // Decide again now that writers are locked out. The caller's verdict may be outdated, because a write to a cached
+  // block can leave its state word as it was.
   Verdict verdict = verdict_for(block);
   std::optional<uint32_t> residue = 0;
   if (verdict == Verdict::kWithResidue) {
@@ -79,7 +81,9 @@ Verdict Evictor::try_to_evict(const ResidentBlock& block) {
 
 void Evictor::finish_eviction(const ResidentBlock& block, BlockWord evicting, uint32_t residue) {
   BlockCell& cell = *block.snapshot.cell;
-  if (evicting.written()) cell.stamp.store(residue);  // An unwritten block keeps the residue with which it was fetched.
+  // An evicted block's stamp holds the number of its residue (residues.h). A block that was not written since its fetch
+  // already has that number there.
+  if (evicting.written()) cell.stamp.store(residue);
   cell.slot.store(static_cast<uint32_t>(++evicted_));
   cell.word.store(end_evict(evicting).raw);
   arena_.block_slots().release(block.snapshot.slot);
@@ -151,7 +155,8 @@ bool Evictor::finish_sweep() {
   return std::exchange(has_changed_, false) || is_cooling_ || (is_aging_ && last_sweep_.unread > 0);
 }
 
-// Folds after the cache's contents have been replaced, or sooner if the arena is filling up.
+// Frees the arena memory of evicted blocks once twice the cache's size has been evicted, or sooner if the arena is
+// filling up.
 void Evictor::fold_if_due() {
   constexpr uint64_t kFewestEvicted = 1 << 16;
   const uint64_t due = arena_.percent_used() < 50 ? std::max(uint64_t{2} * file_.size(), kFewestEvicted)
@@ -211,14 +216,15 @@ void Evictor::recount() {
   last_sweep_ = counted;
   last_sweep_.unevictable_by_reason[static_cast<size_t>(Verdict::kUnlogged)] += saved_cache_.unlogged_slots();
   for (size_t i = 0; i < counted.unevictable_by_reason.size(); ++i)
-    // The sweep in progress may have been paused for long.
+    // The sweep in progress may have counted its blocks long ago, so cap its counts at the new ones.
     current_sweep_.unevictable_by_reason[i] =
         std::min(current_sweep_.unevictable_by_reason[i], counted.unevictable_by_reason[i]);
 }
 
 void Evictor::advance(const Horizon& horizon) {
   const MutexLock lock(mutex_);
-  // Must be published before any block is evicted under this horizon.
+  // Raise the LSN for fetches before any block is evicted under the new horizon. Otherwise such a block could be
+  // fetched again in an older version.
   horizon_lsn_.store(std::max(horizon_lsn_.load(), horizon.lsn.bytes()));
   if (horizon.settled_below != horizon_.settled_below) {
     residues_.drop_settled(horizon);

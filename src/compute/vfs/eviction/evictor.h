@@ -1,5 +1,6 @@
 // Evictor runs a clock sweep over the slots, and frees those that hold cold, evictable blocks (eviction.h). Its only
-// I/O is reading a block's page, to save its residue or to compare it. It never waits for PostgreSQL or storage.
+// I/O is reading a block's page, to save the part that redo would not restore (residues.h) or to compare it with
+// storage's page. It never waits for PostgreSQL or storage.
 //
 // Ownership: The objects passed in must outlive it.
 // Threads: Thread-safe.
@@ -21,7 +22,7 @@
 
 namespace helium::vfs {
 
-// The present block that occupies a slot.
+// The cached block that occupies a slot of the blocks file.
 struct ResidentBlock {
   Arena::KeyedEntry file;
   uint32_t blkno = 0;  // Within the segment file.
@@ -46,8 +47,10 @@ class Evictor {
 
   // --- Called by the eviction thread (EvictionThread) ---
   void fold();
-  void fold_if_due();  // See chunk_folding.h. evict() also calls it when the arena is nearly full.
-  // Makes the written blocks that the new horizon covers evictable.
+  // Frees the arena memory of evicted blocks (chunk_folding.h) if enough were evicted since the last time. evict() also
+  // calls it when the arena is nearly full.
+  void fold_if_due();
+  // Allows the eviction of the written blocks that storage can now return according to `horizon` (write_clock.h).
   void advance(const Horizon& horizon);
   // Returns whether, since the last call, a sweep has found a block that a later horizon might make evictable.
   bool needs_newer_horizon() { return needs_newer_horizon_.exchange(false); }
@@ -59,15 +62,18 @@ class Evictor {
   // --- Called by IndexPageSender ---
   // Sets whether IndexPageSender is able to send pages. If so, writers wait for it instead of growing the cache.
   void set_sender_active(bool is_active) { is_sender_active_.store(is_active); }
-  bool claim_for_sending(const ResidentBlock& block);  // Returns true once for each write of an unreplayable block.
+  // Returns true if the block can be evicted only after a page message, and has not been tried since its last write.
+  // Records the attempt.
+  bool claim_for_sending(const ResidentBlock& block);
   // Evicts the block if it equals `stored`, the page that storage serves at `lsn`.
   void evict_if_equal(const ResidentBlock& block, ByteView stored, Lsn lsn);
   uint64_t evicted_after_send() const { return evicted_after_send_.load(); }
 
-  // Returns the not_modified_since LSN for any block that was seen absent before this call.
+  // Returns the not_modified_since LSN with which to fetch an evicted block again. Read the block's state before this
+  // call.
   Lsn horizon_lsn() const { return Lsn(horizon_lsn_.load()); }
-  // Returns the initial heat of a block that is being fetched. If a cache 1.5 times as large would still have had the
-  // block, the coming read counts as its second one.
+  // Returns the initial read count (Heat) of a block that is being fetched. If a cache 1.5 times as large would still
+  // have had the block, the coming read counts as its second one.
   Heat heat_on_refetch(const BlockSnapshot& absent) const;
   uint64_t chunks_folded() const { return chunks_folded_.load(); }
   uint64_t evicted() const { return evicted_.load(); }
@@ -99,11 +105,11 @@ class Evictor {
   enum class StorageCheck : uint8_t { kPending, kMissing, kMissingAtEarlierHorizon, kRecheck };
   std::map<EntryRef, StorageCheck> storage_checks_ GUARDED_BY(mutex_);
   uint32_t clock_hand_ GUARDED_BY(mutex_) = 0;
-  SweepStats last_sweep_ GUARDED_BY(mutex_);                     // The counts of the last full sweep.
-  SweepStats current_sweep_ GUARDED_BY(mutex_);                  // The counts of the sweep in progress.
-  bool has_changed_ GUARDED_BY(mutex_) = false;                  // The current sweep has changed something.
-  bool is_cooling_ GUARDED_BY(mutex_) = false;                   // The current sweep lowers the heat of hot blocks.
-  bool is_aging_ GUARDED_BY(mutex_) = false;                     // The current sweep makes unread blocks cold.
+  SweepStats last_sweep_ GUARDED_BY(mutex_);     // The counts of the last full sweep.
+  SweepStats current_sweep_ GUARDED_BY(mutex_);  // The counts of the sweep in progress.
+  bool has_changed_ GUARDED_BY(mutex_) = false;  // The current sweep has changed something.
+  bool is_cooling_ GUARDED_BY(mutex_) = false;   // The current sweep lowers the heat of hot blocks.
+  bool is_aging_ GUARDED_BY(mutex_) = false;     // The current sweep makes fetched but unread blocks evictable.
   Clock::time_point aged_at_ GUARDED_BY(mutex_) = Clock::now();  // When a sweep last made unread blocks cold.
   Clock::time_point backoff_until_ GUARDED_BY(mutex_);           // No sweep for cold blocks starts before this time.
 };

@@ -1,8 +1,10 @@
-// Residues stores the residues of blocks that were evicted before they were settled. A residue is the part of a page
-// that running transactions need and that redo does not restore (common/pg/page/page_residue.h).
+// Residues stores the residues of blocks that were evicted while a transaction that wrote them may still have been
+// running. A residue is the part of a page that running transactions need and that redo does not restore
+// (common/pg/page/page_residue.h).
 //
 // A block's cell refers to its residue by number. Equal residues are stored once, so a COPY of any size needs only one.
-// A residue is dropped when all blocks that use it are settled. Memory use is limited to `bytes_max`.
+// A residue is dropped when those transactions have ended for all blocks that use it. Memory use is limited to
+// `bytes_max`.
 //
 // Threads: Thread-safe.
 

@@ -44,10 +44,11 @@ struct Horizon {
 
 class WriteClock {
  public:
-  // Adds the sample of an epoch. Call it for every epoch in order. An `oldest_xid` of 0 means that the server is in
-  // recovery.
+  // Adds the sample of an epoch. Call it for every epoch in order. `running` lists the virtual transaction ids, and
+  // `lsn` is the end of WAL. An `oldest_xid` of 0 means that the server is in recovery.
   void add_sample(uint32_t epoch, const std::vector<uint64_t>& running, Lsn lsn, uint32_t oldest_xid);
-  // Returns the latest horizon that storage serves, or nothing if there is no new one.
+  // Returns the horizon of the latest sample whose LSN storage can serve, or nothing if storage has reached no further
+  // sample.
   std::optional<Horizon> advance(const std::function<bool(Lsn)>& can_serve);
 
   size_t pending_samples() const { return pending_.size(); }

@@ -121,7 +121,8 @@ int log_file_contents(const char* path, int fd) {
   if (content != nullptr) munmap(content, size);
   postgres_symbols<WalFunctions>().flush(end);
   const timespec times[2] = {{0, UTIME_OMIT}, pg::auxiliary_mark(file.st_size)};
-  futimens(fd, times);  // If this fails, the only cost is a duplicate message.
+  // The special mtime records that these contents are in WAL. If this fails, the next sync only logs them again.
+  futimens(fd, times);
   return 0;
 }
 

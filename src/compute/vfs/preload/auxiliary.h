@@ -1,6 +1,6 @@
-// Makes auxiliary files (common/pg/files/auxiliary_file.h) durable through WAL. When PostgreSQL syncs such a file, its
-// contents are inserted into WAL as a logical message, and the sync returns when the quorum has the message. Removals
-// are logged too.
+// Makes auxiliary files durable through WAL. These are the files of replication slots and logical decoding
+// (common/pg/files/auxiliary_file.h). When PostgreSQL syncs such a file, its contents are inserted into WAL as a
+// logical message, and the sync returns when the quorum has the message. Removals are logged too.
 //
 // The process that saves the file inserts the record itself, using XLogInsert and related functions that the server
 // exports to extensions. So the record is ordered with the process's other WAL and needs no connection. It takes only

@@ -23,8 +23,8 @@ struct BlockWrite {
   uint32_t size;  // Minimum size of the file after the write.
 };
 
-// Stamps a held block with the current epoch. The fence ensures that the sample for any later epoch sees the
-// transaction that produced these bytes.
+// Records the current epoch (write_clock.h) as the time of the block's last write. The caller must be in the middle of
+// that write. The fence ensures that the sample for any later epoch sees the transaction that produced these bytes.
 void stamp_with_epoch(BlockCell& cell) {
   const std::atomic<uint32_t>& epoch = g_process.arena.header().epoch;
   std::atomic_thread_fence(std::memory_order_seq_cst);
@@ -78,7 +78,9 @@ int write_block(const BlockWrite& write, bool is_full_page = true) {
       key, key.sub == 0 && may_accumulate && is_unreplayable_write(page, origin_of(write.blkno, entry.limit.load())));
   for (int pauses = 0; arena.is_alive(write.file);) {
     const BlockSnapshot snapshot = arena.touch_state(entry, write.blkno);
-    if (!arena.is_alive(write.file)) break;  // Checked after reading the word, to be sure that it was this file's.
+    // A removed file's cells are reused, so the snapshot is this file's only if the file still exists after it was
+    // taken.
+    if (!arena.is_alive(write.file)) break;
     if (snapshot.cell == nullptr) return ENOSPC;
     const WriteStep step = begin_write(snapshot.word, snapshot.side, page);
     if (step.plan == WritePlan::kWait) {

@@ -29,7 +29,8 @@ struct RemainingRead {
   uint32_t bytes_in(uint32_t blocks) const { return std::min(bytes, blocks * kBlockSize - offset % kBlockSize); }
 };
 
-// Updates the heat and the hit counters, and notifies the agent when the middle of a readahead window is read.
+// Updates the blocks' read counts and this process's hit and miss counters, and notifies the agent when the middle of a
+// readahead window is read.
 void record_reads(EntryRef file, BlockRange blocks, uint32_t first_slot) {
   const BlockSlots slots = g_process.arena.block_slots();
   ProcessSlot& own_slot = g_process.arena.slot(g_process.slot);
@@ -56,7 +57,8 @@ ssize_t read_run(EntryRef file, const BlockSnapshot& first, const RemainingRead&
     if (next.plan() != ReadPlan::kRead || next.slot != first.slot + blocks) break;
     run[blocks] = {next.cell, next.word.raw};
   }
-  __builtin_prefetch(&g_process.arena.block_slots().heat(first.slot));  // Loads during the system call.
+  // record_reads() needs this byte, and the CPU can load it during the system call.
+  __builtin_prefetch(&g_process.arena.block_slots().heat(first.slot));
   iovec pieces[kRunBlocks];
   int count = 0;
   remaining.into.visit(remaining.done, remaining.bytes_in(blocks), [&](std::byte* at, size_t size) {
@@ -127,8 +129,8 @@ ssize_t read_blocks(int fd, const iovec* iov, int count, off_t offset, const voi
       pause_briefly(pauses++);
       continue;
     }
-    if (!g_process.arena.is_alive(
-            file)) {                // Checked after `resize_seq`, so that at least one of the two shows a removal.
+    // Checked after `resize_seq`, so that at least one of the two shows a removal.
+    if (!g_process.arena.is_alive(file)) {
       if (is_backup_read()) break;  // The backup pads the file with zeros, and replay of its WAL removes the file.
       return fail_with_errno(EIO);
     }

@@ -17,7 +17,7 @@
 namespace helium::vfs {
 
 // If `caller` is given, a cancel may raise PostgreSQL's ERROR from inside this call instead of returning ECANCELED. See
-// send_request().
+// send_request() in process.h.
 ssize_t read_blocks(int fd, const iovec* iov, int count, off_t offset, const void* caller = nullptr);
 ssize_t write_blocks(int fd, const iovec* iov, int count, off_t offset);
 int truncate_blocks(int fd, off_t length);
@@ -29,7 +29,8 @@ void advise_blocks(int fd, off_t offset, off_t length);
 void fill_stat_size(EntryRef file, struct stat& result);
 
 // Discards all blocks from `from` on, so that they read as zeros if the file grows again. The caller must hold the
-// file's ResizeLock. If `from` lies inside a chunk, that chunk must have cells.
+// file's ResizeLock. If `from` lies inside a chunk of 64 blocks, the caller must have allocated that chunk with
+// Arena::touch_cell().
 void discard_from(Entry& entry, uint32_t from);
 
 // Makes readers of a file wait while it is truncated or removed, because discarded blocks look like zeros before the

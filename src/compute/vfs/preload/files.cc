@@ -46,7 +46,8 @@ FileLookup find_file(const MappedPath& path, Cancel cancel) {
 int create_file(EntryRef ref, const MappedPath& path, const char* name, int flags, mode_t mode) {
   Entry& entry = g_process.arena.entry(ref.index);
   ResizeLock lock(entry);
-  if (!g_process.arena.is_alive(ref)) return fail_with(EEXIST);  // It existed when this entry was found.
+  // The entry was removed meanwhile. EEXIST makes the caller look it up again.
+  if (!g_process.arena.is_alive(ref)) return fail_with(EEXIST);
   int fd = REAL(openat)(g_process.cache_fd, name, (flags & ~O_TRUNC) | O_CREAT | O_EXCL, mode);
   if (fd < 0 && errno == ENOENT) {
     // So far, the database's directory exists only in pgdata. (In a tablespace it exists in both places from the
@@ -110,7 +111,7 @@ DIR* open_cache_dir(const MappedPath& path) {
   return stream;
 }
 
-// Makes all relations of the database known, unless they already are.
+// Makes the agent look up all relations of the database in storage, unless it already has.
 int list_database(const MappedPath& path) {
   const EntryKey key = database_key(path.spcnode, path.dbnode);
   while (!g_process.arena.is_database_known(key)) {
@@ -131,7 +132,8 @@ void make_database_local(const MappedPath& path) {
 
 int open_blocks(const MappedPath& path, int flags, mode_t mode, Cancel cancel) {
   const bool is_writable = (flags & O_ACCMODE) != O_RDONLY;
-  // If the file layer is bypassed, a read gets end-of-file and a write fails.
+  // The real file is empty and is opened read-only. So if a call bypasses the file layer, a read gets end-of-file and a
+  // write fails.
   flags = (flags & ~O_ACCMODE) | O_RDONLY | O_CLOEXEC;
   if (flags & O_APPEND) return fail_with(EOPNOTSUPP);
   const bool may_create = flags & O_CREAT;
@@ -255,8 +257,8 @@ int access_blocks(const MappedPath& path, int mode) {
   return REAL(faccessat)(g_process.cache_fd, found.name, mode, 0);
 }
 
-// The file's relation stays known, so it is never looked up in storage again, and a file without an entry does not
-// exist.
+// Removes the file and frees its entry. The file does not come back from storage, because its relation stays marked as
+// looked up, and a file of such a relation exists only if it has an entry.
 int unlink_blocks(const MappedPath& path) {
   for (;;) {
     const FileLookup found = find_file(path, Cancel::kNever);
@@ -265,7 +267,8 @@ int unlink_blocks(const MappedPath& path) {
     ResizeLock lock(entry);
     if (!g_process.arena.is_alive(found.entry)) continue;  // Another process removed it.
     if ((entry.flags.load() & kFlagHasFile) == 0) return fail_with(ENOENT);
-    entry.incarnation.fetch_add(1);  // Now odd: open() waits, and existing descriptors are stale.
+    // An odd incarnation means "being removed": open() waits, and existing descriptors are stale.
+    entry.incarnation.fetch_add(1);
     int result, saved_errno;
     {
       const ResizeGuard change(entry);

@@ -25,7 +25,8 @@ bool in_critical_section() {
 bool is_checkpointer() { return process_kind() == ProcessKind::kCheckpointer; }
 
 // Repeats the request while the agent responds with EAGAIN, which means that written blocks are waiting for storage.
-// Those blocks need a sample. During a shutdown only the checkpointer is left to take it, so it does that here.
+// The agent can evict them only after a PostgreSQL process has sampled the running transactions (write_clock.h). During
+// a shutdown only the checkpointer is left to do that, so it does it while it waits here.
 int request_with_retry(MailKind kind, uint32_t argument) {
   constexpr uint32_t kPauseMicros = 20'000;
   constexpr int kPausesBeforeCancel = 10;
@@ -47,14 +48,14 @@ bool take_from_reserve(uint64_t bytes) {
   const auto take = [bytes] {
     const SignalBlocker blocker;  // A signal handler that also needs space would deadlock on the reserve's lock.
     const bool taken = release_wal_reserve(g_process.cache_fd, bytes);
-    g_process.arena.header().disk_full.store(
-        1);  // Must come after the release. See DiskSpaceManager::clear_disk_full_if_possible().
+    // Must come after the release. See DiskSpaceManager::clear_disk_full_if_possible().
+    g_process.arena.header().disk_full.store(1);
     return taken;
   };
   if (take()) return true;
   const int saved_errno = errno;
-  send_request(MailKind::kDiskSpace, {}, blocks_for(bytes),
-               Cancel::kNever);  // WAL outran the agent's periodic check. This makes it refill the reserve if it can.
+  // The reserve ran out before the agent's periodic refill. This request makes the agent refill it now if it can.
+  send_request(MailKind::kDiskSpace, {}, blocks_for(bytes), Cancel::kNever);
   errno = saved_errno;
   return take();
 }

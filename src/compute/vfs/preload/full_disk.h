@@ -26,7 +26,7 @@ bool take_from_reserve(uint64_t bytes);
 SlotPriority slot_priority_of_write(const EntryKey& file, bool is_unevictable);
 // Waits until a slot is free, though another process may take it first. Returns 0 or ENOSPC. Raises `need` to urgent
 // for the checkpointer on a full disk, and for a canceled query, which PostgreSQL then ends with its own error. The
-// caller must not hold a block or a file lock.
+// caller must not be in the middle of writing a block, or hold a ResizeLock.
 int wait_for_slot(SlotPriority& need);
 
 inline constexpr int kMaxSpaceRequests = 3;  // Requests per write. Another process may take the space first.

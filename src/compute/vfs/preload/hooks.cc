@@ -307,7 +307,7 @@ HOOK_AS(int, truncate, (const char* name, off_t length)) {
   // PostgreSQL truncates the files of a dropped relation after the commit, where a cancel must not stop it.
   const ResolvedPath resolved(name);
   const int fd = resolved.is_file() ? open_blocks(resolved.path, O_WRONLY, 0, Cancel::kNever)
-                                    // This detects other names for a block file.
+                                    // open_any() also detects a block file under another name, such as a link.
                                     : open_any(AT_FDCWD, name, O_WRONLY | O_CLOEXEC, 0);
   if (fd < 0) return -1;
   const int result = helium_ftruncate(fd, length);

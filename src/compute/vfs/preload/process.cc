@@ -35,7 +35,7 @@ char g_aliases[kAliases][PATH_MAX];
 int g_alias_count = 0;
 
 int g_slots_fd = -1;
-// False if other code has closed it.
+// Returns whether this process's descriptor of the blocks file is open. Other code in the process may have closed it.
 bool has_slots_fd() { return g_slots_fd >= 0 && g_process.fds[g_slots_fd].kind == FdKind::kSlots; }
 
 struct PostgresSymbols {
@@ -356,11 +356,12 @@ MappedPath classify_path(const char* path) {
 }
 
 int resolve_relation(const EntryKey& file, Cancel cancel) {
-  if (file.kind == EntryKind::kSlruFile) return 0;  // All segments are known from the bootstrap.
+  if (file.kind == EntryKind::kSlruFile) return 0;  // The agent registered all SLRU segments before PostgreSQL started.
   const Arena& arena = g_process.arena;
   const EntryKey key = relation_key(file.spcnode, file.dbnode, file.relnode);
   for (;;) {
-    // The order of the checks matters, because relation entries are freed once their whole database is known.
+    // The database is checked second, because the relation's entry is freed when the whole database has been listed,
+    // which may happen between the two checks.
     if (arena.flags_of(key) & kFlagResolved) return 0;
     if (arena.is_database_known(file)) return 0;
     const EntryRef relation = arena.find_or_add(key);

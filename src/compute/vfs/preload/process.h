@@ -3,7 +3,8 @@
 // Ownership: There is one global instance. The library's constructor initializes it, and fork copies it (the child
 // takes its own process slot). In a process without HELIUM_VFS_FD, active() is false and every call goes straight to
 // libc.
-// Errors: Errors are errno values. If the agent dies or the fence is set, the process kills itself with SIGKILL.
+// Errors: Errors are errno values. If the agent dies or sets the arena's `fence` flag, the process kills itself with
+// SIGKILL.
 // Threads: PostgreSQL processes have one thread. If there are several, their requests only slow each other down.
 // Signals: Wherever the process waits, it holds nothing, so a signal handler may run and need not return. SignalBlocker
 // blocks signals in the short sections where something is held.
@@ -24,7 +25,7 @@ enum class FdKind : uint8_t { kNone = 0, kBlocks = 1, kWal = 2, kWalTemp = 3, kS
 struct OpenFile {
   FdKind kind = FdKind::kNone;
   uint32_t entry = 0;         // For kBlocks, the file's entry. For kWal, the segment number's low half.
-  uint32_t incarnation = 0;   // For kBlocks, the incarnation at open. For kWal, the high half.
+  uint32_t incarnation = 0;   // For kBlocks, the incarnation at open. For kWal, the segment number's high half.
   bool is_writable = false;   // For kBlocks. The underlying descriptor is always read-only.
   bool is_temporary = false;  // For kNone: a temporary file that is open for writing.
   EntryRef ref() const { return {entry, incarnation}; }
@@ -67,14 +68,14 @@ bool is_postgres_code(const void* address);
 // off, as they are under a lock.
 void raise_pending_interrupt(const void* caller);
 
-// die() kills this process. check_fence() calls it if the fence is set. Every call into the file layer begins with
-// check_fence().
+// die() kills this process. check_fence() calls it if the agent has set the arena's `fence` flag, which orders all
+// processes to stop. Every call into the file layer begins with check_fence().
 [[noreturn]] void die();
 inline void check_fence() {
   if (g_process.arena.header().fence.load(std::memory_order_relaxed) != 0) [[unlikely]]
     die();
 }
-// Like check_fence(), but also kills the process if the agent has exited. Waits call it once per tick.
+// Like check_fence(), but also kills the process if the agent has exited. Every wait loop calls it periodically.
 void check_alive();
 
 // Classifies a path. A relative path starts at the data directory, which is always PostgreSQL's working directory. An
@@ -82,7 +83,7 @@ void check_alive();
 // layer does not manage.
 MappedPath classify_path(const char* path);
 
-// Makes every fork of the relation that `file` belongs to known. Returns 0 or an errno.
+// Makes the agent look up all forks of `file`'s relation in storage, unless it already has. Returns 0 or an errno.
 int resolve_relation(const EntryKey& file, Cancel cancel);
 // Sends a request to the agent and waits for the response. Returns 0 or an errno. The entry may have been reused by
 // then, so the caller must check it again.

@@ -138,7 +138,7 @@ ssize_t write_wal(int fd, const iovec* iov, int count, off_t offset) {
 int sync_wal(int fd) {
   if (is_read_only()) return sync_received_wal();
   ArenaHeader& header = g_process.arena.header();
-  // A new segment that is still empty.
+  // No WAL has been written to this segment yet, so there is nothing to wait for.
   if (segment_start(g_process.file(fd)) >= header.wal_written_upto.load()) return 0;
   uint64_t target_seq = header.wal_seq.load();
   header.wal_syncs.fetch_add(1, std::memory_order_relaxed);

@@ -116,7 +116,8 @@ EntryRef Arena::find(const EntryKey& key) const {
   for (;;) {
     const uint32_t before = removals.load(std::memory_order_acquire);
     uint32_t index = bucket_head(key).load(std::memory_order_acquire);
-    // An entry that is unlinked from this chain may be reused meanwhile, and then leads into another chain.
+    // An entry may be removed from this hash bucket and reused meanwhile, and its `next` then leads into another
+    // bucket. The search restarts after any removal.
     bool is_consistent = true;
     while (index != 0 && is_consistent) {
       const Entry& candidate = entry(index);
@@ -208,7 +209,7 @@ void Arena::raise_size(EntryRef file, uint32_t bytes) const {
 void Arena::free(uint32_t index) const {
   Entry& removed = entry(index);
   // A process that still uses the removed file may allocate a chunk concurrently. That chunk stays attached, with all
-  // blocks untouched, for the next user of this entry or directory.
+  // its blocks in the initial state, for the next user of this entry or directory.
   free_chunk(removed.first_chunk);
   const uint32_t directory = removed.directory.load();
   for (uint32_t chunk = 1; directory != 0 && chunk < kChunksPerFile; ++chunk)
@@ -225,7 +226,8 @@ void Arena::free(uint32_t index) const {
   std::atomic<uint32_t>* link = &bucket_head(removed.key.load());
   while (link->load() != index && link->load() != 0) link = &entry(link->load()).next;
   if (link->load() == index) link->store(removed.next.load());
-  shared.removals.fetch_add(1);  // Must happen before `next` changes.
+  // Must happen before `next` changes, so that a search that follows the new `next` restarts.
+  shared.removals.fetch_add(1);
   removed.key.store({});
   removed.next.store(shared.free_entry.load());
   shared.free_entry.store(index);

@@ -18,10 +18,10 @@
 // - An entry has an incarnation number. A file is identified by entry index and incarnation (EntryRef).
 // - A cell's word has a generation, which keeps increasing when the cell is reused, so no word value occurs twice.
 //
-// To take a block, first read the cell's word, then check the incarnation, then compare-and-swap the word. If the
-// incarnation was still the file's, the word also belonged to the file. If the swap succeeds, no other process has
-// taken the cell since, and a removal of the file waits until the block is released. arena_model_test.cc explores the
-// interleavings.
+// Each block has a *cell*, which holds its state word (block_state.h). To lock a block, first read the cell's word,
+// then check the incarnation, then compare-and-swap the word. If the incarnation was still the file's, the word also
+// belonged to the file. If the swap succeeds, no other process has taken the cell since, and a removal of the file
+// waits until the block is released. arena_model_test.cc explores the interleavings.
 //
 // Ownership: An Arena is a view of a mapping that it does not own. The mapping lasts for one run of a compute.
 // Errors: Allocation in a full arena returns index 0 (entry or chunk), and the caller reports ENOSPC.
@@ -141,13 +141,15 @@ struct EntryRef {
   friend auto operator<=>(const EntryRef&, const EntryRef&) = default;
 };
 
-inline constexpr uint32_t kFlagResolved = 1;  // All forks of the relation, or all relations of the database, are known.
-inline constexpr uint32_t kFlagLocal = 2;     // The file or database was created here. Storage is not queried for it.
-inline constexpr uint32_t kFlagUnlogged = 4;  // The file is a main fork that was created from the init fork.
-inline constexpr uint32_t kFlagHasFile = 8;   // The file's name exists in the cache directory.
+// All forks of the relation, or all relations of the database, have been looked up in storage.
+inline constexpr uint32_t kFlagResolved = 1;
+inline constexpr uint32_t kFlagLocal = 2;       // The file or database was created here. Storage is not queried for it.
+inline constexpr uint32_t kFlagUnlogged = 4;    // The file is a main fork that was created from the init fork.
+inline constexpr uint32_t kFlagHasFile = 8;     // The file's name exists in the cache directory.
 inline constexpr uint32_t kFlagInStorage = 16;  // Storage is known to have blocks of this locally created file.
 
-// Stored instead of a unit index for a folded chunk: all its blocks are absent, and its cells were freed.
+// Stored instead of a unit index for a *folded* chunk, whose cells were freed because all of its 64 blocks are only in
+// storage (chunk_folding.h).
 inline constexpr uint32_t kFoldedChunk = UINT32_MAX;
 
 struct alignas(64) Entry {
@@ -169,15 +171,17 @@ static_assert(sizeof(Entry) == 64);
 
 struct BlockCell {
   std::atomic<uint64_t> word;  // BlockWord
-  std::atomic<uint32_t> slot;  // The slot of a present block, or the eviction number of an absent one.
-  // For a written block, the epoch of the last write (write_clock.h). Otherwise its residue, or 0 if it has none.
+  // For a cached block, its slot in the blocks file. For an evicted block, the total number of evictions at that time.
+  std::atomic<uint32_t> slot;
+  // For a written block, the epoch of the last write (write_clock.h). Otherwise the number of its residue (residues.h),
+  // or 0 if it has none.
   std::atomic<uint32_t> stamp;
 };
 static_assert(sizeof(BlockCell) * kChunkBlocks == kUnitSize);
 
 // A snapshot of a block's state.
 struct BlockSnapshot {
-  BlockCell* cell = nullptr;  // Null if the block's chunk is untouched or folded.
+  BlockCell* cell = nullptr;  // Null if the block's chunk was never allocated, or was freed by folding.
   BlockWord word;
   uint32_t slot = 0;
   BlockOrigin side{};
@@ -189,8 +193,8 @@ struct BlockSnapshot {
   }
 };
 
-// PostgreSQL's state at some moment after the epoch was incremented (write_clock.h). The sample is consistent while
-// `epoch` equals the epoch in the header.
+// PostgreSQL's running transactions and end of WAL at some moment after the epoch was incremented (write_clock.h). The
+// sample is consistent while `epoch` equals the epoch in the header.
 struct Sample {
   std::atomic<uint32_t> epoch;
   std::atomic<uint32_t> claimed;  // The epoch for which a process has claimed the right to write the sample.
@@ -243,7 +247,7 @@ struct ArenaHeader {
 
   alignas(64) std::atomic<uint32_t> entries_used;  // Number of leading entries that have ever been used.
   std::atomic<uint32_t> units_used;
-  std::atomic<uint32_t> removals;  // Counts entries unlinked from hash chains. A search restarts if this changes.
+  std::atomic<uint32_t> removals;  // Counts entries removed from hash buckets. A search restarts if this changes.
   std::atomic<uint32_t> free_entry, free_chunk, free_directory;  // Heads of the free lists.
   std::atomic<uint32_t> entries_free, units_free;                // Numbers of entries and units on the free lists.
   std::atomic<uint32_t> databases_known;  // Nonzero once every database that storage had at startup has an entry.
@@ -251,7 +255,8 @@ struct ArenaHeader {
   alignas(64) std::atomic<uint64_t> mail_bits[kProcessSlots / 64];
 
   // A ring of prefetch hints. Each is entry << 32 | packed BlockRange, or 0 if empty. Hints are lost when the ring is
-  // full. An empty range reports that its first block, which had kReadaheadMark, was read.
+  // full. An empty range reports that a scan has read block `first`, which triggers the next readahead window
+  // (kReadaheadMark).
   static constexpr uint32_t kHints = 256;
   alignas(64) std::atomic<uint32_t> hint_head;
   std::atomic<uint64_t> hints[kHints];
@@ -392,17 +397,17 @@ class Arena {
   // been discarded since it became odd, and no other caller may free the same entry.
   void free(uint32_t index) const;
 
-  // Return the cell of a block. cell() returns null if the chunk is untouched or folded. touch_cell() allocates the
-  // chunk, and returns null only if the arena is full or blkno lies beyond a segment.
+  // Return the cell of a block. cell() returns null if the chunk was never allocated or was freed by fold().
+  // touch_cell() allocates the chunk, and returns null only if the arena is full or blkno lies beyond a segment.
   BlockCell* cell(const Entry& entry, uint32_t blkno) const;
   BlockCell* touch_cell(Entry& entry, uint32_t blkno) const;
   // Return a snapshot of a block. It belongs to the caller's file only if the entry's incarnation is unchanged
   // afterwards. touch_state() also allocates the cell, like touch_cell().
   BlockSnapshot read_state(const Entry& entry, uint32_t blkno) const;
   BlockSnapshot touch_state(Entry& entry, uint32_t blkno) const;
-  // fold() frees a chunk and records that all its blocks are absent. The caller must hold all of its cells.
-  // reset_folded_chunk() makes the blocks of a folded chunk untouched, and returns false if the chunk has cells. Both
-  // require the entry's lock.
+  // fold() frees a chunk and records that all its blocks are absent. The caller must have set all of its blocks to
+  // kFilling, so that no other process uses them. reset_folded_chunk() returns the blocks of a folded chunk to their
+  // initial state (kUntouched), and returns false if the chunk has cells. Both require the entry's lock.
   void fold(Entry& entry, uint32_t chunk) const { free_chunk(*chunk_link(entry, chunk), kFoldedChunk); }
   bool reset_folded_chunk(Entry& entry, uint32_t chunk) const;
   BlockCell* chunk_cells(uint32_t unit) const {
@@ -424,7 +429,7 @@ class Arena {
   std::atomic<uint32_t>* chunk_link(const Entry& entry, uint32_t chunk) const;
   uint32_t unit_of(const Entry& entry, uint32_t blkno) const;
   BlockCell* add_cell(Entry& entry, uint32_t blkno) const;
-  // The take functions require the arena's lock.
+  // The allocate functions require the arena's lock.
   uint32_t allocate_entry() const;
   uint32_t allocate_new_units(uint32_t count) const;
   uint32_t allocate_chunk() const;

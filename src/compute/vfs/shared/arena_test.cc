@@ -150,8 +150,8 @@ TEST_F(ArenaTest, MemoryOfARemovedFileIsReused) {
   EXPECT_EQ(arena_.bytes_used(), used);
 }
 
-// Existing keys are always found while other entries in their chains are added and removed. A reused entry never stands
-// for two keys at once.
+// Existing keys are always found while other entries in their hash buckets are added and removed. A reused entry never
+// stands for two keys at once.
 TEST_F(ArenaTest, EntriesAreFoundWhileOthersAreAddedAndRemoved) {
   constexpr uint32_t kStay = 2000, kRounds = 20000;
   for (uint32_t i = 1; i <= kStay; ++i) arena_.find_or_add(file(i));

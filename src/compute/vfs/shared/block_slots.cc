@@ -21,7 +21,8 @@ void BlockSlots::assign(uint32_t slot, Owner owner, Heat initial_heat) const {
   owners()[slot].store(uint64_t{owner.entry} << 32 | owner.blkno, std::memory_order_relaxed);
 }
 
-// Claims a free bit. The caller has decremented the free count, so there is always one to find.
+// Finds a free slot in the bitmap, clears its bit and returns it. The caller has decremented the free count, so there
+// is always one to find.
 uint32_t BlockSlots::claim_free_bit() const {
   for (uint32_t from = head().next.load(std::memory_order_relaxed);;) {
     if (from >= std::min(head().end.load(), capacity_)) from = 0;

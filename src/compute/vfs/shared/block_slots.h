@@ -1,6 +1,6 @@
 // BlockSlots allocates the 8 kB slots of the file cache/blocks and records which block owns each slot. It is the part
 // of the arena that has a Head followed by, for each slot, an owner (u64: entry << 32 | blkno), a free bit and a heat
-// byte.
+// byte (a small read count and some flags).
 //
 // A slot is free, owned, or without disk space (blocks_file.h). The caller that takes a slot sets its owner, which is
 // only a hint until the block's cell also points to the slot. Slots are handed out in ascending order, so that blocks
@@ -34,11 +34,12 @@ inline constexpr uint32_t kTargetMargins = 4;  // The eviction thread frees slot
 // How often a block was read. PostgreSQL's shared buffers absorb repeated accesses, so a scan reads each block once.
 enum Heat : uint8_t { kUnread = 0, kCold = 1, kHot = 2, kHottest = 3 };
 inline constexpr uint8_t kHeatMask = 3;
-// No residue could be saved for this version of the page, or IndexPageSender has already tried it. Do not try again.
+// Set when an attempt to evict this version of the page has failed, because its residue (residues.h) could not be
+// saved, or when IndexPageSender has already tried to send it. It prevents further attempts until the next write.
 inline constexpr uint8_t kTriedMark = 4;
 inline constexpr uint8_t kFetchedMark = 8;  // The block was fetched and has not been read yet.
-inline constexpr uint8_t kReadaheadMark =
-    16;  // Reading this block triggers the next readahead window (read_streams.h).
+// Reading this block triggers the next readahead window (read_streams.h).
+inline constexpr uint8_t kReadaheadMark = 16;
 
 class BlockSlots {
  public:
@@ -47,7 +48,7 @@ class BlockSlots {
     std::atomic<uint32_t> free;
     std::atomic<uint32_t> next;        // The slot at which the next search starts.
     std::atomic<uint32_t> end;         // No slot at or after this index has ever been free.
-    std::atomic<uint32_t> margin;      // Size of one margin, in slots.
+    std::atomic<uint32_t> margin;      // Free slots that are held back for each higher SlotPriority.
     std::atomic<uint32_t> wakeup_seq;  // The futex on which the eviction thread sleeps.
   };
   struct Owner {

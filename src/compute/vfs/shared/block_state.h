@@ -9,14 +9,16 @@
 //   20..63 generation   incremented by every transition that invalidates earlier observations
 //
 // Each function takes the observed word and returns the word to install by compare-and-swap, or nothing if the
-// transition is not allowed now. If the swap fails, the caller reads the word again. A word of zero means *untouched*.
-// Its meaning depends on the file's limit, which is the number of leading blocks that storage provides and which only
-// decreases. An untouched block below the limit is absent, and one at or above the limit is all zeros.
+// transition is not allowed now. If the swap fails, the caller reads the word again. A word of zero means *untouched*:
+// the block has not been fetched or written in this run. What it contains depends on the file's limit, which is the
+// number of leading blocks that storage provides and which only decreases. An untouched block below the limit is
+// absent, and one at or above the limit is all zeros.
 //
 // The protocols are:
 // - Read: If the block is present, read its slot and then read the word again. Discard the bytes unless
 //   still_valid(before, after).
-// - Write: Call begin_write(), write the bytes, stamp the block, and call end_write().
+// - Write: Call begin_write(), write the bytes, record the current epoch in the block's cell (write_clock.h), and call
+//   end_write().
 // - Fill: Save the word when the request is sent to storage. When the page arrives, call begin_fill() on exactly that
 //   word, check the limit again, write the bytes, and call end_fill(). So any write, truncation or removal in between
 //   cancels the fill.
@@ -40,12 +42,13 @@
 namespace helium::vfs {
 
 enum class BlockState : uint8_t {
-  kUntouched = 0,  // Absent or zero, depending on the file's limit.
-  kAbsent = 1,     // Evicted. Storage has the block.
-  kFilling = 2,    // One process owns the block and writes its bytes. All others wait.
-  kPresent = 3,    // The block's slot holds its contents.
-  kEvicting = 4,   // The agent is deciding whether to evict the block.
-  kZero = 5,       // All zeros, without a slot. It is never filled from storage.
+  // Not yet fetched or written. Storage has it if it is below the file's limit. Otherwise it is all zeros.
+  kUntouched = 0,
+  kAbsent = 1,    // Evicted. Storage has the block.
+  kFilling = 2,   // One process owns the block and writes its bytes. All others wait.
+  kPresent = 3,   // The block's slot holds its contents.
+  kEvicting = 4,  // The agent is deciding whether to evict the block.
+  kZero = 5,      // All zeros, without a slot. It is never filled from storage.
 };
 
 struct BlockWord {
@@ -100,8 +103,8 @@ constexpr bool still_valid(BlockWord before, BlockWord after) {
   return after.state() == BlockState::kPresent && before.generation() == after.generation();
 }
 
-// Returns whether a write of this page sets the unreplayable bit. Below the limit, a page without an LSN is storage's
-// page plus hint bits, so it does not.
+// Returns whether a write of this page sets the unreplayable bit. A page without an LSN does not set it if the block
+// came from storage, because it can then differ from storage's page only in hint bits.
 constexpr bool is_unreplayable_write(pg::PageClass page, BlockOrigin origin) {
   return page == pg::PageClass::kNeverLogged ? origin == BlockOrigin::kLocal : page != pg::PageClass::kLogged;
 }
@@ -134,12 +137,13 @@ constexpr BlockWord end_write(BlockWord current) {
 // Restores the state `before` when a write to a new slot has failed. In particular, a zero block never becomes absent.
 constexpr BlockWord abort_write(BlockWord before) { return before.next_generation().next_generation(); }
 
-// Returns whether the block should be requested from storage. If so, `word` is the ticket for begin_fill().
+// Returns whether the block should be requested from storage. If so, `word` must be saved and passed to begin_fill()
+// when the page arrives.
 constexpr bool fetchable(BlockWord word, BlockOrigin origin) { return plan_read(word, origin) == ReadPlan::kFetch; }
 constexpr BlockWord begin_fill(BlockWord ticket) { return ticket.with(BlockState::kFilling).next_generation(); }
 constexpr BlockWord end_fill(BlockWord filling) { return filling.with(BlockState::kPresent); }
-// Cancels a fill because the bytes could not be written, or because the limit fell below the block, which then becomes
-// zero.
+// Cancels a fill because the bytes could not be written, or because a truncation has removed the block meanwhile, which
+// then becomes all zeros.
 constexpr BlockWord abort_fill(BlockWord filling, BlockOrigin origin) {
   return filling.with(origin == BlockOrigin::kLocal ? BlockState::kZero : BlockState::kAbsent).next_generation();
 }
@@ -154,7 +158,8 @@ constexpr BlockWord end_evict(BlockWord evicting) {
 constexpr BlockWord cancel_evict(BlockWord evicting) { return evicting.with(BlockState::kPresent); }
 
 // Makes a block zero for a truncation or removal. Returns nothing while another process holds the block, in which case
-// the caller waits and retries. The caller must have lowered the limit first.
+// the caller waits and retries. The caller must have lowered the file's limit first, so that the block is not fetched
+// from storage again.
 constexpr std::optional<BlockWord> discard(BlockWord word) {
   if (word.state() == BlockState::kFilling || word.state() == BlockState::kEvicting || word.pins() != 0)
     return std::nullopt;

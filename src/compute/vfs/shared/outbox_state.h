@@ -9,7 +9,7 @@
 
 namespace helium::vfs {
 
-// Holds the main data of logical messages, each preceded by its length as u32.
+// This file holds the main data of logical messages, each preceded by its length as u32.
 inline constexpr const char* kOutboxFileName = "outbox";
 
 enum class OutboxTask : uint32_t { kDeliver = 1, kCopyPosition = 2, kWriteStatistics = 3 };

@@ -146,7 +146,7 @@ __attribute__((visibility("default"))) uint64_t XLogInsert(uint8_t rmgr, uint8_t
 __attribute__((visibility("default"))) void XLogFlush(uint64_t lsn) { g_flushed = lsn; }
 
 __attribute__((visibility("default"))) bool IsUnderPostmaster = true;
-// Immediate, without waiting.
+// Counts only requests for an immediate checkpoint that do not wait for it.
 __attribute__((visibility("default"))) void RequestCheckpoint(int flags) { g_checkpoints += flags == 4; }
 }
 
@@ -282,7 +282,8 @@ int late(const std::string& dir, uint32_t first, uint32_t count, double seconds)
   return errors;
 }
 
-// The tracer suppresses both signals.
+// Makes one call between two SIGUSR1s, which show the tracing test where to single-step. The test suppresses both
+// signals.
 long traced(const std::string& operation, int fd) {
   constexpr off_t kOtherChunk = 100 * kBlock;
   const std::pair<std::string, long (*)(int)> calls[] = {

@@ -1,5 +1,5 @@
-// The part of CacheFiles (cache_files.h) that gives a relation its blocks from the saved cache when the relation
-// becomes known.
+// The part of CacheFiles (cache_files.h) that gives a relation its blocks from the saved cache when the relation is
+// first looked up in storage.
 
 #include "compute/vfs/cache/cache_files.h"
 #include "compute/vfs/shared/file_names.h"
@@ -24,8 +24,8 @@ void visit_saved_blocks(const Arena& arena, const SavedRelation& saved, Visit vi
 
 }  // namespace
 
-// Treats each saved block as a fill whose bytes are already in the slot. So a block is adopted only if it would
-// otherwise be fetched from storage.
+// Puts the saved blocks of a logged relation into the cache, as if each had just been fetched into its slot. A block is
+// adopted only if a read would otherwise fetch it from storage. The slots of the others are freed.
 void CacheFiles::adopt_logged(const SavedRelation& saved) {
   visit_saved_blocks(arena_, saved, [&](EntryRef file, uint32_t blkno, uint32_t slot, Heat heat) {
     const BlockSnapshot snapshot =

@@ -14,7 +14,8 @@
 namespace helium::vfs {
 namespace {
 
-// Storage has a block if the block would be evictable once all writes are settled.
+// Returns whether storage would return this block unchanged. That is the case if the block could be evicted once all
+// transactions have ended and storage has all WAL.
 bool is_unchanged_in_storage(const EntryKey& file, BlockWord word) {
   Horizon all_settled;
   all_settled.logged_below = all_settled.settled_below = 1;

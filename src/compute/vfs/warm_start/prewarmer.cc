@@ -106,7 +106,8 @@ Prewarmer::PendingFetch Prewarmer::request_blocks(PageSource& source, const Bloc
                    blkno_in_segment = blkno % kSegmentBlocks;
     if (blkno_in_segment >= arena_.size(file) / kBlockSize) break;
     const BlockSnapshot snapshot = arena_.touch_state(arena_.entry(file.index), blkno_in_segment);
-    // The incarnation must be checked after reading the word.
+    // A removed file's cells are reused, so the snapshot is this file's only if the file still exists after it was
+    // taken.
     if (snapshot.cell == nullptr || snapshot.plan() != ReadPlan::kFetch || !arena_.is_alive(file)) continue;
     pending.tickets[blkno] = {{file, key}, blkno_in_segment, snapshot};
     required = std::max(required, files_.not_modified_since(pending.tickets[blkno]));

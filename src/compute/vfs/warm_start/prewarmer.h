@@ -4,7 +4,7 @@
 // - start() fetches the blocks that an earlier cache held, at low priority. It has one request in flight, and backs off
 //   while PostgreSQL sends requests of its own.
 // - start_small_relations() fetches a few small relations that PostgreSQL is about to read. It sends all requests at
-// once.
+//   once.
 //
 // Ownership: The objects passed in must outlive it.
 // Errors: A block that cannot be fetched is skipped.
@@ -50,13 +50,13 @@ class Prewarmer {
   PrewarmState run(PageSource& source, const HotBlocks& hot, const std::stop_token& stop);
   void run_small_relations(PageSource& source, const std::vector<RelationId>& relations);
   bool is_full(uint64_t evicted_before) const;
-  // Returns an invalid future, without a request, if the relation is already known.
+  // Returns an invalid future, without a request, if the relation has already been looked up in storage.
   std::future<Result<ForkSizes>> request_sizes(PageSource& source, const RelationId& id) const;
   bool make_known(const RelationId& id, std::future<Result<ForkSizes>> sizes);
   PendingFetch request_blocks(PageSource& source, const BlockFile& fork, uint32_t chunk, uint64_t bits,
                               Priority priority);
-  uint64_t store_pages(PendingFetch pending,
-                       Heat heat);  // Waits for the pages and stores them. Returns the number of blocks filled.
+  // Waits for the pages and stores them. Returns the number of blocks filled.
+  uint64_t store_pages(PendingFetch pending, Heat heat);
   void log_progress(const char* message) const;
 
   const Arena arena_;

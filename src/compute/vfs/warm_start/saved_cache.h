@@ -2,7 +2,7 @@
 //
 // - SavedCacheDir is the saved cache on disk while the endpoint is stopped: the two files `manifest` and `blocks`.
 // - SavedCache holds, during the run that has adopted these files, the relations that PostgreSQL has not accessed yet.
-//   Their slots are not free, and no cell points to them.
+//   Their slots are not free, but no block in the arena refers to them yet.
 //
 // Unit: Slots.
 // Errors: kNotFound if no cache was saved, kCorrupt, kTooNew, kIo.
@@ -71,8 +71,8 @@ class SavedCache {
   mutable Mutex mutex_;
   SavedCacheDir dir_ GUARDED_BY(mutex_);
   std::vector<bool> is_released_ GUARDED_BY(mutex_);  // Indexed like the manifest's relations.
-  uint32_t evict_position_ GUARDED_BY(mutex_) =
-      0;  // The position of evict(). It moves backward from the end, so catalogs are freed last.
+  // The index of the relation that evict() has reached. It moves backward from the end, so catalogs are freed last.
+  uint32_t evict_position_ GUARDED_BY(mutex_) = 0;
   std::optional<SavedRelation> partly_evicted_
       GUARDED_BY(mutex_);  // The remaining blocks of the relation at evict_position_.
 };

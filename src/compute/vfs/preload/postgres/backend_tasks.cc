@@ -42,7 +42,8 @@ struct SamplingSymbols {
   }
 };
 
-// Publishes a sample, unless another process has already claimed this epoch.
+// Writes a sample of the running transactions and the end of WAL to the arena, unless another process has already begun
+// to write the sample for this epoch.
 template <typename Running>
 void publish_sample(uint32_t epoch, uint64_t lsn, uint32_t oldest_xid, uint32_t count, Running running) {
   Sample& sample = g_process.arena.sample();
@@ -117,7 +118,8 @@ void take_sample_if_requested() {
     return;
   const SamplingSymbols& pg = postgres_symbols<SamplingSymbols>();
   if (!pg.is_complete || *pg.critical_sections != 0) return;
-  std::atomic_thread_fence(std::memory_order_seq_cst);  // Pairs with the fence in stamp() in block_writes.cc.
+  // Pairs with the fence in stamp_with_epoch() in block_writes.cc.
+  std::atomic_thread_fence(std::memory_order_seq_cst);
   const uint32_t wait_event = **pg.wait_event;
   (pg.in_recovery() ? sample_recovery : sample_primary)(pg, epoch);
   **pg.wait_event = wait_event;

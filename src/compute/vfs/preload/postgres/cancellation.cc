@@ -64,7 +64,8 @@ void raise_interrupt_instead(void*) {
 
 ErrorCallback g_error_callback{nullptr, raise_interrupt_instead, nullptr};
 
-// The only wait for I/O after an exiting backend has aborted its transaction is the one for its leftover reads.
+// Returns true if this backend is exiting and waits for asynchronous reads that it issued earlier. Once it has aborted
+// its transaction, that is its only wait for I/O.
 bool waits_for_reads_at_exit() {
   static const auto is_exiting = static_cast<const bool*>(dlsym(RTLD_DEFAULT, "proc_exit_inprogress"));
   if (is_exiting == nullptr || !*is_exiting || !is_in_io_wait("AioIoCompletion")) return false;
@@ -73,9 +74,10 @@ bool waits_for_reads_at_exit() {
   return in_transaction != nullptr && !in_transaction();
 }
 
-// I/O workers need nothing of the process that issued a read: the handles and the buffer pins are in shared memory,
-// and the next backend with the same process number reclaims the handles. A nested proc_exit() continues with the next
-// exit callback, as it does after a FATAL inside of one.
+// Continues the backend's exit without waiting for its reads. I/O workers need nothing of the process that issued a
+// read: the handles and the buffer pins are in shared memory, and the next backend with the same process number
+// reclaims the handles. A nested proc_exit() continues with the next exit callback, as it does after a FATAL inside of
+// one.
 void finish_exit() {
   void** aio_state;
   void (*end_process)(int);

@@ -60,7 +60,9 @@ struct NewDirectory {
   Use use = Use::kNone;
   uint32_t spcnode = 0;
   uint32_t dbnode = 0;
-  uint64_t last_record_end = 0;  // The value at the creation. In a move, the next record logs the copy.
+  // XactLastRecEnd when the directory was created. In a move, the next record logs the copy, so a changed value shows
+  // that the copy is in WAL.
+  uint64_t last_record_end = 0;
 
   bool contains(const MappedPath& path) const { return path.spcnode == spcnode && path.dbnode == dbnode; }
   bool is_copied() const { return use == Use::kCopy || use == Use::kMove; }
@@ -134,7 +136,8 @@ void note_unused_file_name(const MappedPath& file, const void* caller) {
 
 void note_creating_file(const MappedPath& file) {
   if (!is_first_file_of_relation(file) || !watch_transaction()) return;
-  // A copy of files follows a checkpoint, so the next nextval() on a copied sequence writes WAL anyway.
+  // A sequence in a copied database directory needs no record. PostgreSQL runs a checkpoint before the copy, so the
+  // next nextval() on a copied sequence writes WAL anyway.
   if (g_transaction_files.directory.is_copied() && g_transaction_files.directory.contains(file)) return;
   const TransactionFunctions& pg = postgres_symbols<TransactionFunctions>();
   void* const memory = pg.allocate(*pg.transaction_context, sizeof(NewFile));

@@ -51,7 +51,8 @@ void log_if_sequence(const MappedPath& file) {
   const int buffer = pg.read(locator, kMainFork, 0, kReadNormal, nullptr, true);
   pg.lock(buffer, kLockExclusive);
   const MutableByteView page(*pg.pages + static_cast<size_t>(buffer - 1) * kBlockSize, kBlockSize);
-  // A log_cnt of 0 proves nothing here: the transaction itself may have used up all values without a record.
+  // The page is logged even if log_cnt is already 0, because the transaction itself may have used up all values without
+  // a record.
   if (const std::optional<pg::SequenceTuple> tuple = pg::find_sequence_tuple(page); tuple && tuple->is_called) {
     *pg.critical_sections = *pg.critical_sections + 1;
     store<int64_t>(page.data() + tuple->log_count_offset, 0);

@@ -18,7 +18,7 @@ int request_segment(MailKind kind, const MappedPath& path) {
 
 int await_wal_to_read(const char* name, const MappedPath& path) {
   const ProcessKind kind = process_kind();
-  // They read only WAL of the current run.
+  // The startup process and the checkpointer read only WAL of the current run, which is already in pg_wal.
   if (kind == ProcessKind::kStartup || kind == ProcessKind::kCheckpointer) return 0;
   const int error = request_segment(MailKind::kWalToRead, path);
   if (error == 0) return 0;

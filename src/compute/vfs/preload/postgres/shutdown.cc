@@ -34,7 +34,8 @@ bool is_connecting(int fd) {
   return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &size) == 0 && info.tcpi_state == TCP_SYN_SENT;
 }
 
-// The connections include those that the process has opened itself, for example for dblink or postgres_fdw.
+// Handles kDisconnectSignal by shutting down all connections of this process and terminating it. The connections
+// include those that the process has opened itself, for example for dblink or postgres_fdw.
 void disconnect(int, siginfo_t* signal, void*) {
   if (signal->si_code != SI_QUEUE || signal->si_value.sival_int != kDisconnectValue) return;
   const int saved_errno = errno;

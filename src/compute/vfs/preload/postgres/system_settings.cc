@@ -97,8 +97,8 @@ int publish_copy() {
   return result;
 }
 
-// Writes the copy before PostgreSQL renames its file. A failure here, most likely a full disk, is then an ERROR that
-// leaves no new setting in effect.
+// Writes a copy of the new settings next to the data directory, before PostgreSQL renames its temporary file. A failure
+// here, most likely a full disk, is then an ERROR that leaves no new setting in effect.
 int prepare_copy() {
   std::string content;
   return read_file(kTemporary, content) ? write_copy(content) : -1;
@@ -117,7 +117,8 @@ int save_file() {
 }  // namespace
 
 bool sync_system_settings(int fd, int& result) {
-  if (g_process.arena.header().auxiliary_ready.load() == 0) return false;  // No agent would read the copy.
+  // A read-only endpoint has no auxiliary key, and its agent would never read the saved settings.
+  if (g_process.arena.header().auxiliary_ready.load() == 0) return false;
   const int saved_errno = errno;
   char link[64], target[4096];
   snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
