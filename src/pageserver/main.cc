@@ -95,9 +95,9 @@ Result<Fd> lock_data_dir(const std::filesystem::path& data_dir) {
   return lock;
 }
 
-// Returns the name under which this pageserver claims tenants. An object store next to the data directory belongs to
-// this cluster alone and moves with it, so the pageserver id is enough. Any other store may be shared with other
-// clusters, or with a copy of this cluster's directory that has the same cluster id.
+// Returns the name that this pageserver records in the object store as the owner of its tenants. An object store next
+// to the data directory belongs to this cluster alone and moves with it, so the pageserver id is enough. Any other
+// store may be shared with other clusters, or with a copy of this cluster's directory that has the same cluster id.
 std::string owner_name(const Arguments& arguments) {
   using Path = std::filesystem::path;
   if (Path(arguments.object_store.text).parent_path() == Path(arguments.data_dir).parent_path())

@@ -41,7 +41,7 @@ class Metrics {
   // Counts a page read by the number of records replayed for it. The last bucket includes all higher numbers.
   void count_replayed(size_t records) { ++pages_by_records_[std::min(records, pages_by_records_.size() - 1)]; }
   std::span<const std::atomic<uint64_t>> pages_by_records() const { return pages_by_records_; }
-  // Counts a page that was compared with the check image in its record.
+  // Counts a page that was compared with the image that wal_consistency_checking added to its WAL record.
   void count_redo_check(bool differs);
   // Adds 1 or -1 to the number of open page service connections.
   void count_connection(int delta);

@@ -1,8 +1,10 @@
 // ClusterImage turns a cleanly stopped stock cluster, fresh from initdb or imported, into the initial state of a
 // timeline. The cluster's blocks and small files become images at the end of its shutdown checkpoint record. The result
-// uses PostgreSQL timeline 1 and gets a new system identifier and authentication nonce (rule 23).
+// uses PostgreSQL timeline 1 and gets a new system identifier and authentication nonce (rule 23 in
+// docs/internals/invariants.md).
 //
-// Every page is checked. Pages get new checksums when they leave storage, so damage could not be detected later.
+// Every page is checked. The pageserver computes a new checksum whenever it serves a page, so damage that is imported
+// could not be detected later.
 // The file pg_tblspc/OID.location contains the location of a tablespace. Without that file, the tablespace is in place.
 //
 // Memory use is that of layer::ImageImport. Calls for the same store must not run concurrently. Errors:

@@ -41,7 +41,8 @@ std::vector<Timestamp> corrected_times(std::span<const TimedCommit> commits) {
       trusted.push_back(commit.time);
     }
   }
-  // After late ingest the next commit with a good time is a much closer upper bound than the arrival.
+  // Lower each replaced time to that of the next trusted commit. If the WAL was ingested late, that is a much closer
+  // upper bound than the arrival.
   Timestamp next_trusted = Timestamp::max();
   for (size_t i = commits.size(); i-- > 0;) {
     if (times[i] == commits[i].time)
@@ -77,7 +78,8 @@ size_t count_commits_until(std::span<const TimedCommit> commits, Timestamp time)
     }
     balance += times[i] <= time ? 1 : -1;
     if (balance < 0) continue;
-    // In a tie either this commit is wrong or the first excluded one is. Without evidence nothing later is included.
+    // If the balance is 0, either this commit or the first excluded one has a wrong time. Include both only if the
+    // excluded time is after this commit's arrival, or the two times are close.
     const Timestamp excluded = commits[count].time;
     if (balance > 0 || excluded > commits[i].arrival || excluded - times[i] <= kCommitReorderMax) {
       if (times[i] > time) continue;

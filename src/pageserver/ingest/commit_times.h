@@ -25,12 +25,14 @@ struct TimedCommit {
   Timestamp arrival;  // From the pageserver's clock. It is long after the commit if the WAL was ingested late or again.
 };
 
-// Returns the time that counts for each commit. An upper bound, usually the arrival, replaces a time that is clearly
-// wrong: far ahead of its arrival, later than those of the next two commits, or earlier than most times before it.
+// Returns the time to use for each commit, which is normally its own. An upper bound, usually the arrival, replaces a
+// time that is clearly wrong: far ahead of its arrival, later than those of the next two commits, or earlier than most
+// times before it.
 std::vector<Timestamp> corrected_times(std::span<const TimedCommit> commits);
 
-// Returns how many of the commits are later than `time`. An arrival alone makes none of them later: after late ingest
-// that would count all commits that follow a backward step of the clock.
+// Returns how many of the commits are later than `time`. A commit counts only if its corrected time is later, and so is
+// the recorded time of it or of an earlier commit. Corrected times alone are not enough: if the compute's clock stepped
+// back and the WAL was ingested late, all following commits are corrected to their late arrival.
 size_t count_later_commits(std::span<const TimedCommit> commits, Timestamp time);
 
 // Returns how many commits, counted from the first, belong to the state at `time`. It stops before a later commit whose

@@ -1,4 +1,5 @@
-// Counters tracks the checkpoint fields that a compute would need to start after the last ingested record (rule 12).
+// Counters tracks the checkpoint fields that a compute would need to start after the last ingested record (rule 12 in
+// docs/internals/invariants.md).
 //
 // nextXid advances past every xid that appears in a record of any resource manager. An online checkpoint only raises
 // counters, and a shutdown checkpoint overwrites them. Transaction ids, multixact ids and offsets are compared in

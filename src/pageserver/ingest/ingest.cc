@@ -105,8 +105,8 @@ Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
   return {};
 }
 
-// Stores images of the pages whose record chains have become long. Each image replaces the record at the same LSN,
-// which is safe because readers cannot see that LSN yet.
+// Stores an image of each page that has had many WAL records since its last image, so that reads replay fewer records.
+// Each image replaces the record at the same LSN, which is safe because readers cannot see that LSN yet.
 Status Ingest::put_hot_images(Lsn lsn) {
   for (const layer::Key& key : hot_pages_.count_puts(writer_.puts())) {
     // Readers wait for this batch, so do not access the object store.

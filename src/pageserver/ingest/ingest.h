@@ -45,21 +45,24 @@ namespace helium::pageserver {
 
 class Ingest {
  public:
-  // A WalPosition is stored at least once per this many bytes of WAL (rule 13).
+  // Ingest stores a WalPosition (the state that a compute or branch needs to start at a record's end) at least once per
+  // this many bytes of WAL (rule 13 in docs/internals/invariants.md).
   static constexpr uint64_t kPositionDistanceBytes = 64 * 1024;
 
   // Starts ingest after `state`, which must match the store's content. `clock` provides the arrival times that are
-  // stored in WAL positions.
+  // stored in each WalPosition.
   static Result<std::unique_ptr<Ingest>> start(std::shared_ptr<layer::TimelineStore> store, const PageReader& reader,
                                                IngestState state, std::function<Timestamp()> clock);
 
-  // Applies one record. Set `store_position` if a branch or a compute must be able to start exactly at its end.
+  // Applies one record. With `store_position`, it also stores a WalPosition, so that a branch or a compute can start
+  // exactly at the record's end.
   Status ingest(const pg::WalRecordView& record, bool store_position);
 
   // Prefetches the memory needed for the next `records` records in `wal`, which begins at LSN `at`. Changes no state.
   void prefetch(ByteView wal, Lsn at, size_t records);
 
-  // Stores a WalPosition at the last record if it has none, because the GC cutoff may later be placed there.
+  // Stores a WalPosition at the end of the last record, unless there is one already. Call it before a flush: the GC
+  // cutoff may later be placed at the flushed LSN, and a branch must be able to start there.
   Status store_position();
 
   // Returns the state after the last record. The caller maintains the `history` field.
@@ -158,14 +161,15 @@ class Ingest {
   RecordWriter writer_;
   std::vector<uint64_t> prefetch_hashes_;  // The key hashes that prefetch() prefetches.
   HotPages hot_pages_;
-  // A cache of remote LSNs by origin id. An empty value means that the origin does not exist.
+  // Caches the progress (remote LSN) of each replication origin, by origin id. An empty value means that the origin
+  // does not exist.
   std::map<uint16_t, std::optional<Lsn>> origins_;
   std::optional<pg::AuxiliaryDecodeStatus> rejected_message_;
   std::optional<pg::Checkpoint> stored_checkpoint_;  // The checkpoint that was last written to the store.
   Lsn stored_position_lsn_;
   std::function<Timestamp()> clock_;
-  int64_t commit_time_ = 0;  // WalPosition::time
-  Lsn commit_lsn_;           // WalPosition::commit_lsn
+  int64_t commit_time_ = 0;  // The time in the last commit record.
+  Lsn commit_lsn_;           // The end of the last commit record.
 };
 
 }  // namespace helium::pageserver

@@ -11,7 +11,8 @@ using layer::Key;
 namespace {
 
 // Returns true if the image can be stored as a page. That holds only for the full-page image records of the XLOG
-// resource manager (rule 19), because their redo does not change the page after restoring it.
+// resource manager (rule 19 in docs/internals/invariants.md), because their redo does not change the page after
+// restoring it.
 bool is_plain_image(const pg::DecodedRecord& record, const pg::BlockRef& ref) {
   return record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) && ref.image && ref.image->apply &&
          (record.op() == redo::kXlogFpi || record.op() == redo::kXlogFpiForHint);
@@ -31,7 +32,7 @@ void Ingest::prefetch(ByteView wal, Lsn at, size_t records) {
 
 Status Ingest::put_blocks(const RecordContext& context) {
   for (const pg::BlockRef& ref : context.record.blocks) {
-    if (ref.rel.forknum == pg::Fork::kFsm) continue;  // FSM pages arrive in page messages, and are clamped there.
+    if (ref.rel.forknum == pg::Fork::kFsm) continue;  // The compute sends FSM pages separately (ingest_pages.cc).
     if (redo::redo_has_no_effect(context.record, ref)) continue;
     HELIUM_TRY(put_block(context, ref));
   }

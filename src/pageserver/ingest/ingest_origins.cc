@@ -1,4 +1,5 @@
-// Ingests the progress of replication origins, which records how far changes from other servers were applied (rule 24).
+// Ingests the progress of replication origins, which records how far changes from other servers were applied (rule 24
+// in docs/internals/invariants.md).
 //
 // A branch starts without its ancestor's origins, as it starts without the ancestor's slots. It ignores progress that
 // was stored up to the branch point.

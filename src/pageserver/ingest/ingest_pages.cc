@@ -19,7 +19,8 @@ Status Ingest::put_page_from_message(const pg::PageMessage& message) {
   Bytes page(message.page.begin(), message.page.end());
   if (rel.forknum == pg::Fork::kFsm) {
     if (message.blkno >= pg::fsm_nblocks_for(main->nblocks)) return {};
-    // Blocks that were added but never used are not in the WAL.
+    // Clear the entries for blocks past the stored end of the relation. The compute may have added blocks that it never
+    // used, and those are not in the WAL.
     pg::clamp_fsm_page(page, message.blkno, main->nblocks);
   } else {
     HELIUM_ASSIGN(const bool is_unwritten, is_unwritten_block(rel, message.blkno));
@@ -30,8 +31,9 @@ Status Ingest::put_page_from_message(const pg::PageMessage& message) {
   return {};
 }
 
-// Returns true if no WAL record has written the block yet. An index build logs its pages from shared buffers, while
-// page messages are copied from the file, which can stay older for a long time.
+// Returns true if no WAL record has written the block yet. An index build logs its pages from shared buffers, while the
+// compute takes the pages for its messages from the file, which can stay older for a long time. A message must
+// therefore not overwrite a logged page.
 Result<bool> Ingest::is_unwritten_block(const pg::RelTag& rel, uint32_t blkno) {
   constexpr Lsn kBuildLsn{1};  // GistBuildLSN. Other index builds leave the LSN at 0.
   HELIUM_ASSIGN(const auto size, rel_sizes_.get(rel));

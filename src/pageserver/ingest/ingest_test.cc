@@ -1,5 +1,6 @@
 // Goal: check the effects of records beyond their referenced blocks: sizes, gaps, truncation, drops, databases and
-// counters. Data from an earlier incarnation of a block must never become visible again (rule 17).
+// counters. Data from an earlier incarnation of a block must never become visible again (rule 17 in
+// docs/internals/invariants.md).
 // Method: ingest handmade records and read the results at each LSN.
 
 #include <fmt/format.h>

@@ -1,5 +1,6 @@
-// RecentRecords remembers the end positions of a timeline's latest records. A branch at exactly "now" can thus find its
-// position even if ingest has just passed it.
+// RecentRecords keeps in memory the WalPosition (the state needed to start at a record's end) of each of a timeline's
+// latest records. The layer store has a WalPosition for only some records, so without this a branch could not start at
+// an exact LSN that ingest has just passed.
 //
 // It uses 40 bytes for each of up to kCapacity records. Not thread safe.
 
@@ -25,7 +26,7 @@ class RecentRecords {
       records_[oldest_++ % kCapacity] = {end_lsn, position};
   }
 
-  // Returns the position of the record that ends exactly at `end_lsn`, if it is remembered.
+  // Returns the WalPosition of the record that ends exactly at `end_lsn`, if it is remembered.
   std::optional<WalPosition> find(Lsn end_lsn) const {
     const auto record = [this](size_t i) -> const Record& { return records_[(oldest_ + i) % kCapacity]; };
     const size_t before = count_while(records_.size(), [&](size_t i) { return record(i).end_lsn < end_lsn; });

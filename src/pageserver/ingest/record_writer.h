@@ -1,4 +1,5 @@
-// RecordWriter collects the puts that one WAL record causes, and then writes them at the record's end LSN.
+// RecordWriter collects the new key versions (layer::Put) that one WAL record causes, and then writes them to the layer
+// store at the record's end LSN.
 //
 // The record view passed to start() must stay valid until write(). Data and images are moved into the writer. Not
 // thread safe.

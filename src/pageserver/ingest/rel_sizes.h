@@ -24,7 +24,9 @@ inline pg::RelTag with_fork(const pg::RelTag& rel, pg::Fork fork) {
 class RelSizes {
  public:
   static constexpr size_t kMaxEntries = 64 * 1024;
-  // A longer gap is stored as a zero range (rule 17), so that a bad block number cannot write four billion zero pages.
+  // When a fork is extended, up to this many skipped blocks are stored as individual zero pages. A longer gap is stored
+  // as one ZeroRangeValue (rule 17 in docs/internals/invariants.md), so that a bad block number cannot write four
+  // billion zero pages.
   static constexpr uint32_t kMaxExplicitZeros = 1024;
 
   explicit RelSizes(const PageReader& reader) : reader_(reader) {}
@@ -37,8 +39,8 @@ class RelSizes {
   // Returns the fork's size, or nothing if the fork does not exist.
   Result<std::optional<RelSizeValue>> get(const pg::RelTag& rel);
   void set(const pg::RelTag& rel, const RelSizeValue& value) { update(rel, value); }
-  // Like set(), for a record that creates or truncates the fork. Page messages copied before this record become
-  // invalid.
+  // Like set(), for a record that creates or truncates the fork. Ingest ignores pages that the compute read from its
+  // files before this record and sends later (ingest_pages.cc).
   void set_created_or_truncated(const pg::RelTag& rel, RelSizeValue value) {
     value.created_or_truncated_lsn = record_end_lsn_;
     set(rel, value);
@@ -51,7 +53,7 @@ class RelSizes {
   // Truncates the fork. Does nothing if the fork is already shorter or does not exist.
   Status truncate(const pg::RelTag& rel, uint32_t nblocks);
 
-  // Puts the new size of each fork that the current record changed.
+  // Adds to `writer` the new size of each fork that the current record changed.
   void flush(RecordWriter& writer);
 
  private:

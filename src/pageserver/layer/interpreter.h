@@ -38,7 +38,8 @@ class Interpreter {
   // that fails redo continues to fail.
   virtual Result<Bytes> page(const Key& key, Lsn at) const = 0;
   virtual Result<LiveBlocks> live_blocks(Lsn at) const = 0;
-  // Returns the earlier points that reads at `point` depend on, which are the sources of copied databases.
+  // Returns the earlier LSNs that reads at `point` depend on. A database created by file copy reads its unchanged
+  // blocks from the source database at the LSN of the copy.
   virtual Result<std::vector<RetainedPoint>> copy_source_points(const RetainedPoint& point) const = 0;
 };
 

@@ -26,7 +26,7 @@ class ReadTierLimit {
   // Returns true if the current thread may wait for the given tier.
   static bool includes(ReadTier tier) { return current_ == nullptr || tier <= current_->tier_; }
 
-  // Call this before accessing the tier `tier`. If the limit excludes that tier, it fails and marks the limit as
+  // Call this before accessing `tier`. If the limit excludes that tier, it fails and marks the limit as
   // exceeded.
   static Status check_allowed(ReadTier tier) {
     if (includes(tier)) return {};

@@ -108,15 +108,16 @@ class TimelineStore {
   RemoteTimeline& remote() { return remote_; }
   History& history() { return history_; }
 
-  // Sets the interpreter. Without one, the store creates no images, runs no jobs and does not advance its cutoff. Call
-  // this at most once. The interpreter must stay alive until stop() has returned.
+  // Sets the interpreter. It reconstructs pages for the store. Without one, the store creates no page images, runs no
+  // compaction jobs and does not advance its GC cutoff. Call this at most once. The interpreter must stay alive until
+  // stop() has returned.
   void set_interpreter(const Interpreter* interpreter) { compactor_.set_interpreter(interpreter); }
 
   // Stops flushes, jobs and uploads. From then on, operations that would write fail with kCanceled. Reads still work.
   void stop();
 
-  // Stops a branch and returns an index with which it needs no ancestor. The layers of that index are durable. The
-  // store may also be stopped after an error.
+  // Stops a branch, and returns an index that makes it a root timeline by also listing the ancestors' layers that it
+  // reads. The layers of that index are durable. The store may also be stopped after an error.
   // Errors: kUnavailable if an ancestor is not flushed up to the branch point.
   Result<TimelineIndex> stop_and_build_root_index();
   // Writes the index with `change` applied. The change must affect neither the layers nor the retention.
@@ -134,7 +135,7 @@ class TimelineStore {
   Lsn ancestor_lsn() const { return ancestor_ ? start_lsn_ : Lsn(); }
   // Data up to this LSN survives a crash.
   Lsn disk_consistent_lsn() const { return state_->map()->index.disk_consistent_lsn; }
-  // Returns 0 if the whole history is retained.
+  // Returns the LSN before which history may have been removed, or 0 if the whole history is retained.
   Lsn gc_cutoff_lsn() const { return state_->map()->index.retention.cutoff_lsn; }
   // Returns the metadata as of disk_consistent_lsn(). It comes from create(), the last flushed StoreWriter::freeze(),
   // ImageImport::finish() or StoreWriter::set_metadata().

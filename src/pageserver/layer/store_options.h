@@ -23,8 +23,8 @@ class RemoteTenant;  // pageserver/layer/remote/remote_tenant.h
 class VersionCache;  // pageserver/layer/files/version_cache.h
 struct Scheduler;    // pageserver/layer/compaction/scheduler.h
 
-// Thresholds for compaction jobs. Once jobs have caught up, a read searches at most level0_files - 1 + deltas + 1 files
-// of a timeline. While they lag, it searches at most level0_files_max + 2 * deltas + 1.
+// Thresholds for compaction jobs. Once jobs have caught up, a read searches at most level0_files - 1 + max_deltas + 1
+// files of a timeline. While they lag, it searches at most level0_files_max + 2 * max_deltas + 1.
 struct CompactionLimits {
   size_t level0_files = 4;      // level 0 is compacted into the partitions when it has this many files
   size_t level0_files_max = 9;  // flushes wait while level 0 has this many files
@@ -33,11 +33,13 @@ struct CompactionLimits {
   // HELIUM_LAYER_COLUMN_BYTES overrides the default.
   uint64_t partition_bytes = 64 << 20;
   uint64_t job_bytes = 256 << 20;     // how much of level 0 one job compacts
-  uint64_t min_gain_bytes = 1 << 20;  // no data is rewritten for a smaller gain
-  uint32_t max_chain_records = 64;    // a chain of this many records of a block in one file ends with an image
-  // A read through this many ancestors counts as one deep read, and through twice as many as two.
+  uint64_t min_gain_bytes = 1 << 20;  // no job rewrites data to save fewer bytes than this
+  uint32_t max_chain_records = 64;    // a block with this many consecutive records in one file gets a page image
+  // A read that searches this many ancestor timelines counts as one "deep read", and one that searches twice as many
+  // counts as two.
   size_t deep_ancestors = 8;
-  // A branch gets its own images after this many deep reads, if there was also one for each of its blocks.
+  // A branch gets its own image layers, so that reads no longer search its ancestors, once the number of deep reads
+  // reaches both this value and the branch's number of blocks.
   uint64_t deep_reads = 1024;
 };
 
@@ -60,7 +62,7 @@ struct StoreOptions {
   std::shared_ptr<VersionCache> version_cache;
   std::shared_ptr<Disk> disk;
   std::shared_ptr<DiskBudget> disk_budget;
-  std::shared_ptr<RateLimiter> job_rate_limiter;  // limits the weight that jobs write per second; null means no limit
+  std::shared_ptr<RateLimiter> job_rate_limiter;  // limits the write rate of compaction jobs; null means no limit
   std::shared_ptr<StoreCounters> counters;
   std::function<UnixSeconds()> clock;
   std::function<uint64_t()> random;

@@ -65,8 +65,9 @@ std::vector<LsnAndTime> merged_leases(const std::vector<AncestorView>& lineage) 
   return merged;
 }
 
-// The combined retention period extends back to the first gap. Before the gap, the leases and the branch points in the
-// branch's history stay retained.
+// The promoted branch gets the first GC cutoff that is found going back from the branch through its ancestors, because
+// its history is contiguous only from there. Before that cutoff, the leases and the branch points in the branch's
+// history stay retained.
 Retention merged_retention(const std::vector<AncestorView>& lineage) {
   Retention merged;
   for (const AncestorView& view : lineage) {
@@ -114,7 +115,8 @@ Result<TimelineIndex> TimelineStore::stop_and_build_root_index() {
   LayerMap::Files files;
   for (AncestorView& view : lineage) HELIUM_TRY(adopt_layers(view, *state_->layer_context(), files, stopping_));
   HELIUM_TRY(options_.disk->sync_dir(state_->layer_context()->dir));
-  // A dry run, so that data from the object store is fetched while flushes still run.
+  // Merge the layouts once and discard the result. This downloads the index pages that the merge reads before stop()
+  // ends the branch's flushes.
   merged_layout(*state_->map(), lineage, files);
 
   stop();

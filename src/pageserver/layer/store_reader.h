@@ -84,7 +84,8 @@ class StoreReader {
   // ancestor's value. `visit` returns false to stop early, and may call the store.
   Status scan_latest(const KeyRange& range, Lsn at, const std::function<bool(const Key&, const Version&)>& visit) const;
 
-  // The number of keys that were read through many ancestors, weighted by the number of ancestors.
+  // Counts reads that had to search many ancestor timelines. Each key adds one for every
+  // CompactionLimits::deep_ancestors ancestors that were searched.
   uint64_t deep_reads() const { return deep_reads_; }
   // See StoreStats.
   uint64_t layers_visited() const { return layers_visited_; }

@@ -8,7 +8,7 @@
 namespace helium::layer {
 namespace {
 
-// Iterates over the keys of one layer in ascending order, each with its newest version <= cap.
+// Iterates over the keys of one layer in ascending order, each with its newest version <= max_lsn.
 class ScanCursor {
  public:
   virtual ~ScanCursor() = default;
@@ -124,7 +124,8 @@ struct ScanCursors {
     return !entries.empty() && entries.front().covers.is_image();
   }
 
-  // Adds the layers of one timeline. Appends to `open` the key ranges that must also be read from the ancestor.
+  // Adds the layers of one timeline. Appends to `unresolved_ranges` the key ranges that must also be read from the
+  // ancestor.
   Status add(const StoreSnapshot& snapshot, const KeyRange& range, Lsn max_lsn,
              std::vector<KeyRange>& unresolved_ranges) {
     const TimelineIndex& index = snapshot.map->index;

@@ -35,8 +35,8 @@ Result<std::unique_ptr<StoreState>> StoreState::open(const std::filesystem::path
 }
 
 // A layer that the index does not list was either left by a crash, or belongs to a newer index that was replaced by an
-// older copy and may be restored. It is therefore removed only if all layers of the index are present and the index has
-// reached that layer's end LSN.
+// older copy and may be restored. It is therefore removed only if all layers of the index are present and the index's
+// disk_consistent_lsn has reached that layer's end LSN.
 Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
   Disk& disk = *layer_context_->disk;
   if (!disk.exists(layer_context_->dir)) HELIUM_TRY(disk.make_dirs(layer_context_->dir));

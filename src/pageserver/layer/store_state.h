@@ -21,8 +21,8 @@ struct StoreSnapshot {
   std::shared_ptr<const LayerMap> map;
 };
 
-// Returns true for WAL positions, which may be written at a settled LSN just before a freeze. For that reason they are
-// never cached.
+// Returns true for Key::wal_position(). It is the only key that may still be written at an LSN whose writes were
+// declared complete (StoreWriter::settle()), which happens just before a freeze. For that reason it is never cached.
 inline bool is_writable_after_settle(const Key& key) { return key.kind() == KeyKind::kWalPosition; }
 
 // Reads and decodes <dir>/index. Errors: kNotFound, and those of the disk and of decode_timeline_index().

@@ -32,8 +32,8 @@ class StoreWriter {
               const Compactor& compactor);
 
   // Adds versions at `lsn` and copies their bytes. Several calls for one LSN are allowed. A second put of the same
-  // (key, lsn) replaces the first, and so may an image that the store creates for a long chain of records. Never blocks
-  // and never accesses the disk.
+  // (key, lsn) replaces the first, and the store may itself replace a record with a page image if the block has many
+  // records. Never blocks and never accesses the disk.
   // Errors: kInvalid if `lsn` is before an earlier write, if it is not after start_lsn and the last freeze, or if
   // will_init is false for a kind other than kRecord.
   Status write(Lsn lsn, std::span<const Put> puts);
@@ -43,7 +43,7 @@ class StoreWriter {
   void prefetch(std::span<const uint64_t> key_hashes);
 
   // Declares that all versions up to `lsn` have been written, so that reads up to that LSN may be cached. From then on,
-  // write() accepts only WAL position keys at that LSN. write() implicitly settles all earlier LSNs, and freeze()
+  // write() accepts only Key::wal_position() at that LSN. write() implicitly settles all earlier LSNs, and freeze()
   // settles its own LSN. Call it only from the writer's thread.
   void settle(Lsn lsn) { state_.advance_settled_lsn(lsn); }
 

@@ -104,7 +104,7 @@ TenantStore::Member TenantStore::open(const TimelineId& id, const Result<Timelin
   if (!index) {
     member.broken_reason = index.error().code == ErrorCode::kNotFound ? missing_file_message(dir_of(id) / "index")
                                                                       : index.error().full_text();
-    // so that no index from the object store replaces it
+    // An index of a later release gets the highest generation, so that no index from the object store replaces it.
     if (index.error().code == ErrorCode::kTooNew) member.loaded_version.generation = UINT32_MAX;
     return member;
   }
@@ -119,7 +119,8 @@ TenantStore::Member TenantStore::open(const TimelineId& id, const Result<Timelin
   if (index->ancestor) member.ancestor_id = index->ancestor->id;
   const auto resolve = [&](const TimelineId& ancestor_id) -> Result<std::shared_ptr<TimelineStore>> {
     const std::optional<Member> ancestor = find(ancestor_id);
-    // Otherwise open() holds the branch point next, or there is no ancestor to hold it.
+    // Only a broken ancestor leaves the branch point unprotected. A working ancestor retains it in
+    // TimelineStore::open(), and a missing one has no history to protect.
     member.may_hide_branch_point = ancestor && !ancestor->store;
     if (ancestor && ancestor->store) return ancestor->store;
     return fail(ErrorCode::kNotFound, "ancestor timeline " + to_string(ancestor_id) + " is missing or broken");
@@ -185,8 +186,8 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
     if (create.ancestor) create.ancestor->history().release_branch_point(id);
   } else if (Status stored = retry_while_allowed(should_retry, [&] { return (*store)->remote().upload(); }); !stored) {
     (*store)->stop();
-    // The upload of its index may still complete. If this fails too, a timeline remains whose creation was never
-    // acknowledged.
+    // Delete the timeline, because the upload of its index may still complete. If the deletion fails too, a timeline
+    // remains whose creation was never acknowledged.
     (void)mark_deleted(id);
     store = fail(std::move(stored).error());
   }
@@ -320,7 +321,7 @@ Result<Bytes> TenantStore::read_config() const {
     }
   }
   Result<Bytes> config = options_.disk->read_all(dir_ / "config");
-  // The tenant now has an object store, or a different one.
+  // Upload settings that exist only on the local disk, because the tenant's object store is new.
   if (config && options_.remote) HELIUM_TRY(options_.remote->put_config(*config));
   return !config && config.error().code == ErrorCode::kNotFound ? Bytes() : config;
 }

@@ -7,9 +7,9 @@
 //   <dir>/shared_until                 Unix time, in decimal, until which an earlier owner may still read
 //
 // load() needs only the local disk, so timelines serve reads and ingest WAL while the object store is unavailable.
-// attach() claims the tenant in the object store. From then on the stores upload, and timelines can be created and
-// deleted. A timeline without a valid index, either local or remote, is marked as broken together with its branches,
-// and none of its data is removed.
+// attach() registers this pageserver in the object store as the tenant's owner. From then on the stores upload, and
+// timelines can be created and deleted. A timeline without a valid index, either local or remote, is marked as broken
+// together with its branches, and none of its data is removed.
 // Errors: those of the disk and the object store, kUnavailable if the tenant is not attached, and kFenced if another
 // process owns it.
 // Thread safety: any number of create() and const calls may run concurrently. The caller must ensure that any other
@@ -25,7 +25,8 @@
 
 namespace helium::layer {
 
-// The time in seconds for which an earlier owner may keep reading the layers of its last index.
+// After a tenant moves to another pageserver, the previous owner may keep reading its layers for this many seconds. The
+// new owner removes no layers from the object store during that time.
 inline constexpr UnixSeconds kHandoverPeriod = 600;
 
 class TenantStore {
@@ -37,11 +38,12 @@ class TenantStore {
     std::shared_ptr<TimelineStore> store;  // null if the timeline is broken
     std::string broken_reason;             // the reason why the timeline is broken, or empty
     IndexVersion loaded_version;           // the version of the index that was loaded from the disk
-    bool may_hide_branch_point = false;    // the timeline may have a branch point that is not being held
+    bool may_hide_branch_point = false;    // the timeline is broken, so its branch point might not be retained
     TimelineId former_ancestor;            // set while the timeline is being promoted
   };
 
-  // `owner` identifies this pageserver in claims. It must stay the same across restarts.
+  // `owner` identifies this pageserver in the object store's ownership records (Claim). It must stay the same across
+  // restarts.
   TenantStore(std::filesystem::path dir, StoreOptions options, std::string owner)
       : dir_(std::move(dir)), options_(std::move(options)), owner_(std::move(owner)) {}
   ~TenantStore() { stop(); }
@@ -52,8 +54,8 @@ class TenantStore {
 
   // Whether attach() may take the tenant over from another pageserver.
   enum class AttachMode { kOnlyIfOwner, kTakeOver };
-  // Claims the tenant in the object store. If that has newer indexes than the disk, all stores are stopped and loaded
-  // again, even if the call then fails.
+  // Registers this pageserver in the object store as the tenant's owner. If the object store has newer indexes than the
+  // disk, all stores are stopped and loaded again, even if the call then fails.
   Status attach(AttachMode mode);
   Status check_attached() const;                     // always succeeds without an object store
   bool was_deleted() const { return was_deleted_; }  // true if attach() found that the tenant was deleted
@@ -89,7 +91,8 @@ class TenantStore {
   // Stops the timeline's store and opens it again. If `metadata` is given, the timeline is reset to the empty state
   // that create() produced. The caller must then reopen the timeline's branches too.
   Status reopen(const TimelineId& id, std::optional<Bytes> metadata);
-  // Succeeds if all branch points are held, so that cutoffs may advance. Otherwise the error gives the reason.
+  // Succeeds if GC cutoffs may advance, which requires that every branch's ancestor knows and retains its branch point.
+  // Otherwise the error gives the reason.
   Status check_gc_allowed() const;
 
   Result<Bytes> read_config() const;  // returns no bytes if there is no configuration
@@ -131,7 +134,7 @@ class TenantStore {
   std::set<TimelineId> promotions_ GUARDED_BY(mutex_);
   // Timelines that have layers but no index in the object store. The layers are kept until the timeline is deleted.
   std::set<TimelineId> without_index_ GUARDED_BY(mutex_);
-  // Pending deletions, each with the ancestor that holds its branch point.
+  // Pending deletions, each with the ancestor that retains its branch point.
   std::map<TimelineId, std::optional<TimelineId>> removals_ GUARDED_BY(mutex_);
 };
 

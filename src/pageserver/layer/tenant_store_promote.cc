@@ -35,7 +35,7 @@ Status check_no_broken_timeline(const std::vector<Member>& members) {
 std::set<TimelineId> siblings_to_reparent(const TimelineIndex& root, const TimelineId& former,
                                           const std::vector<Member>& members) {
   std::set<TimelineId> siblings;
-  // for each timeline: the follower that it reads through, and the LSN
+  // For each timeline: the sibling that it is or descends from, and the LSN at which it reads the former ancestor.
   std::map<TimelineId, std::pair<TimelineId, Lsn>> reads;
   for (const Member& member : members) {
     if (!member.ancestor_id) continue;

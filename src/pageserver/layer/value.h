@@ -49,8 +49,8 @@ class SharedBytes {
   ByteView view_;
 };
 
-// One put of a batch. Puts of one batch whose `bytes` have the same address and size share one stored copy in memory,
-// and also in the file if they have at least 64 bytes.
+// One new version of a key, as passed to StoreWriter::write() in a batch. Puts of one batch whose `bytes` have the same
+// address and size share one stored copy in memory, and also in the file if they have at least 64 bytes.
 // `will_init` means that the value does not depend on earlier versions, so a reader may stop at it. It must be true for
 // all kinds except kRecord, for which the writer decides.
 struct Put {

@@ -64,7 +64,7 @@ struct BootstrapBuilder {
         });
   }
 
-  // A branch gets only the origins that advanced on the branch itself. See ingest_origins.cc.
+  // A branch gets only the replication origins that advanced on the branch itself. See ingest_origins.cc.
   Status add_replication_origins() {
     std::vector<pg::OriginProgress> origins;
     Status status;

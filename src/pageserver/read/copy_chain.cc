@@ -9,7 +9,7 @@ ForkCopier::ForkCopier(const PageReader& reader, std::span<const PageReader::Rel
     : reader_(reader), source_lsn_(source_lsn), out_(out) {
   for (const PageReader::RelFork& source : sources) {
     if (!source.size.copied_from) continue;
-    // Earlier versions did not count copies, so their chains may have any length.
+    // Earlier releases stored 0 here, for any number of copies of copies. Treat that as the limit.
     const uint32_t copies = source.size.copied_from->copies;
     copies_ = std::max(copies_, copies == 0 ? kCopiesBetweenShortening : copies + 1);
   }
@@ -61,7 +61,8 @@ Result<bool> ForkCopier::add_changed_blocks(const pg::RelTag& fork, const Copied
   const uint32_t inherited = std::min(nblocks, from.nblocks);
   if (nblocks - inherited > images_left_) return false;
   for (uint32_t blkno = inherited; blkno < nblocks; ++blkno) changed.insert(blkno);
-  // A database that returns to a tablespace finds its old blocks under the same keys. They count for the search only.
+  // A database that is moved back to a tablespace finds its old blocks under the same keys. Those blocks count toward
+  // the limit on visited keys, but not as changed.
   size_t visited = 0;
   const auto fits = [&] { return changed.size() <= images_left_ && visited <= kImagesMax; };
   const auto visit = [&](const layer::Key& key, const layer::Version& version) {

@@ -1,8 +1,9 @@
-// Keeps chains of database file copies short.
+// Bounds the cost of reading a database that was created by file copy from a database that is itself a copy.
 //
-// A copied fork is a link to its source (RelSizeValue::CopiedFrom), and a copy of a copy is a chain of links. A read
-// follows the chain, and garbage collection retains every link of it. So every kCopiesBetweenShortening-th copy links
-// to an early source directly, and stores an image of each block that was changed on the way.
+// A copied fork stores no blocks, only a link to its source (RelSizeValue::CopiedFrom), so a copy of a copy is a chain
+// of links. A read follows the chain, and garbage collection retains every link of it. So every
+// kCopiesBetweenShortening-th copy links to an early source directly, and stores an image of each block that was
+// changed on the way.
 //
 // Shortening only saves time and space: the reader follows a chain of any length. A fork keeps its plain link if it has
 // changed too much or cannot be read, so nothing here fails a record. Not thread safe.
@@ -18,8 +19,8 @@ namespace helium::pageserver {
 
 inline constexpr uint32_t kCopiesBetweenShortening = 16;
 
-// Copies the forks of one WAL record. All of their chains are shortened by the same record: garbage collection can drop
-// a database only when no fork links to it.
+// Creates the forks of a database that one WAL record copies. When it is time to link to an earlier source, it does so
+// for all forks at once, because garbage collection can drop a database only when no fork links to it.
 class ForkCopier {
  public:
   // The images of one record stay in memory until it is flushed. This many take 64 MB.
@@ -29,15 +30,16 @@ class ForkCopier {
   // outlive the copier.
   ForkCopier(const PageReader& reader, std::span<const PageReader::RelFork> sources, Lsn source_lsn, RecordWriter& out);
 
-  // Returns the size value of `target` as a copy of `source`, and puts the images that this value relies on.
+  // Returns the size value of `target` as a copy of `source`, and adds to the RecordWriter the page images that this
+  // value relies on.
   RelSizeValue copy(const PageReader::RelFork& source, const pg::RelTag& target);
 
  private:
   using CopiedFrom = RelSizeValue::CopiedFrom;
 
   Result<CopiedFrom> shorten(const PageReader::RelFork& source, const pg::RelTag& target, CopiedFrom link);
-  // Adds those of the first `nblocks` blocks of `fork` at `at` that do not come from its source. Returns false if
-  // there are too many to store or to search.
+  // Adds to `changed` the blocks below `nblocks` that `fork` has written itself as of `at`, instead of reading them
+  // from its source. Returns false if there are too many to store or to search.
   Result<bool> add_changed_blocks(const pg::RelTag& fork, const CopiedFrom& from, uint32_t nblocks, Lsn at,
                                   std::set<uint32_t>& changed) const;
 

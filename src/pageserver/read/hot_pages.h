@@ -2,7 +2,7 @@
 //
 // The layer store creates images when it flushes, but a busy page (a counter row, the newest clog page) can get a
 // hundred thousand records before that. Ingest therefore stores an image in place of every kMaxChainLength-th record. A
-// page on which redo fails keeps its records (rule 20).
+// page on which redo fails keeps its records (rule 20 in docs/internals/invariants.md).
 //
 // A page is identified by a tag, which is 24 bits of its key's hash, so that counting touches one CPU cache line. In
 // the rare case of a collision, two pages share a count. That changes when an image is stored, but no page content.
@@ -30,7 +30,8 @@ class HotPages {
     for (const uint64_t hash : key_hashes) layer::touch(&sets_[tag_of(hash) & (sets_.size() - 1)]);
   }
 
-  // Counts the puts. Returns the keys whose record chain has reached kMaxChainLength, and resets their counts.
+  // Counts the puts. Returns the keys that have had kMaxChainLength records since their last full version, and resets
+  // their counts.
   std::vector<layer::Key> count_puts(std::span<const layer::Put> puts) {
     std::vector<layer::Key> due;
     for (const layer::Put& put : puts) {
@@ -44,7 +45,7 @@ class HotPages {
 
  private:
   static constexpr size_t kMaxSets = 16 * 1024;
-  // The tag in the high bits and the chain length in the low 8 bits. A chain length of 0 marks a free slot.
+  // The page's tag is in the high 24 bits, and its number of records in the low 8 bits. A count of 0 marks a free slot.
   using Entry = uint32_t;
   struct alignas(32) Set : std::array<Entry, 8> {};  // The most recently used page comes first.
 

@@ -61,7 +61,7 @@ class TimeSearch {
     WalPosition value;
   };
 
-  // Returns the last WAL position at or before `lsn`. It is all zeros if there is none.
+  // Returns the last stored WalPosition at or before `lsn`. It is all zeros if there is none.
   Result<StoredPosition> position_at(Lsn lsn) const {
     HELIUM_ASSIGN(const auto stored, store_.reader().get_latest(layer::Key::wal_position(), lsn));
     if (!stored) return StoredPosition();
@@ -79,7 +79,8 @@ class TimeSearch {
       if (!found) return fail(found.error());
       const Lsn commit_lsn = found->value.commit_lsn;
       if (!commit_lsn.is_valid()) break;
-      // Only the commit's own position records its arrival time. The arrival of a later position is an upper bound.
+      // Only the WalPosition stored at the commit itself has the commit's arrival time. If that one has expired, use
+      // the arrival in the later WalPosition as an upper bound.
       const Result<StoredPosition> commit_position = commit_lsn == found->lsn ? found : position_at(commit_lsn);
       if (!commit_position && !is_expired(commit_position)) return fail(commit_position.error());
       commits.push_back({commit_lsn, from_pg_time(found->value.time),
@@ -138,9 +139,9 @@ class TimeSearch {
     bool is_estimate = false;
   };
 
-  // Returns the highest time of all transaction ends up to `lsn`, which is what earlier versions stored. The first
-  // release stored it only at transaction ends, so other positions are skipped, down to `floor`. After an upgrade, new
-  // positions have no time either until the next commit.
+  // Returns the highest time of all transaction ends up to `lsn`, which is what earlier releases stored in
+  // WalPosition::time. Values without a time are skipped, down to `floor`. They occur because the first release stored
+  // the time only at transaction ends, and between an upgrade and the next commit.
   Result<std::optional<HighestTime>> highest_time_at(Lsn lsn, Lsn floor) const {
     while (true) {
       HELIUM_ASSIGN(const StoredPosition position, position_at(lsn));
@@ -152,14 +153,16 @@ class TimeSearch {
     }
   }
 
-  // A commit from the future has hidden the times of all later ones. The time of their flush is an upper bound.
+  // Returns when `lsn` was flushed, as an upper bound for its commit time. Earlier releases stored only the highest
+  // time so far, so one commit with a time in the future hides the times of all later ones.
   Timestamp flush_time_of(Lsn lsn) const {
     const auto index = store_.index();
     const auto sample = std::ranges::lower_bound(index->samples, lsn, {}, &layer::LsnAndTime::lsn);
     return sample == index->samples.end() ? now_ : Timestamp(std::chrono::seconds(sample->time + 1));
   }
 
-  // Searches up to `end`, where no position names a commit. A transaction ended wherever the highest time rises.
+  // Searches the WAL up to `end`, in which no stored WalPosition has a commit_lsn. A transaction ended wherever the
+  // highest time rises.
   Result<Lsn> search_without_commits(Lsn end) const {
     HELIUM_ASSIGN(const auto time_at_oldest, highest_time_at(oldest_lsn_, oldest_lsn_));
     HELIUM_ASSIGN(const Timestamp oldest_time,

@@ -29,12 +29,12 @@ class LsnAtTime : public TestTimeline {
     clock_ = std::max(clock_.load(), second);
     return end_transaction(0x00, second + error);
   }
-  // Adds WAL that contains no commit and gets a WAL position.
+  // Adds WAL that contains no commit and gets a stored WalPosition.
   Lsn other_wal() {
     for (int i = 0; i < 9; ++i) ingest(full_page(kRel, 0, 1));
     return end_transaction(0x20, clock_);
   }
-  // Adds a commit with a WAL position in the format of earlier versions, which holds the highest time so far.
+  // Adds a commit with a WalPosition in the format of earlier releases, which holds the highest time so far.
   Lsn old_position(std::optional<int> highest_second) {
     const Lsn lsn = ingest(commit(1000));
     const int64_t time = highest_second ? to_pg_time(at(*highest_second)) : 0;

@@ -33,7 +33,8 @@ class LsnWaiters {
   void close();
   // Returns the highest awaited LSN, or an invalid LSN if there are no waiters.
   Lsn max_awaited_lsn() const;
-  // Signals demand for the newest WAL without adding a waiter. The caller polls for the WAL.
+  // Wakes wait_for_demand() without adding a waiter, so that the WAL receiver asks the safekeeper for the newest WAL at
+  // once. The caller must poll to see that WAL arrive.
   void signal_demand();
   // Blocks the WAL receiver until there is a waiter or signal_demand() was called, and then returns true. Returns false
   // at the deadline or after close().

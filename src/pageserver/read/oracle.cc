@@ -32,7 +32,8 @@ bool existed_at(const PageReader& reader, redo::MapPage page, Lsn first, Lsn now
     if (highest && *highest && page.blkno < (*highest)->nblocks) return true;
     const auto size = reader.rel_size(page.rel, now);
     if (!size || !*size || !(*size)->copied_from) return false;
-    // A shortened chain no longer records through which databases the page came.
+    // This copy links directly to an earlier source (copy_chain.h), so the databases in between are unknown. Assume
+    // that the page existed.
     if ((*size)->copied_from->floor_lsn() != (*size)->copied_from->lsn) return true;
     if (page.blkno >= (*size)->copied_from->nblocks) return false;
     page.rel.spcnode = (*size)->copied_from->spcnode;

@@ -35,7 +35,7 @@ class Oracle {
 
   struct Count {
     uint64_t compared = 0;     // The number of pages compared.
-    uint64_t differences = 0;  // Compared pages that differ, including the refused ones.
+    uint64_t differences = 0;  // Compared pages that differ, including those counted in `failed`.
     uint64_t failed = 0;       // Differences where redo or storage returned an error instead of a page.
     uint64_t unchecked = 0;    // Pages that had no image, or only an image that redo applies.
     std::string first_difference;
@@ -50,8 +50,8 @@ class Oracle {
   // Comparisons are also counted in `metrics`, which may be null.
   explicit Oracle(std::shared_ptr<Metrics> metrics = nullptr) : metrics_(std::move(metrics)) {}
 
-  // Compares the check images of an ingested record. Call it for every record, in WAL order. Differences are counted
-  // and logged, not returned.
+  // Compares each wal_consistency_checking image of an ingested record with Helium's page. Call it for every record, in
+  // WAL order. Differences are counted and logged, not returned.
   void check(const PageReader& reader, const pg::DecodedRecord& record, Lsn record_end_lsn);
 
   // Returns the counts by record type, such as "HEAP/INSERT".

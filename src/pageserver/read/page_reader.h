@@ -88,7 +88,8 @@ class PageReader {
     bool fills_cache = true;
     bool is_scan = false;  // A scan's pages are not cached, because they would evict pages that are read repeatedly.
   };
-  // The lower bound of a page's history, and the page to start from if no version above it is a base.
+  // The LSN at which a page's history begins, and the page to which its records are applied if none of them initializes
+  // the page. Forks copied from another database and zero ranges need this.
   struct HistoryFloor {
     Lsn after_lsn;                                     // Versions up to this LSN are ignored.
     std::function<Result<layer::SharedBytes>()> base;  // Returns the base page. Empty if there is none.
@@ -105,8 +106,8 @@ class PageReader {
                                             const ReadOptions& options) const;
   HistoryFloor floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno,
                              ReadOptions options) const;
-  // Reads a block of the fork that `rel` was copied from. It follows a chain of copies of any length, without
-  // recursion.
+  // Reads a block of the fork that `rel` was copied from. If that fork is itself a copy, it continues with its source,
+  // and so on, without recursion.
   Result<layer::SharedBytes> read_source_page(const pg::RelTag& rel, RelSizeValue::CopiedFrom from, uint32_t blkno,
                                               ReadOptions options) const;
   Status apply_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at,

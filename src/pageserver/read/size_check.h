@@ -1,9 +1,9 @@
 // Checks that an ingested record left its relation forks and SLRU segments with the correct sizes.
 //
-// Check images verify pages but not sizes. If ingest ever started from a size that was too small, it shortened the fork
-// or overwrote existing blocks with zeros. The check therefore compares each fork and segment that the record touches
-// before and after the record. This finds a branch that ingested WAL while its ancestor had not reached the branch
-// point, as release 0.1 did after a pageserver crash.
+// The page images of wal_consistency_checking verify pages but not sizes. If ingest ever started from a size that was
+// too small, it shortened the fork or overwrote existing blocks with zeros. The check therefore compares each fork and
+// segment that the record touches before and after the record. This finds a branch that ingested WAL while its ancestor
+// had not reached the branch point, as release 0.1 did after a pageserver crash.
 //
 // The check only reads stored history, and returns the store's errors. Thread safe.
 

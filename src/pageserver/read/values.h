@@ -1,4 +1,5 @@
-// The small values that a timeline stores under its keys (sizes, ranges, WAL positions) and the layer store's metadata.
+// The small values that a timeline stores under its keys (such as sizes, zero ranges and WalPosition) and the layer
+// store's metadata.
 //
 // Integers are little-endian, and docs/formats/keys.md has the byte layouts. The decoders accept untrusted bytes from
 // layer files. They return kCorrupt, or kTooNew for metadata of a later version. All functions are pure and thread
@@ -29,8 +30,12 @@ struct RelSizeValue {
     Lsn lsn;
     uint32_t nblocks = 0;
     // Earlier releases did not store the next two fields. Both are zero in that case.
-    Lsn copied_lsn{};  // When the copy was made. It is later than `lsn` if the chain was shortened (copy_chain.h).
-    // The number of consecutive copies since the chain began or was last shortened, including this one.
+
+    // When the copy was made. It normally equals `lsn`. It is later if the source was itself a copy and this fork links
+    // directly to an earlier source, to keep reads short (copy_chain.h).
+    Lsn copied_lsn{};
+    // Counts copies of copies: 1 for a copy of an original database, 2 for a copy of that copy, and so on. The count
+    // restarts at 1 when ingest tries to link directly to an earlier source (copy_chain.h).
     uint32_t copies = 0;
 
     // Versions of the fork's own blocks up to this LSN belong to an earlier fork with the same name.
@@ -95,8 +100,8 @@ struct AuxFileValue {
 Bytes encode(const AuxFileValue& value);
 Result<AuxFileValue> decode_aux_file(ByteView bytes);
 
-// The value of the wal_position key: the state that a compute needs to start exactly at the version's LSN (rule 13),
-// and the times associated with that LSN.
+// The value of the wal_position key: the state that a compute needs to start exactly at the version's LSN (rule 13 in
+// docs/internals/invariants.md), and the times associated with that LSN.
 struct WalPosition {
   Lsn record_start;  // The start of the record that ends at the version's LSN.
   uint64_t next_full_xid = 0;
@@ -105,8 +110,8 @@ struct WalPosition {
   // The time in the commit record that ends at `commit_lsn`. Earlier releases stored no commit_lsn, and this field then
   // holds the highest time of all commits and aborts so far, or 0 if that is unknown.
   int64_t time = 0;
-  Lsn commit_lsn{};  // The end of the last commit up to this position. Invalid if none is known.
-  // When the pageserver stored this position, by its own clock. It is 0 in values from earlier releases.
+  Lsn commit_lsn{};  // The end of the last commit up to the version's LSN. Invalid if none is known.
+  // When the pageserver stored this value, by its own clock. It is 0 in values from earlier releases.
   int64_t arrival = 0;
   friend bool operator==(const WalPosition&, const WalPosition&) = default;
 };
@@ -130,8 +135,8 @@ struct IngestState {
 struct TimelineMetadata {
   int pg_version = 0;
   uint64_t system_identifier = 0;
-  // Empty on a branch that was created ahead of its ancestor and has no WAL of its own yet. The state then comes from
-  // the ancestor's WAL position at ancestor_lsn.
+  // Empty on a branch that was created at an LSN that its ancestor had not ingested, and that has no WAL of its own
+  // yet. The state then comes from the WalPosition that the ancestor stores at the branch point.
   std::optional<IngestState> state;
   friend bool operator==(const TimelineMetadata&, const TimelineMetadata&) = default;
 };

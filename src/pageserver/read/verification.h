@@ -30,7 +30,8 @@
 namespace helium::pageserver {
 
 struct VerifyRequest {
-  // Rounded down to a WAL position. The default is the start of the timeline's retained WAL.
+  // Where to start. It is rounded down to a record end at which ingest stored a WalPosition. The default is the start
+  // of the timeline's retained WAL.
   std::optional<Lsn> from_lsn;
   std::optional<Lsn> to_lsn;  // The default is last_record_lsn.
   bool records = true;
@@ -65,7 +66,7 @@ class Verification {
   void cancel();
 
  private:
-  // A timeline is closed for a rebuild, for example.
+  // The verification also ends when its timeline is closed, for example for a rebuild.
   bool canceled() const { return canceled_ || timeline_->is_closed(); }
   void run();
   Status check_records();

@@ -69,8 +69,8 @@ Result<json> lsn_by_timestamp(Tenants& tenants, const http::Request& request) {
   return json{{"lsn", to_string(lsn)}};
 }
 
-// Returns a position at or before `requested_lsn` at which a compute can also start later. A record end that is known
-// only in memory does not qualify.
+// Returns an LSN at or before `requested_lsn` at which a compute can start even after a pageserver restart, because the
+// layer store has a WalPosition there.
 Result<Lsn> durable_position(Timeline& timeline, Lsn requested_lsn) {
   HELIUM_ASSIGN(const Timeline::BranchPoint point, timeline.branch_point(requested_lsn, Timeline::Rounding::kDown));
   HELIUM_ASSIGN(const auto stored, timeline.store()->reader().get_latest(layer::Key::wal_position(), point.lsn));
@@ -105,7 +105,8 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
   // The GC cutoff stops at a standby's lease, so that lease is always rounded to a record end, even in a renewal.
   const bool is_exact = body.contains("renewal") && !is_standby;
   HELIUM_ASSIGN(const Lsn lsn, is_exact ? Result<Lsn>(requested_lsn) : durable_position(*timeline, requested_lsn));
-  // If the branch was created inside a transaction, the preceding position belongs to an ancestor.
+  // If the branch was created inside a transaction, rounding down can yield an LSN before the branch point. The
+  // ancestor that has this LSN stores the lease.
   std::shared_ptr<layer::TimelineStore> owning_store = timeline->store();
   while (lsn < owning_store->start_lsn() && owning_store->ancestor()) owning_store = owning_store->ancestor();
   const layer::UnixSeconds until = tenants.options().store.clock() + layer::kHandoverPeriod;
@@ -120,7 +121,7 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
   json response{{"lsn", to_string(lsn)}, {"valid_until", format_timestamp(Timestamp(std::chrono::seconds(until)))}};
   if (!is_standby) return response;
   response["last_record_lsn"] = to_string(timeline->last_record_lsn());
-  for (const TermSwitch& each : timeline->term_history())  // read after that position, so that it covers it
+  for (const TermSwitch& each : timeline->term_history())  // Read second, so that it covers last_record_lsn.
     response["term_history"].push_back({{"term", each.term}, {"lsn", to_string(each.lsn)}});
   return response;
 }
@@ -154,7 +155,8 @@ Result<json> show_retained_wal(Tenants& tenants, const http::Request& request) {
       {"wal_bytes", content.bytes}, {"wal_needed_from_lsn", to_string(need.from_lsn)}, {"wal_held_by", need.needed_by}};
 }
 
-// Advances the GC cutoff by the system clock instead of HistoryClock. An explicit request confirms that clock.
+// Advances the GC cutoff by the system clock instead of HistoryClock. HistoryClock guards against a wrong system clock,
+// but an operator's explicit request is taken as confirmation that it is right.
 Result<json> collect_garbage(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto tenant, find_request_tenant(tenants, request));
   HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));

@@ -233,8 +233,8 @@ Lsn needed_lsn(const ClientMessage& message) {
       message);
 }
 
-// Checks that the token permits this Hello. A primary's token allows only the terms of its own start, so that it can be
-// fenced. Any other token must not allow a client to fence primaries.
+// Checks that the token permits this Hello. A compute's token allows only the range of terms assigned to that start of
+// the compute, so a later start always has a higher term and supersedes it.
 Status check_hello(const auth::Caller& caller, const wire::Hello& hello) {
   HELIUM_TRY(caller.authorize(hello.primary ? auth::Action::kWriteWal : auth::Action::kReadPages, hello.timeline));
   if (!caller.claims || caller.claims->role != auth::Role::kCompute) return {};
@@ -271,7 +271,8 @@ Status PageServiceServer::handshake(const std::shared_ptr<Connection>& connectio
   if (const auto* name = std::get_if<wire::ClusterName>(&message)) {
     token = name->token;
     const Status same_cluster = check_same_cluster(own_cluster(), name->cluster, "this pageserver");
-    // Closing the socket with unread data would reset the connection.
+    // Read the Hello before reporting a wrong cluster. Closing the socket with unread data would reset the connection,
+    // and the client might miss the error.
     HELIUM_ASSIGN(message, connection->input.next());
     HELIUM_TRY(same_cluster);
   }

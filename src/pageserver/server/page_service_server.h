@@ -11,9 +11,10 @@
 // kMaxInFlight requests are in progress. These limits and kMaxConnections bound the memory use. A client that reads no
 // responses for 10 s is disconnected.
 //
-// A primary's requests carry its term. When a later term appears for the timeline, in a handshake or in a WAL stream,
-// the server sends the old primary an ErrorReply with code kFenced and closes its connection. When a timeline is closed
-// for a rebuild, its connections get kUnavailable and are closed, and the clients reconnect to the new timeline.
+// A primary's requests carry its term, the number of the safekeeper election that it won. When a later term appears for
+// the timeline, in a handshake or in a WAL stream, the server sends the old primary an ErrorReply with code kFenced and
+// closes its connection. When a timeline is closed for a rebuild, its connections get kUnavailable and are closed, and
+// the clients reconnect to the new timeline.
 //
 // Call start() and stop() from one thread.
 
@@ -78,7 +79,7 @@ class PageServiceServer {
   Tenants& tenants_;
   const std::shared_ptr<Metrics> metrics_;
   const Clock::duration timeout_;
-  // At least 4, because reads also wait for the disk.
+  // The most read requests of one tenant that run at once. It is at least 4, because reads also wait for the disk.
   const size_t reads_per_tenant_ = std::max(4u, std::thread::hardware_concurrency());
   TenantThreadPool read_pool_{2 * reads_per_tenant_, reads_per_tenant_}, list_pool_{4, 2}, remote_read_pool_{64, 8},
       remote_list_pool_{8, 2};

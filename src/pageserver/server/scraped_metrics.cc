@@ -23,39 +23,39 @@ struct MetricsBuilder {
     if (known != families.end()) return known->metric.emplace_back();
     return families.emplace_back(prometheus::MetricFamily{std::string(name), help, type, {{}}}).metric.back();
   }
-  void add_value(std::string_view name, const char* help, uint64_t add_value,
+  void add_value(std::string_view name, const char* help, uint64_t value,
                  std::vector<ClientMetric::Label> labels = {}) {
     ClientMetric& metric = add(name, help, name.ends_with("_total") ? MetricType::Counter : MetricType::Gauge);
-    metric.counter.value = metric.gauge.value = static_cast<double>(add_value);
+    metric.counter.value = metric.gauge.value = static_cast<double>(value);
     metric.label = std::move(labels);
   }
   // Adds a histogram. counts[n] is the number of observations of the value n, and the last element includes all higher
   // values.
   void add_histogram(std::string_view name, const char* help, std::span<const std::atomic<uint64_t>> counts) {
-    ClientMetric::Histogram& add_histogram = add(name, help, MetricType::Histogram).histogram;
+    ClientMetric::Histogram& histogram = add(name, help, MetricType::Histogram).histogram;
     for (size_t n = 0; n < counts.size(); ++n) {
       const uint64_t count = counts[n];
-      add_histogram.sample_count += count;
-      add_histogram.sample_sum += static_cast<double>(n * count);
+      histogram.sample_count += count;
+      histogram.sample_sum += static_cast<double>(n * count);
       if (n + 1 == counts.size())
-        add_histogram.bucket.push_back({add_histogram.sample_count, std::numeric_limits<double>::infinity()});
+        histogram.bucket.push_back({histogram.sample_count, std::numeric_limits<double>::infinity()});
       else if (n <= 18 || std::has_single_bit(n))
-        add_histogram.bucket.push_back({add_histogram.sample_count, static_cast<double>(n)});
+        histogram.bucket.push_back({histogram.sample_count, static_cast<double>(n)});
     }
   }
 
-  void add_timeline_metrics(const Timeline& add_timeline_metrics) {
-    const layer::StoreStats stats = add_timeline_metrics.store()->stats();
-    const std::vector<ClientMetric::Label> labels = {{"tenant_id", to_string(add_timeline_metrics.id().tenant)},
-                                                     {"timeline_id", to_string(add_timeline_metrics.id().timeline)}};
+  void add_timeline_metrics(const Timeline& timeline) {
+    const layer::StoreStats stats = timeline.store()->stats();
+    const std::vector<ClientMetric::Label> labels = {{"tenant_id", to_string(timeline.id().tenant)},
+                                                     {"timeline_id", to_string(timeline.id().timeline)}};
     add_value("pageserver_last_record_lsn", "End LSN of the last ingested record, in bytes",
-              add_timeline_metrics.last_record_lsn().bytes(), labels);
+              timeline.last_record_lsn().bytes(), labels);
     add_value("pageserver_disk_consistent_lsn", "LSN up to which data is durable on the local disk, in bytes",
-              add_timeline_metrics.disk_consistent_lsn().bytes(), labels);
+              timeline.disk_consistent_lsn().bytes(), labels);
     add_value("pageserver_remote_consistent_lsn", "LSN up to which data is uploaded to the object store, in bytes",
-              add_timeline_metrics.store()->remote().uploaded_lsn().bytes(), labels);
+              timeline.store()->remote().uploaded_lsn().bytes(), labels);
     add_value("pageserver_oldest_lsn", "Oldest LSN within the retention period, in bytes",
-              add_timeline_metrics.oldest_lsn().bytes(), labels);
+              timeline.oldest_lsn().bytes(), labels);
     add_value("pageserver_open_layer_bytes", "Memory used by the open in-memory layer", stats.open_bytes, labels);
     add_value("pageserver_frozen_layers", "Frozen in-memory layers that wait to be flushed", stats.frozen_layers,
               labels);

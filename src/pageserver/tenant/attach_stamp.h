@@ -1,4 +1,5 @@
-// Tells whether a tenant's directory may have been put back in time since it was last compared with the object store.
+// Detects whether a tenant's directory may have been replaced by an older copy since it was last compared with the
+// object store.
 //
 // A directory can only be replaced by copying it or by booting the machine from an image. The file `attach_stamp` in
 // the tenant's directory therefore records the kernel's boot id, and the inode number and change time of the file

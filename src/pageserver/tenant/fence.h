@@ -1,6 +1,8 @@
-// Fence tracks the latest term of a timeline. A compute with a lower term is superseded, and its requests are refused.
+// Fence tracks the latest term of a timeline. A term numbers one election of a primary by the safekeepers. A compute
+// with a lower term is superseded, and its requests are refused.
 //
-// The latest term is the highest one that appeared in a term history or that a connected primary claims. Thread safe.
+// The latest term is the highest one that appeared in a term history or that a connected primary sent in its handshake.
+// Thread safe.
 
 #pragma once
 

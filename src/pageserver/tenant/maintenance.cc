@@ -11,8 +11,9 @@
 namespace helium::pageserver {
 namespace {
 
-// Uploads the index of each timeline for which a previous run uploaded data without notifying the safekeepers. This run
-// can report that position only after it has uploaded an index of its own.
+// Uploads the index of each timeline for which a previous run uploaded data without notifying the safekeepers. The
+// safekeepers keep that WAL until they are notified, and this run may report the uploaded LSN only after it has
+// uploaded an index of its own.
 Status confirm_unreported_uploads(const Tenant& tenant) {
   for (const TimelineEntry& entry : tenant.timelines()) {
     if (!entry.timeline) continue;
@@ -47,7 +48,8 @@ void Maintenance::maintain_timelines() {
     if (const uint64_t bytes = entry.timeline->store()->writer().memory_bytes(); bytes > 0)
       by_memory.emplace_back(bytes, entry.timeline.get());
   }
-  // The largest timelines must release memory, so that a bulk load in one tenant does not stall small tenants.
+  // Over the memory budget, flush the timelines that use the most memory, so that a bulk load in one tenant does not
+  // stall small tenants.
   std::sort(by_memory.begin(), by_memory.end());
   uint64_t sum = 0;
   for (const auto& [bytes, timeline] : by_memory)
@@ -84,7 +86,7 @@ Status Maintenance::maintain_tenant(Tenant& tenant, std::optional<layer::UnixSec
   }
   if (tenant.was_deleted()) return tenants_.delete_tenant(tenant.id());
   if (status.error().code == ErrorCode::kFenced) tenant.stop_if_lost_for(layer::kHandoverPeriod);
-  // Those states have already been logged.
+  // A tenant that is broken, closed or owned by another pageserver has already been logged.
   return tenant.is_broken() || tenant.is_closed() || status.error().code == ErrorCode::kFenced ? Status() : status;
 }
 

@@ -1,5 +1,5 @@
-// Serves a compute's progress request. It reports the timeline's positions for backpressure, and triggers the flushes
-// and ingest that keep the compute from waiting (docs/operations/backpressure.md).
+// Serves a compute's progress request. It reports the timeline's received, flushed and uploaded LSNs for backpressure,
+// and triggers the flushes and ingest that keep the compute from waiting (docs/operations/backpressure.md).
 // It waits for neither the disk nor WAL. Thread safe.
 
 #pragma once
@@ -21,7 +21,8 @@ inline wire::ProgressReply handle_progress(const Tenants& tenants, Timeline& tim
   if (const auto source = parse_host_port(request.safekeeper);
       source && auth::is_safekeeper_address(request.safekeeper))
     tenants.hint_source(timeline.id(), *source, request.commit_lsn);
-  // The request comes from the compute's cache, whose evictions wait for ingest, and not from its throttle.
+  // A request without commit_lsn comes from the compute's cache, whose evictions wait for ingest. Fetch the newest WAL
+  // at once in that case.
   if (!request.commit_lsn.is_valid()) timeline.signal_demand();
   return reply;
 }

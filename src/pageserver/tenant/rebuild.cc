@@ -13,7 +13,7 @@ namespace {
 bool has_own_wal(const Timeline& timeline) { return timeline.last_record_lsn() > timeline.start_lsn(); }
 
 // Returns the metadata with which the branch restarts. Without an ingest state, it starts like a branch that was
-// created ahead of its ancestor.
+// created at an LSN that its ancestor had not ingested yet.
 Bytes metadata_at_start(const Timeline& timeline) {
   if (timeline.disk_consistent_lsn() == timeline.start_lsn()) return timeline.store()->metadata();
   return encode(TimelineMetadata{timeline.pg_version(), timeline.system_identifier(), std::nullopt});
@@ -85,7 +85,7 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
                 {{"timeline", to_string(entry.id)}, {"before", entry.timeline->last_record_lsn()}});
     ids.push_back(entry.id.timeline);
   }
-  (void)stores_.attach(AttachMode::kOnlyIfOwner);  // If this fails, the next catch_up() attaches them.
+  (void)stores_.attach(AttachMode::kOnlyIfOwner);  // If this fails, the next run_pending_work() attaches them.
   sync_timelines_with_stores();
   for (const TimelineEntry& entry : entries)  // Fetch the WAL even if the broker sends no updates.
     if (has_own_wal(*entry.timeline))

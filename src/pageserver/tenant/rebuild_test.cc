@@ -46,7 +46,8 @@ class Rebuild : public TestTimeline {
 
     wal_ = {branch_lsn_, last_start_};
     wal_.add(commit(1002));
-    middle_ = wal_.add(smgr_create({1663, 5, 20000, pg::Fork::kMain}));  // No WAL position is stored here by default.
+    // Ingest stores no WalPosition here by default.
+    middle_ = wal_.add(smgr_create({1663, 5, 20000, pg::Fork::kMain}));
     end_ = wal_.add(commit(1003));
     safekeeper_.set_wal(branch_lsn_, wal_.bytes);
     const auto made =

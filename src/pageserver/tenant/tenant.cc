@@ -100,8 +100,8 @@ TimelineEntry Tenant::open_entry(const layer::TenantStore::Member& member, std::
   return entry;
 }
 
-// All timelines are opened before any of them ingests WAL. Each branch makes its ancestor store a WAL position at the
-// branch point, and ingest passes that point only once.
+// All timelines are opened before any of them ingests WAL. Each branch makes its ancestor store a WalPosition (the
+// state needed to start there) at the branch point, and the ancestor can do that only while it ingests that record.
 void Tenant::sync_timelines_with_stores() {
   std::map<TimelineId, TimelineEntry> removed, current;
   {
@@ -172,7 +172,8 @@ Status Tenant::check_primary_may_start() const {
   const bool is_late = Clock::now() - constructed_at_ > kFirstAttachTimeout;
   const std::filesystem::path directory = dir(options_, id_);
   if ((has_tried || is_late) && !has_foreign_attach_stamp(directory)) return {};
-  // A pageserver that has lost the tenant to another one lets the primary wait for that one.
+  // Return a retryable error while the attach may still succeed, or if another pageserver has taken the tenant over, so
+  // that the primary waits for the new owner.
   if (!has_tried || !is_late || stores_.remote()->is_lost())
     return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is being compared with the object store", id_));
   return fail(ErrorCode::kExists,
@@ -431,7 +432,8 @@ Status Tenant::expire_history(layer::UnixSeconds now, std::optional<TimelineId> 
 }
 
 Status Tenant::expire_wal(const Timeline& timeline) {
-  // A rebuild either sees the new WAL horizon or has already closed this timeline.
+  // The lock excludes a rebuild, which needs the WAL. A rebuild either sees that WAL has expired or has already closed
+  // this timeline.
   const std::shared_lock lock(tree_mutex_);
   return stores_.remote() ? wal_expiry_.expire(timeline, *stores_.remote()) : Status();
 }

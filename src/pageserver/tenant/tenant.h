@@ -32,7 +32,7 @@ struct TenantsOptions {
   std::filesystem::path pg_distrib_dir;  // If empty, Debian's directories are used.
   std::optional<HostPort> broker;
   std::shared_ptr<ObjectStore> object_store;  // If null, the local disk has the only copy.
-  std::string owner = "1";                    // This pageserver's name in tenant claims.
+  std::string owner = "1";                    // This pageserver's name as a tenant's owner in the object store.
   uint64_t memory_bytes = 1 << 30;            // The budget for the open and frozen layers of all timelines.
   std::chrono::seconds gc_period{60};
   TimelineOptions timeline;
@@ -83,7 +83,7 @@ class Tenant {
   ~Tenant() { close(); }
 
   const TenantId& id() const { return id_; }
-  // Returns the generation of this pageserver's claim on the tenant, or 0 without an object store.
+  // Returns the generation under which this pageserver owns the tenant (layer::Claim), or 0 without an object store.
   uint32_t generation() const { return stores_.remote() ? stores_.remote()->generation() : 0; }
   bool is_broken() const { return !broken_reason_.empty(); }
   const std::string& broken_reason() const { return broken_reason_; }
@@ -99,8 +99,8 @@ class Tenant {
   // However, after a reboot or a copy of the directory (attach_stamp.h), this returns kExists until an attach succeeds.
   Status check_primary_may_start() const;
   std::string attach_error() const;  // Returns the error of the last attach, or an empty string if it succeeded.
-  // Uploads all data, closes the tenant, and writes a claim that names `successor` as the owner (layer::Claim). If
-  // another pageserver already owns the tenant, this only runs check_all_in_store() and closes it. If `successor` is
+  // Uploads all data, closes the tenant, and records `successor` in the object store as the new owner (layer::Claim).
+  // If another pageserver already owns the tenant, this only runs check_all_in_store() and closes it. If `successor` is
   // Claim::kDeleted, nothing is uploaded, and a tenant that another pageserver owns causes kFenced.
   Status release_ownership(std::string_view successor);
   // Flushes and uploads all timelines, so that the next owner has little WAL to ingest.
@@ -111,7 +111,7 @@ class Tenant {
   // Stops a tenant that another pageserver owns, once `seconds` have passed since the first call. The delay lets its
   // computes switch over.
   void stop_if_lost_for(layer::UnixSeconds seconds);
-  // Checks the claim in the object store, and stops at once if another pageserver owns the tenant.
+  // Checks in the object store who owns the tenant, and stops the tenant at once if it is another pageserver.
   void stop_if_lost();
 
   // Returns kNotFound for an unknown timeline, or kUnavailable if it may still be loaded from the object store.
@@ -133,7 +133,7 @@ class Tenant {
   // Promotes a branch to a root (see TenantStore::promote()) while its computes keep running. Returns kUnavailable if
   // an ancestor has not reached the branch point.
   Status promote(const TimelineId& id);
-  // A promotion blocks all changes to the tenant, and can take long on S3.
+  // Returns true while promote() is running. A promotion blocks all changes to the tenant, and can take long on S3.
   bool is_promoting() const { return is_promoting_; }
 
   // Discards the data of a branch and all its descendants, so that each ingests its WAL again from its branch point.

@@ -24,7 +24,8 @@ std::string encode(const TenantConfig& config);
 // input.
 Result<TenantConfig> apply_config_changes(TenantConfig config, std::string_view json_text);
 
-// Returns the LSN at which the retained history starts, which is one of the samples or 0.
+// Returns the LSN at which the retained history starts, or 0 if all of it is retained. `samples` records when each LSN
+// arrived, and the result is one of their LSNs.
 Lsn retention_start_lsn(const TenantConfig& config, const std::vector<layer::LsnAndTime>& samples,
                         layer::UnixSeconds now);
 

@@ -111,7 +111,7 @@ Status Tenants::attach_tenant(const TenantId& id) {
   return added->run_pending_work();
 }
 
-// After a failure, the claim may or may not have been written. Loading the tenant again finds out.
+// After a failure, the object store may or may not name the new owner. Loading the tenant again determines which.
 Status Tenants::release_ownership(Tenant& tenant, std::string_view successor) {
   Status status = tenant.release_ownership(successor);
   if (!status && tenant.is_closed()) (void)add(tenant.id());

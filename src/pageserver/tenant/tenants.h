@@ -1,5 +1,5 @@
-// Tenants is the set of tenants on a pageserver. It contains those under <datadir>/tenants, and those whose newest
-// claim in the object store names this pageserver. It adds and removes tenants and forwards broker updates to them.
+// Tenants is the set of tenants on a pageserver. It contains those under <datadir>/tenants, and those that the object
+// store records as owned by this pageserver. It adds and removes tenants and forwards broker updates to them.
 // Maintenance does their periodic background work.
 //
 // A broken tenant does not affect the others, and none of its files are removed. Startup removes only the leftovers of

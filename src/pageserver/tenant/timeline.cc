@@ -29,8 +29,8 @@ Result<std::shared_ptr<Timeline>> Timeline::attach(TenantTimelineId id, std::sha
       new Timeline(id, std::move(store), std::move(ancestor), std::move(metadata), std::move(options)));
   // close() and the destructor stop the store before the interpreter is destroyed.
   timeline->store_->set_interpreter(&timeline->interpreter_);
-  // Request the position even if the branch has an ingest state. A rebuild may drop that state, and a lagging ancestor
-  // passes the branch point only once.
+  // Make the ancestor store a WalPosition at the branch point, even if the branch already has an ingest state. A
+  // rebuild may drop that state, and a lagging ancestor passes the branch point only once.
   if (timeline->ancestor_) timeline->ancestor_->request_position(timeline->store_->ancestor_lsn());
   if (timeline->ancestor_) timeline->ancestor_->note_committed(timeline->store_->ancestor_lsn());
   return timeline;
@@ -85,7 +85,8 @@ Result<bool> Timeline::data_checksums() const {
   return known == 1;
 }
 
-// Each level must query its ancestor only once, or a lagging chain would take 2^depth steps.
+// Each timeline must query its ancestor only once. Otherwise a line of N nested branches that all lag would take 2^N
+// calls.
 Lsn Timeline::readable_lsn() const {
   if (ancestor_ && !has_inherited_data_.load(std::memory_order_acquire)) {
     if (const Lsn ancestor_readable_lsn = ancestor_->readable_lsn(); ancestor_readable_lsn < ancestor_lsn())
@@ -138,7 +139,8 @@ Result<pg::Checkpoint> Timeline::checkpoint_at(Lsn lsn, const WalPosition& posit
   return checkpoint;
 }
 
-// Converts either of PostgreSQL's two LSNs for a position to the end of the record.
+// If a record ends at a WAL page boundary, PostgreSQL may report the LSN before or after the next page's header. This
+// converts both to the end of the record.
 Lsn Timeline::normalized(Lsn lsn) const {
   const Lsn floor = lsn < start_lsn() ? store_->first_lsn() : start_lsn();
   return lsn <= floor ? lsn : std::max(pg::as_record_end(lsn), floor);
@@ -186,8 +188,8 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
       if (rounding == Rounding::kExact && last_start_point_ && last_start_point_->lsn == lsn)
         return BranchPoint{lsn, last_start_point_};
     }
-    // Other positions that are already ingested can be resolved only with the ancestor's data, and ingest will not pass
-    // them again.
+    // Finding the start state at any other ingested LSN needs the ancestor's data. Requesting a WalPosition there would
+    // not help, because ingest has already passed that LSN.
     if (rounding == Rounding::kDown || (lsn > start_lsn() && lsn <= last_record_lsn()))
       return fail(ancestor_lag_error());
   }
@@ -290,7 +292,7 @@ Result<Lsn> Timeline::start_ingest() {
   MutexLock lock(ingest_mutex_);
   if (ingest_) return ingest_->state().last_record_lsn;
   // Wait even if the branch has an ingest state. Ingest reads the ancestor's sizes, and stale sizes would cause
-  // permanent damage (rule 22).
+  // permanent damage (rule 22 in docs/internals/invariants.md).
   if (!has_inherited_data()) return fail(ancestor_lag_error());
   IngestState state;
   if (metadata_.state) {
@@ -302,8 +304,8 @@ Result<Lsn> Timeline::start_ingest() {
       MutexLock progress_lock(progress_mutex_);
       last_start_point_ = *start;
     } else if (start.error().code == ErrorCode::kInvalid) {
-      // The branch was created at a position that the ancestor did not store, and was rebuilt since. Its first record
-      // provides the full state.
+      // The branch was created at an LSN at which the ancestor stored no WalPosition, and was rebuilt since. Its first
+      // record provides the full state.
       HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(Key::wal_position(), start_lsn()));
       if (!stored) return fail(Error(start.error()));
       HELIUM_ASSIGN(const WalPosition before, decode_wal_position(stored->bytes));

@@ -3,13 +3,13 @@
 //
 // One thread ingests WAL record by record (wal_receiver.h), and any thread may read. Readers see data up to
 // readable_lsn(). That is last_record_lsn, except on a branch whose ancestor has not reached the branch point, where it
-// is the ancestor's readable LSN (rule 22).
+// is the ancestor's readable LSN (rule 22 in docs/internals/invariants.md).
 //
 // An ancestor can lag behind the branch point in two cases. A branch may be created at an LSN that the ancestor has not
-// ingested yet. The ancestor then stores a WAL position at exactly that record end. Also, after a crash the ancestor
-// may restart before the branch point while the branch restarts after it. Until has_inherited_data() is true, the
-// branch ingests no WAL and serves no reads beyond the ancestor's position. Once true, has_inherited_data() stays true
-// until the process exits.
+// ingested yet. When the ancestor ingests that record, it stores a WalPosition there, which is the state that the
+// branch needs to start. Also, after a crash the ancestor may restart before the branch point while the branch restarts
+// after it. Until has_inherited_data() is true, the branch ingests no WAL and serves no reads beyond the ancestor's
+// readable LSN. Once true, has_inherited_data() stays true until the process exits.
 //
 // PostgreSQL has two LSNs for a position at the end of a WAL page, and both are accepted
 // (common/pg/wal/wal_position.h).
@@ -110,10 +110,10 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Result<StartPoint> start_point(Lsn lsn) const;
 
   enum class Rounding { kDown, kExact };
-  // branch_point() determines where a branch requested at `lsn` begins. With kDown, that is the last WAL position at or
-  // before `lsn`. With kExact, it is `lsn` itself, unless `lsn` is already ingested and is not a known record end, in
-  // which case it is rounded down. For an LSN beyond last_record_lsn, `start` stays empty and ingest stores a position
-  // there later.
+  // branch_point() determines where a branch requested at `lsn` begins. A branch can begin only at a record end whose
+  // WalPosition (read/values.h) is known. With kDown, the result is the last such record end at or before `lsn`. With
+  // kExact, it is `lsn` itself, unless `lsn` is already ingested and is not a known record end, in which case it is
+  // rounded down. For an LSN beyond last_record_lsn, `start` stays empty and ingest stores a WalPosition there later.
   //
   // The only accepted LSN before a branch's own start is the end of the last commit that the branch inherited. Errors:
   // - kLsnTooOld: `lsn` precedes the timeline's retained history.
@@ -124,8 +124,9 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
     std::optional<StartPoint> start;
   };
   Result<BranchPoint> branch_point(Lsn lsn, Rounding rounding);
-  // Makes ingest store a WAL position at this future record end, so that a branch or compute can start there. Waits for
-  // the batch that is being ingested.
+  // Makes ingest store a WalPosition when it reaches the record that ends at `lsn`. That value has the counters that a
+  // branch or compute needs to start at `lsn`, and ingest otherwise stores it for only some records. Waits for the
+  // batch that is being ingested.
   void request_position(Lsn lsn);
   // Cancels one request_position() call.
   void cancel_position_request(Lsn lsn);
@@ -152,14 +153,15 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
 
   // Records that the timeline's WAL was committed up to `lsn`, which the pageserver may not have ingested. Any thread.
   void note_committed(Lsn lsn);
-  // Returns the highest position that ingest, a branch point or WAL in the object store proves to be committed.
+  // Returns the highest LSN that is known to be committed, because it was ingested, is a branch point, or is in the WAL
+  // in the object store.
   Lsn known_commit_lsn() const;
   // Checks that a primary that was elected at `start_lsn` lacks no committed WAL. Returns kExists with recovery
   // instructions if it does.
   Status check_primary_start(Lsn start_lsn) const;
   // Checks that all ingested WAL is part of the log of a primary with the history `elected`
-  // (common/wire/primary_history.h). Returns true if the result is final, and kExists with recovery instructions on a
-  // conflict. It is thread safe and never waits for ingest.
+  // (common/wire/primary_history.h). Returns true if the check need not be repeated as more WAL is ingested, and
+  // kExists with recovery instructions on a conflict. It is thread safe and never waits for ingest.
   Result<bool> check_primary_history(const TermHistory& elected) const;
 
   void set_ingest_error(std::string reason);  // An empty string clears the error.
@@ -182,12 +184,13 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Status advance_gc_cutoff(Lsn cutoff_lsn, layer::UnixSeconds now);
   // Returns a handle that keeps the GC cutoff from advancing for as long as the handle exists.
   std::shared_ptr<void> pin_history();
-  // Keeps the cutoff at or before the lease's LSN, replacing that standby's previous lease. The LSN must be the end of
-  // a record. The index gets a copy of the lease about once a minute, which protects the standby under the next owner
-  // of the timeline. Returns true if the index in the object store does not protect it yet, in which case the caller
-  // should upload. The errors are kLsnTooOld and kUnavailable, which is retryable.
+  // Keeps the GC cutoff at or before the LSN that the standby `name` needs until the lease expires, replacing that
+  // standby's previous lease. The LSN must be the end of a record. The index gets a copy of the lease about once a
+  // minute, which protects the standby if another pageserver takes the tenant over. Returns true if the index in the
+  // object store does not protect it yet, in which case the caller should upload. The errors are kLsnTooOld and
+  // kUnavailable, which is retryable.
   Result<bool> lease_to_standby(const std::string& name, layer::LsnAndTime lease);
-  // Returns a standby whose lease keeps the cutoff from advancing.
+  // Returns the name of a standby whose lease keeps the GC cutoff from advancing.
   std::optional<std::string> standby_at_cutoff() const;
 
   Fence& fence() const { return fence_; }
@@ -239,7 +242,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   mutable Fence fence_;
   mutable Mutex gc_mutex_;  // Held while the GC cutoff advances.
   std::map<std::string, layer::LsnAndTime> standby_leases_ GUARDED_BY(gc_mutex_);
-  // Its use count reveals the pin_history() handles.
+  // pin_history() returns copies of this pointer, so a use count above 1 means that the history is pinned.
   const std::shared_ptr<int> history_pins_ = std::make_shared<int>();
   std::atomic<bool> closing_{false}, flush_requested_{false};
   mutable std::atomic<bool> has_inherited_data_{false};  // Caches that has_inherited_data() has become true.
@@ -247,8 +250,8 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // Held while WAL is applied, but never while waiting for the disk. Locked before progress_mutex_.
   mutable Mutex ingest_mutex_;
   std::unique_ptr<Ingest> ingest_ GUARDED_BY(ingest_mutex_);
-  // The announced history, which may extend beyond the ingested WAL. Writers also hold ingest_mutex_, so either
-  // lock is enough for reading. See history_during_ingest().
+  // The term history that a safekeeper last sent, which may extend beyond the ingested WAL. Writers also hold
+  // ingest_mutex_, so either lock is enough for reading. See history_during_ingest().
   TermHistory history_ GUARDED_BY(progress_mutex_);
   Clock::time_point last_freeze_ GUARDED_BY(ingest_mutex_) = Clock::now();
 

@@ -32,7 +32,8 @@ class BranchModel {
   // Bugs that a test can inject to prove that the model detects them.
   enum class InjectedBug {
     kNone,
-    // After a restart, a branch with a saved ingest state ingests WAL without waiting for its ancestor (rule 22).
+    // After a restart, a branch with a saved ingest state ingests WAL without waiting for its ancestor (rule 22 in
+    // docs/internals/invariants.md).
     kChildBeforeParent,
   };
 

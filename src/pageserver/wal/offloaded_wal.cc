@@ -8,8 +8,8 @@
 namespace helium::pageserver {
 namespace {
 
-// Returns the committed position that the name of a WAL object proves, or 0. A safekeeper offloads a whole segment only
-// when it is committed to its end. A partial one is named SEGMENT_TERM_FLUSH_COMMIT_CRC_skN.partial.
+// Returns the LSN up to which WAL was committed according to the name of a WAL object, or 0. A safekeeper offloads a
+// whole segment only when it is committed to its end. A partial one is named SEGMENT_TERM_FLUSH_COMMIT_CRC_skN.partial.
 Lsn commit_lsn_in_name(std::string_view name) {
   if (const auto segno = parse_segment_name(name)) return pg::wal_segment_start(*segno + 1);
   if (!name.ends_with(".partial") || std::ranges::count(name, '_') != 5) return Lsn();

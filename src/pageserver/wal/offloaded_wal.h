@@ -11,7 +11,7 @@
 
 namespace helium::pageserver {
 
-// Returns, for each timeline of the tenant that has WAL objects, a position up to which its WAL was committed. It lists
+// Returns, for each timeline of the tenant that has WAL objects, an LSN up to which its WAL was committed. It lists
 // the store once, reads no object, and returns the store's errors. It blocks and is thread safe.
 Result<std::map<TimelineId, Lsn>> list_offloaded_wal_ends(ObjectStore& store, const TenantId& tenant);
 

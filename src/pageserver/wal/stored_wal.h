@@ -3,7 +3,8 @@
 // responds like one that simply has no new WAL.
 //
 // The check reads one safekeeper's committed WAL record by record, from the timeline's start to its last_record_lsn,
-// and blocks until it is done. The term history must agree with the timeline's (rule 6). Errors:
+// and blocks until it is done. The term history must agree with the timeline's (rule 6 in
+// docs/internals/invariants.md). Errors:
 // - kLsnTooOld: no safekeeper has all of the WAL. The message lists what each one lacks.
 // - kUnavailable: no safekeeper responded.
 // - kCanceled: `canceled` became true, or the timeline was closed.

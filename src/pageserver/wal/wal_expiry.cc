@@ -83,8 +83,8 @@ Result<bool> expire_before(const Timeline& timeline, layer::RemoteTenant& remote
     const WalHorizon horizon{lsn, witness_term(history, lsn)};
     HELIUM_TRY(timeline.store()->remote().upload());
     if (timeline.store()->remote().remote_consistent_lsn() < horizon.retained_from_lsn()) return false;
-    // Confirm the claim before the put, so that a former owner writes nothing. Confirm it again after the put, so that
-    // a successor has seen the horizon before any WAL is removed.
+    // Confirm ownership of the tenant before the put, so that a former owner writes nothing. Confirm it again after the
+    // put, so that a successor has seen the horizon before any WAL is removed.
     HELIUM_TRY(remote.confirm_ownership());
     HELIUM_TRY(dir.put_horizon(horizon));
     HELIUM_TRY(remote.confirm_ownership());
@@ -125,8 +125,8 @@ Status WalExpiry::expire(const Timeline& timeline, layer::RemoteTenant& remote) 
   if (before.cutoff_lsn == current.cutoff_lsn && before.last_record_lsn == current.last_record_lsn) return {};
   HELIUM_ASSIGN(const WalRequirement requirement,
                 requirement_of_consumers(timeline, current.cutoff_lsn, current.last_record_lsn));
-  // Keep at least one segment that is fully ingested, because a new slot's file is logged shortly after its
-  // restart_lsn.
+  // Keep at least one segment that is fully ingested. The compute logs a new slot's file shortly after the slot's
+  // restart_lsn, so a slot that is not known here yet may need that segment.
   current.first_retained_segno =
       std::min(pg::wal_segment_number(requirement.from_lsn), pg::wal_segment_number(current.last_record_lsn) - 1);
   if (current.first_retained_segno > std::max(first_segno, before.first_retained_segno)) {

@@ -1,9 +1,9 @@
 // WalExpiry removes a tenant's completed WAL segments from the object store once they are no longer needed.
 // docs/internals/wal-expiry.md explains what needs WAL.
 //
-// It first uploads the index with the GC cutoff, then writes the WAL horizon, then confirms the tenant's claim, and
-// finally removes the segments. It saves no state. After a crash, the next run finds the leftovers by listing the
-// store.
+// It first uploads the index with the GC cutoff, then writes the WAL horizon (an object that says where the retained
+// WAL begins), then confirms that this pageserver still owns the tenant, and finally removes the segments. It saves no
+// state. After a crash, the next run finds the leftovers by listing the store.
 //
 // A timeline whose cutoff is in its first segment costs only a comparison. An idle timeline is checked once per run of
 // the pageserver.

@@ -124,7 +124,8 @@ std::optional<HostPort> WalReceiver::next_source() {
       return std::nullopt;
     };
     const bool may_wait = within_thread_limit_locked(kUnattendedMax / 2);
-    if (!is_ancestor_ready) {  // Ingest no WAL before the ancestor reaches the branch point (rule 22).
+    // Ingest no WAL before the ancestor reaches the branch point (rule 22 in docs/internals/invariants.md).
+    if (!is_ancestor_ready) {
       if (!may_wait) return exit_thread();
       changed_.wait_for(lock, kAncestorPollInterval);
       continue;

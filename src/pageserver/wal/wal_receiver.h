@@ -1,10 +1,10 @@
 // WalReceiver streams one timeline's committed WAL from a safekeeper into the timeline, and reconnects as needed.
 //
-// Its thread starts when an update shows that there is WAL to fetch, or when poll() finds a reader waiting for WAL. The
-// thread exits after kLinger without anything to fetch. It streams from the end of the last ingested record, checks the
-// stream's term history (rule 6), decodes the records and passes them to the timeline. It reports to the safekeeper how
-// far the timeline is ingested and persisted. While ingest waits for the disk, the receiver stops reading and the
-// safekeeper retains the WAL.
+// Its thread starts when a broker update shows that there is WAL to fetch, or when poll() finds a reader waiting for
+// WAL. The thread exits after kLinger without anything to fetch. It streams from the end of the last ingested record,
+// checks the stream's term history (rule 6 in docs/internals/invariants.md), decodes the records and passes them to the
+// timeline. It reports to the safekeeper how far the timeline is ingested and persisted. While ingest waits for the
+// disk, the receiver stops reading and the safekeeper retains the WAL.
 //
 // If a source fails, stops responding or lags, the receiver switches to another (wal_sources.h). A stream without WAL
 // for a minute ends if no safekeeper has more, so that idle timelines hold no connections. An upload that completes
@@ -57,15 +57,16 @@ class WalReceiver {
   std::vector<HostPort> known_sources() const;
   // Returns the current source, such as "127.0.0.1:5454", or an empty string if there is no stream.
   std::string source() const;
-  // Returns true if no safekeeper knows that WAL up to `uploaded` is in uploaded layers, and one could be notified now.
+  // Returns true if the receiver would now connect to a safekeeper to report that layers up to `uploaded` are in the
+  // object store, because no safekeeper knows that yet.
   bool would_report(Lsn uploaded) const;
 
  private:
   std::optional<HostPort> choose_for_report_locked(Lsn uploaded) const REQUIRES(mutex_);
   Status report(const HostPort& safekeeper);
   void wake_locked() REQUIRES(mutex_);
-  // Updates whether this receiver counts as unattended. Returns false if it does and there are more than
-  // `unattended_max` such receivers.
+  // Updates whether this receiver is unattended, which means that its timeline has no primary and no waiting reader.
+  // Returns false if it is unattended and there are more than `unattended_max` such receivers.
   bool within_thread_limit_locked(int unattended_max) REQUIRES(mutex_);
   void set_unattended_locked(bool is_unattended) REQUIRES(mutex_);
   void run();

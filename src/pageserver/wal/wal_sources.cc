@@ -64,8 +64,8 @@ std::vector<HostPort> WalSources::addresses_by_commit_lsn() const {
 
 bool WalSources::others_may_have_more(const HostPort& current, Lsn ingested_lsn, Clock::time_point now,
                                       Lsn awaited_lsn) const {
-  return std::ranges::any_of(sources_, [&](const auto& addresses_by_commit_lsn) {
-    const auto& [address, source] = addresses_by_commit_lsn;
+  return std::ranges::any_of(sources_, [&](const auto& entry) {
+    const auto& [address, source] = entry;
     if (address == current || source.backoff_until > now) return false;
     return source.commit_lsn > ingested_lsn || (source.hint_expires_at > now && source.hinted_lsn > ingested_lsn) ||
            awaited_lsn > ingested_lsn;

@@ -43,7 +43,7 @@ class WalSources {
   bool others_may_have_more(const HostPort& current, Lsn ingested_lsn, Clock::time_point now,
                             Lsn awaited_lsn = Lsn()) const;
   // Handles a stream from `current` that has stalled at `ingested_lsn`. Returns true if other sources may have more. In
-  // that case the positions reported for `current` are lowered to `ingested_lsn`, and choose() picks another source.
+  // that case the LSNs reported for `current` are lowered to `ingested_lsn`, and choose() picks another source.
   bool abandon_if_stalled(const HostPort& current, Lsn ingested_lsn, Clock::time_point now, Lsn awaited_lsn = Lsn());
   // Returns when the next backoff ends, which may change the result of choose() without any update.
   std::optional<Clock::time_point> next_change(Clock::time_point now) const;
@@ -52,7 +52,8 @@ class WalSources {
   // knows that, because they notify each other. Until then it cycles through those that have this WAL, with pauses that
   // double up to 17 minutes.
   std::optional<HostPort> choose_for_report(Lsn uploaded, Clock::time_point now) const;
-  // Records that a report was attempted, which starts the next pause.
+  // Records an attempt to notify the safekeeper from choose_for_report(), which then returns nothing until a pause has
+  // passed.
   void on_report(Clock::time_point now);
 
  private:

@@ -84,8 +84,9 @@ Result<std::vector<KeyPartition>> CompactionJob::run() {
   }
   for (const Key& key : output_.splits()) split(layout, key);
   for (const LayoutEntry& entry : output_.entries()) layout.insert(entry);
-  // A heavily modified block gets its own partition, so that it gets images. On a branch it could otherwise share a
-  // partition with a terabyte of the ancestor's data, and its deltas would be merged forever.
+  // A heavily modified block gets its own partition, because a partition gets an image only when its deltas outweigh
+  // that image. On a branch the block could otherwise share a partition with a terabyte of the ancestor's data, and its
+  // deltas would be merged forever.
   for (const Key& key : output_.hot_keys()) {
     split(layout, key);
     split(layout, key.next());

@@ -1,5 +1,5 @@
-// CompactionJob executes one compaction job. It reads the input layers, writes new layers and returns the resulting
-// partitions.
+// CompactionJob executes one compaction job. It reads the input layers, writes new layers and returns the timeline's
+// new key partitions (format/layout.h).
 //
 // The output takes effect only when the caller writes an index that references it, so a job can be interrupted at any
 // point. It needs memory for one block per input, plus what LayerWriter and VersionFilter need. Not thread safe.

@@ -67,8 +67,8 @@ class CompactionPicker {
     });
   }
 
-  // Prunes deltas that only retained points still need. They are pruned once, and again when half of those points are
-  // gone.
+  // Rewrites old deltas that only branch points and leases before the GC cutoff still need, keeping just the versions
+  // visible at those LSNs. This is done once, and again when half of those LSNs are no longer retained.
   std::optional<JobSpec> prune() const {
     return combine_partitions([&](const KeyPartition& partition) -> Span {
       for (size_t begin = 0, end = 0; begin < partition.top_deltas_begin(); begin = ++end) {
@@ -147,8 +147,8 @@ class CompactionPicker {
            current_weight >= new_image + std::max(new_image, limits_.min_gain_bytes);
   }
 
-  // Images save reads the walk through the ancestors, but creating them costs one such walk per page. Returns true once
-  // reads have already cost that much.
+  // Returns true if a branch should get its own image layers, so that its reads need not search its ancestors. Creating
+  // the images costs one such search per page, so this waits until reads have already cost that much.
   bool deep_reads_justify_images() const {
     if (input_.deep_reads < limits_.deep_reads) return false;
     const LiveBlocks* live = input_.live_blocks();

@@ -13,7 +13,7 @@
 
 namespace helium::layer {
 
-// The adjacent entries [begin, end) in the stack of one partition.
+// The adjacent entries [begin, end) of KeyPartition::stack, the list of layers of one key range.
 struct StackPart {
   size_t partition = 0;
   size_t begin = 0;
@@ -35,7 +35,7 @@ struct JobSpec {
 };
 const char* to_string(JobSpec::Kind kind);
 
-// The work that failed recently. The planner skips it so that it does not block other jobs.
+// The work that failed recently. pick_compaction() skips it so that it does not block other jobs.
 struct FailedJobs {
   bool level0 = false, drops = false;
   std::set<Key> partitions;  // each partition is identified by its first key
@@ -46,10 +46,10 @@ struct PickerInput {
   const TimelineIndex& index;
   const CompactionLimits& limits;
   const FailedJobs& failed_jobs;
-  // Returns the live blocks at compacted_lsn(), or null if they cannot be determined. It reads from the store, so the
-  // planner calls it only when necessary.
+  // Returns the blocks that exist at compacted_lsn(), or null if they cannot be determined. It reads from the store, so
+  // pick_compaction() calls it only when necessary.
   std::function<const LiveBlocks*()> live_blocks;
-  uint64_t deep_reads = 0;  // keys read through many ancestors, weighted by the number of ancestors
+  uint64_t deep_reads = 0;  // counts reads that searched many ancestor timelines (StoreReader::deep_reads())
   Lsn compact_upto_lsn;     // on request: compact level 0 up to this LSN
   Lsn image_upto_lsn;       // on request: cover all deltas up to this LSN with an image
 };
@@ -59,8 +59,8 @@ std::optional<JobSpec> pick_compaction(const PickerInput& input);
 
 std::span<const LayoutEntry> entries_of(const Layout& layout, const StackPart& part);
 uint64_t weight_of(std::span<const LayoutEntry> entries);  // the total size in bytes before compression
-// Returns the number of retained points that need stack[i], if that entry lies under an image at or before the cutoff.
-// Returns 0 for all other entries.
+// Returns how many of the single LSNs retained before the GC cutoff (RetainedPoint) need partition.stack[i]. Returns 0
+// unless a newer image at or before the cutoff supersedes that entry.
 uint32_t count_points_needing(const KeyPartition& partition, size_t i, const Retention& retention);
 
 }  // namespace helium::layer

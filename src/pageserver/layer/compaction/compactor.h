@@ -3,8 +3,8 @@
 //
 // Jobs limit the number of files that a read needs, and remove versions that are not visible at any retained LSN
 // (docs/internals/engine.md). They run in the background, one at a time. Flushes may run concurrently, because they
-// only add to level 0. A job that fails, for example on a damaged file, is retried after a backoff that doubles up to
-// five minutes. Other jobs continue meanwhile.
+// only add files to level 0, the list of layers that are not compacted yet. A job that fails, for example on a damaged
+// file, is retried after a backoff that doubles up to five minutes. Other jobs continue meanwhile.
 //
 // All functions are safe from any thread. Errors: see store.h.
 

@@ -26,7 +26,8 @@ History::History(StoreState& state, const StoreOptions& options, Compactor& comp
       start_lsn_(state.map()->index.start_lsn),
       in_memory_retention_(state.map()->index.retention) {}
 
-// A branch point that was rounded down may be in the inherited history. In that case an ancestor holds it.
+// A branch point that was rounded down may be in the inherited history. In that case the ancestor that has this LSN
+// retains it.
 Status History::retain_branch_point(const TimelineId& branch, Lsn lsn) {
   History* owner = this;
   while (owner->ancestor_ != nullptr && lsn < owner->start_lsn_) owner = owner->ancestor_;

@@ -1,4 +1,5 @@
-// History tracks which LSNs of a timeline the branches and leases need, and advances the timeline's cutoff.
+// History tracks which LSNs of a timeline the branches and leases need, and advances the timeline's GC cutoff, before
+// which all other history may be removed.
 //
 // The cutoff advances first in memory, under the mutex that also guards the granting of branch points and leases, and
 // then in a durable index. Only a later job removes layers. As a result, every index whose cutoff has passed a granted
@@ -28,23 +29,24 @@ class History {
           History* ancestor);
 
   // Retains `lsn` for `branch` until release_branch_point() is called. This is recorded only in memory, so after a
-  // restart all branch points must be held again before the cutoff advances.
+  // restart it must be called again for every branch before the GC cutoff advances.
   Status retain_branch_point(const TimelineId& branch, Lsn lsn);
   void release_branch_point(const TimelineId& branch);
   // Retains an LSN until the given time. When the call returns, the lease is durable, also in the object store. An
   // existing lease is never shortened.
   Status lease(LsnAndTime lease);
   // Advances the cutoff to `cutoff_lsn`, which must be the end of a record, but not past disk_consistent_lsn(). Before
-  // the cutoff, the store still retains branch points, leases that have not expired at `now`, and the points that reads
-  // at those LSNs depend on. Later jobs free the space. Waits for a running job.
+  // the cutoff, the store still retains branch points, leases that have not expired at `now`, and the source LSNs of
+  // the copied databases that exist at those LSNs. Later jobs free the space. Waits for a running job.
   Status advance_gc_cutoff(Lsn cutoff_lsn, UnixSeconds now);
-  // Moves time samples that lie in the future, because the clock was wrong, to the current time. Call it only when the
-  // clock is known to be correct.
+  // Corrects the index's record of when each LSN arrived (TimelineIndex::samples): times in the future, which come from
+  // a wrong clock, become the current time. Call it only when the clock is known to be correct.
   Status clamp_future_samples();
 
   // Returns the LSNs that retain_branch_point() retains in this timeline.
   std::vector<Lsn> branch_points();
-  // Adds to the points of `retention` the earlier points that reads at those points, or after its cutoff, depend on.
+  // A database created by file copy reads its unchanged blocks from the source database at the LSN of the copy. This
+  // adds those source LSNs to `retention`, for all databases that exist at an LSN that it retains.
   Status add_copy_sources(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter);
 
  private:

@@ -1,6 +1,6 @@
-// Retention describes the LSNs at which a timeline can be read: all LSNs from the cutoff on, and single points before
-// it. This header also has the samples that map LSNs to times. It contains only plain values and pure functions. See
-// docs/internals/engine.md.
+// Retention describes the LSNs at which a timeline can be read: all LSNs from the cutoff on, and single LSNs before it,
+// such as branch points. This header also has the samples that map LSNs to times. It contains only plain values and
+// pure functions. See docs/internals/engine.md.
 
 #pragma once
 
@@ -23,7 +23,7 @@ inline bool keeps_whole_history(const KeyRange& keys) {
 // A single LSN before the GC cutoff at which the timeline can still be read.
 struct RetainedPoint {
   Lsn lsn;
-  // Limits which relation blocks the point retains. All other kinds of keys are always retained.
+  // The relation blocks that stay readable at `lsn`. All other kinds of keys are always retained.
   KeyRange rel_blocks = KeyRange::all();
 
   bool covers_any_of(const KeyRange& keys) const {

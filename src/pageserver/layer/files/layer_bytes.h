@@ -1,7 +1,7 @@
 // LayerBytes manages where the content of one layer file is: on the local disk, in the object store, or in both.
 //
 //   whole    <dir>/NAME has the complete file
-//   partial  <dir>/NAME.N.part is a sparse file with the extents read so far; it becomes whole once it has all of them
+//   partial  <dir>/NAME.N.part is a sparse file with the extents (fixed-size pieces) that were downloaded so far
 //   remote   the local disk has nothing
 //
 // Data is evicted from the disk only if it is known to be in the object store. Partial files are not reused after a
@@ -85,8 +85,8 @@ class LayerBytes {
   Result<Bytes> read(uint64_t offset, size_t size, const Decode& decode);
   // Uploads the whole local file to the object store. Errors: kCorrupt if the local file cannot be read, and kCanceled.
   Status upload(const std::atomic<bool>& canceled) const;
-  // Gives another timeline the same file under `name`, in each place where this timeline has the whole file. Does not
-  // sync the other timeline's directory.
+  // Gives another timeline this file under `name`: as a hard link if the whole file is on the local disk, and as a copy
+  // in the object store if it is uploaded. Does not sync the other timeline's directory.
   Status link_or_copy_to(const LayerContext& other, const std::string& name) const;
   // Downloads the whole file to the local disk. The disk budget may evict it again.
   Status download(const std::atomic<bool>& canceled);
@@ -106,7 +106,7 @@ class LayerBytes {
   std::string part_path() const REQUIRES(mutex_);
   Extents extents_of(uint64_t offset, size_t size) const;
   Result<Bytes> fetch(uint64_t offset, size_t size) const;
-  // The analysis is off because it cannot follow a lock that is passed by reference.
+  // Clang's thread-safety analysis is off because it cannot follow a lock that is passed by reference.
   Result<Bytes> fetch_and_save(uint64_t offset, size_t size, MutexLock& lock) REQUIRES(mutex_)
   NO_THREAD_SAFETY_ANALYSIS;
   Status save_extents_locked(Extents extents, ByteView bytes) REQUIRES(mutex_);

@@ -35,8 +35,8 @@ inline std::span<const LayoutEntry> entries_for(const std::vector<LayoutEntry>& 
   return std::span(stack).subspan(begin, end - begin);
 }
 
-// Implements Layout::FractionBefore. Weights only determine when compaction is due, so an unreadable file yields an
-// estimate instead of an error.
+// Implements Layout::FractionBefore. It estimates which fraction of the file's data for `keys` comes before `key`. The
+// result only affects when compaction is due, so an unreadable file yields an estimate instead of an error.
 inline double fraction_before(const LayerFile& file, const KeyRange& keys, const Key& key) {
   const auto begin = file.offset_of(keys.start), at = file.offset_of(key), end = file.offset_of(keys.end);
   if (!begin || !at || !end || *begin == *end) return 0.5;

@@ -40,8 +40,8 @@ Status LayerOutput::add(const Key& key, const Version& version, uint64_t share_i
   if (canceled_.load(std::memory_order_relaxed))
     return fail(ErrorCode::kCanceled, "could not write a layer: the timeline is stopping");
   if (!entry_.layer || key != key_) HELIUM_TRY(begin_key(key));
-  // In an image layer each block weighs one page, even if redo failed and its records are stored instead. Otherwise the
-  // planner would schedule another image, which would be no smaller.
+  // In an image layer each block weighs one page, even if redo failed and its records are stored instead. Otherwise
+  // pick_compaction() would schedule another image, which would be no smaller.
   const uint64_t weight =
       bounds_.is_image() && key.is_block() ? kPageBytes - key_weight_ : kEntryHeaderSize + version.bytes.size();
   if (key.kind() == KeyKind::kRelBlock && key_weight_ < file_weight_ / 2 && key_weight_ + weight >= file_weight_ / 2)

@@ -1,8 +1,9 @@
 // LayerOutput turns sorted versions into layer files and the layout entries that describe them. All layers are written
 // through it.
 //
-// Call begin(), add() in ascending order, and end(). Repeat that for higher keys, and then call finish(). Entries share
-// a file until it is full. The destructor removes the files unless keep() was called.
+// Call begin(), add() in ascending order, and end(). Repeat that for higher keys, and then call finish(). Each begin()
+// starts a LayoutEntry, and consecutive entries share a file until it is full. A weight is a size in bytes before
+// compression. The destructor removes the files unless keep() was called.
 // Not thread safe. Errors: those of Disk, and kCanceled.
 
 #pragma once
@@ -29,7 +30,7 @@ class LayerOutput {
   ~LayerOutput();
   void set_rate_limiter(RateLimiter* rate_limiter) {
     rate_limiter_ = rate_limiter;
-  }  // limits the write rate, counted by weight; null means no limit
+  }  // limits the uncompressed bytes written per second; null means no limit
 
   // Starts an entry for `covers`. A delta entry shrinks to the keys that it contains, and is omitted if it is empty.
   // When the entry reaches `split_weight`, a new entry starts at the next key.
@@ -44,7 +45,7 @@ class LayerOutput {
   const std::vector<LayoutEntry>& entries() const { return entries_; }
   const std::vector<LayerDesc>& layers() const { return layers_; }
   const std::vector<Key>& splits() const { return splits_; }
-  // Returns the blocks whose versions alone fill half a file.
+  // Returns the keys of heavily modified blocks: those whose versions alone fill half a file.
   const std::vector<Key>& hot_keys() const { return hot_keys_; }
 
  private:

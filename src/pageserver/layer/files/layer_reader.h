@@ -21,8 +21,8 @@ class LayerReader {
 
   // Checks the key filter. False means that the layer has no version of the key, and true that it probably has one.
   Result<bool> may_contain(uint64_t key_hash);
-  // Prefetches the data blocks that contain `positions`, combining nearby blocks into one read. Returns only retryable
-  // errors (see is_retryable()). Damage is reported later, by the read that needs the block.
+  // Prefetches the data blocks that contain the given (key, LSN) pairs, combining nearby blocks into one read. Returns
+  // only retryable errors (see is_retryable()). Damage is reported later, by the read that needs the block.
   Status read_ahead(std::span<const Position> positions);
   // Appends the versions that match the query, newest first. Returns true if the last one completes the query.
   Result<bool> collect(const VersionQuery& query, std::vector<Version>& found);

@@ -21,8 +21,8 @@
 
 namespace helium::layer {
 
-// Smaller values are stored repeatedly, because a reference would take about as much space and cost a second block
-// read.
+// The minimum size in bytes of a value that is stored only once when several keys have it. Smaller values are stored
+// repeatedly, because a reference would take about as much space and cost a second block read.
 inline constexpr size_t kSharedValueSizeMin = 64;
 
 struct CompressionOptions {

@@ -197,7 +197,7 @@ Status MemLayer::for_each(const std::function<Status(const Key&, const Entry&)>&
     }
     for (Chain& chain : chains) {
       for (auto& remaining = chain.newest_first; !remaining.empty(); remaining.pop_back()) {
-        if (remaining.size() > 16) {  // a long chain has already been evicted from the CPU cache
+        if (remaining.size() > 16) {  // the start of a long list has left the CPU cache again
           __builtin_prefetch(remaining.end()[-16]);
           __builtin_prefetch(remaining.end()[-8]->data);
         }

@@ -89,7 +89,8 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
   // Written by the writer only.
   // Nodes have their own arena, so that the only old memory that a put touches is the hash table and its node.
   Arena nodes_, entries_;
-  // The unused remainder of each piece of entries_ that is reserved for a group of adjacent blocks.
+  // allocate_near() reserves a piece of entries_ for each group of adjacent blocks. This is the free part of each
+  // piece.
   std::vector<MutableByteView> group_free_space_;
   std::vector<std::unique_ptr<Table>> tables_;  // old tables are kept for readers that still use them
   size_t keys_ = 0;

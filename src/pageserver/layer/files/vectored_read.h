@@ -18,7 +18,8 @@ struct KeyRead {
   Key key;
   uint64_t hash;
   Lsn after;  // the reader wants only versions after this LSN
-  // The entry of the version cache. After the read, it is set only if it directly precedes the versions in `found`.
+  // The key's entry in the version cache, if any. After the read, it is still set only if the cached version is the one
+  // just before the oldest version in `found`.
   std::optional<CachedVersion> cached;
   std::vector<Version> found;  // the versions found in layers, newest first
   Status status;

@@ -21,7 +21,7 @@ struct CachedVersion {
   std::optional<Version> version;
 };
 
-// The functions are virtual so that tests can plant bugs.
+// The functions are virtual so that tests can substitute a cache with deliberate bugs.
 class VersionCache {
  public:
   explicit VersionCache(uint64_t capacity_bytes) : lru_(capacity_bytes) {}

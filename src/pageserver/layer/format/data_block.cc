@@ -96,12 +96,12 @@ Result<Bytes> unseal_block(ByteView sealed, uint64_t file_offset) {
 void DataBlockBuilder::append_entry_header(const Position& position, ValueKind kind, uint8_t flags,
                                            uint32_t value_size) {
   offsets_.push_back(static_cast<uint32_t>(size_));
-  std::byte* append_entry_header = extend(kEntryHeaderSize);
-  store(&append_entry_header[0], position.key);
-  store(&append_entry_header[kKeySize], position.lsn.bytes());
-  store(&append_entry_header[26], kind);
-  store(&append_entry_header[27], flags);
-  store(&append_entry_header[28], value_size);
+  std::byte* header = extend(kEntryHeaderSize);
+  store(&header[0], position.key);
+  store(&header[kKeySize], position.lsn.bytes());
+  store(&header[26], kind);
+  store(&header[27], flags);
+  store(&header[28], value_size);
 }
 
 uint32_t DataBlockBuilder::add(const Position& position, ValueKind kind, bool will_init, ByteView value) {

@@ -59,7 +59,7 @@ class IndexPage {
   Position position(size_t i) const;
   BlockRef block(size_t i) const;       // leaf pages only
   uint32_t child_page(size_t i) const;  // inner pages only
-  // Returns the number of entries whose position is <= `target`. A search continues in the last of them. 0 means that
+  // Returns the number of entries whose (key, LSN) is <= `target`. A search continues in the last of them. 0 means that
   // all entries come after `target`.
   size_t count_up_to(const Position& target) const;
 

@@ -46,7 +46,8 @@ static_assert(4 + 2 + 2 + 2 * kKeySize + 4 + 8 * 3 + 8 + 4 * 2 + 8 + 4 * 2 + 8 *
 
 // These values are stored in files. A new kind must get a new number.
 enum class LayerKind : uint16_t {
-  // Has the versions that a read at one LSN needs, each under its own LSN. A missing key does not exist at that LSN.
+  // A snapshot of a key range at one LSN. Each version keeps the LSN at which it was written. A key that the layer
+  // lacks does not exist at the snapshot's LSN.
   kImage = 1,
   kDelta = 2,  // Has all versions in its LSN range.
 };

@@ -133,7 +133,7 @@ Layout Layout::visible_at(Lsn lsn) const {
 void Layout::insert_ancestor_layout(const Layout& ancestor, const FractionBefore& fraction_before) {
   for (const KeyPartition& partition : ancestor.partitions) split(partition.keys.start, fraction_before);
   ancestor.for_each_entry([&](LayoutEntry remainder) {
-    remainder.pruned_point_count = 0;  // it was pruned for the points of another timeline
+    remainder.pruned_point_count = 0;  // the count refers to the ancestor's retained LSNs
     for (bool is_last = false; !is_last;) {
       const KeyPartition& partition = partitions[partition_of(remainder.covers.keys.start)];
       is_last = remainder.covers.keys.end <= partition.keys.end;

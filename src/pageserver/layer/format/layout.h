@@ -22,9 +22,10 @@ namespace helium::layer {
 
 struct LayoutEntry {
   LayerRange covers;               // an image covers its whole partition
-  std::optional<LayerDesc> layer;  // absent for an image of a range without live keys
-  uint64_t weight = 0;             // this entry's share of the layer's weight
-  // For a pruned delta, the number of retained points whose versions it kept. 0 if it was not pruned.
+  std::optional<LayerDesc> layer;  // absent for an image of a range in which no key exists
+  uint64_t weight = 0;             // this entry's share of the layer's uncompressed size, in bytes
+  // Compaction can prune an old delta to the versions that single retained LSNs (RetainedPoint) need. This is the
+  // number of those LSNs at that time, or 0 if the entry was not pruned.
   uint32_t pruned_point_count = 0;
   friend bool operator==(const LayoutEntry&, const LayoutEntry&) = default;
 };
@@ -45,8 +46,8 @@ struct Layout {
   std::vector<LayoutEntry> level0;                              // oldest first
   std::vector<KeyPartition> partitions = initial_partitions();  // ascending, without gaps
 
-  // Returns the initial partitions: WAL positions, the control file, other small values, SLRU blocks and relation
-  // blocks. These groups never share a partition.
+  // Returns the initial partitions, one each for: the wal_position key, the control file, other small values, SLRU
+  // blocks and relation blocks. These groups never share a partition.
   static std::vector<KeyPartition> initial_partitions();
 
   size_t partition_of(const Key& key) const;
@@ -62,10 +63,10 @@ struct Layout {
   void split(const Key& key, const FractionBefore& fraction_before);
   // Returns the part of the layout that a branch at `lsn` sees.
   Layout visible_at(Lsn lsn) const;
-  // Inserts the entries of an ancestor's layout into this layout's partitions. They must all lie below this layout's
-  // own entries.
+  // Inserts the entries of an ancestor's layout into this layout's partitions. They must all be older than this
+  // layout's own entries.
   void insert_ancestor_layout(const Layout& ancestor, const FractionBefore& fraction_before);
-  // Joins adjacent partitions that have no live keys.
+  // Joins adjacent partitions in which no key exists any more, for example after a table was dropped.
   void merge_empty_partitions();
 
   // Fails with kCorrupt if the layout does not have the structure shown at the top of this file, or extends past

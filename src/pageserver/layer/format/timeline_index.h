@@ -48,7 +48,8 @@ inline constexpr uint32_t kOptionalSection = 1u << 31;
 
 // Orders the indexes of a timeline. The index with the highest version is the current one.
 struct IndexVersion {
-  // The generation of the claim under which the index was written (remote_tenant.h), or 0 before the first claim.
+  // The ownership generation of the pageserver that wrote the index. It rises whenever a pageserver attaches the tenant
+  // (remote_tenant.h), and is 0 before the first attach.
   uint32_t generation = 0;
   uint64_t sequence = 0;
   friend auto operator<=>(const IndexVersion&, const IndexVersion&) = default;
@@ -69,18 +70,21 @@ struct TimelineIndex {
   Layout layout;
   Retention retention;
   std::vector<LsnAndTime> leases;
-  std::vector<LsnAndTime> samples;  // ascending
-  Lsn inherited_lsn;                // For a promoted branch, the start of the history that it took over. Otherwise 0.
+  std::vector<LsnAndTime> samples;  // when the WAL up to each LSN had arrived, ascending
+  // For a branch that was promoted to a root, the start of the history that it took over from its ancestors. Otherwise
+  // 0.
+  Lsn inherited_lsn;
   TimelineId former_ancestor;  // Set until the promotion is finished (tenant_store_promote.cc). Otherwise all zeros.
   Lsn archived_lsn;            // the timeline is archived while this equals disk_consistent_lsn
-  // Leases by standby name. The store only persists them. Its caller must keep the cutoff at or before each of them.
+  // For each standby by name, the LSN from which it needs history, and until when. The store only persists these
+  // leases. Its caller must keep the GC cutoff at or before each LSN.
   std::map<std::string, LsnAndTime> standby_leases{};
 
   Lsn first_lsn() const { return inherited_lsn.is_valid() ? inherited_lsn : start_lsn; }  // where its own layers start
   // Returns the branch point, also after a promotion, or 0 if the timeline never was a branch.
   Lsn branch_point_lsn() const { return ancestor || inherited_lsn.is_valid() ? start_lsn : Lsn(); }
   bool is_archived() const { return archived_lsn.is_valid() && archived_lsn == disk_consistent_lsn; }
-  // The partitions have all data up to this LSN, and level 0 has the later data.
+  // Returns the LSN up to which data has been compacted into key partitions. Later data is still in level 0 files.
   Lsn compacted_lsn() const {
     return layout.level0.empty() ? disk_consistent_lsn : layout.level0.front().covers.floor_lsn();
   }

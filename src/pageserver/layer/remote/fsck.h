@@ -1,5 +1,5 @@
 // fsck checks that a tenant's data in the object store is complete and undamaged. It reads the current indexes and
-// every layer that they reference. It changes nothing and needs no claim.
+// every layer that they reference. It changes nothing, so the caller need not own the tenant.
 //
 // A running pageserver may remove a layer between the listing and the read. That is not reported as a problem if a
 // newer index no longer references the layer.

@@ -5,9 +5,10 @@
 //   tenants/TENANT/layers/TIMELINE/NAME
 //   tenants/TENANT/config/GENERATION                   the highest is current
 //
-// Each run of an owner claims a new generation. Any process may upload objects. An irreversible action, such as a
-// deletion or an acknowledgement to a client, must first upload the object that it depends on and then call
-// confirm_ownership(). This guarantees that either the next owner sees the upload or the action does not happen.
+// A pageserver becomes the owner by writing a claim object with the next generation number, and does so again after
+// each restart. Any process may upload objects. An irreversible action, such as a deletion or an acknowledgement to a
+// client, must first upload the object that it depends on and then call confirm_ownership(). This guarantees that
+// either the next owner sees the upload or the action does not happen.
 // docs/formats/object_store.md describes the contents of the objects. Errors: those of the object store, and kFenced if
 // another process owns the tenant. Safe from any thread.
 
@@ -56,13 +57,14 @@ class RemoteTenant {
   std::string index_key(const TimelineId& timeline, IndexVersion version) const;
 
   Result<Claim> newest_claim() const;  // returns generation 0 if there is no claim
-  // Claims a generation. On success it belongs to this process, and was the newest at some moment during the call.
+  // Takes ownership of the tenant by writing the claim object for `claim.generation`. On success that generation
+  // belongs to this process, and was the newest at some moment during the call.
   Status claim(const Claim& claim);
   uint32_t generation() const { return generation_; }  // 0 until a claim has succeeded
-  // Succeeds if our claim was the newest at some moment during this call.
+  // Checks that this process still owns the tenant: its claim object was the newest at some moment during this call.
   Status confirm_ownership();
   bool is_lost() const { return is_lost_; }
-  Error mark_lost();  // Marks the tenant as permanently lost, and returns the kFenced error that reports it.
+  Error mark_lost();  // Records that another process owns the tenant, and returns a kFenced error.
 
   // Lists the objects of all timelines, or of the timeline `only_timeline`. Indexes are listed before layers, because a
   // layer is uploaded before any index that references it.

@@ -20,14 +20,15 @@ class RemoteTimeline {
 
   // Enables uploads. See Uploader::begin() for the arguments.
   void begin_uploads(const RemoteObjects& remote_objects, UnixSeconds remove_not_before);
-  // Uploads all flushed data under our claim, and removes objects that are no longer needed.
+  // Uploads all flushed data, and removes objects that are no longer needed. This process must own the tenant.
   Status upload();
-  // WAL up to this LSN will never be needed again. Returns 0 until this run of the process has uploaded an index.
+  // Returns the LSN up to which the data is safely in the object store, so that ingest never needs the earlier WAL
+  // again. Returns 0 until this run of the process has uploaded an index.
   Lsn remote_consistent_lsn() const;
   Lsn uploaded_lsn() const;  // includes uploads of earlier runs; for display, not for releasing WAL
   void evict();              // removes uploaded layers from the local disk
-  // Uploads all flushed data and removes it from the local disk. Jobs and the cutoff are paused until more data is
-  // flushed or unarchive() is called.
+  // Uploads all flushed data and removes it from the local disk. No compaction job runs and the GC cutoff does not
+  // advance until more data is flushed or unarchive() is called.
   Status archive();
   // Ends the archived state, and downloads the layers that reads at the end of the timeline need.
   Status unarchive();

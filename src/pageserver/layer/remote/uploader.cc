@@ -39,8 +39,8 @@ bool Uploader::has_work() const {
          (uploaded_version_ != map->index.version || layers_.size() > map->files.size());
 }
 
-// Confirms our claim before and after each upload. This detects a wrong location, such as an empty mount point, because
-// that has no claim.
+// Checks our ownership claim in the object store before and after each upload. This also detects a wrong location, such
+// as an empty mount point, because the claim object is missing there.
 // A layer that cannot be read from the disk blocks the upload of the index, but not that of the other layers.
 Status Uploader::upload_layers(const LayerMap& map) {
   HELIUM_TRY(options_.remote->confirm_ownership());
@@ -62,8 +62,8 @@ Status Uploader::upload_layers(const LayerMap& map) {
   return result;
 }
 
-// Gives the local index a version of our own before it is uploaded, so that the local index is never older than an
-// uploaded one. If the disk is full, this uploads and evicts layers to free space for it.
+// Rewrites the local index with this process's generation before it is uploaded, so that the local index is never older
+// than an uploaded one. If the disk is full, this uploads and evicts layers to free space for it.
 Status Uploader::publish_own_generation() {
   const IndexVersion version = state_.map()->index.version;
   if (version.generation == options_.remote->generation() && version != initial_version_) return {};
@@ -95,8 +95,8 @@ Status Uploader::upload() {
   return {};
 }
 
-// This needs no further check of the claim, because any later owner starts from the confirmed index or a newer one, and
-// layer names are never reused.
+// This need not check again that we own the tenant, because any later owner starts from the confirmed index or a newer
+// one, and layer names are never reused.
 Status Uploader::remove_unreferenced() {
   const MutexLock lock(mutex_);
   if (confirmed_lsn_ == 0 || canceled_ || options_.clock() < remove_not_before_) return {};

@@ -1,9 +1,10 @@
 // Uploader uploads a timeline's newest index to the object store, and removes the objects that this index no longer
 // references.
 //
-// It uploads the layers, then the index, and then confirms the claim. Only after that does it advance
-// remote_consistent_lsn and remove objects. The index must be of our own generation. Otherwise a delayed upload from an
-// earlier run could supersede it and reference objects that we have removed.
+// It uploads the layers, then the index, and then confirms that this process still owns the tenant. Only after that
+// does it advance remote_consistent_lsn and remove objects. The index must carry this process's ownership generation
+// (remote_tenant.h). Otherwise a delayed upload from an earlier run could supersede it and reference objects that we
+// have removed.
 // Pending removals are not persisted. After a crash they are found again by listing the objects. Safe from any thread.
 
 #pragma once
@@ -19,8 +20,9 @@ class Uploader {
   Uploader(StoreState& state, const StoreOptions& options, const std::atomic<bool>& canceled)
       : state_(state), options_(options), canceled_(canceled) {}
 
-  // Enables uploads. `remote_objects` must have been listed under our claim, and must have no index newer than the
-  // local one. Nothing is removed before the time `remove_not_before`. Calls after the first have no effect.
+  // Enables uploads. `remote_objects` must have been listed while this process owned the tenant, and must have no index
+  // newer than the local one. Nothing is removed before the time `remove_not_before`. Calls after the first have no
+  // effect.
   void begin(const RemoteObjects& remote_objects, UnixSeconds remove_not_before);
   bool has_work() const;  // false before begin()
   // Makes the current index, or a later one, the current index in the object store.

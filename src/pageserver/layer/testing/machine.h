@@ -24,7 +24,7 @@ enum class Bug {
   kActWithoutIndex,    // an index counts as uploaded while its upload is still in flight
   kFileNotSynced,
   kDirNotSynced,
-  kBranchPointNotRetained,  // branch points are not held again after a restart
+  kBranchPointNotRetained,  // branch points are not retained again after a restart
   kCopySourceNotRetained,   // the source of a copied database is not retained
   kLeaseNotRetained,
   kChildBeforeParent,      // jobs run before an ancestor has reached the branch point

@@ -194,7 +194,7 @@ class World {
   void act(Pageserver& server, Branch& branch, Opened& opened) {
     TimelineStore& store = *opened.store;
     const uint64_t choice = simulation_.below(100);
-    // the store must refuse this
+    // The store must refuse to run jobs while an ancestor has not reached the branch point.
     for (int i = 0; i < 8 && !ancestors_are_caught_up(server, branch); ++i)
       (void)store.compactor().run_job({Lsn::max(), Lsn::max()});
     if (choice < 36) {
