@@ -249,14 +249,14 @@ TEST_F(Directory, AStoreThatBecameAFileFailsEachCall) {
   EXPECT_FALSE(store->list(""));
   EXPECT_FALSE(store->remove("a/b"));
   EXPECT_FALSE(DirectoryStore::open(dir_));
-  const auto open_unavailable = DirectoryStore::open_unavailable(dir_);
-  EXPECT_EQ(open_unavailable->put("a/b", as_bytes("y"), PutMode::kIfAbsent).error().code, ErrorCode::kUnavailable);
+  const auto store = DirectoryStore::open_unavailable(dir_);
+  EXPECT_EQ(store->put("a/b", as_bytes("y"), PutMode::kIfAbsent).error().code, ErrorCode::kUnavailable);
   fs::remove(dir_);
-  EXPECT_EQ(open_unavailable->get("a/b").error().code, ErrorCode::kUnavailable) << "not: there is no such object";
-  EXPECT_EQ(open_unavailable->size("a/b").error().code, ErrorCode::kUnavailable);
-  EXPECT_EQ(open_unavailable->list("").error().code, ErrorCode::kUnavailable);
+  EXPECT_EQ(store->get("a/b").error().code, ErrorCode::kUnavailable) << "not: there is no such object";
+  EXPECT_EQ(store->size("a/b").error().code, ErrorCode::kUnavailable);
+  EXPECT_EQ(store->list("").error().code, ErrorCode::kUnavailable);
   open();
-  EXPECT_TRUE(open_unavailable->put("a/b", as_bytes("y"), PutMode::kIfAbsent)) << "it is back";
+  EXPECT_TRUE(store->put("a/b", as_bytes("y"), PutMode::kIfAbsent)) << "it is back";
 }
 
 // Runs `check` in a child process. `check` returns a description of its first failure, or an empty string.

@@ -136,9 +136,9 @@ TEST(ProposerFence, PromisesOfAMajorityDoNotFenceAndAreRespectedAtFirst) {
 TEST(ProposerFence, WalOfALaterTermFencesTheProposer) {
   Proposer proposer = elected_proposer(6);
   greet(proposer, 3, 7);
-  const auto log_term_probe = proposer.log_term_probe(3);
-  ASSERT_TRUE(log_term_probe.has_value());
-  EXPECT_LT(log_term_probe->term, 6u) << "it raises no promise";
+  const auto probe = proposer.log_term_probe(3);
+  ASSERT_TRUE(probe.has_value());
+  EXPECT_LT(probe->term, 6u) << "it raises no promise";
   proposer.on_vote(3, vote(7, {{6, Lsn(1000)}}, Lsn(1500), false));
   EXPECT_EQ(proposer.fenced_by(), std::nullopt) << "a promise, and nobody has written in that term";
   EXPECT_EQ(proposer.log_term_probe(3), std::nullopt);

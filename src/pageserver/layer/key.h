@@ -83,7 +83,7 @@ class Key {
   uint32_t blkno() const { return field(14); }   // kRelBlock, kSlruBlock (page), kRelZeroRange (first block)
   uint64_t number() const {
     return uint64_t{field(1)} << 32 | field(5);
-  }                                            // kTwophase (xid), kAuxFile (hash), kReplOrigin
+  }  // kTwophase (xid), kAuxFile (hash), kReplOrigin
   uint8_t slot() const { return bytes_[13]; }  // kAuxFile
 
   // Returns the smallest key greater than this one. Precondition: this key is not Key::max().

@@ -140,9 +140,9 @@ TEST_F(Rebuild, ABranchThatAComputeWritesToMeanwhileStays) {
   ASSERT_TRUE(kid_is_whole());
   const auto kid = *tenants_->find(kid_);
   safekeeper_.set_silent(true);
-  const int stream_requests = safekeeper_.stream_requests();
+  const int requests_before = safekeeper_.stream_requests();
   auto rebuilding = std::async(std::launch::async, [&] { return rebuild(); });
-  ASSERT_TRUE(eventually([&] { return safekeeper_.stream_requests() > stream_requests; }));
+  ASSERT_TRUE(eventually([&] { return safekeeper_.stream_requests() > requests_before; }));
   kid->fence().add_primary(3);
   const Lsn end = wal_.add(commit(1004));
   const Status written = kid->ingest({end_, end, wal_.last_record()});

@@ -43,7 +43,7 @@ bool AgentLink::handle_message(const wire::LinkMessage& message) {
     return true;
   }
   if (requests_sent_ == 0) return false;
-  if (const auto* fetch_role = std::get_if<wire::LinkRole>(&message)) role_requests_.front()->fetch_role = *fetch_role;
+  if (const auto* role = std::get_if<wire::LinkRole>(&message)) role_requests_.front()->role = *role;
   role_requests_.front()->completed.notify_all();
   role_requests_.pop_front();
   --requests_sent_;
@@ -82,7 +82,7 @@ Task<std::optional<wire::LinkRole>> AgentLink::fetch_role(const std::string& hex
   const std::shared_ptr<RoleRequest> request = role_requests_.back();
   send_role_requests();
   co_await request->completed.wait(deadline);
-  co_return request->fetch_role;
+  co_return request->role;
 }
 
 Task<> AgentLink::acquire_login_slot() {

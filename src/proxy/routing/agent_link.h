@@ -60,7 +60,7 @@ class AgentLink {
   struct RoleRequest {
     std::string name;
     Signal completed;
-    std::optional<wire::LinkRole> fetch_role;
+    std::optional<wire::LinkRole> role;
   };
   bool handle_message(const wire::LinkMessage& message);
   void send_message(const wire::LinkMessage& message);
