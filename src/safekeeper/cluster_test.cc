@@ -359,7 +359,7 @@ TEST(Cluster, TimelinesAreCreatedOnlyOnRequestAndDeletedPermanently) {
     return http::request(cluster.http(1), "DELETE", cluster.timeline_path() + "?generation=" + generation)->status;
   };
   EXPECT_EQ(leave("x"), 400);
-  EXPECT_EQ(leave("0"), 409) << "it knows a later generation";
+  EXPECT_EQ(leave("0"), 409) << "the safekeeper must reject a deletion from an outdated generation";
   EXPECT_EQ(leave("1"), 200);
   EXPECT_EQ(leave("1"), 404);
   EXPECT_EQ(http::request(cluster.http(1), "DELETE", cluster.timeline_path())->status, 200);

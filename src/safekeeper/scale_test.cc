@@ -130,13 +130,13 @@ TEST(Scale, AThousandIdleTimelinesCostLittleMemoryAndNoReading) {
   for (const int signal : {SIGTERM, SIGKILL}) {
     Process process(temp.path(), arguments);
     EXPECT_EQ(process.metric("safekeeper_timelines"), kTimelines);
-    EXPECT_EQ(process.metric("safekeeper_recoveries_total"), 0) << "WAL was read";
+    EXPECT_EQ(process.metric("safekeeper_recoveries_total"), 0) << "startup must not read the WAL of idle timelines";
     EXPECT_FALSE(process.get("/v1/timeline").empty());
     EXPECT_TRUE(test::eventually(
         [&] { return process.metric("safekeeper_timelines_by_residency{residency=\"evicted\"}") == kTimelines; },
         std::chrono::seconds(60)))
-        << "those that were only closed follow";
-    EXPECT_EQ(process.metric("safekeeper_recoveries_total"), 0) << "also for that";
+        << "timelines that were only closed must be evicted too";
+    EXPECT_EQ(process.metric("safekeeper_recoveries_total"), 0) << "eviction must not run WAL recovery either";
     const size_t megabytes = process.resident_megabytes();
     std::printf("started in %.2f s, %zu MB\n", process.started_in, megabytes);
 #if !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)

@@ -55,7 +55,7 @@ TEST(Bytes, WhatIsWrittenIsRead) {
   writer.blob({});
   writer.zeros(3);
   writer.patch_u32(3, 42);
-  EXPECT_EQ(writer.view()[1], std::byte{0x03}) << "little-endian";
+  EXPECT_EQ(writer.view()[1], std::byte{0x03}) << "integers must be written in little-endian byte order";
 
   ByteReader reader(writer.view());
   EXPECT_EQ(reader.u8(), 1);

@@ -69,7 +69,7 @@ TEST_F(LogFileTest, TheOwnLogIsRotated) {
 
 TEST_F(LogFileTest, AFileThatSomebodyElseMovedAwayIsLeftAlone) {
   std::ofstream(path_) << std::string(kSmall, 'x');
-  EXPECT_FALSE(rotate_own_log(path_, kSmall)) << "it is not our stderr";
+  EXPECT_FALSE(rotate_own_log(path_, kSmall)) << "a file that is not this process's stderr must not be rotated";
   EXPECT_EQ(fs::file_size(path_), kSmall);
 }
 

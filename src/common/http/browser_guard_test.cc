@@ -15,7 +15,7 @@ TEST(BrowserGuard, OnlyIpAddressesAndTheServersOwnNamesAreAccepted) {
         "box7.evil.example", "[evil.example]:1", "[", ":9898", "1.2.3", "0x7f000001"}) {
     EXPECT_FALSE(is_own_host(foreign, "store.example", "box7")) << foreign;
   }
-  EXPECT_FALSE(is_own_host(":80", "127.0.0.1", "")) << "no name is not the name of a machine without one";
+  EXPECT_FALSE(is_own_host(":80", "127.0.0.1", "")) << "an empty host must not match an empty machine name";
 }
 
 TEST(BrowserGuard, OnlyTheServersOwnOriginIsAccepted) {

@@ -183,7 +183,8 @@ TEST_F(Http, RequestsFromWebPagesAreRejected) {
   EXPECT_TRUE(get("Host: localhost:1\r\n").starts_with("HTTP/1.1 200"));
   EXPECT_TRUE(
       get("Host: " + server_address + "\r\nOrigin: http://" + server_address + "\r\n").starts_with("HTTP/1.1 200"));
-  EXPECT_TRUE(get("Host: evil.example\r\n").starts_with("HTTP/1.1 403")) << "a name that was bound to our address";
+  EXPECT_TRUE(get("Host: evil.example\r\n").starts_with("HTTP/1.1 403"))
+      << "a foreign host name must be rejected, to prevent DNS rebinding";
   EXPECT_TRUE(get("Host: " + server_address + "\r\nOrigin: http://evil.example\r\n").starts_with("HTTP/1.1 403"));
   EXPECT_TRUE(get("Host: " + server_address + "\r\nOrigin: null\r\n").starts_with("HTTP/1.1 403"));
   const std::string inner = "POST /v1/echo HTTP/1.1\r\nHost: " + server_address + "\r\nContent-Length: 3\r\n\r\nabc";
@@ -191,7 +192,8 @@ TEST_F(Http, RequestsFromWebPagesAreRejected) {
       address_, "POST /v1/echo HTTP/1.1\r\nHost: " + server_address + "\r\nOrigin: http://evil.example\r\n" +
                     "Content-Length: " + std::to_string(inner.size()) + "\r\n\r\n" + inner);
   EXPECT_TRUE(smuggled.empty() || smuggled.starts_with("HTTP/1.1 403")) << smuggled;
-  EXPECT_EQ(smuggled.find("201"), std::string::npos) << "the body of a refused request is no request";
+  EXPECT_EQ(smuggled.find("201"), std::string::npos)
+      << "the body of a rejected request must not be parsed as another request";
 }
 
 TEST_F(Http, BodiesAreBounded) {

@@ -37,7 +37,7 @@ TEST_F(DurableFile, TheNewContentReplacesTheOldAndLeavesNothingElse) {
   EXPECT_EQ(read_text_file(path), "2");
   ASSERT_TRUE(write_durable(path, {}));
   EXPECT_EQ(read_file(path)->size(), 0u);
-  EXPECT_EQ(files(), 1u) << "no temporary file stays";
+  EXPECT_EQ(files(), 1u) << "no temporary file may be left behind";
 }
 
 TEST_F(DurableFile, AFailedWriteKeepsTheOldContentAndNamesThePath) {

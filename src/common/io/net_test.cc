@@ -69,7 +69,7 @@ TEST(Net, ClosedConnectionsAndTimeoutsHaveDifferentCodes) {
   const auto half = recv_exact(pair.server, bytes);
   ASSERT_FALSE(half);
   EXPECT_EQ(half.error().code, ErrorCode::kClosed);
-  EXPECT_FALSE(half.error().message.empty()) << "the peer closed in the middle";
+  EXPECT_FALSE(half.error().message.empty()) << "the error must have a message, because the peer closed during a read";
   const auto closed = recv_exact(pair.server, bytes);
   ASSERT_FALSE(closed);
   EXPECT_EQ(closed.error().code, ErrorCode::kClosed);

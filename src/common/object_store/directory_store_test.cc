@@ -101,7 +101,7 @@ TEST_F(Directory, OpeningLeavesTheUploadsOfOthersAlone) {
   EXPECT_FALSE(fs::exists(dir_ / ".uploads" / abandoned));
   EXPECT_TRUE(fs::exists(dir_ / ".uploads" / "README"));
   EXPECT_TRUE(fs::exists(dir_ / ".uploads" / "running"));
-  EXPECT_TRUE(store->list("")->empty()) << "uploads are no objects";
+  EXPECT_TRUE(store->list("")->empty()) << "unfinished uploads must not be listed as objects";
 }
 
 TEST_F(Directory, NoPutFailsBecauseAnotherOpensTheStore) {
@@ -252,11 +252,13 @@ TEST_F(Directory, AStoreThatBecameAFileFailsEachCall) {
   const auto store = DirectoryStore::open_unavailable(dir_);
   EXPECT_EQ(store->put("a/b", as_bytes("y"), PutMode::kIfAbsent).error().code, ErrorCode::kUnavailable);
   fs::remove(dir_);
-  EXPECT_EQ(store->get("a/b").error().code, ErrorCode::kUnavailable) << "not: there is no such object";
+  EXPECT_EQ(store->get("a/b").error().code, ErrorCode::kUnavailable)
+      << "a missing store must be reported as unavailable, not as a missing object";
   EXPECT_EQ(store->size("a/b").error().code, ErrorCode::kUnavailable);
   EXPECT_EQ(store->list("").error().code, ErrorCode::kUnavailable);
   open();
-  EXPECT_TRUE(store->put("a/b", as_bytes("y"), PutMode::kIfAbsent)) << "it is back";
+  EXPECT_TRUE(store->put("a/b", as_bytes("y"), PutMode::kIfAbsent))
+      << "the store must work again once its directory exists";
 }
 
 // Runs `check` in a child process. `check` returns a description of its first failure, or an empty string.
@@ -277,13 +279,13 @@ void in_a_child(Check check) {
   ::close(response[0]);
   int status = 0;
   waitpid(child, &status, 0);
-  EXPECT_EQ(status, 0) << "the process ended";
+  EXPECT_EQ(status, 0) << "the child process must exit normally";
   if (failure.starts_with("skip")) GTEST_SKIP() << failure;
   EXPECT_EQ(failure, "");
 }
 
 TEST_F(Directory, AStoreWithoutPermissionFailsEachCall) {
-  if (geteuid() != 0) GTEST_SKIP() << "only root can become somebody else";
+  if (geteuid() != 0) GTEST_SKIP() << "only root can switch to another user";
   const auto store = open();
   ASSERT_TRUE(store->put("a/b", as_bytes("x"), PutMode::kReplace));
   fs::permissions(dir_, fs::perms::owner_all);

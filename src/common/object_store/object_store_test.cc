@@ -95,7 +95,7 @@ TEST_P(EveryStore, WhatIsNotThereIsNotFound) {
   }
   EXPECT_EQ(store_->get("a/c").error().code, ErrorCode::kNotFound);
   EXPECT_EQ(store_->size("a").error().code, ErrorCode::kNotFound);
-  EXPECT_TRUE(store_->remove("a/c")) << "removing what is not there is fine";
+  EXPECT_TRUE(store_->remove("a/c")) << "removing a missing object must succeed";
   ASSERT_TRUE(store_->remove("a/b"));
   EXPECT_EQ(store_->get("a/b").error().code, ErrorCode::kNotFound);
 }

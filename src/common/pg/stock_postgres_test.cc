@@ -206,7 +206,8 @@ TEST_F(StockPostgres, StartsFromASyntheticCheckpointAtBoundaryPositions) {
     if (HasFatalFailure()) return;
     const Output started = start();
     ASSERT_EQ(started.status, 0) << started.text;
-    EXPECT_EQ(started.text.find("not properly shut down"), std::string::npos) << "it went through recovery";
+    EXPECT_EQ(started.text.find("not properly shut down"), std::string::npos)
+        << "PostgreSQL must start without crash recovery";
     const Output done = sql(fmt::format("create table t{} as select generate_series(1, 1000) a; checkpoint; "
                                         "insert into t{} values (5)",
                                         round, round));
@@ -220,7 +221,7 @@ TEST_F(StockPostgres, StartsFromASyntheticCheckpointAtBoundaryPositions) {
     EXPECT_GT(ours.size(), 1000u);
     ASSERT_EQ(ours, theirs);
     EXPECT_EQ(ours[0], fmt::format("{} 114 xlog {}", record.bytes(), last.bytes()));
-    EXPECT_EQ(our_records(x), ours) << "the end of the record before is as good a start as its own";
+    EXPECT_EQ(our_records(x), ours) << "reading from the end of the previous record must return the same records";
     EXPECT_GT(end, control().checkpoint_lsn());
   }
 }

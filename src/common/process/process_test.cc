@@ -104,7 +104,7 @@ TEST_F(ProcessTest, ItsChildrenDoNotCountAsTheDaemon) {
   while (!(std::ifstream(dir_ / "child") >> child)) std::this_thread::sleep_for(std::chrono::milliseconds(1));
   EXPECT_TRUE(signal_daemon(files_.pid_file, SIGKILL));
   EXPECT_TRUE(wait_until_stopped(files_.pid_file, std::chrono::seconds(5)));
-  EXPECT_EQ(kill(child, SIGKILL), 0) << "it had ended before it could count";
+  EXPECT_EQ(kill(child, SIGKILL), 0) << "the child must still be running, or the test proves nothing";
 }
 
 TEST_F(ProcessTest, ADaemonOfAnEarlierReleaseAndALostPidFileAreFound) {
@@ -136,7 +136,7 @@ TEST_F(ProcessTest, OutputGoesToTheLogAndItsTailIsFound) {
   EXPECT_THAT(log_tail(files_.log_file, 0, 99), testing::HasSubstr(dir_.string()));
   EXPECT_EQ(log_tail(files_.log_file, fs::file_size(files_.log_file), 5), "");
   EXPECT_EQ(log_tail(files_.log_file, fs::file_size(files_.log_file) + 1, 2), "  line 3\n  line 4\n")
-      << "the log was rotated in the meantime";
+      << "an offset past the end means that the log was rotated, so the new file must be read";
   EXPECT_EQ(log_tail(dir_ / "none", 0, 5), "");
 }
 

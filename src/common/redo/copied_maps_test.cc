@@ -131,7 +131,8 @@ TEST_F(CopiedMapsTest, ACheckImageLeavesThePageUnknown) {
 TEST_F(CopiedMapsTest, BitsThatARecordSetsOrClearsBecomeKnown) {
   copy();
   set_visible(3, kVmAllVisible);
-  EXPECT_EQ(unknown(3), kVmAllFrozen) << "the frozen bit may still be the source's";
+  EXPECT_EQ(unknown(3), kVmAllFrozen)
+      << "the all-frozen bit must stay unknown, because it may come from the source of the copy";
   lock(3);
   EXPECT_EQ(unknown(3), 0);
   lock(5);
@@ -160,7 +161,7 @@ TEST_F(CopiedMapsTest, TruncatedBitsBecomeKnown) {
   note(truncate);
   EXPECT_EQ(unknown(4), kVmAllBits);
   EXPECT_EQ(unknown(5), 0);
-  EXPECT_EQ(unknown(kHeapBlocksPerVmPage), 0) << "the page went";
+  EXPECT_EQ(unknown(kHeapBlocksPerVmPage), 0) << "a truncated map page must have no unknown bits";
 }
 
 TEST_F(CopiedMapsTest, AFileCopyInheritsUnknownBitsAndADropRemovesThem) {
@@ -231,7 +232,8 @@ TEST_F(CopiedRevmaps, EntriesAreUnknownUntilARecordWritesThem) {
   EXPECT_EQ(unknown_bytes(7), 0u);
   EXPECT_EQ(unknown_bytes(6), 6u);
   EXPECT_EQ(unknown_bytes(8), 6u);
-  EXPECT_EQ(unknown_of(revmap())[pg::kBlockSize - 1], std::byte{0}) << "the page type is in the image";
+  EXPECT_EQ(unknown_of(revmap())[pg::kBlockSize - 1], std::byte{0})
+      << "the page type must be known, because the page image contains it";
 }
 
 TEST_F(CopiedRevmaps, AnotherPageTypeWithTheSameHoleIsFullyKnown) {

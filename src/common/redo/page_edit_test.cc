@@ -25,8 +25,10 @@ TEST(PageEdit, IndexItemsMoveUpAndHeapItemsDoNot) {
   ASSERT_TRUE(add_item(page, item_of('c', 16), 2, AddMode::kIndex));
   ASSERT_TRUE(add_item(page, item_of('b', 24), 2, AddMode::kIndex));
   EXPECT_EQ(letters(page), "abc");
-  EXPECT_FALSE(add_item(page, item_of('d', 8), 5, AddMode::kIndex)) << "one past the last is 4";
-  EXPECT_FALSE(add_item(page, item_of('d', 8), 2, AddMode::kHeap)) << "in use";
+  EXPECT_FALSE(add_item(page, item_of('d', 8), 5, AddMode::kIndex))
+      << "offset 5 must be rejected, because the next free offset is 4";
+  EXPECT_FALSE(add_item(page, item_of('d', 8), 2, AddMode::kHeap))
+      << "a heap item must not overwrite a line pointer that is in use";
   EXPECT_FALSE(add_item(page, item_of('d', 8200), 4, AddMode::kIndex));
   EXPECT_FALSE(add_item(page, item_of('d', 0), 4, AddMode::kIndex));
   EXPECT_EQ(letters(page), "abc");

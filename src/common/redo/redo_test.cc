@@ -122,7 +122,7 @@ TEST(Redo, AnIndexPageThatDoesNotExistComesFromItsCheckImageAndOneThatDoesIsRepl
   PageBytes page{};
   ASSERT_TRUE(gin.redo(0, page, Lsn(0x77)));
   EXPECT_EQ(pg::page_lsn(page), Lsn(0x77));
-  EXPECT_FALSE(gin.redo(0, page, Lsn(0x88))) << "the record does not fit this page";
+  EXPECT_FALSE(gin.redo(0, page, Lsn(0x88))) << "redo must fail, because the record does not match the existing page";
 }
 
 TEST(Redo, AGistChildsImageStillGetsItsNsnAndLosesFollowRight) {

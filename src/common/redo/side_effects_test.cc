@@ -102,7 +102,7 @@ TEST(SideEffects, ParsesStorageCreateAndTruncateRecords) {
   ASSERT_TRUE(cut);
   EXPECT_EQ(cut->nblocks, 12u);
   EXPECT_TRUE(cut->main && cut->vm && !cut->fsm);
-  EXPECT_FALSE(parse_smgr_truncate(create.record)) << "another operation";
+  EXPECT_FALSE(parse_smgr_truncate(create.record)) << "a create record must not parse as a truncate record";
 }
 
 TEST(SideEffects, DatabaseOperationCodesDifferInVersion14) {
@@ -156,8 +156,10 @@ TEST(SideEffects, XidsWidenToTheNearestEpochAndOnlyAdvance) {
   EXPECT_EQ(advance_next_xid(700, 800), 801u);
   EXPECT_EQ(advance_next_xid(900, 800), 900u);
   EXPECT_EQ(advance_next_xid(900, 0), 900u);
-  EXPECT_EQ(advance_next_xid(epoch1 - 5, UINT32_MAX), epoch1 + 3) << "past the special ids";
-  EXPECT_EQ(advance_next_xid(10, 4000000000u), 10u) << "logically before";
+  EXPECT_EQ(advance_next_xid(epoch1 - 5, UINT32_MAX), epoch1 + 3)
+      << "the next XID must skip the special XIDs after wraparound";
+  EXPECT_EQ(advance_next_xid(10, 4000000000u), 10u)
+      << "an XID that logically precedes the next XID must not advance it";
 }
 
 TEST(SideEffects, LogicalMessagesAndRelationMapsCarryTheirBytes) {

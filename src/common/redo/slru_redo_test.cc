@@ -55,7 +55,7 @@ TEST(Slru, ACommitWritesClogAndCommitTimestampsOfAllItsTransactions) {
   EXPECT_EQ(clog_status(page, 32767), 1u);
   EXPECT_EQ(clog_status(page, 5), 1u);
   EXPECT_EQ(clog_status(page, 4), 0u);
-  EXPECT_EQ(clog_status(page, 32768 % 32768), 0u) << "another page's transaction";
+  EXPECT_EQ(clog_status(page, 32768 % 32768), 0u) << "a transaction on another CLOG page must not change this page";
   page = {};
   ASSERT_TRUE(apply(commit, {SlruKind::kClog, 0, 1, false}, page));
   EXPECT_EQ(clog_status(page, 32768), 1u);
@@ -149,7 +149,7 @@ TEST(Slru, ZeroPageRecordsInitializeTheirPage) {
   page.fill(std::byte{0xFF});
   ASSERT_TRUE(apply(zero, {SlruKind::kClog, 1, 1, true}, page));
   EXPECT_EQ(page, PageBytes{});
-  EXPECT_FALSE(apply(zero, {SlruKind::kClog, 1, 2, true}, page)) << "another page";
+  EXPECT_FALSE(apply(zero, {SlruKind::kClog, 1, 2, true}, page)) << "the record must not apply to a different page";
   TestRecord members(pg::Rmgr::kMultixact, 0x10, pack<uint32_t>(2));
   EXPECT_EQ(effects(members), (std::vector<SlruPageRef>{{SlruKind::kMultixactMembers, 0, 2, true}}));
 }
@@ -165,9 +165,11 @@ TEST(Slru, ACommitWithTooHighASubtransactionCountIsRejected) {
 
 TEST(Slru, TruncationFollowsTheOrderThatWrapsAround) {
   EXPECT_TRUE(slru_segment_is_before({SlruKind::kClog, 0}, 32, 15));
-  EXPECT_FALSE(slru_segment_is_before({SlruKind::kClog, 0}, 31, 15)) << "its last page is still needed";
+  EXPECT_FALSE(slru_segment_is_before({SlruKind::kClog, 0}, 31, 15))
+      << "a segment whose last page is still needed must not be truncated";
   EXPECT_FALSE(slru_segment_is_before({SlruKind::kClog, 1}, 32, 15));
-  EXPECT_TRUE(slru_segment_is_before({SlruKind::kClog, 0xFFF}, 0, 15)) << "after the wraparound";
+  EXPECT_TRUE(slru_segment_is_before({SlruKind::kClog, 0xFFF}, 0, 15))
+      << "the last segment must precede page 0 after wraparound";
   const MultixactTruncate truncate{0, 1, 2048 * 32 + 2, 0, 1636 * 32 * 2};
   EXPECT_TRUE(multixact_segment_is_truncated(truncate, {SlruKind::kMultixactOffsets, 0}));
   EXPECT_FALSE(multixact_segment_is_truncated(truncate, {SlruKind::kMultixactOffsets, 1}));

@@ -48,7 +48,7 @@ TEST(VisibilityMap, InsertDeleteAndMultiInsertClearBothBitsOfTheirBlock) {
     ASSERT_TRUE(redo_vm_side_effect(test.record, {Lsn(0x1000), 15, false, 1, vm_rel()}, page));
     EXPECT_EQ(get_vm_bits(page, kPerPage + 5), 0);
     EXPECT_EQ(get_vm_bits(page, kPerPage + 4), kVmAllBits);
-    EXPECT_EQ(pg::page_lsn(page), Lsn(0x10)) << "the old form does not move the LSN";
+    EXPECT_EQ(pg::page_lsn(page), Lsn(0x10)) << "a record that does not reference the map page must not change its LSN";
   }
 }
 
@@ -72,7 +72,8 @@ TEST(VisibilityMap, AnUpdateMayClearBitsOnTwoMapPages) {
 
   TestRecord near(pg::Rmgr::kHeap, 0x20, main);
   near.block(0, 8).block(1, 7);
-  ASSERT_EQ(vm_effects(near), (std::vector<VmPage>{{vm_rel(), 0}})) << "each page once";
+  ASSERT_EQ(vm_effects(near), (std::vector<VmPage>{{vm_rel(), 0}}))
+      << "a map page that covers both blocks must be listed once";
   PageBytes page = empty_page();
   for (const uint32_t blkno : {6, 7, 8}) set_bits(page, blkno, kVmAllBits);
   ASSERT_TRUE(redo_vm_side_effect(near.record, {Lsn(0x1000), 15, false, 0, vm_rel()}, page));
@@ -98,7 +99,7 @@ TEST(VisibilityMap, AReferencedMapPageIsAnOrdinaryBlockAndCoversTheOldBlockToo) 
   EXPECT_EQ(pg::page_lsn(page), Lsn(0x5000));
   pg::set_page_lsn(page, Lsn(0x10));
   ASSERT_TRUE(update.redo(2, page, Lsn(0x6000)));
-  EXPECT_EQ(pg::page_lsn(page), Lsn(0x10)) << "no bit was set: the LSN stays";
+  EXPECT_EQ(pg::page_lsn(page), Lsn(0x10)) << "the LSN must not change, because there was no bit to clear";
 }
 
 // Since 17.11 and 18.6, each record that clears bits may register the map page. The block ids and flags are from
@@ -167,7 +168,7 @@ TEST(VisibilityMap, VisibleSetsTheMapsBitsAndThePagesFlag) {
   PageBytes heap = empty_page();
   ASSERT_TRUE(visible.redo(1, heap, Lsn(0x2000)));
   EXPECT_TRUE(pg::page_flags(heap) & pg::kPdAllVisible);
-  EXPECT_EQ(pg::page_lsn(heap), Lsn(0)) << "only checksums or wal_log_hints move it";
+  EXPECT_EQ(pg::page_lsn(heap), Lsn(0)) << "the heap page's LSN must change only with checksums or wal_log_hints";
   RedoContext context = visible.context(1, Lsn(0x2000));
   context.data_checksums_or_wal_log_hints = true;
   ASSERT_TRUE(redo_block(visible.record, *visible.record.block(1), context, heap));

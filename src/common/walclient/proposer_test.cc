@@ -80,7 +80,8 @@ TEST(ProposerElection, EarlierVotesForTheSameComputeAreNoConflict) {
   Proposer proposer(kMe, {.highest = 7});
   greet(proposer, 2, 4);
   greet(proposer, 3, 4);
-  EXPECT_EQ(proposer.next_term(), 8u) << "above its own earlier terms, though nobody here tells of them";
+  EXPECT_EQ(proposer.next_term(), 8u)
+      << "the next term must exceed the proposer's earlier terms, even if no safekeeper reports them";
   proposer.request_votes(8);
   proposer.on_vote(2, vote(8, {}, Lsn(10)));
   EXPECT_EQ(proposer.on_vote(3, vote(8, {}, Lsn(10))), Proposer::Election::kWon);
@@ -105,8 +106,8 @@ TEST(ProposerFence, APromiseOfAMinorityDoesNotFence) {
   proposer.on_ack(1, ack(6, 6, Lsn(2000)));
   EXPECT_TRUE(proposer.on_ack(2, ack(6, 6, Lsn(2000))));
   EXPECT_FALSE(proposer.is_abandoned({1, 2, 3}));
-  EXPECT_TRUE(proposer.is_abandoned({1, 3})) << "2 is dead: a later term would have a majority";
-  EXPECT_FALSE(proposer.is_abandoned({1})) << "nothing would";
+  EXPECT_TRUE(proposer.is_abandoned({1, 3})) << "with safekeeper 2 down, only a later term can reach a majority";
+  EXPECT_FALSE(proposer.is_abandoned({1})) << "with one safekeeper up, a later term cannot reach a majority either";
 }
 
 // Members 2 and 3 have promised a later term, and may be about to elect another compute.
@@ -129,7 +130,7 @@ TEST(ProposerFence, PromisesOfAMajorityDoNotFenceAndAreRespectedAtFirst) {
   EXPECT_EQ(next.next_term(), std::nullopt);
   Proposer after_that(kMe, next.terms());
   meets_them(after_that);
-  EXPECT_EQ(after_that.next_term(), 9u) << "it came to nothing";
+  EXPECT_EQ(after_that.next_term(), 9u) << "the proposer must move past term 8, because no WAL was written in it";
   EXPECT_EQ(after_that.fenced_by(), std::nullopt);
 }
 
@@ -138,12 +139,14 @@ TEST(ProposerFence, WalOfALaterTermFencesTheProposer) {
   greet(proposer, 3, 7);
   const auto probe = proposer.log_term_probe(3);
   ASSERT_TRUE(probe.has_value());
-  EXPECT_LT(probe->term, 6u) << "it raises no promise";
+  EXPECT_LT(probe->term, 6u) << "the probe must use an old term, so that it cannot raise the promised term";
   proposer.on_vote(3, vote(7, {{6, Lsn(1000)}}, Lsn(1500), false));
-  EXPECT_EQ(proposer.fenced_by(), std::nullopt) << "a promise, and nobody has written in that term";
+  EXPECT_EQ(proposer.fenced_by(), std::nullopt)
+      << "a promised term in which no WAL was written must not fence the proposer";
   EXPECT_EQ(proposer.log_term_probe(3), std::nullopt);
   greet(proposer, 3, 7);
-  EXPECT_TRUE(proposer.log_term_probe(3).has_value()) << "it is asked each time";
+  EXPECT_TRUE(proposer.log_term_probe(3).has_value())
+      << "the proposer must probe the safekeeper again after each greeting";
   proposer.on_vote(3, vote(7, {{6, Lsn(1000)}, {7, Lsn(1500)}}, Lsn(1500), false));
   EXPECT_EQ(proposer.fenced_by(), 7u);
 }
@@ -176,22 +179,25 @@ TEST(ProposerRestart, IsFencedIfAnotherComputeHasWritten) {
   Proposer proposer(kMe, kMine);
   greet(proposer, 1, 7);
   report_log_term(proposer, 2, 8, 7);
-  EXPECT_EQ(proposer.fenced_by(), std::nullopt) << "its own";
+  EXPECT_EQ(proposer.fenced_by(), std::nullopt) << "WAL of the proposer's own earlier term must not fence it";
   report_log_term(proposer, 3, 8, 8);
-  EXPECT_EQ(proposer.fenced_by(), 8u) << "somebody else won the term that it had asked for, too";
+  EXPECT_EQ(proposer.fenced_by(), 8u)
+      << "the proposer must be fenced, because another compute won the term that it had requested";
 }
 
 TEST(ProposerRestart, ACompetingCandidateIsNotOutbidAtOnce) {
   Proposer proposer(kMe, kMine);
   greet(proposer, 1, 7);
   greet(proposer, 2, 8);
-  EXPECT_EQ(proposer.next_term(), std::nullopt) << "2 has not said who wrote its log";
+  EXPECT_EQ(proposer.next_term(), std::nullopt) << "the proposer must wait until safekeeper 2 reports its log term";
   report_log_term(proposer, 2, 9, 7);
-  EXPECT_EQ(proposer.next_term(), std::nullopt) << "2 and 3 may have elected another one";
+  EXPECT_EQ(proposer.next_term(), std::nullopt)
+      << "the proposer must wait, because safekeepers 2 and 3 may have elected another proposer";
   EXPECT_EQ(proposer.fenced_by(), std::nullopt);
   Proposer lucky = proposer;
   greet(lucky, 3, 7);
-  EXPECT_EQ(lucky.next_term(), 10u) << "no: 1 and 3 have promised it nothing";
+  EXPECT_EQ(lucky.next_term(), 10u)
+      << "the proposer may continue, because safekeepers 1 and 3 did not vote for the other candidate";
   // The other compute was not elected while this proposer waited, so the next proposer proceeds.
   EXPECT_EQ(proposer.terms(), (EarlierTerms{.highest = 9, .settled = 9, .won = 7, .was_elected = true}));
   Proposer next(kMe, proposer.terms());
@@ -237,7 +243,7 @@ TEST(ProposerRule1, InOneLogTermTheLongerOneWins) {
   EXPECT_EQ(proposer.start_lsn(), Lsn(1000));
   EXPECT_EQ(proposer.donor(), 1u);
   EXPECT_EQ(proposer.members_with(Lsn(1000)), std::vector<uint64_t>{1})
-      << "it has WAL up to X before it has adopted the history";
+      << "the donor has WAL up to the term's start even before it adopts the term history";
   EXPECT_TRUE(proposer.members_with(Lsn(1001)).empty());
   proposer.on_ack(2, ack(6, 6, Lsn(1001)));
   EXPECT_EQ(proposer.members_with(Lsn(1001)), std::vector<uint64_t>{2});
@@ -247,9 +253,10 @@ TEST(ProposerRule2, TheStartIsCommittedOnceAMajorityHasAdoptedIt) {
   Proposer proposer = candidate(6);
   proposer.on_vote(1, vote(6, {{4, Lsn(100)}}, Lsn(1000)));
   proposer.on_vote(2, vote(6, {{4, Lsn(100)}}, Lsn(600)));
-  EXPECT_FALSE(proposer.commit_lsn().is_valid()) << "votes commit nothing";
+  EXPECT_FALSE(proposer.commit_lsn().is_valid()) << "votes alone must not set the commit LSN";
   EXPECT_FALSE(proposer.on_ack(1, ack(6, 6, Lsn(1000))));
-  EXPECT_FALSE(proposer.on_ack(2, ack(6, 4, Lsn(600)))) << "adopted, but its log does not reach the start";
+  EXPECT_FALSE(proposer.on_ack(2, ack(6, 4, Lsn(600))))
+      << "safekeeper 2 must not count until its WAL reaches the term's start";
   EXPECT_TRUE(proposer.on_ack(2, ack(6, 6, Lsn(1000))));
   EXPECT_EQ(proposer.commit_lsn(), Lsn(1000));
 }
@@ -261,20 +268,22 @@ TEST(ProposerRule5, AcknowledgementsOfOtherTermsAreVoid) {
   proposer.on_ack(1, ack(6, 6, Lsn(2000)));
   EXPECT_FALSE(proposer.on_ack(2, ack(5, 5, Lsn(2000))));
   EXPECT_FALSE(proposer.on_ack(2, ack(7, 6, Lsn(2000))));
-  EXPECT_FALSE(proposer.on_ack(8, ack(6, 6, Lsn(2000)))) << "no member";
+  EXPECT_FALSE(proposer.on_ack(8, ack(6, 6, Lsn(2000)))) << "an acknowledgement from a non-member must not count";
 }
 
 TEST(ProposerElection, RefusalsOfAMajorityLoseTheTermAndALaterOneCanBeTried) {
   Proposer proposer = candidate(6);
   EXPECT_EQ(proposer.on_vote(1, vote(6, {}, Lsn(10), false)), Proposer::Election::kWaiting);
-  EXPECT_EQ(proposer.on_vote(1, vote(6, {}, Lsn(10), false)), Proposer::Election::kWaiting) << "doubled";
+  EXPECT_EQ(proposer.on_vote(1, vote(6, {}, Lsn(10), false)), Proposer::Election::kWaiting)
+      << "a duplicate rejection must count only once";
   EXPECT_EQ(proposer.on_vote(2, vote(9, {}, Lsn(10), false)), Proposer::Election::kLost);
-  EXPECT_EQ(proposer.next_term(), std::nullopt) << "who lost greets again first";
+  EXPECT_EQ(proposer.next_term(), std::nullopt) << "after a lost election the proposer must wait for new greetings";
   greet(proposer, 1, 6);
   greet(proposer, 3, 6);
   EXPECT_EQ(proposer.next_term(), 10u);
   proposer.request_votes(10);
-  EXPECT_EQ(proposer.on_vote(3, vote(6, {}, Lsn(10))), Proposer::Election::kWaiting) << "an answer from before";
+  EXPECT_EQ(proposer.on_vote(3, vote(6, {}, Lsn(10))), Proposer::Election::kWaiting)
+      << "a vote for an earlier term must be ignored";
   proposer.on_vote(1, vote(10, {}, Lsn(10)));
   EXPECT_EQ(proposer.on_vote(2, vote(10, {}, Lsn(10))), Proposer::Election::kWon);
   EXPECT_EQ(proposer.fenced_by(), std::nullopt);
@@ -285,7 +294,7 @@ TEST(ProposerPreVote, NoTermIsRequestedWithoutAQuorumOfGreetings) {
   greet(proposer, 1, 4);
   greet(proposer, 2, 4);
   proposer.on_disconnected(2);
-  EXPECT_EQ(proposer.next_term(), std::nullopt) << "one of three is connected";
+  EXPECT_EQ(proposer.next_term(), std::nullopt) << "one connected safekeeper out of three is not a quorum";
   greet(proposer, 2, 4);
   EXPECT_EQ(proposer.next_term(), 5u);
   // A joint membership needs a majority of both member lists.
@@ -294,7 +303,8 @@ TEST(ProposerPreVote, NoTermIsRequestedWithoutAQuorumOfGreetings) {
   greet(joint, 3, 4, kJoint);
   EXPECT_EQ(joint.next_term(), std::nullopt);
   greet(joint, 4, 0, kJoint, true);
-  EXPECT_EQ(joint.next_term(), std::nullopt) << "a newcomer that is being filled does not vote";
+  EXPECT_EQ(joint.next_term(), std::nullopt)
+      << "a new member that is still copying WAL must not count toward the quorum";
   greet(joint, 4, 4, kJoint);
   EXPECT_EQ(joint.next_term(), 5u);
   // Acceptors with an older generation would refuse a request in the newer one.
@@ -304,7 +314,7 @@ TEST(ProposerPreVote, NoTermIsRequestedWithoutAQuorumOfGreetings) {
   EXPECT_EQ(mixed.next_term(), std::nullopt);
   EXPECT_TRUE(mixed.lags(2));
   greet(mixed, 3, 4, kThree);
-  EXPECT_EQ(mixed.next_term(), 5u) << "what a minority has accepted stops nobody";
+  EXPECT_EQ(mixed.next_term(), 5u) << "a membership that only a minority has accepted must not block the election";
   EXPECT_EQ(mixed.request_votes(5).generation, 1u);
   EXPECT_FALSE(mixed.may_vote(1));
 }
@@ -312,20 +322,22 @@ TEST(ProposerPreVote, NoTermIsRequestedWithoutAQuorumOfGreetings) {
 TEST(ProposerRule9, AJointMembershipCommitsByBothHalvesAndTheTermStays) {
   Proposer proposer = elected_proposer(6);
   EXPECT_TRUE(proposer.on_membership(1, 6, kJoint));
-  EXPECT_FALSE(proposer.on_membership(2, 6, kJoint)) << "known";
+  EXPECT_FALSE(proposer.on_membership(2, 6, kJoint)) << "a membership that is already known must not count as a change";
   EXPECT_EQ(proposer.generation_of(3), 0u);
   EXPECT_EQ(proposer.elected_message(1).generation, 2u);
   EXPECT_EQ(proposer.elected_message(1).term, 6u);
   EXPECT_FALSE(proposer.on_ack(3, ack(6, 6, Lsn(2000), 1)));
   EXPECT_FALSE(proposer.on_ack(2, ack(6, 6, Lsn(2000), 2)));
-  EXPECT_FALSE(proposer.on_ack(4, ack(6, 6, Lsn(2000), 2))) << "2 and 4: the new half only";
-  EXPECT_EQ(proposer.commit_lsn(), Lsn(1000)) << "what 3 said in the old generation does not complete the old half";
+  EXPECT_FALSE(proposer.on_ack(4, ack(6, 6, Lsn(2000), 2)))
+      << "safekeepers 2 and 4 are a majority of the new members only";
+  EXPECT_EQ(proposer.commit_lsn(), Lsn(1000))
+      << "safekeeper 3's acknowledgement from the previous generation must not count";
   EXPECT_TRUE(proposer.on_ack(3, ack(6, 6, Lsn(1900), 2)));
   EXPECT_EQ(proposer.commit_lsn(), Lsn(1900));
   EXPECT_EQ(proposer.oldest_generation(), 2u);
   // Move to the next generation, in which no earlier acknowledgement counts and 3 is not a member.
   EXPECT_TRUE(proposer.on_membership(4, 6, kAfter));
-  EXPECT_FALSE(proposer.on_ack(3, ack(6, 6, Lsn(3000), 3))) << "no member";
+  EXPECT_FALSE(proposer.on_ack(3, ack(6, 6, Lsn(3000), 3))) << "an acknowledgement from a non-member must not count";
   EXPECT_FALSE(proposer.on_ack(4, ack(6, 6, Lsn(3000), 3)));
   EXPECT_TRUE(proposer.on_ack(1, ack(6, 6, Lsn(2500), 3)));
   EXPECT_EQ(proposer.commit_lsn(), Lsn(2500));
@@ -337,7 +349,8 @@ TEST(ProposerRule9, AHalfMadeChangeStopsNothing) {
   proposer.on_membership(1, 6, kJoint);  // Only 1 has the joint membership, and the changer died.
   EXPECT_FALSE(proposer.on_ack(1, ack(6, 6, Lsn(2000), 2)));
   EXPECT_FALSE(proposer.on_ack(2, ack(6, 6, Lsn(2000), 1)));
-  EXPECT_TRUE(proposer.on_ack(3, ack(6, 6, Lsn(2000), 1))) << "2 and 3 still are a majority of generation 1";
+  EXPECT_TRUE(proposer.on_ack(3, ack(6, 6, Lsn(2000), 1)))
+      << "safekeepers 2 and 3 are still a majority of generation 1";
 }
 
 TEST(ProposerRule9, AcknowledgementsCountOnlyOnceTheirGenerationIsKnown) {
@@ -369,7 +382,8 @@ TEST(ProposerRule9, ATermWhoseStartIsNotCommittedDiesWithItsGeneration) {
   proposer.on_vote(2, vote(6, {}, Lsn(1000)));
   ASSERT_EQ(proposer.election(), Proposer::Election::kWon);
   proposer.on_membership(1, 6, kAfter);
-  EXPECT_EQ(proposer.election(), Proposer::Election::kWon) << "2 and 3 can still commit it";
+  EXPECT_EQ(proposer.election(), Proposer::Election::kWon)
+      << "the term must stay valid, because safekeepers 2 and 3 can still commit its start";
   EXPECT_FALSE(proposer.on_ack(1, ack(6, 6, Lsn(1000), 3)));
   proposer.on_membership(2, 6, kAfter);
   EXPECT_EQ(proposer.election(), Proposer::Election::kLost);
@@ -426,7 +440,7 @@ TEST(WalBuffer, KeepsTheNewestBytesAndOverwritesOnlyUnneededWal) {
   buffer.append(ByteView(bytes).first(60));
   EXPECT_EQ(buffer.start(), Lsn(990));
   EXPECT_EQ(buffer.end(), Lsn(1090));
-  EXPECT_EQ(buffer.piece(Lsn(990), 1000).size(), 10u) << "up to the wrap";
+  EXPECT_EQ(buffer.piece(Lsn(990), 1000).size(), 10u) << "a piece must end where the ring buffer wraps around";
   const ByteView out = buffer.piece(Lsn(1020), 1000);
   ASSERT_EQ(out.size(), 70u);
   EXPECT_EQ(out[9], std::byte{79});

@@ -156,7 +156,7 @@ class FakeSafekeeper {
     if (pause_us > 0) std::this_thread::sleep_for(std::chrono::microseconds(pause_us));
     const MutexLock lock(mutex_);
     received_commit_lsn_ = std::max(received_commit_lsn_, append.commit_lsn);
-    EXPECT_EQ(append.start_lsn, flush_lsn()) << "a gap or an overlap";
+    EXPECT_EQ(append.start_lsn, flush_lsn()) << "an append must start at the flush LSN, without a gap or an overlap";
     log_.insert(log_.end(), append.wal.begin(), append.wal.end());
     if (!append.reply_requested) return std::nullopt;
     return progress();
@@ -284,7 +284,7 @@ TEST(WalProposer, OnlyTheWinnerOfALaterTermFencesNotItsPromises) {
   safekeepers.two.promise(elected->term + 1);
   safekeepers.two.drop_connections();
   EXPECT_TRUE(eventually([&] { return !proposer.safekeepers().at(1).connected; }));
-  EXPECT_FALSE(proposer.is_abandoned()) << "nothing waits";
+  EXPECT_FALSE(proposer.is_abandoned()) << "the proposer must keep its term while no WAL is waiting to be committed";
   proposer.append(kEnd + 100, Bytes(100));
   EXPECT_TRUE(eventually([&] { return proposer.is_abandoned(); }));
   EXPECT_EQ(reply, 0u);

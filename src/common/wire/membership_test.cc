@@ -94,7 +94,8 @@ TEST(Quorum, TheLsnOfAJointMembershipIsTheLowerOfItsHalves) {
   const std::map<uint64_t, Lsn> reached{{1, Lsn(100)}, {2, Lsn(200)}, {3, Lsn(300)}, {4, Lsn(50)}, {9, Lsn(900)}};
   EXPECT_EQ(quorum_lsn(Membership{1, list({1, 2, 3}), {}, {}}, reached), Lsn(200));
   EXPECT_EQ(quorum_lsn(Membership{2, list({1, 2, 3}), list({1, 2, 4}), {}}, reached), Lsn(100));
-  EXPECT_EQ(quorum_lsn(Membership{2, list({1, 2, 3}), list({1, 5, 6}), {}}, reached), Lsn()) << "one of three is known";
+  EXPECT_EQ(quorum_lsn(Membership{2, list({1, 2, 3}), list({1, 5, 6}), {}}, reached), Lsn())
+      << "there is no quorum LSN, because only one of the three new members has reported";
   EXPECT_EQ(quorum_lsn(Membership{2, list({1, 2, 3}), list({3, 4, 5, 6, 7}), {}}, reached), Lsn());
 }
 

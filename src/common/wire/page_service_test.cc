@@ -100,7 +100,8 @@ TEST(PageService, AReplyLongerThanAFrameComesInParts) {
   const Bytes whole = encode(files_reply());
   EXPECT_EQ(*frames_of_reply(whole, 5, 2), whole);
   EXPECT_EQ(*frames_of_reply(whole, 5, 1), whole);
-  EXPECT_EQ(frames_of_reply(whole, 5, 1, 20).error().code, ErrorCode::kInvalid) << "an earlier client takes no parts";
+  EXPECT_EQ(frames_of_reply(whole, 5, 1, 20).error().code, ErrorCode::kInvalid)
+      << "a client with an older protocol version cannot receive a reply in parts";
   for (size_t frame_max = 1; frame_max < whole.size(); ++frame_max) {
     const auto frames = frames_of_reply(whole, 5, 2, frame_max);
     ASSERT_TRUE(frames.has_value());
@@ -132,7 +133,8 @@ TEST(PageService, PartsOfSeveralRepliesMayMix) {
       EXPECT_EQ(std::get<BootstrapFilesReply>(**two), other);
     }
   }
-  EXPECT_FALSE(assembler.add(ReplyPart{9, true, ByteView(whole).subspan(4)}).has_value()) << "its id is another";
+  EXPECT_FALSE(assembler.add(ReplyPart{9, true, ByteView(whole).subspan(4)}).has_value())
+      << "a part must be rejected if its request ID differs from the reply's";
   const Bytes nested = encode(ReplyPart{5, true, ByteView(whole).subspan(4)});
   EXPECT_FALSE(assembler.add(ReplyPart{5, true, ByteView(nested).subspan(4)}).has_value());
 }

@@ -14,7 +14,8 @@ TEST(TermHistoryWitness, ProvesThatALogHasCommittedWal) {
   EXPECT_EQ(witness_term(TermHistory{{5, Lsn(900)}}, at), 5u);
   EXPECT_TRUE(passes_through(TermHistory{{1, Lsn(100)}, {3, at}}, at, 3));
   EXPECT_TRUE(passes_through(TermHistory{{1, Lsn(100)}, {3, at}, {5, Lsn(900)}}, at, 5));
-  EXPECT_TRUE(passes_through(TermHistory{{5, Lsn(900)}}, at, 3)) << "it has forgotten the witness";
+  EXPECT_TRUE(passes_through(TermHistory{{5, Lsn(900)}}, at, 3))
+      << "a history from which the witness term was pruned must be accepted";
   EXPECT_FALSE(passes_through(TermHistory{{1, Lsn(100)}, {2, Lsn(300)}}, at, 3));
   EXPECT_FALSE(passes_through(TermHistory{{1, Lsn(100)}, {3, at}, {4, at}}, at, 3));
   EXPECT_FALSE(passes_through(TermHistory{}, at, 3));
@@ -126,12 +127,13 @@ TEST(TermHistory, AnUnprovableForkPointIsUnknown) {
   EXPECT_EQ(fork_point(from_term(4), Lsn(350), TermHistory{{1, Lsn(100)}, {2, Lsn(200)}}), std::nullopt);
   EXPECT_EQ(fork_point({}, Lsn(250), kFullHistory), std::nullopt);
   EXPECT_EQ(fork_point(from_term(2), Lsn(450), from_term(4)), Lsn(450));
-  EXPECT_EQ(fork_point(from_term(5), Lsn(250), from_term(4)), Lsn(250)) << "it holds what all share";
+  EXPECT_EQ(fork_point(from_term(5), Lsn(250), from_term(4)), Lsn(250))
+      << "WAL before the start of both pruned histories is common to all logs";
   EXPECT_FALSE(histories_agree(TermHistory{{1, Lsn(100)}, {2, Lsn(200)}}, from_term(4), Lsn(250)));
 
   const TermHistory early{{1, Lsn(100)}, {2, Lsn(200)}};
   EXPECT_EQ(compare_histories(early, Lsn(250), from_term(4), Lsn(500)), HistoryMatch::kAgrees)
-      << "a reader that was set back to an earlier state";
+      << "a reader that was reset to an earlier state must still match";
   EXPECT_EQ(compare_histories(early, Lsn(350), from_term(4), Lsn(500)), HistoryMatch::kPruned);
   EXPECT_EQ(compare_histories(early, Lsn(250), from_term(2), Lsn(500)), HistoryMatch::kAgrees);
   EXPECT_EQ(compare_histories(from_term(4), Lsn(350), early, Lsn(300)), HistoryMatch::kLags);
@@ -141,7 +143,8 @@ TEST(TermHistory, AnUnprovableForkPointIsUnknown) {
 }
 
 TEST(TermHistory, AHistoryThatIsCutKeepsItsFirstEntry) {
-  EXPECT_EQ(cut_history(from_term(4), Lsn(250)), (TermHistory{{4, Lsn(300)}})) << "it says from where on it tells";
+  EXPECT_EQ(cut_history(from_term(4), Lsn(250)), (TermHistory{{4, Lsn(300)}}))
+      << "the first entry must stay, because it records where the history starts";
   EXPECT_EQ(log_term_at(from_term(4), Lsn(250)), 0u);
 }
 
@@ -154,19 +157,21 @@ TEST(PrimaryHistory, APageserverConflictsIfItHoldsWalOutsideThePrimarysLog) {
   EXPECT_EQ(fit({}, 100), PrimaryHistoryMatch::kNotYet);
   EXPECT_EQ(fit({{1, Lsn(100)}}, 150), PrimaryHistoryMatch::kNotYet);
   EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {3, Lsn(300)}}, 300), PrimaryHistoryMatch::kNotYet)
-      << "term 3 committed nothing";
+      << "term 3 must not conflict, because it committed no WAL";
   EXPECT_EQ(fit(elected, 300), PrimaryHistoryMatch::kNotYet);
   EXPECT_EQ(fit(elected, 301), PrimaryHistoryMatch::kSame);
   EXPECT_EQ(fit({{5, Lsn(300)}, {6, Lsn(400)}}, 500), PrimaryHistoryMatch::kSame)
-      << "it was replaced, which the fence handles";
-  EXPECT_EQ(fit({{6, Lsn(400)}}, 500), PrimaryHistoryMatch::kNotYet) << "likewise";
+      << "a later term is not a conflict, because fencing handles a replaced primary";
+  EXPECT_EQ(fit({{6, Lsn(400)}}, 500), PrimaryHistoryMatch::kNotYet)
+      << "a history with only a later term is not a conflict either";
 
-  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}}, 301), PrimaryHistoryMatch::kConflicts) << "an earlier term went on";
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}}, 301), PrimaryHistoryMatch::kConflicts)
+      << "WAL of an earlier term past the primary's start must conflict";
   EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {6, Lsn(300)}}, 400), PrimaryHistoryMatch::kConflicts);
   EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {5, Lsn(350)}}, 400), PrimaryHistoryMatch::kConflicts)
-      << "a term was used twice";
+      << "the same term with a different start LSN must conflict";
   EXPECT_EQ(fit({{1, Lsn(100)}, {3, Lsn(200)}}, 300), PrimaryHistoryMatch::kConflicts)
-      << "other WAL of the same length";
+      << "WAL of a different term must conflict even if it ends at the same LSN";
 }
 
 TEST(Quorum, QuorumLsnIsTheHighestThatAQuorumHasReached) {

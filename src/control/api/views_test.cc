@@ -36,7 +36,8 @@ TEST(CatalogView, HasNoVerifierOrPassword) {
   json view = catalog_view({.branch = {.id = "br-a"}}, catalog);
   EXPECT_FALSE(view.dump().contains("secret"));
   EXPECT_EQ(view["roles"][0]["authentication_method"], "password");
-  EXPECT_EQ(view["roles"][0]["updated_at"], "1970-01-01T00:00:02.000Z") << "it is never before created_at";
+  EXPECT_EQ(view["roles"][0]["updated_at"], "1970-01-01T00:00:02.000Z")
+      << "updated_at must never be earlier than created_at";
   EXPECT_EQ(view["roles"][1]["authentication_method"], "no_login");
   EXPECT_EQ(view["databases"][0]["owner_name"], "ann");
   EXPECT_EQ(view["databases"][0]["branch_id"], "br-a");

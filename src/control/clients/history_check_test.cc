@@ -42,8 +42,9 @@ TEST(HistoryCheck, LagIsConsistent) {
   EXPECT_EQ(judge({}, 100, {kNewLog, kNewLog, kNewLog}), Verdict::kConsistent);
   EXPECT_EQ(judge(kTwoTerms, 300, {{kTwoTerms, 300, 200}, {kTwoTerms, 300, 200}}), Verdict::kConsistent);
   EXPECT_EQ(judge(kTwoTerms, 300, {kNewLog, kNewLog, {kOneTerm, 500, 200}}), Verdict::kConsistent)
-      << "an uncommitted tail";
-  EXPECT_EQ(judge(kTwoTerms, 300, {kOldLog}), Verdict::kConsistent) << "one answer proves nothing";
+      << "uncommitted WAL at the end of one safekeeper's log is not a conflict";
+  EXPECT_EQ(judge(kTwoTerms, 300, {kOldLog}), Verdict::kConsistent)
+      << "one safekeeper's response cannot prove a conflict";
 }
 
 TEST(HistoryCheck, AStaleMajorityMustCatchUpBeforeAnElection) {
@@ -52,11 +53,14 @@ TEST(HistoryCheck, AStaleMajorityMustCatchUpBeforeAnElection) {
 }
 
 TEST(HistoryCheck, MissingOrOtherCommittedWalIsAConflict) {
-  EXPECT_EQ(judge(kOneTerm, 250, {kOldLog, kOldLog, kOldLog}), Verdict::kConflict) << "even in the same term";
+  EXPECT_EQ(judge(kOneTerm, 250, {kOldLog, kOldLog, kOldLog}), Verdict::kConflict)
+      << "missing committed WAL is a conflict even within one term";
   EXPECT_EQ(judge(kTwoTerms, 300, {kOldLog, kOldLog}), Verdict::kConflict);
-  EXPECT_EQ(judge(kOneTerm, 200, {kOldLog, kOldLog, kOldLog}, 250), Verdict::kConflict) << "the object store has more";
+  EXPECT_EQ(judge(kOneTerm, 200, {kOldLog, kOldLog, kOldLog}, 250), Verdict::kConflict)
+      << "it is a conflict if the object store has WAL that the safekeepers lack";
   EXPECT_EQ(judge(kTwoTerms, 300, {kForkedLog, kForkedLog, kForkedLog}), Verdict::kConflict);
-  EXPECT_EQ(judge(kOneTerm, 200, {kForkedLog, kForkedLog, kNewLog}), Verdict::kConflict) << "only a safekeeper knows";
+  EXPECT_EQ(judge(kOneTerm, 200, {kForkedLog, kForkedLog, kNewLog}), Verdict::kConflict)
+      << "a conflict must be found even if only one safekeeper has the committed WAL";
 }
 
 }  // namespace

@@ -93,14 +93,17 @@ TEST(DecideNow, InAJointMembershipBothHalvesCount) {
   for (MemberPosition& response : responses) response.generation = 2;
   EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kNoMajority);
   responses.push_back(at(4, 5, 100));
-  EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kNoMajority) << "said in another generation";
+  EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kNoMajority)
+      << "a response from another generation must not count";
   responses.back().generation = 2;
   responses.back().filling = true;
-  EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kNoMajority) << "a newcomer that is being filled";
+  EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kNoMajority)
+      << "a new member that is still copying WAL must not count";
   responses.back().filling = false;
   EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kResolved);
   responses.back().flush_lsn = Lsn(60);
-  EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kWait) << "the new half does not hold it";
+  EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kWait)
+      << "the caller must wait until a majority of the new members has the WAL";
 }
 
 // This is the case of AcceptorRule7.APromiseEndsTheCountingOfEarlierTerms. The unresponsive member 2 may have adopted
@@ -114,7 +117,8 @@ TEST(DecideNow, MemberThatPromisedALaterTermDoesNotCount) {
   responses.back().term = 6;
   EXPECT_EQ(decide_now(stable, responses, {}).kind, Kind::kWait);
   responses.front().commit_lsn = Lsn(100);
-  EXPECT_EQ(decide_now(stable, responses, {}).kind, Kind::kResolved) << "it is known to be committed";
+  EXPECT_EQ(decide_now(stable, responses, {}).kind, Kind::kResolved)
+      << "the LSN must be resolved once a member reports it as committed";
 }
 
 // Covers every state of three members with positions 1 to 3 in log term 1 or 2, and every majority that may respond. A

@@ -32,8 +32,10 @@ TEST(Schedule, OneSnapshotCoversAllDueItems) {
   EXPECT_EQ(due_item(schedule, schedule.served_at + 86'400'000)->frequency, "daily");
   schedule.served_at = utc("2028-03-01T00:00");
   EXPECT_FALSE(due_item(schedule, schedule.served_at));
-  EXPECT_FALSE(due_item(schedule, utc("2028-02-29T23:59"))) << "the clock was set back a little";
-  EXPECT_TRUE(due_item(schedule, utc("2028-02-01T00:00"))) << "it had been far ahead";
+  EXPECT_FALSE(due_item(schedule, utc("2028-02-29T23:59")))
+      << "a small backward clock step must not make a snapshot due";
+  EXPECT_TRUE(due_item(schedule, utc("2028-02-01T00:00")))
+      << "a snapshot must be due if the last one is dated far in the future";
 }
 
 }  // namespace

@@ -79,7 +79,7 @@ TEST_F(StateTest, EachChangeWritesOneRowAndReachesOthersInOrder) {
     change();
     ASSERT_TRUE(writer.store());
     EXPECT_EQ(rows, 1u);
-    EXPECT_FALSE(reader.store()) << "it has not seen the change";
+    EXPECT_FALSE(reader.store()) << "a write must fail if the writer has not read the latest change";
     ASSERT_TRUE(reader.load());
     EXPECT_EQ(reader.config, writer.config);
     EXPECT_EQ(Cluster::open()->config, writer.config);

@@ -48,14 +48,15 @@ TEST(AcceptorRule1, LogTermIsTheTermAtFlushLsnNotTheLastAdopted) {
   EXPECT_TRUE(vote->reply.granted);
   EXPECT_EQ(vote->reply.history, (TermHistory{{4, kBase}}));
   EXPECT_EQ(acceptor_with(5, {{4, kBase}, {5, Lsn(2000)}}, Lsn(2000)).log_term(), 5u)
-      << "an entry that starts there counts";
+      << "a term that starts exactly at flush_lsn must be the log term";
 }
 
 TEST(AcceptorRule4, AFollowerThatDivergedIsCutAtTheForkPoint) {
   const Acceptor acceptor = acceptor_with(5, {{3, kBase}, {5, Lsn(1200)}}, Lsn(1800));
   const auto decision = acceptor.on_elected(elected(7, {{3, kBase}, {6, Lsn(1400)}, {7, Lsn(1500)}}));
   ASSERT_TRUE(decision.has_value());
-  EXPECT_EQ(decision->truncate_to, Lsn(1200)) << "term 5's bytes from 1200 on are term 3's in the new log";
+  EXPECT_EQ(decision->truncate_to, Lsn(1200))
+      << "the logs diverge at 1200, where the local log has term 5 and the new log has term 3";
   EXPECT_EQ(decision->persist.history.back(), (TermSwitch{7, Lsn(1500)}));
   EXPECT_EQ(decision->persist.term, 7u);
 }
@@ -113,7 +114,8 @@ TEST(AcceptorRule5, AppendsOfAnEarlierTermAreRefusedAfterAVote) {
   EXPECT_TRUE(acceptor.on_append(append(3, Lsn(1100)), Lsn(1100)).has_value());
   acceptor.install(*acceptor.on_vote_request({.generation = 1, .term = 4, .proposer = kB})->persist);
   EXPECT_EQ(acceptor.on_append(append(3, Lsn(1100)), Lsn(1100)).error().code, ErrorCode::kFenced);
-  EXPECT_EQ(acceptor.on_append(append(4, Lsn(1100)), Lsn(1100)).error().code, ErrorCode::kInvalid) << "no history yet";
+  EXPECT_EQ(acceptor.on_append(append(4, Lsn(1100)), Lsn(1100)).error().code, ErrorCode::kInvalid)
+      << "an append must be rejected until the term's history is adopted";
   EXPECT_EQ(acceptor.on_elected(elected(3, {{3, kBase}})).error().code, ErrorCode::kFenced);
   EXPECT_EQ(acceptor.make_append_reply().term, 4u) << "every reply carries the current term";
 }
@@ -151,15 +153,18 @@ bool apply_reports(Acceptor& acceptor, std::vector<MemberProgress> peers) { retu
 
 TEST(AcceptorRule7, AMajorityInOneLogTermCommits) {
   Acceptor acceptor = acceptor_with(5, {{5, kBase}}, Lsn(1600));
-  EXPECT_FALSE(apply_reports(acceptor, {peer_report(2, 4, Lsn(1600))})) << "another log term";
-  EXPECT_FALSE(apply_reports(acceptor, {peer_report(9, 5, Lsn(1600))})) << "no member";
+  EXPECT_FALSE(apply_reports(acceptor, {peer_report(2, 4, Lsn(1600))}))
+      << "a peer with a different log term must not count";
+  EXPECT_FALSE(apply_reports(acceptor, {peer_report(9, 5, Lsn(1600))})) << "a report from a non-member must not count";
   EXPECT_TRUE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1400))}));
   EXPECT_EQ(acceptor.commit_lsn(), Lsn(1400));
   AcceptorState five = acceptor.state();
   five.membership = {2, list({1, 2, 3, 4, 5}), {}, {}};
   acceptor.install(five);
-  EXPECT_FALSE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1500), kBase, 2)})) << "two of five";
-  EXPECT_TRUE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1900), Lsn(1700), 2)})) << "it knows of others";
+  EXPECT_FALSE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1500), kBase, 2)}))
+      << "two of five members are not a majority";
+  EXPECT_TRUE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1900), Lsn(1700), 2)}))
+      << "a commit LSN that a peer reports must be accepted without a majority of reports";
   EXPECT_EQ(acceptor.commit_lsn(), Lsn(1600));
 }
 
@@ -170,14 +175,14 @@ TEST(AcceptorRule9, JointCommitNeedsBothMajoritiesInOneGeneration) {
   acceptor.install(joint);
   EXPECT_FALSE(
       apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), peer_report(3, 5, Lsn(1600), kBase, 2)}))
-      << "one half";
+      << "a majority of only the old members must not commit";
   EXPECT_FALSE(
       apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), peer_report(4, 5, Lsn(1600), kBase, 1)}))
-      << "said before";
+      << "a report from an earlier generation must not count";
   MemberProgress newcomer = peer_report(4, 5, Lsn(1600), kBase, 2);
   newcomer.filling = true;
   EXPECT_FALSE(apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), newcomer}))
-      << "it does not count yet (rule 8)";
+      << "a new member that is still copying WAL must not count (rule 8)";
   EXPECT_TRUE(
       apply_reports(acceptor, {peer_report(2, 5, Lsn(1600), kBase, 2), peer_report(4, 5, Lsn(1500), kBase, 2)}));
   EXPECT_EQ(acceptor.commit_lsn(), Lsn(1500));
@@ -195,8 +200,9 @@ TEST(AcceptorRule7, CatchUpRespectsTheLogTermAndThePromisedTerm) {
   Acceptor promised = lagging;
   promised.install(*promised.on_vote_request({.generation = 1, .term = 6, .proposer = kB})->persist);
   EXPECT_EQ(promised.on_catch_up(1, 5, history).error().code, ErrorCode::kFenced)
-      << "term 6 counted on what this member had";
-  EXPECT_EQ(lagging.on_catch_up(1, 4, history).error().code, ErrorCode::kFenced) << "term 5 was promised, too";
+      << "catch-up in term 5 must be rejected, because the vote for term 6 reported this member's log";
+  EXPECT_EQ(lagging.on_catch_up(1, 4, history).error().code, ErrorCode::kFenced)
+      << "catch-up in term 4 must be rejected, because term 5 was promised";
   // Terms that the peer adopted but has no WAL of are left out.
   EXPECT_EQ(acceptor_with(4, {{4, kBase}}, Lsn(1600)).on_catch_up(1, 4, history)->persist.history,
             (TermHistory{{4, kBase}}));
@@ -234,15 +240,15 @@ bool promises(Acceptor& acceptor, uint32_t generation, ChangerId changer) {
 
 TEST(AcceptorMembership, AGenerationIsPromisedOnceAndLowerOnesAreRefused) {
   Acceptor acceptor(1, initial_state(), kBase);
-  EXPECT_FALSE(promises(acceptor, 1, kChanger)) << "generation 1 is in force";
+  EXPECT_FALSE(promises(acceptor, 1, kChanger)) << "the current generation must not be promised again";
   EXPECT_TRUE(promises(acceptor, 4, kChanger));
-  EXPECT_TRUE(promises(acceptor, 4, kChanger)) << "asked again";
+  EXPECT_TRUE(promises(acceptor, 4, kChanger)) << "a repeated request must succeed";
   EXPECT_FALSE(promises(acceptor, 4, kOtherChanger));
   EXPECT_FALSE(promises(acceptor, 3, kOtherChanger));
   EXPECT_FALSE(accepts(acceptor, {3, list({1, 2, 3}), list({1, 2, 5}), {}}, kOtherChanger));
-  EXPECT_FALSE(accepts(acceptor, kJoint, kOtherChanger)) << "this generation is promised to another changer";
+  EXPECT_FALSE(accepts(acceptor, kJoint, kOtherChanger)) << "this generation is promised to another coordinator";
   EXPECT_TRUE(accepts(acceptor, kJoint));
-  EXPECT_TRUE(accepts(acceptor, kJoint)) << "asked again";
+  EXPECT_TRUE(accepts(acceptor, kJoint)) << "a repeated request must succeed";
   EXPECT_TRUE(promises(acceptor, 6, kOtherChanger));
   EXPECT_FALSE(accepts(acceptor, kStable));
   EXPECT_EQ(acceptor.state().membership, kJoint);
@@ -250,9 +256,10 @@ TEST(AcceptorMembership, AGenerationIsPromisedOnceAndLowerOnesAreRefused) {
 
 TEST(AcceptorMembership, MembershipForwardedByAProposerIsAccepted) {
   Acceptor acceptor(1, initial_state(), kBase);
-  EXPECT_TRUE(accepts(acceptor, kStable, {})) << "it missed the joint one";
-  EXPECT_FALSE(accepts(acceptor, kJoint, {})) << "never back";
-  EXPECT_FALSE(accepts(acceptor, {9, list({1, 1}), {}, {}}, {})) << "nonsense";
+  EXPECT_TRUE(accepts(acceptor, kStable, {})) << "a member that missed the joint membership must accept the final one";
+  EXPECT_FALSE(accepts(acceptor, kJoint, {})) << "the membership must never return to an earlier generation";
+  EXPECT_FALSE(accepts(acceptor, {9, list({1, 1}), {}, {}}, {}))
+      << "a membership with duplicate members must be rejected";
 }
 
 TEST(AcceptorMembership, ReplyReportsTheWalPosition) {
@@ -296,14 +303,15 @@ TEST(AcceptorRule8, NewMemberNeitherVotesNorCountsUntilFilled) {
   EXPECT_TRUE(newcomer.make_append_reply().filling);
 
   const wire::FillRequest wanted{.generation = 4, .term = 6, .log_term = 5, .flush_lsn = Lsn(1500)};
-  EXPECT_FALSE(newcomer.on_fill(wanted).persist.has_value()) << "100 bytes are missing";
+  EXPECT_FALSE(newcomer.on_fill(wanted).persist.has_value())
+      << "the new member must not finish copying while 100 bytes of WAL are missing";
   newcomer.on_written(Lsn(1500));
   newcomer.on_flushed(Lsn(1500));
   EXPECT_FALSE(newcomer.on_fill({.generation = 3, .term = 6, .log_term = 5, .flush_lsn = Lsn(1500)}).persist)
-      << "of another change";
+      << "a request from another generation must be ignored";
   apply(newcomer, newcomer.on_fill(wanted));
   EXPECT_FALSE(newcomer.make_append_reply().filling);
-  EXPECT_EQ(newcomer.state().term, 6u) << "the old members had promised terms up to this one";
+  EXPECT_EQ(newcomer.state().term, 6u) << "the new member must adopt the highest term that the old members promised";
   EXPECT_FALSE(newcomer.on_vote_request({.generation = 4, .term = 6, .proposer = kA})->reply.granted);
   EXPECT_TRUE(newcomer.on_vote_request({.generation = 4, .term = 7, .proposer = kA})->reply.granted);
 }
@@ -331,14 +339,15 @@ TEST(AcceptorRule8, NewMemberTakesTheExistingLogWhateverTermItAdopted) {
   const auto pulled = newcomer.on_catch_up(4, 5, {{5, kBase}});
   ASSERT_TRUE(pulled.has_value()) << pulled.error().message;
   newcomer.install(pulled->persist, pulled->truncate_to);
-  EXPECT_EQ(newcomer.state().term, 6u) << "the promise stays";
+  EXPECT_EQ(newcomer.state().term, 6u) << "the promised term must not decrease";
   wire::Append wal = append(5, kBase);
   wal.generation = 4;
   EXPECT_TRUE(newcomer.on_append(wal, kBase).has_value());
   newcomer.on_written(Lsn(1700));
   newcomer.on_flushed(Lsn(1700));
   EXPECT_EQ(newcomer.log_term(), 5u);
-  EXPECT_EQ(newcomer.on_catch_up(4, 4, {{4, kBase}}).error().code, ErrorCode::kInvalid) << "its log term never falls";
+  EXPECT_EQ(newcomer.on_catch_up(4, 4, {{4, kBase}}).error().code, ErrorCode::kInvalid)
+      << "the log term must never decrease";
   EXPECT_EQ(newcomer.on_catch_up(3, 5, {{5, kBase}}).error().code, ErrorCode::kUnavailable);
   dead.term = 5;
   EXPECT_EQ(newcomer.on_elected(dead).error().code, ErrorCode::kFenced) << "a proposer of an earlier term is fenced";
@@ -371,7 +380,8 @@ TEST(AcceptorRule7, APromiseEndsTheCountingOfEarlierTerms) {
   EXPECT_FALSE(apply_reports(newcomer, {report_from(1, 5)}));
   Acceptor first = member(1, 5);
   EXPECT_FALSE(apply_reports(first, {report_from(4, 6)}));
-  EXPECT_TRUE(apply_reports(first, {report_from(4, 5)})) << "nobody has promised more";
+  EXPECT_TRUE(apply_reports(first, {report_from(4, 5)}))
+      << "the reports must count if no member has promised a later term";
 }
 
 // Member 2 voted for term 3, whose winner chose 1's shorter log of term 2. Then 1 and 3 elected term 4 with 3's log,
@@ -392,7 +402,7 @@ TEST(AcceptorRule7, WalOfAnOlderTermThatALaterWinnerSendsIsNotCounted) {
   one.on_written(Lsn(1900));
   one.on_flushed(Lsn(1900));
   three.log_term = 4;
-  EXPECT_TRUE(apply_reports(one, {three})) << "the start of term 4";
+  EXPECT_TRUE(apply_reports(one, {three})) << "the WAL must be committed once a majority reaches the start of term 4";
   EXPECT_EQ(one.commit_lsn(), Lsn(1900));
 }
 
@@ -422,13 +432,15 @@ class AcceptorHistoryTrimming : public testing::Test {
 
 TEST_F(AcceptorHistoryTrimming, TrimsEntriesThatAllMembersAndThePageserverHavePassed) {
   EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn(1650)), 1u);
-  EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn(1600)), 2u) << "no WAL of term 6 is at the pageserver";
+  EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn(1600)), 2u)
+      << "the previous entry must stay until the pageserver has WAL of term 6";
   EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn(1300)), 3u);
-  EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn()), 4u) << "the pageserver has reported nothing";
+  EXPECT_EQ(entries_left({peer(2), peer(3)}, Lsn()), 4u)
+      << "no entry may be trimmed before the pageserver reports its position";
 }
 
 TEST_F(AcceptorHistoryTrimming, TrimsNothingThatAMemberMayNeed) {
-  EXPECT_EQ(entries_left({peer(2)}, Lsn(1700)), 4u) << "3 is silent";
+  EXPECT_EQ(entries_left({peer(2)}, Lsn(1700)), 4u) << "no entry may be trimmed before member 3 reports its position";
   const auto with_third = [&](auto change) {
     MemberProgress third = peer(3);
     change(third);
@@ -436,9 +448,9 @@ TEST_F(AcceptorHistoryTrimming, TrimsNothingThatAMemberMayNeed) {
   };
   EXPECT_EQ(with_third([](MemberProgress&) {}), 1u);
   EXPECT_EQ(with_third([](MemberProgress& p) { p.log_term = 5; }), 4u)
-      << "it has adopted the term, and holds no WAL of it";
+      << "no entry may be trimmed while member 3 has no WAL of the current term";
   EXPECT_EQ(with_third([](MemberProgress& p) { p.term = 7; }), 4u)
-      << "it has promised a later term, which may begin before 6";
+      << "no entry may be trimmed, because member 3 promised a later term that may start before term 6";
   EXPECT_EQ(with_third([](MemberProgress& p) { p.generation = 2; }), 4u);
   EXPECT_EQ(with_third([](MemberProgress& p) { p.filling = true; }), 4u);
   EXPECT_FALSE(

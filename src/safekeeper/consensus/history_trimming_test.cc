@@ -123,7 +123,7 @@ TEST_F(HistoryTrimming, OfflineMemberCanRejoinAfterTrimming) {
     start_compute({1, 2});
     run_maintenance({1, 2});
   }
-  EXPECT_EQ(longest_history(), 1u + kStarts) << "member 3 needs all of it";
+  EXPECT_EQ(longest_history(), 1u + kStarts) << "the whole history must stay, because offline member 3 needs it";
   start_compute(all_);
   EXPECT_EQ(members_[3]->view().history.size(), 2u + kStarts);
   run_maintenance(all_);

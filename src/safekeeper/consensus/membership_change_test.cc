@@ -201,9 +201,10 @@ TEST(MembershipChange, ReplacesALivingMember) {
   EXPECT_EQ(world.run(change), State::kDone) << change.error() << change.describe_status();
   EXPECT_EQ(wire::to_string(world.newest()), "generation 3: 1,2,4 (before: 1,2,3)");
   EXPECT_FALSE(world.at(4).state().filling);
-  EXPECT_GE(world.at(4).flush_lsn(), Lsn(2016)) << "what a majority of the old members held";
+  EXPECT_GE(world.at(4).flush_lsn(), Lsn(2016))
+      << "the new member must have the WAL that a majority of the old members had";
   EXPECT_GE(world.at(4).state().term, 5u);
-  EXPECT_FALSE(world.has(3)) << "its timeline is deleted";
+  EXPECT_FALSE(world.has(3)) << "the removed member must delete its timeline";
   world.check_chain();
 }
 
@@ -403,7 +404,8 @@ TEST(MembershipChange, AMemberThatLostItsDiskCountsForNothing) {
   world.lose_disk(2);
   world.down = {3};
   MembershipChange change(replace(1, 3, 4));
-  EXPECT_EQ(world.run(change), State::kPreparing) << "1 alone is not a majority, and 2 has lost its state";
+  EXPECT_EQ(world.run(change), State::kPreparing)
+      << "the change must wait, because member 2 lost its state and member 1 alone is not a majority";
   EXPECT_FALSE(world.has(2));
   world.down = {};
   MembershipChange instead(replace(2, 2, 4));
@@ -470,7 +472,7 @@ TEST(MembershipChange, TwoOutcomesOfOneJointMembershipCannotBothComeIntoForce) {
   world.down = {2, 3};
   MembershipChange forward(replace(2, 3, 4));
   EXPECT_EQ(world.run(forward), State::kPreparing)
-      << "1 and 4 are a majority of the new members, but 1 alone none of the old";
+      << "the change must wait, because members 1 and 4 are a majority of the new members but not of the old";
   auto config = replace(3, 0, 0);
   config.add = {};
   config.abort = true;

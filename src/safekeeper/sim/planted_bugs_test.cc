@@ -36,7 +36,7 @@ TEST_P(PlantedBugs, AreFound) {
   for (uint64_t seed = before + 1; seed <= before + kMaxSchedules; ++seed) {
     if (profile_of(seed) == GetParam().profile && finds(seed)) return;
   }
-  ADD_FAILURE() << kMaxSchedules << " schedules did not find it";
+  ADD_FAILURE() << kMaxSchedules << " schedules did not find the planted bug";
 }
 
 INSTANTIATE_TEST_SUITE_P(Each, PlantedBugs, testing::ValuesIn(kPlantedBugs),

@@ -186,8 +186,9 @@ const std::vector<Step>& steps() {
       {"vote again", [](Machine& m) { return status(m.timeline()->acceptor().on_vote_request({1, 2, kSecond})); }},
       {"truncate", [](Machine& m) { return status(m.timeline()->acceptor().on_elected({1, 2, kSecond, history(2)})); }},
       {"append in the second term", [](Machine& m) { return append(m, 2, logs().second, logs().second_end); }},
-      {"prepare a change", [](Machine& m) { return status(m.timeline()->acceptor().prepare({2, kChanger})); }},
-      {"accept a change",
+      {"prepare a membership change",
+       [](Machine& m) { return status(m.timeline()->acceptor().prepare({2, kChanger})); }},
+      {"accept a membership change",
        [](Machine& m) { return status(m.timeline()->acceptor().accept({membership(2), kChanger})); }},
       {"close",
        [](Machine& m) {
@@ -230,11 +231,11 @@ std::vector<State> expected_states() {
 void check_between(Machine& machine, const State& before, const State& after, bool done) {
   const State now = state_of(machine);
   if (!now.exists) {
-    EXPECT_TRUE(!before.exists || !after.exists) << "the timeline is gone";
-    EXPECT_FALSE(done && after.exists) << "the timeline is gone";
+    EXPECT_TRUE(!before.exists || !after.exists) << "the timeline must still exist after the restart";
+    EXPECT_FALSE(done && after.exists) << "the timeline must still exist after the restart";
     return;
   }
-  EXPECT_FALSE(done && !after.exists) << "the timeline is back";
+  EXPECT_FALSE(done && !after.exists) << "a deleted timeline must not reappear";
   if (!after.exists) return;
   const State& least = done ? after : before;
   EXPECT_GE(now.term, least.term);
@@ -354,7 +355,7 @@ TEST_F(PowerCutTest, LogDoesNotGrowPastThePositionInAVote) {
     auto timeline = machine.timeline();
     WalWriter writer(kStart, Lsn(), kSystemId, kVersion);
     const Bytes record = writer.record(501, 1);
-    ASSERT_EQ(record.back(), std::byte{0}) << "padding";
+    ASSERT_EQ(record.back(), std::byte{0}) << "the record must end in zero padding";
     ASSERT_TRUE(timeline->acceptor().append({.generation = 1,
                                              .term = 1,
                                              .reply_requested = true,

@@ -258,7 +258,7 @@ TEST(TimelineResidency, PeerLagIsTakenFromItsLastReport) {
   EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, fixture.acknowledged);
   time.advance(kMaxFreshReportAge + Age(1));
   EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, peer_update.commit_lsn)
-      << "it has left the timeline, perhaps";
+      << "a stale report must be used unchanged, because the peer may have left the timeline";
   fixture.timeline->on_peer_progress(peer_update);
   EXPECT_EQ(fixture.timeline->retention_inputs().peers.at(0).commit_lsn, peer_update.commit_lsn);
 }
@@ -275,7 +275,7 @@ TEST(TimelineResidency, DamageInARecordThatBeganInAnEarlierRoundIsNotOffloaded) 
       *real_disk()->open_file(segment_path(fixture.dir(), pg::wal_segment_number(offloaded)), Disk::Access::kReadWrite);
   std::array<std::byte, pg::kWalLongPageHeader + 1> head;
   ASSERT_TRUE(file->read_at(0, head));
-  ASSERT_GT(load<uint32_t>(&head[16]), 0u) << "a record continues here";
+  ASSERT_GT(load<uint32_t>(&head[16]), 0u) << "the segment must start with a continuation record";
   head.back() ^= std::byte{1};
   ASSERT_TRUE(file->write_at(0, head));
   offloader.run_round(*fixture.timeline, {});
@@ -329,10 +329,12 @@ TEST(TimelineResidency, WithoutAStoreNoWalIsRemoved) {
   fixture.run_offloader();
   EXPECT_EQ(fixture.segments_on_disk(), 3u);
   fixture.run_offloader(Age(0));
-  EXPECT_EQ(fixture.timeline->view().residency, Residency::kClosed) << "but memory";
+  EXPECT_EQ(fixture.timeline->view().residency, Residency::kClosed)
+      << "the timeline must be closed to free memory even without an object store";
   EXPECT_EQ(fixture.segments_on_disk(), 3u);
   fixture.check_nothing_is_lost();
-  EXPECT_EQ(fixture.timeline->view().residency, Residency::kClosed) << "reading needs no open files for writing";
+  EXPECT_EQ(fixture.timeline->view().residency, Residency::kClosed)
+      << "reading WAL must not reopen the timeline for writing";
   ASSERT_TRUE(fixture.elect());
   ASSERT_TRUE(fixture.write(1000));
   fixture.check_nothing_is_lost();
@@ -359,7 +361,7 @@ TEST(TimelineResidency, IdleTimelineIsEvictedAndRestoredOnUse) {
     size_t partials = 0;
     const auto objects = *fixture.store->list("");
     for (const ObjectInfo& object : objects) partials += object.key.ends_with(".partial");
-    EXPECT_LE(partials, 1u) << "old ones are cleaned up";
+    EXPECT_LE(partials, 1u) << "superseded partial segments must be deleted";
   }
 }
 
@@ -387,8 +389,9 @@ TEST(TimelineResidency, CleanlyClosedWalIsNotReadBeforeItsFirstUse) {
   EXPECT_EQ(fixture.timeline->view().residency, Residency::kClosed);
   fixture.check_nothing_is_lost();
   ASSERT_TRUE(fixture.elect());
-  ASSERT_TRUE(fixture.reopen_after_crash()) << "the first use made it unclean";
-  EXPECT_EQ(fixture.timeline->view().residency, Residency::kOpen) << "it was read";
+  ASSERT_TRUE(fixture.reopen_after_crash()) << "the timeline must reopen after a crash that follows its first use";
+  EXPECT_EQ(fixture.timeline->view().residency, Residency::kOpen)
+      << "recovery must read the WAL, because the timeline was not closed cleanly";
   fixture.check_nothing_is_lost();
 }
 
@@ -431,7 +434,8 @@ TEST(TimelineResidency, StoreIsCheckedBeforeWalIsRemoved) {
   ASSERT_TRUE(fixture.elect());
   ASSERT_TRUE(fixture.write(3 * kSegment));
   fixture.timeline->advance_backup_lsn(Lsn(kNever));
-  EXPECT_LE(fixture.timeline->view().backup_lsn, fixture.acknowledged) << "never above what is committed";
+  EXPECT_LE(fixture.timeline->view().backup_lsn, fixture.acknowledged)
+      << "backup_lsn must never exceed the committed WAL";
   fixture.run_offloader();
   fixture.run_offloader(Age(0));
   ASSERT_TRUE(fixture.open());
@@ -473,7 +477,7 @@ TEST(TimelineResidency, AcceptorWithADamagedPartialSegmentDoesNotVote) {
   EXPECT_EQ(fixture.timeline->acceptor().on_vote_request(request).error().code, ErrorCode::kCorrupt);
   ASSERT_TRUE(fixture.store->remove(objects->front().key));
   EXPECT_EQ(fixture.timeline->acceptor().on_vote_request(request).error().code, ErrorCode::kUnavailable);
-  EXPECT_EQ(fixture.timeline->view().term, fixture.promised_term) << "nothing was promised";
+  EXPECT_EQ(fixture.timeline->view().term, fixture.promised_term) << "a failed vote must not change the promised term";
   ASSERT_TRUE(fixture.store->put(objects->front().key, good, PutMode::kReplace));
   ASSERT_TRUE(fixture.elect());
   fixture.check_nothing_is_lost();

@@ -16,12 +16,14 @@ Lsn seg(uint64_t number, uint64_t offset = 0) { return pg::wal_segment_start(num
 
 TEST(Retention, OnlyWholeCommittedSegmentsAreOffloaded) {
   EXPECT_EQ(segment_to_offload(seg(1, 40), Lsn(), seg(1, 40)), std::nullopt);
-  EXPECT_EQ(segment_to_offload(seg(1, 40), Lsn(), seg(2, 0) + 0), 1u) << "committed to its end exactly";
+  EXPECT_EQ(segment_to_offload(seg(1, 40), Lsn(), seg(2, 0) + 0), 1u)
+      << "a segment that is committed exactly to its end must be offloaded";
   EXPECT_EQ(segment_to_offload(seg(1, 40), Lsn(), Lsn(seg(2).bytes() - 8)), std::nullopt);
   EXPECT_EQ(segment_to_offload(seg(1, 40), seg(2), seg(2, 100)), std::nullopt);
   EXPECT_EQ(segment_to_offload(seg(1, 40), seg(2), seg(7, 100)), 2u);
   EXPECT_EQ(segment_to_offload(seg(1, 40), seg(6), seg(7, 100)), 6u);
-  EXPECT_EQ(segment_to_offload(seg(1), Lsn(), seg(2, 100)), 1u) << "a timeline that starts at a segment's start";
+  EXPECT_EQ(segment_to_offload(seg(1), Lsn(), seg(2, 100)), 1u)
+      << "the first segment must be offloaded if the timeline starts on a segment boundary";
 }
 
 // Goal: all members agree on one uploader, and timelines are spread over the members.
@@ -39,7 +41,8 @@ TEST(Retention, AllMembersChooseTheSameUploader) {
     ASSERT_EQ(who.size(), 1u);
     ++chosen[*who.begin()];
   }
-  for (uint64_t id = 1; id <= 3; ++id) EXPECT_GT(chosen[id], 50) << "of 300";
+  for (uint64_t id = 1; id <= 3; ++id)
+    EXPECT_GT(chosen[id], 50) << "each member must be chosen for a fair share of the 300 cases";
 }
 
 TEST(Retention, ASilentOrLaggingMemberIsNotWaitedFor) {
@@ -139,9 +142,9 @@ TEST(Retention, WalNeededByReadersStaysUpToTheLimit) {
   wal.needed_lsns = {seg(7, 5), seg(8)};
   EXPECT_EQ(trim_to(wal), seg(7));
   wal.needed_lsns = {seg(2)};
-  EXPECT_EQ(trim_to(wal), seg(5)) << "at most keep_bytes";
+  EXPECT_EQ(trim_to(wal), seg(5)) << "readers must not retain more than keep_bytes of WAL";
   wal.local_start_lsn = seg(8);
-  EXPECT_EQ(trim_to(wal), seg(8)) << "never below local_start_lsn";
+  EXPECT_EQ(trim_to(wal), seg(8)) << "the trim position must never be below local_start_lsn";
 }
 
 TEST(Retention, IdleTimelineIsUnloadedOrWithAStoreEvicted) {
@@ -163,11 +166,13 @@ TEST(Retention, IdleTimelineIsUnloadedOrWithAStoreEvicted) {
   EXPECT_EQ(changed([](IdleInputs& i) { i.has_readers = true; }), IdleAction::kNone);
   EXPECT_EQ(changed([](IdleInputs& i) { i.is_evicted = true; }), IdleAction::kNone);
   EXPECT_EQ(changed([](IdleInputs& i) { i.has_store = false; }), IdleAction::kUnload);
-  EXPECT_EQ(changed([](IdleInputs& i) { i.backup_lsn = seg(2); }), IdleAction::kUnload) << "not all is offloaded";
+  EXPECT_EQ(changed([](IdleInputs& i) { i.backup_lsn = seg(2); }), IdleAction::kUnload)
+      << "a timeline must not be evicted until its complete segments are offloaded";
   EXPECT_EQ(changed([](IdleInputs& i) { i.backup_lsn = Lsn(), i.flush_lsn = seg(1, 90); }), IdleAction::kEvict)
-      << "in its first segment";
+      << "a timeline that is still in its first segment has nothing to offload and must be evicted";
   EXPECT_EQ(changed([](IdleInputs& i) { i.has_store = i.is_open = false; }), IdleAction::kNone);
-  EXPECT_EQ(changed([](IdleInputs& i) { i.is_open = false; }), IdleAction::kEvict) << "unloaded, but not evicted";
+  EXPECT_EQ(changed([](IdleInputs& i) { i.is_open = false; }), IdleAction::kEvict)
+      << "a timeline that is already unloaded must still be evicted";
 }
 
 }  // namespace

@@ -89,7 +89,8 @@ TEST(PartialNames, RoundTripAndEveryDamagedName) {
     damaged[i] = '!';
     EXPECT_FALSE(parse_partial_name(damaged)) << damaged;
   }
-  EXPECT_FALSE(parse_partial_name("000000010000000000000004" + text.substr(24))) << "flush_lsn lies in another segment";
+  EXPECT_FALSE(parse_partial_name("000000010000000000000004" + text.substr(24)))
+      << "a name whose flush_lsn is in another segment must be rejected";
 }
 
 TEST_F(Archive, APartialSegmentComesBackAsItWas) {
@@ -154,7 +155,7 @@ TEST(SegmentChecks, DamageIsFoundAnywhere) {
   {
     SegmentVerifier alone(kStart);
     EXPECT_TRUE(alone.check(first + 1, ByteView(wal).subspan(kArchiveSegment, kArchiveSegment)))
-        << "begins in the midst of a record";
+        << "a segment that starts in the middle of a record must pass the check";
   }
   for (const uint64_t at : {offset + 30, uint64_t{1'000'000}, kArchiveSegment - 5, kArchiveSegment + 45,
                             kArchiveSegment + 5'000'000, 2 * kArchiveSegment - 40'000}) {

@@ -118,7 +118,7 @@ TEST(WalCheck, EveryFlippedBitInSyncedWalIsFoundInItsRecord) {
       EXPECT_EQ(result.damage->lsn, record) << to_string(at) << ": " << result.damage->description;
     } else if (on_page >= 24) {
       const Lsn next = *std::upper_bound(sample.ends.begin(), sample.ends.end(), at);
-      EXPECT_LT(next - at, 8u) << "not seen at " << to_string(at);
+      EXPECT_LT(next - at, 8u) << "a flipped bit was not detected at " << to_string(at);
     }
     sample.segments.at(at) ^= bit;
   }

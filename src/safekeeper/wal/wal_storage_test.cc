@@ -78,7 +78,7 @@ TEST(WalStorage, WalOfAnotherVersionIsRefusedAtItsFirstPage) {
     ASSERT_FALSE(written.has_value());
     EXPECT_NE(written.error().message.find("is from PostgreSQL 15, expected PostgreSQL 17"), std::string::npos)
         << written.error().message;
-    EXPECT_EQ((*storage)->record_end(), kStart) << "nothing of it counts";
+    EXPECT_EQ((*storage)->record_end(), kStart) << "rejected WAL must not advance the end of the log";
   }
 }
 
@@ -138,7 +138,7 @@ TEST(WalStorage, RecoverySyncsWalFoundAfterFlushedLsn) {
   disk->syncs = 0;
   storage = WalStorage::open(disk, dir.path(), {kStart, maker.end()});
   ASSERT_TRUE(storage.has_value());
-  EXPECT_EQ(disk->syncs, 0) << "it was synced before for sure";
+  EXPECT_EQ(disk->syncs, 0) << "WAL below the stored flushed LSN must not be synced again";
 }
 
 // A second batch is written while the first is synced. Only the first counts as durable afterwards.
@@ -351,7 +351,8 @@ TEST(WalStorage, WalLeavesFreeSpaceForControlFiles) {
   WalGenerator maker(kStart);
   ASSERT_TRUE(storage->write(maker.record(500)));
   disk->free = pg::kWalSegmentSize - 1;
-  ASSERT_TRUE(storage->write(maker.record(500))) << "its space is already allocated";
+  ASSERT_TRUE(storage->write(maker.record(500)))
+      << "a write into an allocated segment must succeed on a nearly full disk";
   storage->sync();
   const Lsn before = maker.end();
   const Bytes record = maker.record(200'000);
@@ -359,7 +360,7 @@ TEST(WalStorage, WalLeavesFreeSpaceForControlFiles) {
   ASSERT_FALSE(refused.has_value());
   EXPECT_EQ(refused.error().code, ErrorCode::kNoSpace) << refused.error().message;
   EXPECT_EQ(storage->end_of_bytes(), before);
-  EXPECT_TRUE(storage->truncate(before)) << "a vote allocates no space for WAL";
+  EXPECT_TRUE(storage->truncate(before)) << "truncation for a vote must succeed, because it needs no disk space";
   disk->free = pg::kWalSegmentSize;
   ASSERT_TRUE(storage->write(record));
   storage->sync();
@@ -435,7 +436,8 @@ TEST(WalStorage, ABulkLoadWritesNoZerosAheadOfItself) {
     ASSERT_TRUE(storage->write(maker.record(100)));
     storage->sync();
   }
-  EXPECT_TRUE(storage->should_prepare_next_segment()) << "small commits again";
+  EXPECT_TRUE(storage->should_prepare_next_segment())
+      << "segment preallocation must resume when commits are small again";
 }
 
 TEST(WalStorage, TheNextSegmentIsPreparedOnceHalfOfOneIsWritten) {
@@ -447,9 +449,10 @@ TEST(WalStorage, TheNextSegmentIsPreparedOnceHalfOfOneIsWritten) {
   EXPECT_FALSE(storage->should_prepare_next_segment());
   for (int i = 0; i < 9; ++i) ASSERT_TRUE(storage->write(maker.records(1 << 20, 5000)));
   EXPECT_TRUE(storage->should_prepare_next_segment());
-  EXPECT_FALSE(storage->should_prepare_next_segment()) << "asked once";
+  EXPECT_FALSE(storage->should_prepare_next_segment()) << "preallocation must be requested only once per segment";
   ASSERT_TRUE(storage->prepare_next_segment());
-  EXPECT_GE(bytes_on_disk(dir.path()), pg::kWalSegmentSize + (9u << 20)) << "all of its space is allocated";
+  EXPECT_GE(bytes_on_disk(dir.path()), pg::kWalSegmentSize + (9u << 20))
+      << "the prepared segment must be fully allocated";
 }
 
 }  // namespace

@@ -172,7 +172,7 @@ TEST_F(S3, AServerThatWasUnavailableAtStartIsCheckedBeforeTheFirstPut) {
   server_eval("set(flaw=None)");
   EXPECT_EQ(code_of(store->put("a", {}, PutMode::kIfAbsent)), ErrorCode::kExists);
   EXPECT_EQ(warnings, 1);
-  EXPECT_EQ(server_eval("len(objects)"), "1") << "probes are removed";
+  EXPECT_EQ(server_eval("len(objects)"), "1") << "the store must remove the objects that it wrote to check the server";
 }
 
 TEST_F(S3, KeysMayChangeUnderARunningStore) {

@@ -141,7 +141,8 @@ TEST(AuxiliaryFile, APieceMustHaveAValidOffsetAndSize) {
   EXPECT_EQ(verdict(kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 4, path), AuxiliaryDecodeStatus::kMalformed);
   EXPECT_EQ(verdict(kAuxiliaryPieceMax + 1, kAuxiliaryPieceMax + 5, 4, path), AuxiliaryDecodeStatus::kMalformed);
   EXPECT_EQ(verdict(2 * kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 0, path), AuxiliaryDecodeStatus::kMalformed);
-  EXPECT_EQ(verdict(0, 5, 5, path), AuxiliaryDecodeStatus::kMalformed) << "it fits into one message";
+  EXPECT_EQ(verdict(0, 5, 5, path), AuxiliaryDecodeStatus::kMalformed)
+      << "a file that fits into one message must not be sent in pieces";
   EXPECT_EQ(verdict(0, UINT64_MAX, 5, path), AuxiliaryDecodeStatus::kMalformed);
   EXPECT_EQ(verdict(kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 5, "pg_replslot/s/state"),
             AuxiliaryDecodeStatus::kTooLarge);

@@ -20,21 +20,21 @@ TEST(ControlFile, ReadsStockFilesOfEveryVersion) {
     ASSERT_TRUE(file) << file.error().message;
     EXPECT_GT(file->system_identifier(), uint64_t{1} << 60);
     EXPECT_GT(file->catalog_version(), 202100000u);
-    EXPECT_EQ(file->data_checksums(), version >= 18) << "initdb's default";
+    EXPECT_EQ(file->data_checksums(), version >= 18) << "initdb enables data checksums by default since PostgreSQL 18";
     EXPECT_FALSE(file->wal_log_hints());
     EXPECT_TRUE(file->track_commit_timestamp());
-    EXPECT_EQ(file->wal_level(), 2) << "logical";
+    EXPECT_EQ(file->wal_level(), 2) << "wal_level must be logical";
     EXPECT_EQ(file->max_connections(), 100);
     EXPECT_EQ(file->max_worker_processes(), 8);
     EXPECT_EQ(file->max_wal_senders(), 10);
     EXPECT_EQ(file->max_prepared_xacts(), 5);
     EXPECT_EQ(file->max_locks_per_xact(), 64);
     const Checkpoint checkpoint = file->checkpoint();
-    EXPECT_EQ(checkpoint.redo, file->checkpoint_lsn()) << "a shutdown checkpoint";
+    EXPECT_EQ(checkpoint.redo, file->checkpoint_lsn()) << "the redo pointer of a shutdown checkpoint is its own LSN";
     EXPECT_EQ(checkpoint.this_tli, 1u);
     EXPECT_EQ(checkpoint.prev_tli, 1u);
     EXPECT_TRUE(checkpoint.full_page_writes);
-    EXPECT_EQ(checkpoint.wal_level, version >= 17 ? 2 : 1) << "stored from 17 on";
+    EXPECT_EQ(checkpoint.wal_level, version >= 17 ? 2 : 1) << "checkpoints store wal_level only since PostgreSQL 17";
     EXPECT_GT(checkpoint.next_full_xid, 730u);
     EXPECT_LT(checkpoint.next_full_xid, 1000u);
     EXPECT_GE(checkpoint.next_oid, 16384u);
@@ -50,7 +50,7 @@ TEST(ControlFile, ReadsStockFilesOfEveryVersion) {
 
     Bytes whole = fixture(version);
     whole.resize(8192);
-    EXPECT_EQ(file->encode(), whole) << "what is not touched stays as it is";
+    EXPECT_EQ(file->encode(), whole) << "an unmodified file must encode to its original bytes";
   }
 }
 
@@ -73,7 +73,8 @@ TEST(ControlFile, ABlankFileHasTheSameFormatAsAStockFile) {
 TEST(ControlFile, FilesOfOtherVersionsAreRefused) {
   EXPECT_EQ(ControlFile::parse(fixture(15), 17).error().code, ErrorCode::kInvalid);
   EXPECT_EQ(ControlFile::parse(fixture(18), 17).error().code, ErrorCode::kInvalid);
-  EXPECT_EQ(ControlFile::parse(fixture(14), 15).error().code, ErrorCode::kInvalid) << "only catalog versions differ";
+  EXPECT_EQ(ControlFile::parse(fixture(14), 15).error().code, ErrorCode::kInvalid)
+      << "the catalog version must distinguish PostgreSQL 14 from 15";
   for (const int version : {13, 19}) {
     EXPECT_EQ(ControlFile::parse(fixture(15), version).error().code, ErrorCode::kInvalid);
     EXPECT_EQ(decode_checkpoint(Bytes(88), version).error().code, ErrorCode::kInvalid);
@@ -129,7 +130,7 @@ TEST(ControlFile, ChangesAreReadBack) {
     EXPECT_TRUE(again->is_shut_down());
     EXPECT_TRUE(std::ranges::equal(again->mock_authentication_nonce(), nonce));
     EXPECT_EQ(again->checkpoint(), checkpoint);
-    EXPECT_EQ(load<uint32_t>(bytes.data() + 16), 1u) << "state: shut down";
+    EXPECT_EQ(load<uint32_t>(bytes.data() + 16), 1u) << "the state must be DB_SHUTDOWNED";
     EXPECT_EQ(load<int64_t>(bytes.data() + 24), 1763808000);
     EXPECT_EQ(again->max_connections(), 100);
     EXPECT_EQ(again->data_checksums(), version >= 18);
@@ -148,7 +149,7 @@ TEST(ControlFile, ParameterChangesAreApplied) {
   record.u8(1);
   record.u8(0);
   EXPECT_EQ(file->apply_parameter_change(record.view().first(25)).error().code, ErrorCode::kCorrupt);
-  EXPECT_EQ(file->max_connections(), 100) << "a record that is cut off changes nothing";
+  EXPECT_EQ(file->max_connections(), 100) << "a truncated record must not change the file";
   record.zeros(2);
   ASSERT_TRUE(file->apply_parameter_change(record.view()));
   EXPECT_EQ(file->max_connections(), 200);

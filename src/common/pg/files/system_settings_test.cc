@@ -50,7 +50,8 @@ TEST(SystemSettings, ReservedSettingsAreRejectedWithAOneLineMessage) {
     EXPECT_EQ(reason.find('\n'), std::string::npos);
     EXPECT_EQ(reason, setting_error(name, value));
   }
-  EXPECT_FALSE(system_setting_error("full_page_writes", "on").empty()) << "it is forced on the command line";
+  EXPECT_FALSE(system_setting_error("full_page_writes", "on").empty())
+      << "full_page_writes must be rejected, because the command line overrides it";
   EXPECT_TRUE(setting_error("full_page_writes", "on").empty());
   for (const auto& [name, value] : std::initializer_list<std::pair<const char*, const char*>>{
            {"fsync", "on"}, {"work_mem", "1GB"}, {"wal_level", "logical"}})

@@ -73,7 +73,8 @@ TEST(FreeSpaceMap, AClampedPageHasSlotsOnlyForExistingBlocks) {
     clamp_fsm_page(page, blkno, main);
     EXPECT_EQ(std::ranges::count(ByteView(page).subspan(kFsmSlotsAt), std::byte{9}), int64_t{slots})
         << blkno << " " << main;
-    EXPECT_EQ(page[kFsmNodesAt], slots > 0 ? std::byte{9} : std::byte{0}) << "the root";
+    EXPECT_EQ(page[kFsmNodesAt], slots > 0 ? std::byte{9} : std::byte{0})
+        << "the root node must hold the maximum of the slots";
   }
 }
 

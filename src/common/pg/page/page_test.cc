@@ -15,7 +15,7 @@ TEST(Page, HeaderFieldOffsetsMatchPostgres) {
   EXPECT_EQ(page_special(page), 8192 - 16);
   set_page_lsn(page, Lsn(0x1122334455667788));
   EXPECT_EQ(page_lsn(page), Lsn(0x1122334455667788));
-  EXPECT_EQ(load<uint32_t>(page.data()), 0x11223344u) << "the high half comes first";
+  EXPECT_EQ(load<uint32_t>(page.data()), 0x11223344u) << "pd_lsn must store the high 32 bits first";
   set_page_flags(page, kPdAllVisible);
   set_page_prune_xid(page, 99);
   EXPECT_EQ(page_flags(page), kPdAllVisible);
@@ -68,7 +68,7 @@ TEST(Page, PageChecksumMatchesPostgres) {
   ASSERT_EQ(page.size(), kBlockSize);
   EXPECT_NE(page_stored_checksum(page), 0);
   EXPECT_EQ(page_checksum(page, 0), page_stored_checksum(page));
-  EXPECT_NE(page_checksum(page, 1), page_stored_checksum(page)) << "the block number counts";
+  EXPECT_NE(page_checksum(page, 1), page_stored_checksum(page)) << "the checksum must depend on the block number";
   const uint16_t stored = page_stored_checksum(page);
   set_page_stored_checksum(page, 0);
   set_page_checksum(page, 0);
@@ -78,7 +78,7 @@ TEST(Page, PageChecksumMatchesPostgres) {
 
   Bytes fresh(kBlockSize);
   set_page_checksum(fresh, 3);
-  EXPECT_TRUE(page_all_zero(fresh)) << "new pages carry none";
+  EXPECT_TRUE(page_all_zero(fresh)) << "an all-zero page must not get a checksum";
   fresh[8191] = std::byte{1};
   EXPECT_FALSE(page_all_zero(fresh));
 }

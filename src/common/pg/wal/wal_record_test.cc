@@ -112,7 +112,7 @@ TEST(WalRecord, PeekFindsTheBlocksOfSmallRecordsAcrossPagesAndSegments) {
   peek_block_refs(wal, start, 300, [&](const RelTag& guessed, uint32_t blkno) {
     if (guessed == rel && blkno < 400) right.insert(blkno);
   });
-  ASSERT_GE(right.size(), 297u) << "all but those whose header a page cuts";
+  ASSERT_GE(right.size(), 297u) << "only records whose header crosses a page boundary may be missed";
   EXPECT_EQ(*right.rbegin(), 299u);
 }
 
@@ -185,14 +185,14 @@ TEST(WalRecord, RefusesHeadersThatContradictThemselves) {
   EXPECT_FALSE(image_refused(0x00, 0, 0, 8192));
   EXPECT_FALSE(image_refused(0x01, 24, 0, 8000));
   EXPECT_FALSE(image_refused(0x07, 24, 500, 100));
-  EXPECT_TRUE(image_refused(0x00, 0, 0, 8000)) << "short, but no hole";
-  EXPECT_TRUE(image_refused(0x01, 0, 0, 8000)) << "hole at 0";
-  EXPECT_TRUE(image_refused(0x01, 24, 0, 8192)) << "hole, but full length";
-  EXPECT_TRUE(image_refused(0x01, 8100, 0, 8000)) << "hole beyond the page";
-  EXPECT_TRUE(image_refused(0x05, 8000, 193, 100)) << "hole beyond the page";
-  EXPECT_TRUE(image_refused(0x04, 0, 0, 8192)) << "compressed, but full length";
-  EXPECT_TRUE(image_refused(0x0C, 0, 0, 100)) << "compressed in two ways";
-  EXPECT_TRUE(image_refused(0x20, 0, 0, 8192)) << "unknown flag";
+  EXPECT_TRUE(image_refused(0x00, 0, 0, 8000)) << "an uncompressed image without a hole must be a full page";
+  EXPECT_TRUE(image_refused(0x01, 0, 0, 8000)) << "a hole must not start at offset 0";
+  EXPECT_TRUE(image_refused(0x01, 24, 0, 8192)) << "an image with a hole must be shorter than a page";
+  EXPECT_TRUE(image_refused(0x01, 8100, 0, 8000)) << "a hole must lie within the page";
+  EXPECT_TRUE(image_refused(0x05, 8000, 193, 100)) << "a hole must lie within the page";
+  EXPECT_TRUE(image_refused(0x04, 0, 0, 8192)) << "a compressed image must be shorter than a page";
+  EXPECT_TRUE(image_refused(0x0C, 0, 0, 100)) << "an image must not have two compression methods";
+  EXPECT_TRUE(image_refused(0x20, 0, 0, 8192)) << "an unknown image flag must be rejected";
 }
 
 TEST(WalRecord, TooManyBlockReferencesAreRejected) {
@@ -232,7 +232,8 @@ TEST(WalRecord, ImageFlagsDifferInVersion14) {
   RecordBuilder apply_only;
   apply_only.image_block(0, RelTag{1663, 5, 16384, Fork::kMain}, 1, 0x02, 0, 0, Bytes(8192));
   EXPECT_TRUE(decode_record(apply_only.record("x"), 15)->blocks[0].image->apply);
-  EXPECT_FALSE(decode_record(apply_only.record("x"), 14)) << "in 14 that is a compressed image of full length";
+  EXPECT_FALSE(decode_record(apply_only.record("x"), 14))
+      << "in PostgreSQL 14 the flag means compressed, which is invalid for a full-length image";
 }
 
 Bytes test_page() {
@@ -304,13 +305,17 @@ TEST(Pglz, LiteralsCopiesAndOverlappingCopies) {
 
 TEST(Pglz, MalformedInputIsRefused) {
   Bytes out(8);
-  EXPECT_FALSE(pglz_decompress({}, out)) << "nothing";
-  EXPECT_FALSE(pglz_decompress(bytes_of({0x00, 'a', 'b'}), out)) << "too little";
-  EXPECT_FALSE(pglz_decompress(bytes_of({0x00, 1, 2, 3, 4, 5, 6, 7, 8, 0x00, 9}), out)) << "too much";
-  EXPECT_FALSE(pglz_decompress(bytes_of({0x01, 0x03, 0x01}), out)) << "copy before the first byte";
-  EXPECT_FALSE(pglz_decompress(bytes_of({0x02, 'a', 0x03, 0x00}), out)) << "offset 0";
-  EXPECT_FALSE(pglz_decompress(bytes_of({0x02, 'a', 0x03}), out)) << "half a copy";
-  EXPECT_FALSE(pglz_decompress(bytes_of({0x02, 'a', 0x0F, 0x01}), out)) << "extended length is missing";
+  EXPECT_FALSE(pglz_decompress({}, out)) << "empty input must be rejected";
+  EXPECT_FALSE(pglz_decompress(bytes_of({0x00, 'a', 'b'}), out))
+      << "input that does not fill the output must be rejected";
+  EXPECT_FALSE(pglz_decompress(bytes_of({0x00, 1, 2, 3, 4, 5, 6, 7, 8, 0x00, 9}), out))
+      << "input that overflows the output must be rejected";
+  EXPECT_FALSE(pglz_decompress(bytes_of({0x01, 0x03, 0x01}), out))
+      << "a match must not refer to data before the start of the output";
+  EXPECT_FALSE(pglz_decompress(bytes_of({0x02, 'a', 0x03, 0x00}), out)) << "a match with offset 0 must be rejected";
+  EXPECT_FALSE(pglz_decompress(bytes_of({0x02, 'a', 0x03}), out)) << "a truncated match tag must be rejected";
+  EXPECT_FALSE(pglz_decompress(bytes_of({0x02, 'a', 0x0F, 0x01}), out))
+      << "a match tag without its extended length byte must be rejected";
 }
 
 // Decodes a fixture and describes each record in the format of make_pg_fixtures.py. Also restores every image.
@@ -359,7 +364,7 @@ TEST(WalRecord, ReadsStockWalAsPgWaldumpDoes) {
     EXPECT_EQ(line, golden);
   }
   std::string more;
-  EXPECT_FALSE(std::getline(expected, more)) << "we do not see " << more;
+  EXPECT_FALSE(std::getline(expected, more)) << "our decoder missed the record " << more;
 }
 
 TEST(WalRecord, ReadsStockWalOfTheOtherVersions) {
@@ -367,7 +372,8 @@ TEST(WalRecord, ReadsStockWalOfTheOtherVersions) {
     SCOPED_TRACE(version);
     const auto lines = describe_fixture(version);
     EXPECT_GT(lines.size(), 70u);
-    for (const std::string& line : lines) EXPECT_EQ(line.find("0x"), std::string::npos) << "no name: " << line;
+    for (const std::string& line : lines)
+      EXPECT_EQ(line.find("0x"), std::string::npos) << "the record type has no name: " << line;
   }
 }
 

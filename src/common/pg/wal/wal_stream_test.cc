@@ -246,7 +246,7 @@ TEST(WalStream, RejectsPagesOfAnotherAddressClusterOrVersion) {
   };
   EXPECT_NE(error_with(first, 0xFF).find("magic"), std::string::npos);
   EXPECT_NE(error_with(second, 0x10 ^ 0x0D).find("magic"), std::string::npos)
-      << "a page of version 14 among those of 15";
+      << "a PostgreSQL 14 page in PostgreSQL 15 WAL must be rejected";
   EXPECT_NE(error_with(first + 2, kXlpLongHeader).find("flags"), std::string::npos);
   EXPECT_NE(error_with(second + 2, kXlpLongHeader).find("flags"), std::string::npos);
   EXPECT_NE(error_with(first + 9, 0x20).find("unexpected page address"), std::string::npos);

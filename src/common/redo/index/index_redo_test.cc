@@ -57,7 +57,8 @@ TEST(HashRedo, ANewOverflowPageMayNeedANewBitmap) {
   EXPECT_EQ(at<uint32_t>(meta, 24 + 40), 32768u);
   EXPECT_EQ(at<uint32_t>(meta, 24 + 44), 2u);
   EXPECT_EQ(at<uint32_t>(meta, 24 + 444 + 4), 71u);
-  EXPECT_EQ(at<uint32_t>(meta, 24 + 52 + 4 * 3), 12u) << "the overflow page and the bitmap";
+  EXPECT_EQ(at<uint32_t>(meta, 24 + 52 + 4 * 3), 12u)
+      << "hashm_spares must count both the overflow page and the bitmap page";
 }
 
 TEST(HashRedo, OutOfRangeMetapageCountersAreRejected) {
@@ -208,7 +209,7 @@ TEST(GistRedo, ASplitThatCompletesAnOlderOneTouchesTheLeftChild) {
   PageBytes left{};
   ASSERT_TRUE(split.redo(1, left));
   EXPECT_EQ(at<uint32_t>(left, 8192 - 8), 7u);
-  EXPECT_EQ(at<uint16_t>(left, 8192 - 4), 0x0008) << "follows right";
+  EXPECT_EQ(at<uint16_t>(left, 8192 - 4), 0x0008) << "F_FOLLOW_RIGHT must be set";
   PageBytes right{};
   ASSERT_TRUE(split.redo(2, right));
   EXPECT_EQ(at<uint32_t>(right, 8192 - 8), 9u);
@@ -246,10 +247,10 @@ TEST(SpgistRedo, ANodeThatMovesTheTupleLeavesARedirectAndMovesTheParentsLink) {
     PageBytes new_page = spgist_page({inner_tuple(60)});
     PageBytes parent = spgist_page({inner_tuple(70)});
     ASSERT_TRUE(add.redo(0, old_page));
-    EXPECT_EQ(load<uint32_t>(item(old_page, 1).data()), 1u | 16u << 2) << "a redirect";
+    EXPECT_EQ(load<uint32_t>(item(old_page, 1).data()), 1u | 16u << 2) << "the old tuple must become a redirect tuple";
     EXPECT_EQ(tid_blkno(item(old_page, 1).data() + 6), 31u);
     EXPECT_EQ(load<uint32_t>(item(old_page, 1).data() + 12), 777u);
-    EXPECT_EQ(at<uint16_t>(old_page, 8192 - 6), 1) << "redirects";
+    EXPECT_EQ(at<uint16_t>(old_page, 8192 - 6), 1) << "nRedirection must count the new redirect tuple";
     ASSERT_TRUE(add.redo(1, new_page));
     EXPECT_EQ(pg::page_item_count(new_page), 2);
     ASSERT_TRUE(add.redo(2, parent));
@@ -308,7 +309,8 @@ TEST(BrinRedo, EmptyRangesAndMissingSummariesAreRejected) {
   TestRecord desummarize(Rmgr::kBrin, 0x50, pack<uint32_t, uint32_t, uint16_t>(1, 1360 * 7 + 2, 3));
   desummarize.block(0, 1).block(1, 2);
   ASSERT_TRUE(desummarize.redo(0, revmap));
-  EXPECT_EQ(at<uint32_t>(revmap, 24 + 2 * 6), UINT32_MAX) << "a map page has 1360 entries";
+  EXPECT_EQ(at<uint32_t>(revmap, 24 + 2 * 6), UINT32_MAX)
+      << "entry 2 must be invalidated, because a revmap page has 1360 entries";
   PageBytes regular = empty_page(8);
   put<uint16_t>(regular, 8192 - 2, 0xF093);
   EXPECT_NE(redo_outcome(desummarize, 1, regular).find("offset number 3 on a page with 0 line pointers"),

@@ -24,9 +24,11 @@ TEST(HeartbeatWatch, CountsOnlyWatchedTimeWithoutAChange) {
   };
   EXPECT_EQ(at(100, Heartbeat{7, 50}), seconds(0));
   EXPECT_EQ(at(101, Heartbeat{7, 50}), seconds(1));
-  EXPECT_EQ(at(900, Heartbeat{7, 50}), seconds(3)) << "the whole machine was paused";
-  EXPECT_EQ(at(901, Heartbeat{7, 40}), seconds(0)) << "the wall clock was set back";
-  EXPECT_EQ(at(902, Heartbeat{8, 40}), seconds(0)) << "a new agent found the file of the old one";
+  EXPECT_EQ(at(900, Heartbeat{7, 50}), seconds(3)) << "time during which the whole machine was paused must not count";
+  EXPECT_EQ(at(901, Heartbeat{7, 40}), seconds(0))
+      << "a heartbeat that moves backward with the wall clock must reset the timer";
+  EXPECT_EQ(at(902, Heartbeat{8, 40}), seconds(0))
+      << "a new agent must reset the timer even if the heartbeat file is unchanged";
   EXPECT_EQ(at(903, std::nullopt), seconds(0));
   EXPECT_EQ(at(904, std::nullopt), seconds(0)) << "an agent of an earlier release has no heartbeat";
 }

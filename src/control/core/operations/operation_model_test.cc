@@ -214,7 +214,7 @@ TEST(ControlModel, EachPlantedBugIsFound) {
   for (int bug = 1; bug < static_cast<int>(PlantedBug::kCount); ++bug) {
     uint32_t seed = 0;
     while (seed < 2000 && ControlModel(seed, PlantedBug(bug)).run().empty()) ++seed;
-    EXPECT_LT(seed, 2000u) << "mistake " << bug;
+    EXPECT_LT(seed, 2000u) << "no schedule found planted bug " << bug;
   }
 }
 
