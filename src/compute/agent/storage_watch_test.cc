@@ -36,7 +36,7 @@ TEST(StorageWatch, AWaitThatMakesProgressIsNotReported) {
   ASSERT_EQ(over.size(), 1u);
   EXPECT_TRUE(over[0].has_ended);
   EXPECT_EQ(watch.observe(at(106), {{"a page", "p", 100}, {"a commit", "s", 1}}).size(), 2u)
-      << "both are stuck by themselves";
+      << "both waits must be reported, because neither has made progress";
   EXPECT_EQ(describe({{"a page", "p", 1}, {"a commit", "s", 1}}), "a page (p); a commit (s)");
   EXPECT_EQ(describe({}), "");
 }

@@ -129,7 +129,7 @@ TEST_P(KilledProcess, NeverBlocksTheAgent) {
     EXPECT_EQ(cache_->processes(), std::vector{reader.pid()});
     cache_->stop();
   }
-  EXPECT_GT(changes, 3) << "the call was not stepped through";
+  EXPECT_GT(changes, 3) << "the test must single-step the call through more than a few changes";
 }
 
 INSTANTIATE_TEST_SUITE_P(EachCall, KilledProcess,

@@ -214,7 +214,7 @@ TEST_F(Preload, FailedFetchOfARemovedFileDoesNotAffectItsSuccessor) {
   usleep(20'000);
   gate_.open();
   EXPECT_EQ(next.receive(), "8192 113");
-  EXPECT_EQ(old.receive(), errno_response(EIO)) << "removed";
+  EXPECT_EQ(old.receive(), errno_response(EIO)) << "the read of the removed file must fail";
 }
 
 TEST_F(Preload, ABlockThatStorageCannotGiveIsAnErrorAndNotZeros) {
@@ -235,15 +235,16 @@ TEST_F(Preload, CanceledReadRaisesPostgresError) {
   EXPECT_EQ(p("read " + fd + " 3"), "interrupted");
   EXPECT_EQ(p("read " + fd + " 3 2"), "interrupted");
   EXPECT_EQ(p("cancel 1 0 1"), "0");
-  EXPECT_EQ(p("read " + fd + " 3"), errno_response(ECANCELED)) << "a lock is held";
+  EXPECT_EQ(p("read " + fd + " 3"), errno_response(ECANCELED))
+      << "while a lock is held, a canceled read must return ECANCELED and not raise an error";
   EXPECT_EQ(p("cancel 1 0 0"), "0");
   EXPECT_EQ(p("next " + fd + " 8192"), errno_response(ECANCELED))
-      << "read() may have another library's frames below it";
+      << "read() must return ECANCELED and not raise an error, because another library may be its caller";
   EXPECT_EQ(p("cancel 1 1 0"), "0");
   p.send("read " + fd + " 3");
   usleep(500'000);
   gate_.open();
-  EXPECT_EQ(p.receive(), "8192 100") << "a critical section waits";
+  EXPECT_EQ(p.receive(), "8192 100") << "a read in a critical section must ignore the cancel and wait for the page";
   EXPECT_EQ(p("cancel 0 0 0"), "0");
   EXPECT_EQ(p("read " + fd + " 4"), "8192 101");
 }
@@ -360,7 +361,8 @@ TEST_F(Preload, ASyncOfAFileElsewhereIsPassedOn) {
   }
   EXPECT_EQ(p("syncall " + open_in(p, root_ + "/elsewhere")), "0 0 0 0");
   EXPECT_EQ(mkfifo((root_ + "/pgdata/fifo").c_str(), 0600), 0);
-  EXPECT_EQ(p("syncall " + open_in(p, "fifo")), "0 0 0 0") << "in the data directory nothing is synced";
+  EXPECT_EQ(p("syncall " + open_in(p, "fifo")), "0 0 0 0")
+      << "syncs in the data directory must be skipped, so they succeed even on a FIFO";
   EXPECT_EQ(p("syncall " + open_in(p, "base/5/100")), "0 0 0 0");
 }
 
@@ -462,7 +464,8 @@ TEST_F(Preload, EachProcessHasItsOwnDescriptorOfTheBlocksAndMayLoseIt) {
     if (fs::read_symlink(each).filename() == "blocks") blocks = each.filename();
   ASSERT_NE(blocks, "");
   p("forked next " + blocks + " 8192");
-  EXPECT_EQ(p("next " + blocks + " 1"), "1 70") << "the child has moved its parent's position";
+  EXPECT_EQ(p("next " + blocks + " 1"), "1 70")
+      << "a read in the child process must not move the parent's file position";
   EXPECT_EQ(p("close " + blocks), "0");
   ASSERT_EQ(open_in(p, "plain", "create"), blocks);
   EXPECT_EQ(p("write " + fd + " 4 71"), "8192");
@@ -533,7 +536,8 @@ TEST_F(Preload, SyncSpinsWithinItsLimitAndReturnsOnlyAfterTheFlush) {
     EXPECT_EQ(p.receive(), "0");
     return fmt::format("{} spins, {} in vain", words.counts().spins, words.counts().spin_timeouts);
   };
-  EXPECT_EQ(sync_until(1min, [&] { return words.counts().syncs == 1; }), "0 spins, 0 in vain") << "without the lock";
+  EXPECT_EQ(sync_until(1min, [&] { return words.counts().syncs == 1; }), "0 spins, 0 in vain")
+      << "a sync must not spin unless the process holds WALWriteLock";
   EXPECT_EQ(p("lock 1"), "0");
   EXPECT_EQ(sync_until(0us, [&] { return words.counts().syncs == 2; }), "0 spins, 0 in vain");
   EXPECT_EQ(sync_until(1min, [&] { return words.counts().spins == 1; }), "1 spins, 0 in vain");
@@ -563,7 +567,8 @@ TEST_F(Preload, SyncRewritesTheLastPageUntilItsRecordIsComplete) {
   const auto second = cache_->wal().wait(first.seq, std::chrono::seconds(30));
   EXPECT_GT(second.seq, first.seq);
   EXPECT_EQ(second.written_upto, first.written_upto);
-  EXPECT_EQ(second.insert_upto, first.insert_upto) << "what came later is not promised, and never ends";
+  EXPECT_EQ(second.insert_upto, first.insert_upto)
+      << "the rewrite must not extend the sync to WAL inserted later, or the sync might never finish";
   EXPECT_EQ(last_byte(), 8);
   cache_->wal().publish_incomplete(second.seq);
   const auto third = cache_->wal().wait(second.seq, std::chrono::seconds(30));
@@ -605,7 +610,8 @@ TEST_F(Preload, OnlyItsWriterRewritesAnIncompletePage) {
   const uint64_t seq = cache_->wal().wait(0, std::chrono::seconds(5)).seq;
   cache_->wal().publish_incomplete(seq);
   EXPECT_EQ(p("lock 0"), "0");
-  EXPECT_EQ(p("sync " + wal), "0") << "a sync of the name alone: no commit waits for it";
+  EXPECT_EQ(p("sync " + wal), "0")
+      << "a sync without WALWriteLock must return without a rewrite, because no commit waits for it";
   EXPECT_EQ(cache_->wal().write_state().seq, seq);
   // If the WAL buffer has been reused for another page, the sync must fail, which is a PANIC in PostgreSQL.
   const std::string temp = open_in(p, "pg_wal/xlogtemp.18", "create");
@@ -656,7 +662,8 @@ TEST_F(SmallArena, CreatingAndRemovingFilesNeverFillsTheArena) {
   EXPECT_EQ(p("churn pg_xact 1000 2500 1"), "0");
   EXPECT_EQ(p("databases 1000 2500"), "0");
   EXPECT_LE(cache_->metrics().arena_bytes_used, used + (16 << 10));
-  EXPECT_EQ(p("read " + open_in(p, "base/5/100") + " 3"), "8192 100") << "what was there is there";
+  EXPECT_EQ(p("read " + open_in(p, "base/5/100") + " 3"), "8192 100")
+      << "a file that existed from the start must still be readable";
   EXPECT_EQ(p("ls base/5"), "100 100_vm 200 200_init 300 PG_VERSION");
 }
 
@@ -768,16 +775,17 @@ TEST_F(FullDisk, HasSpaceForWal) {
   const std::string wal = open_in(*program_, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("write " + filler_ + " 0 1 200"), "1638400");
   const std::string grow = fill_cache(), table = open_in(*program_, "base/5/900");
-  EXPECT_EQ(reserve(), kReserve) << "only WAL takes from it";
+  EXPECT_EQ(reserve(), kReserve) << "only WAL writes may use the WAL reserve";
   EXPECT_EQ(p("write " + wal + " 0 1 8"), "65536");
-  EXPECT_GE(reserve(), kReserve - (256 << 10)) << "it gives no more than a write needs";
+  EXPECT_GE(reserve(), kReserve - (256 << 10)) << "the WAL reserve must release no more space than the write needs";
   fill_up();
-  EXPECT_EQ(p("write " + wal + " 8 1 8"), "65536") << "others cannot take what is kept";
+  EXPECT_EQ(p("write " + wal + " 8 1 8"), "65536")
+      << "a WAL write must succeed, because other files cannot use the reserved space";
   const std::string next = open_in(*program_, "pg_wal/xlogtemp.17", "create");
   EXPECT_EQ(p("write " + next + " 0 1"), "8192");
   EXPECT_EQ(p(grow), errno_response(ENOSPC));  // Any free space is kept for WAL.
   EXPECT_EQ(p("allocate " + table + " 450"), errno_response(ENOSPC));
-  EXPECT_EQ(p("write " + table + " 0 2"), "8192") << "what does not grow goes on";
+  EXPECT_EQ(p("write " + table + " 0 2"), "8192") << "overwriting an existing block must succeed on a full disk";
   EXPECT_EQ(p("allocate " + table + " 1"), "0");
   EXPECT_EQ(p("truncate " + filler_ + " 0"), "0");
   EXPECT_EQ(in_time(grow, "8192"), "8192");
@@ -820,10 +828,11 @@ TEST_F(FullDisk, ReadsEvictOtherReadBlocks) {
   for (int i = 0; i < 3; ++i) {
     for (int block = 1; block < 40; ++block)
       ASSERT_EQ(p(fmt::format("read {} {}", old, block)), fmt::format("8192 {}", 'a' + block % 20));
-    EXPECT_TRUE(p("read " + old + " 0 40").starts_with("327680 7 98 99")) << "more than there are slots";
+    EXPECT_TRUE(p("read " + old + " 0 40").starts_with("327680 7 98 99"))
+        << "a read of more blocks than the cache can hold must succeed";
   }
   EXPECT_EQ(reserve(), kReserve);
-  EXPECT_EQ(p("write " + old + " 1 9"), "8192") << "a block that left is written back";
+  EXPECT_EQ(p("write " + old + " 1 9"), "8192") << "a write to an evicted block must succeed";
   EXPECT_EQ(p("read " + old + " 0 2"), "16384 7 9");
 }
 
@@ -850,7 +859,7 @@ TEST_F(FullDisk, RequestsCheckpoints) {
   EXPECT_EQ(p("write " + wal + " 1020 1 8"), "65536");
   EXPECT_EQ(p("checkpoints"), "1");
   EXPECT_EQ(p("write " + wal + " 1028 1 8"), "65536");
-  EXPECT_EQ(p("checkpoints"), "0") << "one is on its way";
+  EXPECT_EQ(p("checkpoints"), "0") << "no second checkpoint may be requested while the first is pending";
 }
 
 // Goal: Any file that needs space gets the space of evictable blocks, so a disk that is full of such blocks is still
@@ -893,7 +902,7 @@ TEST_F(FullDisk, ShortWriteCountsAsAFullDisk) {
   leave_one_page();
   EXPECT_EQ(p("size " + plain), "8192");
   EXPECT_EQ(p("put " + plain + " 1 8192"), "8192");
-  EXPECT_EQ(p("size " + plain), "16384") << "the half that was there is not written twice";
+  EXPECT_EQ(p("size " + plain), "16384") << "the retry of a short write must not append the first half again";
 }
 
 // Goal: Without free inodes, releasing the reserve does not help to create a file. The call must fail instead of
@@ -958,7 +967,7 @@ Inserted inserted(Program& p) {
   std::string word;
   response >> word >> result.flushed;
   while (response >> word) {
-    EXPECT_TRUE(word.starts_with("21:")) << "a logical message";
+    EXPECT_TRUE(word.starts_with("21:")) << "each inserted record must be a logical message (resource manager 21)";
     Bytes bytes;
     for (size_t i = 3; i + 1 < word.size(); i += 2)
       bytes.push_back(static_cast<std::byte>(std::stoi(word.substr(i, 2), nullptr, 16)));
@@ -994,14 +1003,14 @@ class PreloadAuxiliary : public Preload {
 TEST_F(PreloadAuxiliary, ASlotGoesIntoWalWhenItsDirectoryIsSynced) {
   Program p = program();
   EXPECT_EQ(p("fsync pg_replslot/s"), "0");
-  EXPECT_TRUE(inserted(p).records.empty()) << "it has no state yet";
+  EXPECT_TRUE(inserted(p).records.empty()) << "no WAL record may be written before the slot has a state file";
   put(kSlot, "one");
   EXPECT_EQ(p("fsync pg_replslot/s"), "0");
   Inserted first = inserted(p);
   EXPECT_EQ(first.records, std::vector<Bytes>{message(kSlot, "one")});
-  EXPECT_EQ(first.flushed, 101u) << "the sync waits for it";
+  EXPECT_EQ(first.flushed, 101u) << "the sync must flush WAL up to the slot's record";
   EXPECT_EQ(p("fsync pg_replslot/s"), "0");
-  EXPECT_TRUE(inserted(p).records.empty()) << "it is there already";
+  EXPECT_TRUE(inserted(p).records.empty()) << "an unchanged slot must not be written to WAL again";
   // A new state of the same size, written under a temporary name first as PostgreSQL does.
   put("pg_replslot/s/state.tmp", "two");
   EXPECT_EQ(p("rename pg_replslot/s/state.tmp pg_replslot/s/state"), "0");
@@ -1112,7 +1121,8 @@ TEST_F(PreloadAuxiliary, NoRecordIsWrittenWhenWalIsNotWritable) {
   EXPECT_TRUE(inserted(p).records.empty());
   EXPECT_EQ(p("walsender 0"), "0");
   EXPECT_EQ(p("fsync pg_replslot/s"), "0");
-  EXPECT_EQ(inserted(p).records, std::vector<Bytes>{message(kSlot, "one")}) << "a backend may, to its end";
+  EXPECT_EQ(inserted(p).records, std::vector<Bytes>{message(kSlot, "one")})
+      << "unlike a walsender, a backend may still write WAL during shutdown";
   fs::resize_file(root_ + "/pgdata/" + kSlot, 4097);
   EXPECT_EQ(p("fsync pg_replslot/s"), errno_response(EFBIG));
   EXPECT_TRUE(inserted(p).records.empty());

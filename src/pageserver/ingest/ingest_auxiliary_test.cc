@@ -51,7 +51,7 @@ class IngestAuxiliary : public TestTimeline {
         ADD_FAILURE() << some.error().message;
         return {};
       }
-      EXPECT_LE(some->pieces.size(), 1u) << "it had enough";
+      EXPECT_LE(some->pieces.size(), 1u) << "a reply must end with the piece that reaches its size limit";
       for (const wire::BootstrapPiece& piece : some->pieces) {
         bytes[piece.path] += piece.content.size();
         if (!sizes.try_emplace(piece.path, piece.file_size).second && sizes[piece.path] != piece.file_size)
@@ -90,7 +90,8 @@ TEST_F(IngestAuxiliary, EachFileHasTheContentOfItsLastMessage) {
   EXPECT_EQ(files(ingest(removal(kSlot))), (Files{{kSnapshot, ""}}));
   EXPECT_EQ(files(ingest(removal(kSlot))), (Files{{kSnapshot, ""}}));
   EXPECT_EQ(files(ingest(message(kSlot, "three"))), (Files{{kSlot, "three"}, {kSnapshot, ""}}));
-  EXPECT_EQ(files(first), (Files{{kSlot, "one"}})) << "what was stays";
+  EXPECT_EQ(files(first), (Files{{kSlot, "one"}}))
+      << "a read at an earlier LSN must still return the files as of that LSN";
 }
 
 TEST_F(IngestAuxiliary, AFileInPiecesIsUsedOnlyWhenComplete) {
@@ -102,7 +103,7 @@ TEST_F(IngestAuxiliary, AFileInPiecesIsUsedOnlyWhenComplete) {
   const Lsn whole = ingest(piece(kSnapshot, 1, kTwo));
   EXPECT_EQ(complete_files(*timeline_, whole), (Sizes{{kSlot, 3}, {kSnapshot, kTwo}}));
   EXPECT_EQ(build_bootstrap(*timeline_, whole).error().code, ErrorCode::kInvalid)
-      << "an earlier compute takes no pieces";
+      << "the request must fail, because an older compute cannot receive a file in pieces";
   EXPECT_TRUE(build_bootstrap(*timeline_, whole, false).has_value());
   EXPECT_EQ(build_bootstrap_files(*timeline_, whole, Bytes(18, std::byte{0xFF})).error().code, ErrorCode::kCorrupt);
   EXPECT_EQ(build_bootstrap_files(*timeline_, whole, Bytes(3)).error().code, ErrorCode::kCorrupt);
@@ -114,7 +115,8 @@ TEST_F(IngestAuxiliary, AFileInPiecesIsUsedOnlyWhenComplete) {
   ingest(piece(kSnapshot, 0, kTwo));
   EXPECT_EQ(complete_files(*timeline_, ingest(piece(kSnapshot, 1, kTwo))), (Sizes{{kSlot, 3}, {kSnapshot, kTwo}}));
   EXPECT_EQ(complete_files(*timeline_, ingest(message(kSnapshot, "short"))), (Sizes{{kSlot, 3}, {kSnapshot, 5}}));
-  EXPECT_EQ(complete_files(*timeline_, whole), (Sizes{{kSlot, 3}, {kSnapshot, kTwo}})) << "what was stays";
+  EXPECT_EQ(complete_files(*timeline_, whole), (Sizes{{kSlot, 3}, {kSnapshot, kTwo}}))
+      << "a read at an earlier LSN must still return the files as of that LSN";
   ingest(piece(kSnapshot, 0, kTwo));
   ingest(piece(kSnapshot, 1, kTwo));
   EXPECT_EQ(complete_files(*timeline_, ingest(removal(kSnapshot))), (Sizes{{kSlot, 3}}));
@@ -164,7 +166,7 @@ TEST_F(IngestAuxiliary, ABranchInheritsTheLatestStatistics) {
   EXPECT_EQ(files(started), files(stopped));
   ASSERT_TRUE(child->start_ingest().has_value());
   EXPECT_EQ(files(*child, stopped), (Files{{kStatistics, "counted"}}))
-      << "a branch's first compute begins where they were";
+      << "the branch must inherit the statistics file at the branch point, but not the slot";
 }
 
 TEST_F(IngestAuxiliary, ABranchStartsWithoutItsParentsSlots) {

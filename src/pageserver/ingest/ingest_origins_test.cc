@@ -74,7 +74,8 @@ TEST_F(IngestOrigins, EveryRecordWithProgressAdvancesTheOrigin) {
   EXPECT_EQ(origins(ingest(end(0x00, 1002, 1, 0x100))), (Origins{{1, Lsn(0x100)}}));  // commit
   EXPECT_EQ(origins(ingest(end(0x20, 1003, 1, 0x180))), (Origins{{1, Lsn(0x180)}}));  // abort
   EXPECT_EQ(origins(ingest(prepare(1004, 2, 0x200))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x200)}}));
-  EXPECT_EQ(origins(ingest(prepare(1005, 0, 0x900))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x200)}})) << "from nowhere";
+  EXPECT_EQ(origins(ingest(prepare(1005, 0, 0x900))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x200)}}))
+      << "a record without a replication origin must not advance any origin";
   EXPECT_EQ(origins(ingest(end(0x30, 1004, 2, 0x280, true))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x280)}}));
   EXPECT_EQ(origins(ingest(end(0x40, 1005, 2, 0x300, true))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x300)}}));
   // A commit never moves progress backward, and the do-not-replicate origin has no progress.
@@ -86,8 +87,9 @@ TEST_F(IngestOrigins, EveryRecordWithProgressAdvancesTheOrigin) {
   EXPECT_EQ(origins(ingest(set(1, 0x80, true))), (Origins{{1, Lsn(0x80)}, {2, Lsn(0x300)}}));
   EXPECT_EQ(origins(ingest(drop(1))), (Origins{{2, Lsn(0x300)}}));
   EXPECT_EQ(origins(ingest(set(1, 0x10, false))), (Origins{{1, Lsn(0x10)}, {2, Lsn(0x300)}}))
-      << "its number comes back";
-  EXPECT_EQ(origins(before), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x300)}})) << "what was stays";
+      << "the ID of a dropped origin must be reusable";
+  EXPECT_EQ(origins(before), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x300)}}))
+      << "a read at an earlier LSN must still return the progress as of that LSN";
 }
 
 TEST_F(IngestOrigins, ProgressSurvivesFreezeAndReopening) {
@@ -97,7 +99,8 @@ TEST_F(IngestOrigins, ProgressSurvivesFreezeAndReopening) {
   timeline_ = *Timeline::attach(root_id_, *layer::TimelineStore::open(dir_ / "root", {}), nullptr, options());
   ASSERT_TRUE(timeline_->start_ingest().has_value());
   EXPECT_EQ(origins(lsn), (Origins{{7, Lsn(0x100)}}));
-  EXPECT_EQ(origins(ingest(end(0x00, 1003, 7, 0x80))), (Origins{{7, Lsn(0x100)}})) << "what is stored counts";
+  EXPECT_EQ(origins(ingest(end(0x00, 1003, 7, 0x80))), (Origins{{7, Lsn(0x100)}}))
+      << "a commit with a lower origin LSN must not move the stored progress backward";
 }
 
 TEST_F(IngestOrigins, ABranchStartsWithoutItsParentsOrigins) {

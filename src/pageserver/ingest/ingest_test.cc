@@ -149,7 +149,8 @@ TEST_F(IngestRecords, AFileCopiedDatabaseReadsItsSourceAsOfThatMoment) {
   const Lsn cut = ingest(smgr_truncate(copy, 0));
   EXPECT_EQ(nblocks(copy, cut), 0u);
   const Lsn grown = ingest(full_page(copy, 1, 4));
-  EXPECT_EQ(fill_of(copy, 0, grown), 0) << "the source must not shine through";
+  EXPECT_EQ(fill_of(copy, 0, grown), 0)
+      << "after truncation and extension, the copy must read zeros and not the source's block";
   // A copy of the copy.
   const Lsn again = ingest(RecordBuilder(pg::Rmgr::kDbase, 0x00).main(words({78, 1663, 77, 1663})));
   const pg::RelTag second{1663, 78, 16384, pg::Fork::kMain};
@@ -157,7 +158,7 @@ TEST_F(IngestRecords, AFileCopiedDatabaseReadsItsSourceAsOfThatMoment) {
   // xl_dbase_drop_rec: db_id, ntablespaces, tablespace_ids
   const Lsn dropped = ingest(RecordBuilder(pg::Rmgr::kDbase, 0x20).main(words({77, 1, 1663})));
   EXPECT_EQ(nblocks(copy, dropped), std::nullopt);
-  EXPECT_EQ(fill_of(second, 1, dropped), 4) << "a copy outlives its source";
+  EXPECT_EQ(fill_of(second, 1, dropped), 4) << "a copy must stay readable after its source database is dropped";
   EXPECT_TRUE(timeline_->reader().list_rels(1663, 77, dropped)->empty());
 }
 
@@ -267,7 +268,8 @@ TEST_F(IngestRecords, TablespacesAndTheirDirectoriesAreCreatedAndDropped) {
   const Lsn gone = ingest(RecordBuilder(pg::Rmgr::kTblspc, 0x10).main(words({16400})));
   EXPECT_EQ(tablespace_part(*timeline_, gone), Lines{});
   EXPECT_EQ(nblocks(far_rel, gone), std::nullopt);
-  EXPECT_EQ(fill_of(far_rel, 0, dropped), 4) << "what was stays";
+  EXPECT_EQ(fill_of(far_rel, 0, dropped), 4)
+      << "the block must still be readable at an LSN before the tablespace was dropped";
 }
 
 TEST_F(IngestRecords, NextXidAdvancesPastTheXidOfEveryRecord) {
@@ -290,7 +292,8 @@ TEST_F(IngestRecords, AnOnlineCheckpointRaisesCountersAndAShutdownCheckpointSets
   checkpoint.next_oid = 99999;
   const Lsn online = ingest(RecordBuilder(pg::Rmgr::kXlog, 0x10).main(pg::encode_checkpoint(checkpoint, 15)));
   EXPECT_EQ(timeline_->start_point(online)->checkpoint.next_full_xid, 2001u);
-  EXPECT_NE(timeline_->start_point(online)->checkpoint.next_oid, 99999u) << "nextOid is NEXTOID's";
+  EXPECT_NE(timeline_->start_point(online)->checkpoint.next_oid, 99999u)
+      << "an online checkpoint must not set nextOid, which comes from XLOG_NEXTOID records";
   const Lsn next_oid = ingest(RecordBuilder(pg::Rmgr::kXlog, 0x30).main(words({24576})));
   EXPECT_EQ(timeline_->start_point(next_oid)->checkpoint.next_oid, 24576u);
   checkpoint.next_full_xid = 3000;
@@ -317,7 +320,8 @@ TEST_F(IngestRecords, ClogPagesComeWithTheirFirstRecordAndSegmentsGoWithTruncati
   const pg::SlruSegment segment{pg::SlruKind::kClog, 0};
   auto page = timeline_->reader().get_slru_page(segment, 0, committed);
   ASSERT_TRUE(page.has_value()) << page.error().message;
-  EXPECT_EQ(static_cast<int>(page->view()[1001 / 4]) >> (1001 % 4 * 2) & 3, 1) << "committed";
+  EXPECT_EQ(static_cast<int>(page->view()[1001 / 4]) >> (1001 % 4 * 2) & 3, 1)
+      << "pg_xact must show transaction 1001 as committed";
   EXPECT_EQ(timeline_->reader().get_slru_page(segment, 1, committed).error().code, ErrorCode::kNotFound);
   // xl_clog_truncate: pageno, oldestXact, oldestXactDb
   ingest(RecordBuilder(pg::Rmgr::kClog, 0x00).main(words({40})));
@@ -337,7 +341,7 @@ TEST_F(IngestRecords, ACopyOfARevmapThatNobodyCanReadIsRefusedAsWell) {
   ASSERT_EQ(timeline_->reader().get_rel_page(kRel, 1, refused).error().code, ErrorCode::kRedo);
   const Lsn copied = ingest(RecordBuilder(pg::Rmgr::kXlog, 0xB0).standard_image(0, copy, 1, revmap_page(5, refused)));
   const auto page = timeline_->reader().get_rel_page(copy, 1, copied);
-  ASSERT_FALSE(page.has_value()) << "an empty revmap loses rows";
+  ASSERT_FALSE(page.has_value()) << "the read must fail, because an empty BRIN revmap would make queries miss rows";
   EXPECT_EQ(page.error().code, ErrorCode::kRedo) << page.error().message;
   EXPECT_NE(page.error().message.find("copied"), std::string::npos) << page.error().message;
   const Lsn cured = ingest(RecordBuilder(pg::Rmgr::kXlog, 0xB0).image(0, copy, 1, revmap_page(6, Lsn())));
@@ -485,11 +489,13 @@ TEST_F(IngestRecords, ASafekeeperThatLagsIsWaitedFor) {
 
   const auto lagging = timeline_->announce_history({{1, kStart}}, first);
   ASSERT_TRUE(lagging.has_value()) << lagging.error().message;
-  EXPECT_FALSE(*lagging) << "its WAL is not taken";
+  EXPECT_FALSE(*lagging) << "the WAL of a safekeeper in an older term must not be ingested";
   const auto adopted = timeline_->announce_history({{1, kStart}, {2, first}}, first);
-  ASSERT_TRUE(adopted.has_value()) << "a term that died: " << adopted.error().message;
+  ASSERT_TRUE(adopted.has_value()) << "a history that ends in a superseded term must not be an error: "
+                                   << adopted.error().message;
   EXPECT_FALSE(*adopted);
-  EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {4, first}}).has_value()) << "what we hold was written over";
+  EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {4, first}}).has_value())
+      << "a history in which a newer term overwrites ingested WAL must be an error";
   const auto longer = timeline_->announce_history(ours);
   ASSERT_TRUE(longer.has_value());
   EXPECT_TRUE(*longer);
@@ -502,13 +508,13 @@ TEST_F(IngestRecords, ASafekeeperWhoseLastTermDiedBeforeOlderWalWasCommittedIsWa
   EXPECT_EQ(timeline_->announce_history({{1, kStart}, {4, first}}), true);
   EXPECT_EQ(timeline_->announce_history({{1, kStart}, {3, kStart}}, kStart), false);
   EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {3, kStart}}, first).has_value())
-      << "term 3 has committed WAL";
+      << "the history must be an error, because term 3 committed WAL that conflicts with ingested WAL";
   // A safekeeper that does not know term 4 replaces the stored history with a shorter one. Term 3 still counts as
   // lagging.
   EXPECT_EQ(timeline_->announce_history({{1, kStart}}, first), true);
   EXPECT_EQ(timeline_->announce_history({{1, kStart}, {3, kStart}}, kStart), false);
   EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {2, kStart}, {3, first}}).has_value())
-      << "term 2 has committed WAL";
+      << "the history must be an error, because term 2 committed WAL that conflicts with ingested WAL";
 }
 
 // Safekeepers trim the start of a term history once the pageserver has WAL of the first remaining term.
@@ -519,11 +525,12 @@ TEST_F(IngestRecords, AHistoryThatBeginsLaterAgreesWhereItIsProven) {
   const Lsn second = ingest(commit(1002));
   EXPECT_TRUE(*timeline_->announce_history({{3, first}, {4, second}}));
   EXPECT_TRUE(*timeline_->announce_history({{1, kStart}, {3, first}, {4, second}}))
-      << "another safekeeper still tells of it";
+      << "a history that still includes term 1 must be accepted too";
   EXPECT_TRUE(timeline_->check_history({{3, first}}, second).has_value());
-  EXPECT_FALSE(timeline_->announce_history({{5, first}}).has_value()) << "we have WAL that it says nothing of";
+  EXPECT_FALSE(timeline_->announce_history({{5, first}}).has_value())
+      << "the history must be an error, because it omits the term of WAL that is already ingested";
   EXPECT_TRUE(*timeline_->announce_history({{5, Lsn(second.bytes() + 8)}}))
-      << "what it has forgotten is final, and we hold a part of it";
+      << "a history that begins after the ingested WAL must be accepted, because all earlier WAL is committed";
 }
 
 // A rebuild ingests from the timeline's start, using a stream whose term history begins later. It must be able to
@@ -539,7 +546,7 @@ TEST_F(IngestRecords, WhatIsIngestedBeforeAHistoryBeginsIsShared) {
   EXPECT_TRUE(*shorter);
   const auto lagging = timeline_->announce_history({{1, kStart}, {2, lsn}}, lsn);
   ASSERT_TRUE(lagging.has_value()) << lagging.error().message;
-  EXPECT_FALSE(*lagging) << "it has not heard of the term that was first";
+  EXPECT_FALSE(*lagging) << "a safekeeper whose last term precedes the first known term must count as lagging";
 }
 
 }  // namespace

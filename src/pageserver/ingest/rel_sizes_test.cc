@@ -23,7 +23,7 @@ TEST_F(ForkSizes, OneRecordMayChangeVeryManyAndOnlyTheOldestAreForgotten) {
   EXPECT_EQ(writer.puts().size(), kForks);
   ASSERT_TRUE(*sizes.get(rel(0)));
   sizes.start_record(kStart);
-  EXPECT_TRUE(*sizes.get(rel(0))) << "it was just used";
+  EXPECT_TRUE(*sizes.get(rel(0))) << "the most recently used size must still be available";
   EXPECT_TRUE(*sizes.get(rel(kForks - RelSizes::kMaxEntries + 1)));
   EXPECT_FALSE(*sizes.get(rel(1)));
 }

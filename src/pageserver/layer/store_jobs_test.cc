@@ -146,7 +146,8 @@ TEST_F(StoreJobs, LocalDamageIsRepairedAndFsckReportsRemoteDamage) {
   ASSERT_TRUE(is_ok(real_disk()->replace_file(path, bad)));
   ASSERT_TRUE(is_ok(objects_->put(key, bad, PutMode::kReplace)));
   EXPECT_EQ(reader_->read_all(wal_[29].lsn).error().code, ErrorCode::kCorrupt);
-  EXPECT_TRUE(std::filesystem::exists(path)) << "the store has nothing better";
+  EXPECT_TRUE(std::filesystem::exists(path))
+      << "the damaged local file must remain, because the copy in the object store is damaged too";
   EXPECT_TRUE(fsck(*options_.remote)->problems.at(0).contains(name));
 
   ASSERT_TRUE(is_ok(objects_->put(key, good, PutMode::kReplace)));
@@ -186,7 +187,8 @@ TEST_F(StoreJobs, AnUnexpectedlyEmptyObjectStoreGetsUploadsOnlyAfterAnExplicitAt
   store_->remote().evict();
   ASSERT_TRUE(is_ok(remove_objects(*objects_, "")));
   restart();
-  EXPECT_FALSE(tenant_->attach(TenantStore::AttachMode::kTakeOver)) << "the earlier one has the only copy";
+  EXPECT_FALSE(tenant_->attach(TenantStore::AttachMode::kTakeOver))
+      << "the attach must fail, because the previous object store has the only copy of the evicted layers";
 }
 
 TEST_F(StoreJobs, ARestoredIndexDoesNotOvertakeAnUnavailableObjectStore) {

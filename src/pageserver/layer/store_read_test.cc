@@ -66,7 +66,7 @@ class StoreRead : public ::testing::Test {
 TEST_F(StoreRead, AdjacentBlocksNeedOneDiskRead) {
   const auto histories = *root_->reader().get_blocks(write_pages(), Lsn(110));
   for (size_t i = 0; i < 30; ++i) EXPECT_EQ(histories.at(i).versions->at(0).bytes.view().back(), std::byte(i));
-  EXPECT_EQ(disk_reads_, 4) << "header, filter, index, data";
+  EXPECT_EQ(disk_reads_, 4) << "the header, the filter, the index and the data must take one disk read each";
 }
 
 TEST_F(StoreRead, OfAScanOnlyTheLastBlockStaysInTheCache) {
@@ -127,12 +127,14 @@ TEST_F(StoreRead, EmptyAncestorsDoNotCountTowardsDeepReads) {
   }
   EXPECT_EQ(read(*leaf, 130), "in between");
   EXPECT_EQ(read(*leaf, 125), "the root's");
-  EXPECT_EQ(read(*create(leaf, 125), 125), "the root's") << "a branch point in what its ancestor inherits";
+  EXPECT_EQ(read(*create(leaf, 125), 125), "the root's")
+      << "a branch must read the root's value if its branch point is in history that its parent inherited";
   for (int pass = 0; pass < 40; ++pass)
     ASSERT_EQ(leaf->reader().get_blocks(blocks, Lsn(140))->at(0).versions->size(), 1u);
   const TestInterpreter zeros([](const Key&, Lsn) { return Bytes(kPageBytes); });
   leaf->set_interpreter(&zeros);
-  EXPECT_EQ(leaf->compactor().run_job({}), false) << "it needs no copy of the database";
+  EXPECT_EQ(leaf->compactor().run_job({}), false)
+      << "no compaction job may run, because empty ancestors do not justify an image layer";
 }
 
 TEST_F(StoreRead, ForksOfABranchThatOnlyReadShareItsImages) {

@@ -82,7 +82,7 @@ TEST_F(LsnAtTime, ACommitThatLeftTheWindowIsReplacedByTheStartOfTheWindow) {
   commit_at(30);
   restart();
   EXPECT_EQ(lsn_at(25), cutoff);
-  EXPECT_EQ(lsn_at(22), Lsn()) << "the start of the window has WAL from after that time";
+  EXPECT_EQ(lsn_at(22), Lsn()) << "no LSN may be found, because the oldest retained LSN already includes later commits";
   EXPECT_TRUE(lsn_at_time(*timeline_, at(19)).error().message.contains("begins at 2040-01-01 00:00:20+00"));
   EXPECT_EQ(timeline_->branch_point(cutoff + 8, Timeline::Rounding::kDown)->lsn, cutoff);
   EXPECT_EQ(timeline_->branch_point(gone, Timeline::Rounding::kDown).error().code, ErrorCode::kLsnTooOld);

@@ -146,7 +146,8 @@ TEST_F(PageserverOracle, AMissingVisibilityMapBitIsADifference) {
   make_map(map_);
   EXPECT_EQ(map_differences(), 0u);
   set_visible(map_, 3, {0, 3, 9});
-  ASSERT_EQ(map_differences(), 1u) << "nobody copied this map, though it is a catalog's in a user's database";
+  ASSERT_EQ(map_differences(), 1u)
+      << "a missing bit must be reported, because this catalog's visibility map was not copied";
   EXPECT_EQ(oracle_->differences()[0].location, "1663/16400/1259_vm blk 0");
   EXPECT_EQ(oracle_->differences()[0].detail, "visibility map byte 26: image 04, redo 00");
 }
@@ -159,7 +160,7 @@ TEST_F(PageserverOracle, AMapThatWasCopiedMayLackBitsThatNoRecordDecided) {
   set_visible(map_, 4, {0, 4, 9});
   EXPECT_EQ(map_differences(), 0u);
   set_visible(map_, 5, {0, 3, 4, 5, 9});
-  ASSERT_EQ(map_differences(), 1u) << "bit 3 was cleared by a record";
+  ASSERT_EQ(map_differences(), 1u) << "bit 3 must be reported as a difference, because a WAL record cleared it";
 }
 
 TEST_F(PageserverOracle, ACopyOfOneMapAllowsNothingOnAnother) {
@@ -182,14 +183,16 @@ TEST_F(PageserverOracle, AnOracleThatBeganLaterDoesNotKnowWhatWasCopiedBefore) {
   EXPECT_EQ(map_differences(), 0u);
   clear(map_, 3);
   set_visible(map_, 5, {3, 4, 5});
-  EXPECT_EQ(map_differences(), 1u) << "it saw this one";
+  EXPECT_EQ(map_differences(), 1u) << "bit 3 must be reported, because the oracle saw the record that cleared it";
   set_visible(postgres_map, 2, {0, 1, 2, 9});
-  EXPECT_EQ(map_differences(), 2u) << "not copied by CREATE DATABASE, ever";
+  EXPECT_EQ(map_differences(), 2u)
+      << "a missing bit must be reported, because the postgres database is never created by a copy";
   pg::RelTag later = map_;
   later.relnode = 2619;
   make_map(later);
   set_visible(later, 3, {0, 3, 9});
-  EXPECT_EQ(map_differences(), 3u) << "a map that came later";
+  EXPECT_EQ(map_differences(), 3u)
+      << "a missing bit must be reported, because this map was created after the oracle started";
 }
 
 TEST_F(PageserverOracle, ACopyByFilesOfACopyThatIsOlderMayLackItsBits) {

@@ -53,13 +53,14 @@ TEST_F(Output, APushNeverWaitsAndAllArrivesInOrder) {
 }
 
 TEST_F(Output, SpaceIsReservedBeforeARequestIsAccepted) {
-  ASSERT_TRUE(queue_->reserve(OutputQueue::kMaxBytes)) << "as much as there is, when nothing else is";
+  ASSERT_TRUE(queue_->reserve(OutputQueue::kMaxBytes))
+      << "an empty queue must allow a reservation of its whole capacity";
   std::atomic<bool> reserved = false;
   std::thread second([&] { reserved = queue_->reserve(1'000'000); });
   push(OutputQueue::kMaxBytes, 1);
   queue_->release(OutputQueue::kMaxBytes);
   std::this_thread::sleep_for(std::chrono::milliseconds(50));
-  EXPECT_FALSE(reserved) << "the answer is still here";
+  EXPECT_FALSE(reserved) << "the reservation must wait while the unsent response fills the queue";
   EXPECT_TRUE(gets(OutputQueue::kMaxBytes, 1));
   second.join();
   EXPECT_TRUE(reserved);
@@ -68,10 +69,11 @@ TEST_F(Output, SpaceIsReservedBeforeARequestIsAccepted) {
 TEST_F(Output, APeerThatReadsNothingIsDisconnectedAndWaitersResume) {
   make(std::chrono::milliseconds(100));
   push(OutputQueue::kMaxBytes, 1);
-  EXPECT_FALSE(queue_->reserve(OutputQueue::kMaxBytes)) << "ends when the connection does";
+  EXPECT_FALSE(queue_->reserve(OutputQueue::kMaxBytes))
+      << "the waiting reservation must fail when the connection is closed";
   EXPECT_TRUE(queue_->closed());
   Bytes bytes(OutputQueue::kMaxBytes);
-  EXPECT_FALSE(recv_exact(peer_, bytes)) << "not all of it";
+  EXPECT_FALSE(recv_exact(peer_, bytes)) << "the peer must be disconnected before it receives the whole response";
 }
 
 TEST_F(Output, QueuedDataIsStillSentAfterFinish) {

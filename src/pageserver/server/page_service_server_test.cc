@@ -249,14 +249,16 @@ TEST_F(PageService, WithoutADescriptorConnectionsWait) {
   const int connected = connect(waiting.get(), reinterpret_cast<const sockaddr*>(&where), sizeof(where));
   std::this_thread::sleep_for(3 * AcceptBackoff::kRetryDelay);
   client.send(encode(pages(2, Lsn::max(), Lsn(), {0})));
-  EXPECT_EQ(client.expect<wire::GetPagesReply>().request_id, 2u) << "who is connected is served";
+  EXPECT_EQ(client.expect<wire::GetPagesReply>().request_id, 2u)
+      << "an existing connection must be served while no file descriptor is free";
   setrlimit(RLIMIT_NOFILE, &before);
   ASSERT_EQ(connected, 0);
   const Bytes hello = wire::encode(wire::Hello{id_, 0, false});
   ASSERT_TRUE(send_all(waiting, hello).has_value());
   set_recv_timeout(waiting, std::chrono::seconds(10));
   std::array<std::byte, 8> response;
-  EXPECT_TRUE(recv_exact(waiting, response).has_value()) << "then it is its turn";
+  EXPECT_TRUE(recv_exact(waiting, response).has_value())
+      << "the waiting connection must be served once a file descriptor is free";
 }
 
 size_t threads_of_this_process() {
@@ -272,7 +274,8 @@ TEST_F(PageService, AnIdleTimelineHasNoThreadsAndGetsThemBack) {
   const size_t idle = threads_of_this_process();
   for (int round = 0; round < 2; ++round) {
     ingest(full_page(kRel, 0, static_cast<uint8_t>(round)));
-    ASSERT_TRUE(timeline_->checkpoint().has_value()) << "a thread writes it out";
+    ASSERT_TRUE(timeline_->checkpoint().has_value())
+        << "the checkpoint must succeed, by starting a flush thread on demand";
     tenants_->hint_source(id_, {"127.0.0.1", 1}, Lsn::max());  // Nothing listens on that port.
     EXPECT_TRUE(becomes([&] { return threads_of_this_process() > idle; }));
     EXPECT_TRUE(becomes([&] { return threads_of_this_process() == idle; }));
@@ -376,7 +379,8 @@ TEST_F(PageService, AClaimedTermEndsWithItsConnection) {
     const auto response = next.receive();
     ASSERT_TRUE(response.has_value()) << response.error().message;
     if (std::holds_alternative<wire::HelloAck>(*response)) break;
-    ASSERT_LT(i, 600) << "the real successor stays fenced";
+    ASSERT_LT(i, 600)
+        << "a compute with term 2 must be accepted after the connection that claimed a higher term closes";
     std::this_thread::sleep_for(std::chrono::milliseconds(100));
   }
 }
@@ -523,7 +527,8 @@ TEST_F(PageService, AConnectionWhoseTimelineWasClosedIsEnded) {
   timeline_->close();  // A rebuild does this.
   const auto error_reply = client.expect<wire::ErrorReply>();
   EXPECT_EQ(error_reply.request_id, 0u);
-  EXPECT_EQ(error_reply.error.code, ErrorCode::kUnavailable) << "the client tries again, on a new connection";
+  EXPECT_EQ(error_reply.error.code, ErrorCode::kUnavailable)
+      << "the error must be retryable, so that the client reconnects";
   EXPECT_FALSE(client.receive().has_value());
 }
 
@@ -532,7 +537,8 @@ TEST_F(PageService, ProtocolViolationsAreRefused) {
   ASSERT_TRUE(send_all(http, as_bytes("GET / HTTP/1.1\r\n\r\n")).has_value());
   set_recv_timeout(http, std::chrono::seconds(10));
   std::array<std::byte, 4096> response;
-  EXPECT_TRUE(recv_some(http, response).has_value()) << "says what is wrong";
+  EXPECT_TRUE(recv_some(http, response).has_value())
+      << "the server must reply with an error before it closes the connection";
   Client unknown(server_->port(), {id_.tenant, random_id<TimelineId>()}, 0);
   EXPECT_EQ(unknown.expect<wire::ErrorReply>().error.code, ErrorCode::kNotFound);
   Client client(server_->port(), id_, 0);
@@ -564,7 +570,8 @@ TEST_F(PageService, ADamagedTimelineIsBrokenAndSoAreItsBranchesAndNoOther) {
   close();
   open();
   ASSERT_TRUE(tenants_->find({id_.tenant, branch}).has_value());
-  EXPECT_EQ(tenants_->list_timelines(id_.tenant)->size(), 2u) << "and nothing of the crashed creation";
+  EXPECT_EQ(tenants_->list_timelines(id_.tenant)->size(), 2u)
+      << "the timeline whose creation crashed must not be listed";
   close();
   const fs::path index =
       dir_ / "ps" / "tenants" / to_string(id_.tenant) / "timelines" / to_string(id_.timeline) / "index";

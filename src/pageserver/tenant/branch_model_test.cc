@@ -77,7 +77,7 @@ TEST(BranchModel, DISABLED_SchedulesThatFindAChildAheadOfItsParent) {
 TEST(BranchModel, DamageFromAChildAheadOfItsParentIsFoundByVerifyAndFixedByARebuild) {
   BranchModel model(kSeedOfAChildAheadOfItsParent, BranchModel::InjectedBug::kChildBeforeParent);
   for (int i = 0; i < kSteps; ++i) (void)model.step();
-  ASSERT_NE(model.ingest_all_and_check(), "") << "this seed leaves no damage";
+  ASSERT_NE(model.ingest_all_and_check(), "") << "the test needs a seed for which the injected bug causes damage";
   EXPECT_NE(model.verify_sizes(), "");
   ASSERT_EQ(model.rebuild(), "");
   EXPECT_EQ(model.ingest_all_and_check(), "");

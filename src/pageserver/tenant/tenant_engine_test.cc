@@ -233,7 +233,8 @@ TEST_F(ExpiringWal, ASlotBeingCreatedRetainsWalWhileItsComputeRuns) {
   save_slot("made", 4, true);
   EXPECT_EQ(after_gc(), (Segments{3}));
   EXPECT_EQ(*wal_.horizon(), (WalHorizon{pg::wal_segment_start(3), 7}));
-  EXPECT_EQ(objects_->list(wal_.prefix())->size(), 2u) << "one horizon";
+  EXPECT_EQ(objects_->list(wal_.prefix())->size(), 2u)
+      << "the object store must hold one WAL segment and only one horizon object";
 }
 
 TEST_F(ExpiringWal, ALogCanBeginInTheRetainedWalAndLaterRunsSkipTheStore) {
@@ -259,7 +260,8 @@ TEST_F(ExpiringWal, AnOwnerThatIsFencedAtTheLastMomentLeavesItToTheNext) {
   on_wal_ = {};
   EXPECT_EQ(wal_.list()->segments, (Segments{1, 2, 3}));
   use(*b);
-  EXPECT_EQ(timeline_->oldest_lsn(), next_start_) << "the cutoff was in the store first";
+  EXPECT_EQ(timeline_->oldest_lsn(), next_start_)
+      << "the GC cutoff must reach the object store before any WAL is deleted";
   EXPECT_TRUE(collect(*b).has_value());
   EXPECT_EQ(wal_.list()->segments, (Segments{3}));
 }
@@ -277,7 +279,8 @@ TEST_F(Owners, AnUnavailableStoreStopsNeitherReadsNorIngest) {
   std::filesystem::remove_all(dir_ / "a");
   is_away_ = true;
   a = start("a");
-  EXPECT_EQ(a->find(root_id_).error().code, ErrorCode::kUnavailable) << "computes wait";
+  EXPECT_EQ(a->find(root_id_).error().code, ErrorCode::kUnavailable)
+      << "the error must be retryable, so that computes wait for the object store";
   is_away_ = false;
   use(*a);
   EXPECT_EQ(fill_of(kRel, 0, later), 8);

@@ -69,9 +69,9 @@ class Loading : public TestTimeline {
     ASSERT_FALSE(found.has_value());
     EXPECT_EQ(found.error().code, ErrorCode::kCorrupt);
     EXPECT_NE(found.error().message.find(file.string()), std::string::npos) << found.error().message;
-    EXPECT_EQ(tenant_error(other_), "") << "others go on";
+    EXPECT_EQ(tenant_error(other_), "") << "other tenants must not be affected";
     const auto again = tenants_->create_timeline(root_id_.tenant, {.id = root_id_.timeline});
-    EXPECT_FALSE(again.has_value()) << "its place is not taken";
+    EXPECT_FALSE(again.has_value()) << "a new timeline must not replace the damaged one";
     EXPECT_FALSE(tenants_->create_tenant(root_id_.tenant).has_value());
     EXPECT_EQ(all_files(), before);
     tenants_.reset();
@@ -107,7 +107,7 @@ TEST_F(Loading, ATenantOfALaterVersionIsLeftAlone) {
   const std::set<std::string> before = all_files();
   open();
   EXPECT_NE(tenant_error(root_id_.tenant).find("tenant"), std::string::npos);
-  EXPECT_EQ(tenants_->list_timelines(root_id_.tenant)->size(), 1u) << "as broken";
+  EXPECT_EQ(tenants_->list_timelines(root_id_.tenant)->size(), 1u) << "the timeline must still be listed, as broken";
   EXPECT_EQ(all_files(), before);
 }
 

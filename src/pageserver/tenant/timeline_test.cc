@@ -169,10 +169,12 @@ TEST_F(Branches, AfterACrashABranchWithAStateWaitsForItsAncestor) {
   EXPECT_EQ(child->start_ingest().error().code, ErrorCode::kUnavailable);
   EXPECT_NE(child->ingest_error(), "");
   EXPECT_EQ(child->branch_point(point, Timeline::Rounding::kDown).error().code, ErrorCode::kUnavailable);
-  EXPECT_EQ(child->branch_point(childs_end, Timeline::Rounding::kExact)->lsn, childs_end) << "its own end is known";
+  EXPECT_EQ(child->branch_point(childs_end, Timeline::Rounding::kExact)->lsn, childs_end)
+      << "branching at the child's own last LSN must not need the ancestor";
   const auto grandchild =
       branch(child, Timeline::BranchPoint{childs_end, child->start_point(childs_end).value()}, "grandchild");
-  EXPECT_EQ(grandchild->start_ingest().error().code, ErrorCode::kUnavailable) << "ancestors of ancestors count";
+  EXPECT_EQ(grandchild->start_ingest().error().code, ErrorCode::kUnavailable)
+      << "the grandchild must wait for its grandparent too";
   bool reached = false;
   grandchild->when_readable(childs_end, Clock::now() + std::chrono::seconds(60),
                             [&](Status status) { reached = status.has_value(); });
@@ -336,12 +338,13 @@ TEST(WalSources, TheSourceWithMostWalIsChosenAndAFailedOneBacksOff) {
   sources.on_progress(a, Lsn(20));
   sources.on_progress(b, Lsn(30));
   EXPECT_EQ(sources.choose(Lsn(10), now), b);
-  EXPECT_FALSE(sources.choose(Lsn(30), now).has_value()) << "nothing to fetch";
+  EXPECT_FALSE(sources.choose(Lsn(30), now).has_value()) << "no source may be chosen when none has newer WAL";
   sources.on_failure(b, now);
   EXPECT_EQ(sources.choose(Lsn(10), now), a);
   EXPECT_EQ(sources.choose(Lsn(10), now + WalSources::kMinBackoff), b);
   sources.on_hint(a, Lsn(50), now);
-  EXPECT_EQ(sources.choose(Lsn(40), now), a) << "a compute says that it has it";
+  EXPECT_EQ(sources.choose(Lsn(40), now), a)
+      << "the source must be chosen, because a compute reported that it has the WAL";
   for (int i = 0; i < 20; ++i) sources.on_failure(a, now);
   EXPECT_LE(*sources.next_change(now), now + WalSources::kMaxBackoff);
 }
@@ -352,12 +355,14 @@ TEST(WalSources, WhenReadersWaitEverySourceIsTriedWithoutBrokerUpdates) {
   WalSources sources;
   sources.on_progress(a, Lsn(30));
   sources.on_progress(b, Lsn(30));
-  EXPECT_FALSE(sources.choose(Lsn(30), now, Lsn(30)).has_value()) << "what is waited for is here";
+  EXPECT_FALSE(sources.choose(Lsn(30), now, Lsn(30)).has_value())
+      << "no source may be chosen when the awaited LSN is already ingested";
   EXPECT_EQ(sources.choose(Lsn(30), now, Lsn(31)), a);
   sources.on_failure(a, now);
   EXPECT_EQ(sources.choose(Lsn(30), now, Lsn(31)), b);
   sources.on_failure(b, now + WalSources::kMinBackoff / 2);
-  EXPECT_FALSE(sources.choose(Lsn(30), now, Lsn(31)).has_value()) << "both rest";
+  EXPECT_FALSE(sources.choose(Lsn(30), now, Lsn(31)).has_value())
+      << "no source may be chosen while both are backing off";
   EXPECT_EQ(sources.choose(Lsn(30), now + 2 * WalSources::kMinBackoff, Lsn(31)), a);
 }
 
@@ -367,7 +372,8 @@ TEST(WalSources, AStalledStreamIsLeftForASourceWithMoreWal) {
   WalSources sources;
   sources.on_progress(a, Lsn(100));
   sources.on_progress(b, Lsn(100));
-  EXPECT_FALSE(sources.abandon_if_stalled(a, Lsn(100), now)) << "nobody has more";
+  EXPECT_FALSE(sources.abandon_if_stalled(a, Lsn(100), now))
+      << "the stream must continue, because no other source has more WAL";
   sources.on_progress(b, Lsn(101));
   EXPECT_TRUE(sources.abandon_if_stalled(a, Lsn(100), now));
   EXPECT_EQ(sources.choose(Lsn(100), now), b);
@@ -382,7 +388,8 @@ TEST(WalSources, TheReportedPositionOfAStalledSourceIsDiscarded) {
   EXPECT_EQ(sources.choose(Lsn(100), now), a);
   EXPECT_TRUE(sources.abandon_if_stalled(a, Lsn(100), now));
   EXPECT_EQ(sources.choose(Lsn(100), now), b);
-  EXPECT_EQ(sources.choose(Lsn(100), now + WalSources::kMinBackoff), b) << "not because it rests only";
+  EXPECT_EQ(sources.choose(Lsn(100), now + WalSources::kMinBackoff), b)
+      << "the stalled source must not be preferred even after its backoff ends";
 }
 
 TEST(HotPages, ABusyPageIsDueInTimeAmongMoreThanAreCounted) {

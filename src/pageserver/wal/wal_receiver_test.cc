@@ -51,7 +51,7 @@ TEST_F(Receiving, AStalledSafekeeperIsLeftForOneWithMoreWal) {
   const Lsn more = wal_.add(commit(1002));
   second_->set_wal(wal_.start, wal_.bytes);
   receiver_->on_progress(second_->address(), more);
-  EXPECT_TRUE(comes_to(more)) << "it stays at " << receiver_->source();
+  EXPECT_TRUE(comes_to(more)) << "the receiver did not get the WAL and is still using " << receiver_->source();
 }
 
 TEST_F(Receiving, WhileAReaderWaitsOthersAreTriedWithoutBrokerUpdates) {
@@ -60,7 +60,7 @@ TEST_F(Receiving, WhileAReaderWaitsOthersAreTriedWithoutBrokerUpdates) {
   const Lsn more = wal_.add(commit(1002));
   second_->set_wal(wal_.start, wal_.bytes);  // No broker update announces this WAL.
   timeline_->when_readable(more, Clock::now() + std::chrono::hours(1), [](Status) {});
-  EXPECT_TRUE(comes_to(more)) << "it stays at " << receiver_->source();
+  EXPECT_TRUE(comes_to(more)) << "the receiver did not get the WAL and is still using " << receiver_->source();
 }
 
 TEST_F(Receiving, BranchesWithoutComputesShareThreadsAndDoNotDelayAReader) {
@@ -96,7 +96,7 @@ TEST_F(Receiving, AWrongHintIsDiscarded) {
   second_->set_wal(wal_.start, wal_.bytes);
   receiver_->on_hint(first_->address(), all);
   receiver_->on_hint(second_->address(), all);
-  EXPECT_TRUE(comes_to(all)) << "it stays at " << receiver_->source();
+  EXPECT_TRUE(comes_to(all)) << "the receiver did not get the WAL and is still using " << receiver_->source();
 }
 
 // The safekeeper announces only term 1, and only once. Its commit_lsn determines whether that contradicts the
@@ -109,7 +109,7 @@ TEST_F(Receiving, ASafekeeperOfAnOlderTermIsRefusedOnceItsCommitLsnPassesTheFork
   const Lsn ingested_lsn = ingest(commit(1002));
   receiver_->on_hint(first_->address(), ingested_lsn + 8);
   ASSERT_TRUE(eventually([&] { return first_->stream_requests() > 0; }));
-  EXPECT_EQ(timeline_->ingest_error(), "") << "it only lags";
+  EXPECT_EQ(timeline_->ingest_error(), "") << "a safekeeper that only lags must not cause an ingest error";
 
   ASSERT_EQ(wal_.add(commit(1003)), ingested_lsn);  // The safekeeper then has no WAL to send, only keepalives.
   first_->set_wal(wal_.start, wal_.bytes);
@@ -133,7 +133,8 @@ TEST(UploadReports, SafekeepersWithTheWalAreNotifiedUntilOneAcknowledges) {
   sources.on_progress(b, Lsn(100), Lsn(100));
   EXPECT_FALSE(sources.choose_for_report(Lsn(100), now));
   sources.on_progress(b, Lsn(100), Lsn(10));
-  EXPECT_TRUE(sources.choose_for_report(Lsn(100), now)) << "it has forgotten it in a crash";
+  EXPECT_TRUE(sources.choose_for_report(Lsn(100), now))
+      << "a safekeeper that lost the reported LSN in a crash must be notified again";
 }
 
 }  // namespace

@@ -136,9 +136,9 @@ TEST(PageCompare, MapsOfCopiedTablesMayHaveFewerBitsAtStorageAndNeverMore) {
   EXPECT_TRUE(is_map_of_copied_table(copied, PageKind::kHeap, local_copy, stored_copy));
   EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kHeap, stored_copy, local_copy));
   EXPECT_FALSE(is_map_of_copied_table({1663, 5, 1259, pg::Fork::kVm}, PageKind::kHeap, local_copy, stored_copy))
-      << "initdb's database";
+      << "a database that initdb created is not a copy, so its maps must match exactly";
   EXPECT_FALSE(is_map_of_copied_table({1663, 20000, 20001, pg::Fork::kVm}, PageKind::kHeap, local_copy, stored_copy))
-      << "made in it";
+      << "a relation created after the database was copied must match exactly";
   EXPECT_FALSE(is_map_of_copied_table({1663, 20000, 17000, pg::Fork::kMain}, PageKind::kHeap, local_copy, stored_copy));
 }
 
@@ -155,7 +155,7 @@ TEST(PageCompare, RevmapsOfCopiedIndexesMayLackEntriesAtStorageAndHaveNoOthers) 
   EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kBrin, empty, local_copy));
   EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kBrin, local_copy, other));
   EXPECT_FALSE(is_map_of_copied_table({1663, 20000, 20001, pg::Fork::kMain}, PageKind::kBrin, local_copy, empty))
-      << "made in it";
+      << "a relation created after the database was copied must match exactly";
   EXPECT_FALSE(is_map_of_copied_table(copied, PageKind::kOther, local_copy, empty));
   Bytes regular = empty;
   redo::init_brin_page(regular, redo::kBrinRegularPage);

@@ -77,7 +77,8 @@ TEST(CoreTimesOfLinux, CoverTheAllowedCoresAndAreAbsentUnderAQuota) {
   };
   EXPECT_EQ(idle_with("0::/a/b\n", "a/b/cpu.max", "max 100000\n"), "24 of 255");
   EXPECT_EQ(idle_with("0::/a/b\n", "a/cpu.max", "50000 100000\n"), "none");
-  EXPECT_EQ(idle_with("0::/\n", "cpu.max", "50000 100000\n"), "none") << "a container";
+  EXPECT_EQ(idle_with("0::/\n", "cpu.max", "50000 100000\n"), "none")
+      << "a CPU quota on the root cgroup, as in a container, must be detected too";
   EXPECT_EQ(idle_with("4:cpu,cpuacct:/a\n", "cpu/a/cpu.cfs_quota_us", "-1\n"), "24 of 255");
   EXPECT_EQ(idle_with("4:cpu,cpuacct:/docker/a\n", "cpu/cpu.cfs_quota_us", "50000\n"), "none");
   EXPECT_FALSE(read_core_times(root));

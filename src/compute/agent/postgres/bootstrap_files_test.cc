@@ -69,7 +69,8 @@ TEST_F(BootstrapFilesTest, SlotsAreCountedInTheRequirements) {
   store<uint32_t>(temporary.data() + 4, Crc32c().add(ByteView(temporary).subspan(8)).value());
   ASSERT_TRUE(files.add(whole("pg_replslot/temp/state", temporary)));
   EXPECT_EQ(files.finish()->slots, 2);
-  EXPECT_FALSE(fs::exists(pgdata_ / "pg_replslot/temp")) << "its session has ended";
+  EXPECT_FALSE(fs::exists(pgdata_ / "pg_replslot/temp"))
+      << "a temporary slot must not be restored, because its session has ended";
   EXPECT_EQ(files.add(whole("pg_replslot/damaged/state", Bytes(200))).error().code, ErrorCode::kCorrupt);
 }
 

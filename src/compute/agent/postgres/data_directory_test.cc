@@ -47,7 +47,7 @@ TEST_F(DataDirectoryTest, FilesOfEarlierRunsAreMovedToTheTrashAndRemoved) {
   EXPECT_EQ(fs::status(dir_ / "pgdata").permissions(), fs::perms::owner_all);
   std::atomic<bool> stop = true;
   remove_trash(dir_, stop);
-  EXPECT_TRUE(fs::exists(dir_ / "trash")) << "the next life goes on with it";
+  EXPECT_TRUE(fs::exists(dir_ / "trash")) << "an interrupted removal must leave the trash directory for the next run";
   stop = false;
   remove_trash(dir_, stop);
   EXPECT_FALSE(fs::exists(dir_ / "trash"));
@@ -90,7 +90,7 @@ class FilledDiskTest : public DataDirectoryTest {
       const Bytes batch(size);
       while (::write(file->get(), batch.data(), size) > 0) ::fdatasync(file->get());
     }
-    ASSERT_NE(::mkdir((dir_ / "another").c_str(), 0700), 0) << "there is room";
+    ASSERT_NE(::mkdir((dir_ / "another").c_str(), 0700), 0) << "the test needs a full disk, but mkdir succeeded";
   }
 };
 
@@ -137,7 +137,7 @@ TEST_F(DataDirectoryTest, WhatTheNextStartWouldNotUseIsDiscarded) {
   ASSERT_TRUE(make_empty_dirs(dir_));
   ASSERT_TRUE(write_durable(dir_ / "cache" / "block", as_bytes("x")));
   discard_local_files(dir_, std::chrono::seconds(0));
-  EXPECT_TRUE(fs::exists(dir_ / "cache")) << "the next start goes on with it";
+  EXPECT_TRUE(fs::exists(dir_ / "cache")) << "the cache directory must remain, because the next start reuses it";
   EXPECT_TRUE(make_empty_dirs(dir_));
 }
 

@@ -115,12 +115,12 @@ TEST(Settings, AlterSystemSettingsTakePriorityAndHaveTheirOwnFile) {
   settings = make_settings(input);
   ASSERT_TRUE(settings);
   EXPECT_TRUE(forced(*settings, "max_prepared_transactions=3"))
-      << "postgresql.auto.conf would win over postgresql.conf";
+      << "the value must be forced, because postgresql.auto.conf overrides postgresql.conf";
   EXPECT_TRUE(forced(*settings, "wal_level=logical"));
   EXPECT_EQ(settings->wal_level, 2);
   input.saved = {{"max_prepared_transactions", "1e1"}};
   settings = make_settings(input);
-  ASSERT_TRUE(settings) << "what PostgreSQL took may keep no endpoint from starting";
+  ASSERT_TRUE(settings) << "a value that ALTER SYSTEM accepted must not prevent the endpoint from starting";
   EXPECT_TRUE(forced(*settings, "max_prepared_transactions=3"));
 }
 
@@ -187,13 +187,13 @@ TEST(Settings, ReplicationOriginsRaiseTheirLimit) {
   SettingsInput input = with({});
   input.minimums.replication_origins = 10;
   EXPECT_EQ(make_settings(input)->postgresql_conf.find("max_replication_slots"), std::string::npos)
-      << "PostgreSQL's own is 10";
+      << "the setting must not be written, because PostgreSQL's default of 10 is enough";
   input.minimums.replication_origins = 11;
   EXPECT_NE(make_settings(input)->postgresql_conf.find("\nmax_replication_slots = 11\n"), std::string::npos);
   input.user["max_replication_slots"] = "3";
   const std::string conf = make_settings(input)->postgresql_conf;
   EXPECT_GT(conf.find("\nmax_replication_slots = 11\n"), conf.find("max_replication_slots = '3'"))
-      << "the last one counts";
+      << "the raised limit must follow the user's value, because PostgreSQL uses the last entry";
   input.pg_version = 18;
   EXPECT_NE(make_settings(input)->postgresql_conf.find("\nmax_active_replication_origins = 11\n"), std::string::npos);
 }
@@ -203,8 +203,9 @@ TEST(Settings, ReplicationSlotsRaiseTheirLimitAndTheWalLevel) {
   input.minimums.replication_slots = 4;
   std::string conf = make_settings(input)->postgresql_conf;
   EXPECT_GT(conf.find("\nmax_replication_slots = 4\n"), conf.find("max_replication_slots = '3'"))
-      << "the last one counts";
-  EXPECT_EQ(conf.find("wal_level = 'logical'"), std::string::npos) << "physical ones do not need it";
+      << "the raised limit must follow the user's value, because PostgreSQL uses the last entry";
+  EXPECT_EQ(conf.find("wal_level = 'logical'"), std::string::npos)
+      << "physical slots must not raise wal_level to logical";
   EXPECT_EQ(make_settings(input)->wal_level, 1);
   input.minimums.logical_decoding = true;
   conf = make_settings(input)->postgresql_conf;

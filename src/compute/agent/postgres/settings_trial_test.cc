@@ -41,7 +41,7 @@ class SettingsTrial : public testing::Test {
   void TearDown() override {
     if (dir_.empty()) return;
     EXPECT_TRUE(std::filesystem::is_empty(dir_ / "run"));
-    EXPECT_LT(::waitpid(-1, nullptr, WNOHANG), 0) << "a process is left";
+    EXPECT_LT(::waitpid(-1, nullptr, WNOHANG), 0) << "the trial must leave no child process behind";
     std::filesystem::current_path(before_);
     std::filesystem::remove_all(dir_);
   }

@@ -159,7 +159,7 @@ TEST_F(ShutdownWalTest, ALargeFileGoesInPieces) {
   EXPECT_EQ(last->files, 1);
   pg::WalStreamDecoder decoder(checkpoint_.end_lsn, 15);
   decoder.feed(last->wal);
-  ASSERT_TRUE(decoder.next()) << "the removal of earlier pieces";
+  ASSERT_TRUE(decoder.next()) << "the WAL must begin with a record that removes the file's earlier pieces";
   for (const uint64_t offset : {uint64_t{0}, pg::kAuxiliaryPieceMax}) {
     const auto view = decoder.next();
     ASSERT_TRUE(view && *view);

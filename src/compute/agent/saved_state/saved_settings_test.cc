@@ -29,7 +29,7 @@ class SavedSettingsTest : public testing::Test {
 };
 
 TEST_F(SavedSettingsTest, AreRestoredUnlessTheyWereRejected) {
-  EXPECT_TRUE(restore_saved_settings(dir_)) << "there are none";
+  EXPECT_TRUE(restore_saved_settings(dir_)) << "restoring must succeed when no settings were saved";
   set("work_mem = '77MB'\n");
   ASSERT_TRUE(disable_saved_settings(dir_));
   EXPECT_EQ(present(), "");

@@ -33,7 +33,8 @@ TEST(Sequences, ASequenceThatLagsItsWalValueIsRead) {
   ASSERT_TRUE(tuple);
   ASSERT_EQ(tuple->size(), kDataAt + 17);
   EXPECT_EQ(load<int64_t>(tuple->data() + kDataAt), 7);
-  EXPECT_EQ(load<int64_t>(tuple->data() + kDataAt + 8), 0) << "the next value is logged";
+  EXPECT_EQ(load<int64_t>(tuple->data() + kDataAt + 8), 0)
+      << "log_cnt must be 0, so that the next nextval() writes WAL";
   EXPECT_EQ(load<uint8_t>(tuple->data() + kDataAt + 16), 1);
 }
 
@@ -44,7 +45,8 @@ TEST(Sequences, OtherPagesAreSkipped) {
   EXPECT_FALSE(lagging_sequence_tuple(Bytes(10)));
   Bytes page = sequence_page(7, 26);
   pg::set_page_lsn(page, Lsn());
-  EXPECT_FALSE(lagging_sequence_tuple(page)) << "an unlogged sequence";
+  EXPECT_FALSE(lagging_sequence_tuple(page))
+      << "a page without an LSN belongs to an unlogged sequence and must be skipped";
   page = sequence_page(7, 26);
   store<uint32_t>(page.data() + kSpecialAt, 0x1718);
   EXPECT_FALSE(lagging_sequence_tuple(page));

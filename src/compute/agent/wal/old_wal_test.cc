@@ -107,7 +107,7 @@ TEST_F(OldWalTest, AFetchFromASilentSafekeeperCanBeCanceled) {
       fetch_wal({address, address}, {{}, Lsn(8), Lsn(16), std::chrono::seconds(60), [&] { return ++requested > 3; }});
   ASSERT_FALSE(fetched);
   EXPECT_EQ(fetched.error().code, ErrorCode::kCanceled) << fetched.error().message;
-  EXPECT_EQ(requested, 4) << "the second safekeeper is not asked any more";
+  EXPECT_EQ(requested, 4) << "a canceled fetch must not try the second safekeeper";
 }
 
 }  // namespace

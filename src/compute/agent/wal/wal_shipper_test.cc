@@ -101,7 +101,7 @@ class WalShipperTest : public testing::Test {
         .start = start,
         .append =
             [this, start](Lsn at, ByteView bytes) {
-              EXPECT_EQ(at, start + shipped_.size()) << "a gap or an overlap";
+              EXPECT_EQ(at, start + shipped_.size()) << "each append must start where the previous one ended";
               shipped_.insert(shipped_.end(), bytes.begin(), bytes.end());
             },
         .commit_lsn = [this] { return commit_lsn_; },
@@ -235,7 +235,7 @@ TEST_F(WalShipperTest, ASyncReturnsWhenTheQuorumHasTheRecordsOfItsWrite) {
   shipper.on_commit(stream.ends[0]);
   EXPECT_EQ(flushed_, 1u);
   shipper.on_commit(stream.ends[1]);
-  EXPECT_EQ(flushed_, 2u) << "the half record promises nothing";
+  EXPECT_EQ(flushed_, 2u) << "the sync must not wait for the incomplete third record";
 }
 
 TEST_F(WalShipperTest, AWriteThatCompletesNothingNewIsSafeAtOnce) {

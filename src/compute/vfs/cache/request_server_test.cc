@@ -20,7 +20,8 @@ TEST(ReadStreams, TheNextWindowIsDueAtTheMiddleAndTwiceAsLarge) {
   EXPECT_EQ(streams.on_prefetch_hit(6, 20), (BlockRange{10, 16}));
   EXPECT_EQ(streams.on_prefetch_hit(7, 20).count, 0u);
   EXPECT_EQ(streams.on_prefetch_hit(18, 0).count, 0u);
-  EXPECT_EQ(streams.on_miss({30, 1}, 20), (BlockRange{31, 20})) << "over a gap";
+  EXPECT_EQ(streams.on_miss({30, 1}, 20), (BlockRange{31, 20}))
+      << "readahead must continue when a sequential scan skips a few blocks";
 }
 
 TEST(ReadStreams, PointReadsNeitherStartNorEndAStream) {
@@ -155,7 +156,7 @@ TEST_F(ColdReads, PrefetchIsBoundedAndDelaysNoReader) {
   read(p, fd, 900, 901);
   read(p, fd, 0, 1);
   EXPECT_TRUE(eventually([&] { return cache_->metrics().blocks_readahead >= 64; }));
-  EXPECT_EQ(cache_->metrics().blocks_readahead, 64u) << "an eighth of the cache";
+  EXPECT_EQ(cache_->metrics().blocks_readahead, 64u) << "readahead must be limited to an eighth of the cache";
   failing_ = true;
   release();
   failing_ = false;

@@ -42,7 +42,7 @@ TEST(WalReserve, ReleasesSpaceForAWriteAndIsRefilled) {
   const std::filesystem::path dir = ::mkdtemp(name);
   const Fd fd(::open(dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   errno = ENOSPC;
-  EXPECT_FALSE(release_wal_reserve(fd.get(), 8192)) << "there is none";
+  EXPECT_FALSE(release_wal_reserve(fd.get(), 8192)) << "no space can be released before the WAL reserve exists";
   EXPECT_EQ(errno, ENOSPC);
   EXPECT_EQ(wal_reserve_size(fd.get()), 0u);
   ASSERT_EQ(restore_wal_reserve(fd.get(), kMegabyte), static_cast<int64_t>(kMegabyte));

@@ -107,7 +107,8 @@ TEST_F(EvictionRules, AWrittenBlockWaitsForTransactionsAndForStorage) {
   EXPECT_EQ(stay(), 0u);
   source_->newest_requested_lsn = 0;
   p("read " + fd + " 3");
-  EXPECT_EQ(source_->newest_requested_lsn, 8192u) << "what the transaction logged after the write counts, too";
+  EXPECT_EQ(source_->newest_requested_lsn, 8192u)
+      << "the page must be requested at an LSN that includes the WAL its transaction logged after the write";
 }
 
 TEST_F(EvictionRules, WriteAfterTheVerdictPreventsEvictionThoughTheWordIsUnchanged) {
@@ -137,7 +138,8 @@ TEST_F(EvictionRules, ALongTransactionHoldsNoPageOfGinOrGist) {
   write(fd, 2, index_page(16, uint64_t{0xFF81} << 48));
   EXPECT_EQ(stay(), 0u);
   write(fd, 3, index_page(8, uint64_t{0xFFA0} << 48));
-  EXPECT_EQ(stay(), 1u) << "nobody knows what redo loses of an extension's page";
+  EXPECT_EQ(stay(), 1u)
+      << "a page of an unknown access method must stay cached, because redo may not restore all of it";
 }
 
 TEST_F(EvictionRules, APreparedTransactionHoldsNothing) {
@@ -168,16 +170,18 @@ TEST_F(EvictionRules, BlocksNotCoveredByWalAreNotEvicted) {
   write(fd, 1, index_page(8, uint64_t{pg::kBrinRevmapPageId} << 48));
   write(fd, 40, index_page(8, 0, 0));
   write(fd, 41, index_page(16, 0, 1));
-  EXPECT_EQ(stay(), blocks += 4) << "a sequence, a revmap, pages of builds";
+  EXPECT_EQ(stay(), blocks += 4)
+      << "a sequence page, a BRIN revmap page and two pages of index builds must stay cached";
   EXPECT_EQ(p("write " + fd + " 40 0"), "8192");
   EXPECT_EQ(p("write " + fd + " 7 0"), "8192");
   write(fd, 8, index_page(8, 0, 0));
-  EXPECT_EQ(stay(), blocks) << "zeros need no slot, but keep theirs; storage has pages without an LSN";
+  EXPECT_EQ(stay(), blocks)
+      << "a cached block that is zeroed must stay cached; other zeroed blocks and stored pages without an LSN must not";
   EXPECT_EQ(p("read " + fd + " 7"), "8192 0");
   write(fd, 41, index_page(16, 0, 50));
-  EXPECT_EQ(stay(), --blocks) << "the build has logged it";
+  EXPECT_EQ(stay(), --blocks) << "the page must be evictable after the index build has WAL-logged it";
   open("base/5/200");
-  EXPECT_EQ(stay(), blocks + 2) << "unlogged";
+  EXPECT_EQ(stay(), blocks + 2) << "the blocks of an unlogged relation must stay cached";
 }
 
 TEST_F(EvictionRules, ANewFileStaysUntilStorageHasIt) {
@@ -218,13 +222,17 @@ TEST(PageResidue, PagesOfOneStatementShareOneAndOldTuplesHaveNone) {
   EXPECT_EQ(pg::extract_residue(heap_page({700}, 4), 0, 700),
             pg::extract_residue(heap_page({700, 700, 700}, 4), 1, 700));
   EXPECT_TRUE(pg::extract_residue(heap_page({699}, 4), 0, 700)->empty());
-  EXPECT_FALSE(pg::extract_residue(heap_page({699}, 4, 0x1000), 0, 700)->empty()) << "a multixact";
+  EXPECT_FALSE(pg::extract_residue(heap_page({699}, 4, 0x1000), 0, 700)->empty())
+      << "an old tuple with a multixact xmax may have state that redo does not restore";
   EXPECT_TRUE(pg::extract_residue(heap_page({701}, 4, 0x0100), 0, 700)->empty())
-      << "it has committed, and an older one runs";
-  EXPECT_FALSE(pg::extract_residue(heap_page({5}, 4), 0, UINT32_MAX)->empty()) << "xids wrap";
-  EXPECT_FALSE(pg::extract_residue(index_page(8, 0xF093'0001ull << 32), 1, 700)) << "BRIN evacuates it";
+      << "a tuple hinted as committed needs no saved state, even while an older transaction runs";
+  EXPECT_FALSE(pg::extract_residue(heap_page({5}, 4), 0, UINT32_MAX)->empty())
+      << "xid 5 must count as newer than UINT32_MAX, because xids wrap around";
+  EXPECT_FALSE(pg::extract_residue(index_page(8, 0xF093'0001ull << 32), 1, 700))
+      << "a page with BRIN_EVACUATE_PAGE must not be evictable, because the flag is not WAL-logged";
   for (const uint64_t id : {0xFF84, 0xFF90})
-    EXPECT_EQ(pg::extract_residue(index_page(8, id << 48), 1, 700), pg::PageResidue()) << "pgvector";
+    EXPECT_EQ(pg::extract_residue(index_page(8, id << 48), 1, 700), pg::PageResidue())
+        << "a pgvector page needs no saved state, because redo restores all of it";
 }
 
 TEST_F(Eviction, AWriteThatFailsLeavesTheBlockAsItWas) {
@@ -312,7 +320,8 @@ TEST_F(Budget, AWriterWaitsForStorageWhileOthersGoOn) {
   const std::string old = open_in(other, "base/5/100");
   EXPECT_EQ(other("read " + old + " 2"), "8192 99");
   other("cancel 1 0 0");
-  EXPECT_EQ(other("write " + old + " 9 1"), "8192") << "it does not wait: PostgreSQL ends the query itself";
+  EXPECT_EQ(other("write " + old + " 9 1"), "8192")
+      << "a write with a pending cancel must not wait, so that PostgreSQL can end the query";
   other("cancel 0 0 0");
   EXPECT_EQ(other("write " + open_in(other, "pg_xact/0000") + " 0 1 32"), "262144");
   other("critical 1");

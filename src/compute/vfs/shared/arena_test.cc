@@ -131,7 +131,8 @@ TEST_F(ArenaTest, MemoryOfARemovedFileIsReused) {
   remove(arena_, old);
   EXPECT_FALSE(arena_.find(file(1)));
   EXPECT_FALSE(arena_.is_alive(old));
-  EXPECT_FALSE(arena_.is_alive({old.index, old.incarnation + 1})) << "found while it was being removed";
+  EXPECT_FALSE(arena_.is_alive({old.index, old.incarnation + 1}))
+      << "a reference obtained during the removal must not be valid";
   EXPECT_EQ(arena_.percent_used(), 0u);
 
   const EntryRef next = arena_.find_or_add(file(2));
@@ -144,7 +145,8 @@ TEST_F(ArenaTest, MemoryOfARemovedFileIsReused) {
   for (const uint32_t blkno : {1u, 961u}) {
     const BlockCell* cell = arena_.touch_cell(entry, blkno);
     EXPECT_EQ(BlockWord{cell->word.load()}.state(), BlockState::kUntouched);
-    EXPECT_GT(BlockWord{cell->word.load()}.generation(), last.generation()) << "no word comes twice";
+    EXPECT_GT(BlockWord{cell->word.load()}.generation(), last.generation())
+        << "a reused cell must get a higher generation, so that its state word never repeats";
     EXPECT_EQ(cell->stamp.load(), 0u);
   }
   EXPECT_EQ(arena_.bytes_used(), used);

@@ -35,7 +35,7 @@ class WarmCache : public Preload {
     if (fs::exists(saved())) {
       ASSERT_TRUE(cache_->adopt(SavedCacheDir::open(saved()).value()));
     }
-    EXPECT_FALSE(SavedCacheDir::open(saved())) << "a manifest counts once";
+    EXPECT_FALSE(SavedCacheDir::open(saved())) << "the manifest of a saved cache must not be usable a second time";
     ASSERT_TRUE(cache_->start(source_.get()));
     source_->pages = 0;
   }
@@ -121,7 +121,8 @@ TEST_F(WarmCache, SmallRelationsAreFetchedWholeAndOverwriteNothing) {
   EXPECT_EQ(once("read", "100", "0 3"), "24576 97 70 99");
   EXPECT_EQ(cache_->metrics().blocks_awaited, 0u);
   once("read", "101", "0");
-  EXPECT_EQ(cache_->metrics().blocks_awaited, 1u) << "it is too large";
+  EXPECT_EQ(cache_->metrics().blocks_awaited, 1u)
+      << "the read must wait for storage, because this relation is too large to be fetched whole";
 }
 
 enum class WarmBug { kNone, kSealIgnored, kManifestCountsTwice, kBlocksNotSynced };

@@ -23,7 +23,8 @@ TEST(Background, SessionsShareTheProcessorsUnlessACgroupDoes) {
   EXPECT_TRUE(by_session("1", "3:cpuset:/a\n1:cpu:/\n0::/\n"));
   EXPECT_FALSE(by_session("0", "0::/\n"));
   EXPECT_FALSE(by_session("1", "0::/user.slice/a\n", "user.slice/cpu.weight"));
-  EXPECT_FALSE(by_session("1", "0::/\n", "cpu.weight")) << "a container";
+  EXPECT_FALSE(by_session("1", "0::/\n", "cpu.weight"))
+      << "a CPU controller on the root cgroup, as in a container, must be detected too";
   EXPECT_FALSE(by_session("1", "4:cpu,cpuacct:/docker/a\n"));
 }
 

@@ -177,7 +177,8 @@ TEST(LayerFile, EveryTruncationAndEveryFlippedBitIsSeen) {
       const Lsn at(1000 + random() % 500);
       const Result<bool> maybe = LayerReader(*file).may_contain(key.hash());
       if (maybe && !*maybe) {
-        EXPECT_TRUE(model.all(key, Lsn(), Lsn::max()).empty()) << "the filter denies a key";
+        EXPECT_TRUE(model.all(key, Lsn(), Lsn::max()).empty())
+            << "the filter must not exclude a key that the layer contains";
         continue;
       }
       std::vector<Version> found;
@@ -217,8 +218,8 @@ TEST(LayerFile, ANewerFormatIsRefusedAsSuch) {
     return decode_layer_header(changed);
   };
   EXPECT_EQ(with(4, 3).error().code, ErrorCode::kTooNew);
-  EXPECT_EQ(with(44, 1).error().code, ErrorCode::kTooNew) << "a required feature";
-  EXPECT_TRUE(is_ok(with(120, 1))) << "an optional one";
+  EXPECT_EQ(with(44, 1).error().code, ErrorCode::kTooNew) << "an unknown required feature must be refused";
+  EXPECT_TRUE(is_ok(with(120, 1))) << "an unknown optional feature must be ignored";
 }
 
 TEST(LayerFile, AFileOfAnotherLayerIsRefused) {

@@ -31,7 +31,7 @@ class EngineModel : public ::testing::Test {
       const Outcome outcome = run_schedule({.seed = seed, .steps = steps});
       EXPECT_EQ(outcome.violation, "") << "HELIUM_ENGINE_SEED=" << seed << " HELIUM_ENGINE_SEEDS=1";
       EXPECT_TRUE(seed % 20 != 0 || run_schedule({.seed = seed, .steps = steps}) == outcome)
-          << "seed " << seed << " does not repeat";
+          << "seed " << seed << " gave a different outcome on a second run";
       for (const auto counter : {&Outcome::jobs, &Outcome::cutoffs, &Outcome::deletions, &Outcome::promotions,
                                  &Outcome::takeovers, &Outcome::reads})
         sum.*counter += outcome.*counter;
@@ -75,7 +75,7 @@ TEST_F(EngineModel, APowerCutBeforeAnyOperationLosesNothing) {
         outcome.takeovers > 3)
       return cut_everywhere(seed, kSteps, kSanitized ? 97 : 1);
   }
-  FAIL() << "no schedule has all kinds of work";
+  FAIL() << "no seed produced a schedule with every kind of operation that this test needs";
 }
 
 TEST_F(EngineModel, LongPowerCutsBeforeAnyOperationLoseNothing) {
