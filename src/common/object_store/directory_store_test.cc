@@ -249,15 +249,15 @@ TEST_F(Directory, AStoreThatBecameAFileFailsEachCall) {
   EXPECT_FALSE(store->list(""));
   EXPECT_FALSE(store->remove("a/b"));
   EXPECT_FALSE(DirectoryStore::open(dir_));
-  const auto store = DirectoryStore::open_unavailable(dir_);
-  EXPECT_EQ(store->put("a/b", as_bytes("y"), PutMode::kIfAbsent).error().code, ErrorCode::kUnavailable);
+  const auto unmounted = DirectoryStore::open_unavailable(dir_);
+  EXPECT_EQ(unmounted->put("a/b", as_bytes("y"), PutMode::kIfAbsent).error().code, ErrorCode::kUnavailable);
   fs::remove(dir_);
-  EXPECT_EQ(store->get("a/b").error().code, ErrorCode::kUnavailable)
+  EXPECT_EQ(unmounted->get("a/b").error().code, ErrorCode::kUnavailable)
       << "a missing store must be reported as unavailable, not as a missing object";
-  EXPECT_EQ(store->size("a/b").error().code, ErrorCode::kUnavailable);
-  EXPECT_EQ(store->list("").error().code, ErrorCode::kUnavailable);
+  EXPECT_EQ(unmounted->size("a/b").error().code, ErrorCode::kUnavailable);
+  EXPECT_EQ(unmounted->list("").error().code, ErrorCode::kUnavailable);
   open();
-  EXPECT_TRUE(store->put("a/b", as_bytes("y"), PutMode::kIfAbsent))
+  EXPECT_TRUE(unmounted->put("a/b", as_bytes("y"), PutMode::kIfAbsent))
       << "the store must work again once its directory exists";
 }
 

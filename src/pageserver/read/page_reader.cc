@@ -269,7 +269,8 @@ Status PageReader::redo_rel(const pg::DecodedRecord& record, Lsn lsn, const pg::
   for (const pg::BlockRef& ref : record.blocks) {
     if (ref.rel != rel || ref.blkno != blkno) continue;
     HELIUM_TRY(redo::redo_block_in_place(record, ref, context, page));
-    // Ingest stores an XLOG full-page image as a record only if it could not complete the page (ingest_revmaps.cc).
+    // CREATE DATABASE logs BRIN revmap pages without their entries, and ingest restores them from the source database
+    // (ingest_revmaps.cc). If it could not read the source, it stored the incomplete record, so the read must fail.
     if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) && rel.forknum == pg::Fork::kMain &&
         redo::is_brin_revmap_page(page) && !redo::has_brin_revmap_entries(page))
       return fail(ErrorCode::kRedo, "a BRIN revmap page was copied from a page that cannot be read",

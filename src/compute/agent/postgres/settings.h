@@ -68,7 +68,8 @@ Status check_user_setting(const std::string& name, const std::string& value);
 // Like check_user_setting(), for a setting made by ALTER SYSTEM.
 Status check_saved_setting(const pg::SystemSetting& saved);
 
-// Merges the four sources into the configuration files and the command line.
+// Merges the default, user, ALTER SYSTEM and forced settings into PostgreSQL's configuration files and command line. A
+// later source in this list overrides an earlier one.
 Result<PgSettings> make_settings(const SettingsInput& input);
 
 // Returns the TCP lines of the endpoint's pg_hba.conf, which is outside the data directory. They require SCRAM, or

@@ -137,7 +137,7 @@ Status ReplicaWal::find_checkpoint(Lsn redo, Lsn upto) {
     if (checkpoint.redo == redo) recovery_.checkpoint = {record.start_lsn, checkpoint};
     return {};
   };
-  CommittedWal source(spec_, peers_, replay_from_lsn_);
+  CommittedWalReader source(spec_, peers_, replay_from_lsn_);
   pg::WalStreamDecoder decoder(replay_from_lsn_, spec_.pg_version);
   while (source.position() < upto) {
     if (stop_.stop_requested()) return fail(ErrorCode::kCanceled, "the compute is stopping");

@@ -93,7 +93,7 @@ Result<Lsn> WalRelay::handshake(walclient::PgSocket& receiver) const {
 // segment.
 Status WalRelay::stream(walclient::PgSocket& receiver, Lsn requested_lsn, const std::stop_token& stop) {
   if (!send_prologue(receiver, requested_lsn)) return {};
-  CommittedWal source(spec_, peers_, std::clamp(requested_lsn, options_.from_lsn, decoder_.fed_lsn()));
+  CommittedWalReader source(spec_, peers_, std::clamp(requested_lsn, options_.from_lsn, decoder_.fed_lsn()));
   while (!stop.stop_requested() && receive_status(receiver) && exchange_status(receiver, source)) {
     const Lsn start = source.position(), replayed = replayed_lsn();
     // The limit counts only complete records, because one record may be longer than kAheadBytes.
@@ -143,7 +143,7 @@ Status WalRelay::receive_status(walclient::PgSocket& receiver) {
   }
 }
 
-Status WalRelay::exchange_status(walclient::PgSocket& receiver, CommittedWal& source) {
+Status WalRelay::exchange_status(walclient::PgSocket& receiver, CommittedWalReader& source) {
   wire::StandbyStatus status;
   {
     const MutexLock lock(mutex_);

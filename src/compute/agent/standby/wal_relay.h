@@ -1,6 +1,7 @@
 // WalRelay acts as the walsender for a standby's PostgreSQL. It listens on a socket in the endpoint's directory and
-// forwards WAL from CommittedWal. PostgreSQL therefore sees one continuous stream, whatever happens to the safekeepers.
-// The agent sees each record before it is replayed, as well as the replay position and the hot standby feedback.
+// forwards WAL from CommittedWalReader. PostgreSQL therefore sees one continuous stream, whatever happens to the
+// safekeepers. The agent sees each record before it is replayed, as well as the replay position and the hot standby
+// feedback.
 //
 // It sends at most kAheadBytes beyond the replay position, so WAL that a paused standby cannot use stays on the
 // safekeepers.
@@ -13,7 +14,7 @@
 #include <stop_token>
 
 #include "common/base/threads/mutex.h"
-#include "compute/agent/wal/committed_wal.h"
+#include "compute/agent/wal/committed_wal_reader.h"
 #include "compute/agent/standby/replay_prologue.h"
 
 namespace helium::agent {
@@ -54,7 +55,7 @@ class WalRelay {
   Status stream(walclient::PgSocket& receiver, Lsn requested_lsn, const std::stop_token& stop);
   Status send_prologue(walclient::PgSocket& receiver, Lsn requested_lsn) const;
   Status receive_status(walclient::PgSocket& receiver);
-  Status exchange_status(walclient::PgSocket& receiver, CommittedWal& source);
+  Status exchange_status(walclient::PgSocket& receiver, CommittedWalReader& source);
   Status decode_new_records(Lsn start, ByteView wal);
 
   const EndpointSpec& spec_;

@@ -149,7 +149,7 @@ class DiskSpaceManager {
   Evictor& evictor_;
   uint32_t budget_ = 0;            // This field and the next two are constant after start().
   uint32_t usable_budget_ = 0;     // The part of the budget that fit on the disk at startup.
-  uint64_t bytes_for_others_ = 0;  // See bytes_left_for_others().
+  uint64_t bytes_for_others_ = 0;  // The free disk space to leave for other programs.
   std::atomic<int64_t> horizon_deadline_ = INT64_MAX;
   std::atomic<uint64_t> waits_ = 0;
   Mutex mutex_;  // Serializes the growing and shrinking of the blocks file, and the refilling of the WAL reserve.

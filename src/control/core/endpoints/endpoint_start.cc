@@ -55,8 +55,10 @@ Status check_state_is_current(const state::Cluster& cluster, const Endpoint& end
         fmt::format("endpoint '{}' would serve outdated data, because a restore or reset moved branch '{}' to a "
                     "newer timeline: {}",
                     endpoint.name, endpoint.branch_name, problem),
-        fmt::format("After that, run 'helium timeline restore {} --from NAME' to give the branch its newest data.",
-                    endpoint.branch_name));
+        fmt::format(
+            "When the newer timeline is registered as branch NAME, run 'helium timeline restore {} --from NAME' "
+            "to give the branch its newest data.",
+            endpoint.branch_name));
   }
   Status checked = clients::check_one_history(cluster.config, endpoint.tenant, timeline);
   // Any other error is left to the agent, which waits for storage or reports it.

@@ -1,4 +1,4 @@
-#include "compute/agent/wal/committed_wal.h"
+#include "compute/agent/wal/committed_wal_reader.h"
 
 #include <fmt/format.h>
 
@@ -16,7 +16,7 @@ constexpr Timeout kSourceRetry{200};
 }  // namespace
 
 // Connects to the reachable safekeeper whose last failure is the oldest.
-Status CommittedWal::connect() {
+Status CommittedWalReader::connect() {
   const std::vector<Peers::Safekeeper> responding = peers_.wal_service().responding;
   const auto best =
       std::ranges::min_element(responding, {}, [this](const auto& each) { return failures_[each.id].at; });
@@ -31,7 +31,7 @@ Status CommittedWal::connect() {
   return {};
 }
 
-Status CommittedWal::check_stalled() {
+Status CommittedWalReader::check_stalled() {
   const Peers::WalService service = peers_.wal_service();
   if (service.commit_lsn <= position_) progress_at_ = Clock::now();
   const auto source = std::ranges::find(service.responding, source_.id, &Peers::Safekeeper::id);
@@ -40,7 +40,7 @@ Status CommittedWal::check_stalled() {
   return fail(ErrorCode::kTimeout, "timed out waiting for committed WAL");
 }
 
-Result<ByteView> CommittedWal::receive() {
+Result<ByteView> CommittedWalReader::receive() {
   if (!socket_) HELIUM_TRY(connect());
   while (socket_) {
     HELIUM_ASSIGN(const auto message, socket_->receive(Timeout(0)));
@@ -65,7 +65,7 @@ Result<ByteView> CommittedWal::receive() {
   return ByteView();
 }
 
-Result<ByteView> CommittedWal::next() {
+Result<ByteView> CommittedWalReader::next() {
   const Result<ByteView> wal = receive();
   if (wal) return wal;
   socket_.reset();
@@ -78,7 +78,7 @@ Result<ByteView> CommittedWal::next() {
   return ByteView();
 }
 
-void CommittedWal::report(const wire::StandbyStatus& status) {
+void CommittedWalReader::report(const wire::StandbyStatus& status) {
   if (socket_ && !socket_->send_copy_data({wire::encode_standby_status(status, wire::pg_time_now())}))
     socket_->shutdown();
 }

@@ -1,5 +1,5 @@
-// CommittedWal streams the timeline's committed WAL from a given position, without gaps, from any safekeeper that has
-// it.
+// CommittedWalReader streams the timeline's committed WAL from a given position, without gaps, from any safekeeper that
+// has it.
 //
 // Committed WAL is identical on all safekeepers, so the stream can continue on another one. The reader switches when
 // its safekeeper fails, or sends nothing although more WAL is known to be committed. That happens when the safekeeper
@@ -21,9 +21,9 @@
 
 namespace helium::agent {
 
-class CommittedWal {
+class CommittedWalReader {
  public:
-  CommittedWal(const EndpointSpec& spec, Peers& peers, Lsn from) : spec_(spec), peers_(peers), position_(from) {}
+  CommittedWalReader(const EndpointSpec& spec, Peers& peers, Lsn from) : spec_(spec), peers_(peers), position_(from) {}
 
   // Returns the WAL at position() and advances position() past it. The bytes are valid until the next call. An empty
   // result means that no WAL is available now. Blocks only while connecting.
