@@ -1,5 +1,7 @@
 #include "control/core/endpoints/wake.h"
 
+#include <fmt/format.h>
+
 #include "control/core/catalog/catalog.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/operations/named_lock.h"
