@@ -24,6 +24,8 @@ import pytest
 from harness.storage_clients import PageServiceClient, ProposerConnection, RawConnection, Refused, WalServiceClient, encode_string, http_status
 from harness.cluster import PASSWORD, ROOT, Cluster, http, pid_alive, wait_until
 
+pytestmark = pytest.mark.sanitized_long
+
 TERMS_PER_START = 1 << 24
 
 
@@ -179,8 +181,6 @@ def test_a_compute_cannot_redirect_the_pageserver(shared, main):
 # A fake server that prints what it receives on each connection.
 IMPOSTOR = """
 import os, socket, sys, threading
-
-pytestmark = pytest.mark.sanitized_long
 os.setuid(54321)
 def listen(port):
     server = socket.create_server(("127.0.0.1", port))

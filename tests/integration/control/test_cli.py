@@ -410,7 +410,7 @@ def test_start_restarts_the_endpoints_that_were_running(cluster):
     cluster.stop()
     cluster.helium("start", "--no-endpoints")
     output = cluster.helium("endpoint", "start", "--all")
-    assert "two is left alone" in output
+    assert "two is not started" in output
     assert statuses() == {"main": "running", "two": "stopped", "dev": "running", "idle": "running"}
     assert cluster.helium("endpoint", "start", "--all").count("already running") == 3
     # Neither these commands nor a restart end a running primary.
@@ -419,7 +419,7 @@ def test_start_restarts_the_endpoints_that_were_running(cluster):
         registration = endpoint.dir / "endpoint.json"
         registration.write_text(re.sub('"wanted": "[a-z]*"', f'"wanted": "{wanted}"', registration.read_text()))
     for command in (["endpoint", "start", "--all"], ["start"]):
-        assert "endpoint two is left alone: main serves branch 'main'" in cluster.helium(*command)
+        assert "endpoint two is not started: main serves branch 'main'" in cluster.helium(*command)
     assert "endpoint 'main' serves branch 'main'" in cluster.expect_error("endpoint", "restart", "two")
     assert one.status()["postgres_pid"] == postgres
     assert two.branch == "main"

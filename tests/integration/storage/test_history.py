@@ -50,7 +50,7 @@ def test_history_is_removed_unless_it_is_still_needed(cluster):
     cluster.helium("tenant", "gc")
     before = size(cluster)
     assert before["oldest_lsn"] == cluster.initdb_lsn and before["history_bytes"] > 0
-    assert "like 7d" in cluster.expect_error("tenant", "config", "--pitr-interval", "7")
+    assert "such as 7d" in cluster.expect_error("tenant", "config", "--pitr-interval", "7")
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     cluster.restart("pageserver")  # the setting and the lease are durable
     cluster.wait_for_attach()
@@ -81,7 +81,7 @@ def test_a_branch_is_restored_to_a_time_and_reset_to_its_parent(cluster):
     second = moment(main)
     main.sql("DROP TABLE t")
     assert parse_lsn(first_lsn) < parse_lsn(cluster.helium("timeline", "lsn-at", second))
-    assert "zone" in cluster.expect_error("timeline", "lsn-at", "2026-11-22 06:00:00")
+    assert "UTC offset" in cluster.expect_error("timeline", "lsn-at", "2026-11-22 06:00:00")
     assert "is in the future" in cluster.expect_error("timeline", "lsn-at", "9999-01-01 00:00:00Z")
     assert "older than the retained history" in cluster.expect_error("timeline", "lsn-at", "2001-01-01 00:00:00Z")
     cluster.helium("timeline", "branch", "--branch-name", "dev", "--at", first)

@@ -249,8 +249,8 @@ void PrimaryWal::run_periodic_checks(std::chrono::steady_clock::time_point now) 
     abandoned_at_ = committed;
     abandoned_since_ = now;
   } else if (now - abandoned_since_ >= kAbandonedTimeout) {
-    log::warn("safekeepers needed for a quorum have promised a later term, which nobody won: restarting with a new "
-              "election",
+    log::warn("restarting for a new election, because safekeepers that a quorum needs have "
+              "promised a later term that no compute won",
               {{"timeline", spec_.timeline.timeline}, {"term", term_.load()}, {"committed", committed}});
     events_.on_restart_needed();
   }

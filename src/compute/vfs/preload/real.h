@@ -20,17 +20,16 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#define HELIUM_REAL_FUNCTIONS(X)                                                                                     \
-  X(open)                                                                                                            \
-  X(openat)                                                                                                          \
-  X(close)                                                                                                           \
-  X(read) X(write) X(pread) X(pwrite) X(preadv) X(pwritev) X(readv) X(writev) X(lseek) X(ftruncate) X(truncate)      \
-      X(posix_fallocate) X(fallocate) X(posix_fadvise) X(fsync) X(fdatasync) X(stat) X(lstat) X(fstatat) X(access)   \
-          X(faccessat) X(unlink) X(unlinkat) X(rename) X(link) X(symlink) X(mkdir) X(rmdir) X(opendir) X(readdir)    \
-              X(closedir) X(rewinddir) X(dup) X(dup2) X(dup3) X(fcntl) X(fork) X(mmap) X(readlink) X(fopen) X(chmod) \
-                  X(renameat) X(prctl) X(syscall) X(ioctl) X(fdopen) X(freopen) X(fstat) X(statx) X(epoll_wait)      \
-                      X(shmget) X(shm_open) X(shm_unlink) X(vdprintf) X(aio_read) X(aio_write) X(aio_fsync)          \
-                          X(lio_listio) X(posix_spawn_file_actions_adddup2) X(sendmsg)
+// clang-format off
+#define HELIUM_REAL_FUNCTIONS(X)                                                                                       \
+  X(open) X(openat) X(close) X(read) X(write) X(pread) X(pwrite) X(preadv) X(pwritev) X(readv) X(writev) X(lseek)      \
+  X(ftruncate) X(truncate) X(posix_fallocate) X(fallocate) X(posix_fadvise) X(fsync) X(fdatasync) X(stat) X(lstat)     \
+  X(fstatat) X(access) X(faccessat) X(unlink) X(unlinkat) X(rename) X(link) X(symlink) X(mkdir) X(rmdir) X(opendir)    \
+  X(readdir) X(closedir) X(rewinddir) X(dup) X(dup2) X(dup3) X(fcntl) X(fork) X(mmap) X(readlink) X(fopen) X(chmod)    \
+  X(renameat) X(prctl) X(syscall) X(ioctl) X(fdopen) X(freopen) X(fstat) X(statx) X(epoll_wait) X(shmget)              \
+  X(shm_open) X(shm_unlink) X(vdprintf) X(aio_read) X(aio_write) X(aio_fsync) X(lio_listio)                            \
+  X(posix_spawn_file_actions_adddup2) X(sendmsg)
+// clang-format on
 
 namespace helium::vfs::real {
 
