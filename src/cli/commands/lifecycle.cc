@@ -30,8 +30,10 @@ Result<std::vector<control::Endpoint>> stopped_endpoints(const state::Cluster& c
   for (const control::Endpoint& endpoint : endpoints) {
     if (!control::find_compute(cluster, endpoint)) continue;
     return fail(ErrorCode::kInvalid,
-                fmt::format("endpoint '{}' is running on branch '{}'", endpoint.name, endpoint.branch_name),
-                fmt::format("Stop it with 'helium endpoint stop {}'.", endpoint.name));
+                fmt::format("endpoint '{}' is running on branch '{}' of tenant {}", endpoint.name, endpoint.branch_name,
+                            to_string(tenant)),
+                fmt::format("If this is the tenant that you meant, stop the endpoint with 'helium endpoint stop {}'.",
+                            endpoint.name));
   }
   return endpoints;
 }

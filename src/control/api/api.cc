@@ -92,10 +92,10 @@ const Route& find_route(const http::Request& request, Call& call) {
 // make a browser send.
 control::ApiKey authenticate_request(const state::Cluster& cluster, const http::Request& request) {
   const std::string header = request.header("authorization");
-  Result<control::ApiKey> key = control::authenticate(
-      cluster, strncasecmp(header.c_str(), "Bearer ", 7) == 0 ? header.substr(7) : "", request.peer);
+  const bool is_bearer = strncasecmp(header.c_str(), "Bearer ", 7) == 0;
+  Result<control::ApiKey> key = control::authenticate(cluster, is_bearer ? header.substr(7) : "", request.peer);
   if (key || key.error().code != ErrorCode::kNotFound) return or_throw(std::move(key));
-  if (!header.empty())
+  if (is_bearer)
     reject_request(control::kUnauthenticated, "this API key is unknown or was revoked",
                    "Ask the server's operator for a new key.");
   reject_request(control::kUnauthenticated, "the request has no API key",

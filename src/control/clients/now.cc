@@ -119,7 +119,7 @@ Result<Lsn> resolve_now(const state::ClusterConfig& config, const TenantId& tena
       return fail(ErrorCode::kUnavailable,
                   fmt::format("could not determine the end of branch '{}': only {} of {} safekeepers respond",
                               timeline.branch_name, responses.size(), ids.size()),
-                  "Start the others with 'helium safekeeper start ID', or specify an LSN with --ancestor-start-lsn.");
+                  "Start the others with 'helium start', or specify an LSN.");
     }
     previous_target = decision.target;
     const Clock::time_point now = Clock::now();
@@ -127,7 +127,7 @@ Result<Lsn> resolve_now(const state::ClusterConfig& config, const TenantId& tena
       return fail(ErrorCode::kTimeout,
                   fmt::format("timed out waiting for a majority of the safekeepers to reach {} on branch '{}'",
                               to_string(decision.target.lsn), timeline.branch_name),
-                  "Check their logs, or specify an LSN with --ancestor-start-lsn.");
+                  "Check their logs, or specify an LSN.");
     }
     if (now - last_catch_up > kCatchUpAfter) {
       request_catch_up(config, id, decision, responses);

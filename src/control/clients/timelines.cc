@@ -75,8 +75,10 @@ Result<const state::TimelineConfig*> find_branch(const state::TenantConfig& tena
   return fail(ErrorCode::kNotFound,
               fmt::format("tenant {} has no branch '{}' (branches: {})", to_string(tenant.id), branch_name,
                           state::join_names(names)),
-              matches.empty() ? fmt::format("Create it with 'helium timeline branch --branch-name {}'.", branch_name)
-                              : fmt::format("Did you mean {}?", state::join_alternatives(matches)));
+              matches.empty()
+                  ? fmt::format("If you want a new branch, create it with 'helium timeline branch --branch-name {}'.",
+                                branch_name)
+                  : fmt::format("Did you mean {}?", state::join_alternatives(matches)));
 }
 
 Result<TimelineId> choose_timeline_id(const state::ClusterConfig& config, const std::string& text) {

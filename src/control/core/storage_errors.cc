@@ -6,7 +6,8 @@ namespace helium::control {
 namespace {
 
 Error outage_error(const char* message, const Error& cause) {
-  return {.code = kTemporarilyUnavailable, .message = message, .detail = cause.full_text(), .hint = "Try again later."};
+  return {
+      .code = kTemporarilyUnavailable, .message = message, .detail = cause.description(), .hint = "Try again later."};
 }
 
 }  // namespace

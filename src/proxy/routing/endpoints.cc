@@ -168,7 +168,7 @@ Task<ClientResult<wire::LinkRole>> Endpoints::fetch_role(const Target& target, c
   // The reason is only logged, because it may quote PostgreSQL's log and this client is not authenticated.
   [&] { log::info("could not read the roles of an endpoint", {{"endpoint", target.id}, {"why", reason}}); }();
   co_return refuse(kCannotConnectNow, fmt::format("{} did not start", target.id),
-                   "See the proxy's log for the reason.");
+                   "The server's operator can find the reason in the logs of the proxy and the control plane.");
 }
 
 }  // namespace helium::proxy

@@ -176,7 +176,8 @@ ClientResult<std::string> take_endpoint_from_password(std::string_view password,
 
 std::unexpected<Refusal> no_endpoint_specified() {
   return refuse(kNotAuthorized, "the connection does not specify an endpoint",
-                "Connect to the endpoint's host name with TLS, add options=endpoint=ID, or log in as ROLE@ID.");
+                "Connect to the endpoint's host name with TLS, add options=endpoint=ID, or log in as ROLE@ID. "
+                "In a URI, write options=endpoint%3DID or ROLE%40ID.");
 }
 
 std::string sasl_prepared(const std::string& password) {
